@@ -25,7 +25,7 @@ let testSettings: [SwiftSetting] = [
 /// The libraries' folders. Their modules have names of their own (`PikoCrypto` for `Sources/Crypto`), so that an application can depend
 /// on this package beside others that have a module `Crypto`.
 let libraries: Set = [
-    "Base", "Memory", "Wire", "Control", "Config", "Telemetry", "Gossip", "Reactor", "Crypto", "Authentication", "Transport",
+    "Base", "Memory", "Wire", "Control", "Config", "Telemetry", "Gossip", "Reactor", "Crypto", "Authentication", "Transport", "Tunnels",
 ]
 
 /// The module of a folder.
@@ -111,11 +111,12 @@ let package = Package(
         library("Crypto", ["CTLS", "Base"]),
         library("Authentication", ["Crypto", "Telemetry", "Memory", "Base"]),
         library("Transport", ["Reactor", "Wire", "Crypto", "Telemetry", "Base", "Memory"]),
+        library("Tunnels", ["Transport", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"]),
 
         // Layer 4: programs.
         program("Supervisor", ["Reactor", "Gossip", "Authentication", "Crypto", "Control", "Config", "Telemetry", "Memory", "Base"]),
         program("Worker", ["CAssets", "Transport", "Reactor", "Wire", "Control", "Authentication", "Crypto", "Config", "Telemetry", "Memory", "Base"]),
-        program("Agent", ["Transport", "Authentication", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"]),
+        program("Agent", ["CAssets", "Tunnels", "Transport", "Authentication", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"]),
         program("CLI", ["Transport", "Authentication", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"]),
         program("DemoService", ["Reactor", "Wire", "Memory", "Base"]),
 
@@ -143,7 +144,7 @@ let package = Package(
         tests(
             "WorkerTests",
             ["Worker", "Transport", "Reactor", "Wire", "Control", "Authentication", "Crypto", "Config", "Telemetry", "TestKit", "Memory", "Base"]),
-        tests("AgentTests", ["Agent", "Transport", "Reactor", "Wire", "Config", "Telemetry", "TestKit", "Memory", "Base"]),
+        tests("AgentTests", ["Agent", "Tunnels", "Transport", "Reactor", "Wire", "Config", "Telemetry", "TestKit", "Memory", "Base"]),
         tests("DemoServiceTests", ["DemoService", "Reactor", "Memory", "Base"]),
         tests("TidyTests", []),
     ],

@@ -77,6 +77,8 @@ public struct Upgraded {
     public var heedsHealth = false
     /// The credential for data connections.
     public var credential: String?
+    /// The URL at which clients reach the endpoint, if the server names one. Printable ASCII only.
+    public var publicURL: String?
 }
 
 extension UpgradeClient {
@@ -232,6 +234,10 @@ public final class UpgradeClient: ChannelDelegate {
     private func readGrant(_ bytes: Span<UInt8>, into result: inout Upgraded) {
         if let value = head.firstValue(of: .xPikoCredential), value.count <= DirectCredential.textBytesMax {
             result.credential = String(decoding: [UInt8](copying: bytes.extracting(value)), as: UTF8.self)
+        }
+        for field in head.fields where field.value.count <= 2_048 && equalsIgnoringCase(bytes, field.name, "x-piko-public-url") {
+            let text: [UInt8] = [UInt8](copying: bytes.extracting(field.value))
+            if !text.isEmpty, text.allSatisfy({ $0 > 0x20 && $0 < 0x7f }) { result.publicURL = String(decoding: text, as: UTF8.self) }
         }
         result.sendsPreambles = Direct.names(head, bytes, .xPikoTransport, Direct.preambles)
         result.heedsHealth = Direct.names(head, bytes, .xPikoTransport, Direct.health)

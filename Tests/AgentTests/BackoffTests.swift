@@ -1,7 +1,7 @@
 // The waits between attempts: their bounds, their jitter, and that the seed decides it.
 import Testing
 
-@testable import Agent
+@testable import PikoTunnels
 
 @Suite struct BackoffTests {
     @Test func waitsDoubleUpToTheLongest() {

@@ -3,7 +3,7 @@ import PikoBase
 import Testing
 import PikoWire
 
-@testable import Agent
+@testable import PikoTunnels
 
 @Suite struct DataPoolMachineTests {
     /// A machine whose openings succeed at once.

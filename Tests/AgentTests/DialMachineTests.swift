@@ -1,7 +1,7 @@
 // The order of attempts over the addresses of a name, row by row.
 import Testing
 
-@testable import Agent
+@testable import PikoTunnels
 
 @Suite struct DialMachineTests {
     typealias Event = DialMachine.Event

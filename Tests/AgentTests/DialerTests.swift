@@ -7,6 +7,7 @@ import TestKit
 import Testing
 
 @testable import Agent
+@testable import PikoTunnels
 
 @Suite struct DialerTests {
     /// The outcome of one dial.

@@ -8,6 +8,7 @@ import Testing
 import PikoTransport
 
 @testable import Agent
+@testable import PikoTunnels
 
 @Suite struct ForwarderTests {
     private func forwarder(_ harness: Harness, _ connector: ServerConnector) throws -> Forwarder {

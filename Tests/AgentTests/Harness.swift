@@ -10,6 +10,7 @@ import PikoTransport
 import PikoWire
 
 @testable import Agent
+@testable import PikoTunnels
 
 /// Keeps the log's lines.
 final class LogRecorder: LogSink {

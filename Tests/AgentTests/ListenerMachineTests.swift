@@ -3,7 +3,7 @@ import PikoBase
 import TestKit
 import Testing
 
-@testable import Agent
+@testable import PikoTunnels
 
 /// No jitter, so that the waits are exact.
 private let exactLimits: ListenerMachine.Limits = {

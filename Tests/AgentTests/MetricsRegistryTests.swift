@@ -2,6 +2,7 @@
 import Testing
 
 @testable import Agent
+@testable import PikoTunnels
 
 @Suite struct MetricsRegistryTests {
     @Test func countersOutliveAListenerThatWasReplaced() {

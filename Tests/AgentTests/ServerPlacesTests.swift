@@ -1,7 +1,7 @@
 // Which server a tunnel goes to, and to which one next.
 import Testing
 
-@testable import Agent
+@testable import PikoTunnels
 
 @Suite struct ServerPlacesTests {
     /// A silent server's tunnel tries another one, and comes back if the server does: nobody else has its place meanwhile.

@@ -7,6 +7,7 @@ import Testing
 import PikoTransport
 
 @testable import Agent
+@testable import PikoTunnels
 
 private let ok = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
 

@@ -5,7 +5,7 @@ import PikoReactor
 import TestKit
 import Testing
 
-@testable import Agent
+@testable import PikoTunnels
 
 @Suite struct SilenceWatchTests {
     /// What the server has taken each time when that is looked at; nil: nothing is under way. How often it is, until the server counts as gone.

@@ -6,6 +6,7 @@ import Testing
 import PikoTransport
 
 @testable import Agent
+@testable import PikoTunnels
 
 @Suite struct TunnelListenerTests {
     @Test(arguments: [BackendChoice.epoll, .auto]) func comesBackWhenTheConnectionIsCut(_ backend: BackendChoice) throws {

@@ -2,7 +2,7 @@
 // agent and `forward` get.
 import Testing
 
-@testable import Agent
+@testable import PikoTunnels
 
 @Suite struct UpgradeHintsTests {
     /// The status, the message, and words for an agent and for `forward`; nil: there is no advice.

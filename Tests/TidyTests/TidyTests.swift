@@ -56,9 +56,10 @@ enum Tree {
         "Gossip": ["Crypto", "Base"],
         "Authentication": ["Crypto", "Telemetry", "Memory", "Base"],
         "Transport": ["Reactor", "Wire", "Crypto", "Telemetry", "Base", "Memory"],
+        "Tunnels": ["Transport", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"],
         "Supervisor": ["Reactor", "Gossip", "Authentication", "Crypto", "Control", "Config", "Telemetry", "Memory", "Base"],
         "Worker": ["CAssets", "Transport", "Reactor", "Wire", "Control", "Authentication", "Crypto", "Config", "Telemetry", "Memory", "Base"],
-        "Agent": ["Transport", "Authentication", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"],
+        "Agent": ["CAssets", "Tunnels", "Transport", "Authentication", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"],
         "CLI": ["Transport", "Authentication", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"],
         "DemoService": ["Reactor", "Wire", "Memory", "Base"],
         "TestKit": ["Reactor", "Wire", "Control", "Memory", "Base"],
@@ -68,6 +69,7 @@ enum Tree {
     static let systemImports: [String: Set<String>] = [
         "Memory": ["Synchronization"],
         "Reactor": ["Glibc", "Synchronization"],
+        "Tunnels": ["Glibc"],
         "Supervisor": ["Glibc"], "Worker": ["Glibc"], "Agent": ["Glibc"], "CLI": ["Glibc"], "DemoService": ["Glibc"],
     ]
 

@@ -3,6 +3,7 @@
 
 internal import PikoMemory
 internal import PikoReactor
+internal import PikoTunnels
 internal import PikoWire
 
 /// Answers the streams of the benchmark's listeners.

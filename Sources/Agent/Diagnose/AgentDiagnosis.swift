@@ -9,6 +9,7 @@ internal import PikoCrypto
 internal import PikoReactor
 internal import PikoTelemetry
 internal import PikoTransport
+internal import PikoTunnels
 internal import PikoWire
 
 /// A diagnosis of one configuration.

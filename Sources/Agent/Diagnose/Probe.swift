@@ -5,6 +5,7 @@ internal import PikoBase
 internal import PikoCrypto
 internal import PikoReactor
 internal import PikoTransport
+internal import PikoTunnels
 internal import PikoWire
 
 /// Does single steps.

@@ -8,7 +8,7 @@ internal import PikoConfig
 internal import PikoReactor
 internal import PikoTelemetry
 internal import PikoTransport
-internal import PikoWire
+internal import PikoTunnels
 
 /// One local port or socket and the endpoint that it leads to.
 final class Forwarder: ListenerDelegate {
@@ -91,9 +91,7 @@ private final class ForwardedConnection: ChannelDelegate {
         stream.setNoDelay()
         stream.limitUnsent()
         stream.setKeepAlive(idle: .seconds(30), interval: .seconds(30), count: 3, userTimeout: .zero)
-        var target = ConnectTarget("/_piko/v1/tcp/\(forwarder.endpoint)")
-        if forwarder.transport != .mux { target.raw = Direct.rawProtocol }
-        target.offersWebSocket = forwarder.transport != .direct
+        let target = ConnectTarget(endpoint: forwarder.endpoint, transport: forwarder.transport)
         state = .connecting(
             forwarder.connector.connect(target) { [self] result in
                 switch result {

@@ -9,6 +9,7 @@ internal import PikoMemory
 internal import PikoReactor
 internal import PikoTelemetry
 internal import PikoTransport
+internal import PikoTunnels
 internal import PikoWire
 
 /// How an HTTP listener reaches its service.

@@ -6,6 +6,7 @@
 
 internal import PikoBase
 internal import PikoMemory
+internal import PikoTunnels
 internal import PikoWire
 
 /// A histogram with fixed upper bounds. Bounds and observations are in the same unit.

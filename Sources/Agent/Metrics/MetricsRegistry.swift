@@ -2,6 +2,8 @@
 //
 // Invariant: an endpoint is known exactly while it has a listener, which says so by `use` and `forget`.
 
+internal import PikoTunnels
+
 /// Counters by endpoint.
 final class MetricsRegistry {
     private struct Place {

@@ -6,6 +6,7 @@ internal import PikoConfig
 internal import Glibc
 internal import PikoReactor
 internal import PikoTelemetry
+internal import PikoTunnels
 
 /// A running agent.
 final class AgentProgram {

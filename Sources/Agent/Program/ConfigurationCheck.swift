@@ -4,6 +4,7 @@
 internal import PikoBase
 internal import PikoConfig
 internal import PikoReactor
+internal import PikoTunnels
 
 enum ConfigurationCheck {
     /// What to print.

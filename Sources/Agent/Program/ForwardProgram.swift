@@ -5,6 +5,7 @@ internal import PikoBase
 internal import PikoConfig
 internal import PikoReactor
 internal import PikoTelemetry
+internal import PikoTunnels
 
 /// A running `forward`.
 final class ForwardProgram {

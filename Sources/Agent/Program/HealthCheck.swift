@@ -5,6 +5,7 @@ internal import PikoConfig
 internal import PikoMemory
 internal import PikoReactor
 internal import PikoTransport
+internal import PikoTunnels
 
 /// The checks of one service.
 final class HealthCheck {

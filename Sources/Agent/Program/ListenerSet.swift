@@ -13,6 +13,7 @@ internal import PikoConfig
 internal import PikoCrypto
 internal import PikoReactor
 internal import PikoTelemetry
+internal import PikoTunnels
 internal import PikoWire
 
 /// The listeners of the process.
@@ -20,12 +21,7 @@ final class ListenerSet {
     /// A listener of the configuration.
     private final class Entry {
         var config: ListenerConfig
-        /// One for each server that it is connected to at once.
-        var tunnels: [TunnelListener] = []
-        /// How many of them have not ended.
-        var tunnelsLeft = 0
-        /// Which server each of them goes to.
-        var places: ServerPlaces
+        let group: TunnelGroup
         let service: TunnelService
         /// nil: its service is not checked.
         var health: HealthCheck?
@@ -36,14 +32,15 @@ final class ListenerSet {
         /// Listeners that leave once this one is connected.
         var predecessors: [Leaving] = []
 
-        init(_ config: ListenerConfig, _ service: TunnelService, _ places: ServerPlaces) {
+        init(_ config: ListenerConfig, _ service: TunnelService, _ group: TunnelGroup) {
             self.config = config
             self.service = service
-            self.places = places
+            self.group = group
         }
 
+        var tunnels: [TunnelListener] { group.tunnels }
         /// Whether requests can reach the service.
-        var isConnected: Bool { tunnels.contains(where: \.isConnected) }
+        var isConnected: Bool { group.isConnected }
         var hasTried: Bool { tunnels.allSatisfy(\.hasTried) }
         /// What it adds to the tally now.
         var tally: Tally {
@@ -57,14 +54,14 @@ final class ListenerSet {
             // With checks it connects when the first one has told how the service is.
             if let health { health.start() } else { connect() }
         }
-        func connect() { for tunnel in tunnels { tunnel.start() } }
+        func connect() { group.start() }
         func stop() {
             health?.stop()
-            for tunnel in tunnels { tunnel.stop() }
+            group.stop()
         }
         func abandon() {
             health?.stop()
-            for tunnel in tunnels { tunnel.abandon() }
+            group.abandon()
         }
     }
 
@@ -139,6 +136,8 @@ final class ListenerSet {
     private var holdTime = Duration.zero
     /// Called when a listener's connection came or went, or a first attempt failed.
     var changed: () -> Void = {}
+    /// Receives the events of every tunnel, with its listener.
+    var report: (ListenerConfig, TunnelEvent) -> Void = { _, _ in }
     /// Called when nothing is left after `stop`.
     var finished: () -> Void = {}
 
@@ -146,7 +145,7 @@ final class ListenerSet {
         self.context = context
         self.registry = registry
         self.config = config
-        servers = Self.connectors(context, config, credentials)
+        servers = context.tunnels.connectors(config.connect, credentials)
         entries = zip(config.listeners, credentials.services).map { makeEntry($0, $1) }
         for entry in entries { count(entry) }
     }
@@ -184,24 +183,11 @@ final class ListenerSet {
     /// Connects all.
     func start() {
         do throws(SystemError) {
-            network = try NetworkWatch(context.loop) { [unowned self] in networkChanged() }
+            network = try NetworkWatch(context.loop) { [unowned self] in TunnelGroup.networkChanged(entries.map(\.group)) }
         } catch {
             context.logger.debug(.main, "changes of this machine's addresses are not noticed") { $0.field("err", error.description) }
         }
         for entry in entries { entry.start() }
-    }
-
-    private func networkChanged() {
-        // Most tunnels go to one server.
-        var known: [String: IPAddress?] = [:]
-        func source(_ peer: SocketAddress) -> IPAddress? {
-            let name = peer.description
-            if let found = known[name] { return found }
-            let found = SocketAddress.source(towards: peer)
-            known[name] = .some(found)
-            return found
-        }
-        for entry in entries { for tunnel in entry.tunnels { tunnel.networkChanged(source) } }
     }
 
     /// Goes over to the next configuration, as the plan for it says.
@@ -217,7 +203,7 @@ final class ListenerSet {
                 server.route = credentials.routes[index]
             }
         } else {
-            servers = Self.connectors(context, next, credentials)
+            servers = context.tunnels.connectors(next.connect, credentials)
         }
         // What may come back stays until it is known that it does not have to.
         let mayRevert = max(config.revertAfter, next.revertAfter)
@@ -279,57 +265,15 @@ final class ListenerSet {
 
     // MARK: Making
 
-    private static func connectors(_ context: ProgramContext, _ config: AgentConfig, _ credentials: AgentCredentials) -> [ServerConnector] {
-        zip(config.connect.servers, credentials.routes).map { url, route in
-            let connector = ServerConnector(
-                loop: context.loop, resolver: context.resolver, url: url, timeout: config.connect.timeout,
-                token: config.connect.token, route: route,
-                tls: context.target(url.isSecure ? credentials.server : nil, host: url.host))
-            connector.keepAlive = config.connect.keepAlive
-            connector.congestionControl = config.connect.congestionControl
-            connector.congestionControlFailed = { [unowned connector] error in
-                context.logger.error(.client, "connect.congestion_control can't be chosen; connections have the system's") {
-                    $0.field("err", error.description)
-                    $0.field("hint", CongestionControl.hint(for: error, connector.congestionControl))
-                }
-                // Once is enough.
-                connector.congestionControl = ""
-            }
-            return connector
-        }
-    }
-
     private func makeEntry(_ listener: ListenerConfig, _ secure: TLSContext?) -> Entry {
         registry.use(listener.endpointID)
-        let entry = Entry(
-            listener, makeService(listener, context.target(secure, host: listener.address.host)),
-            ServerPlaces(servers: servers.count, tunnels: config.connect.redundancy, first: Int(Random.number() & 0xffff)))
-        // A tunnel that leaves after a reload goes on to the servers that it was made for.
-        let servers = servers
-        for (number, place) in entry.places.places.enumerated() {
-            let tunnel = TunnelListener(
-                endpoint: listener.endpointID, loop: context.loop, connector: servers[place], service: entry.service,
-                logger: context.logger, transport: config.connect.transport, keepAlive: config.connect.keepAlive
-            ) { [unowned self, unowned entry] in
-                self.tunnelEnded(of: entry)
-            }
-            tunnel.gauge.metrics = registry.connections(of: listener.endpointID)
-            tunnel.changed = { [unowned self, weak entry] in if let entry { self.noteChange(of: entry) } }
-            tunnel.serverCount = servers.count - config.connect.redundancy + 1
-            if servers.count > 1 {
-                tunnel.chooseServer = { [unowned entry] step in
-                    switch step {
-                    case .next: return servers[entry.places.move(number)]
-                    case .back: return servers[entry.places.goBack(number)]
-                    case .took: entry.places.hold(number)
-                    case .lost: entry.places.release(number)
-                    }
-                    return nil
-                }
-            }
-            entry.tunnels.append(tunnel)
-        }
-        entry.tunnelsLeft = entry.tunnels.count
+        let service = makeService(listener, context.target(secure, host: listener.address.host))
+        let group = TunnelGroup(
+            endpoint: listener.endpointID, service: service, servers: servers, connect: config.connect, context: context.tunnels,
+            metrics: registry.connections(of: listener.endpointID))
+        let entry = Entry(listener, service, group)
+        group.finished = { [unowned self, unowned entry] in self.ended(entry) }
+        group.observe { [unowned self, weak entry] event in if let entry { self.note(event, of: entry) } }
         entry.service.reachabilityChanged = { [weak self, unowned entry] in self?.noteReachability(of: entry) }
         if listener.health.isEnabled { entry.health = makeHealthCheck(listener, context.target(secure, host: listener.address.host), entry) }
         context.logger.info(.main, "starting listener") {
@@ -443,14 +387,16 @@ final class ListenerSet {
         oldest?.entry.abandon()
     }
 
-    private func tunnelEnded(of entry: Entry) {
-        entry.tunnelsLeft -= 1
-        guard entry.tunnelsLeft == 0 else { return }
-        entry.service.close()
-        ended(entry)
+    private func note(_ event: TunnelEvent, of entry: Entry) {
+        report(entry.config, event)
+        switch event {
+        case .connected, .refused, .lost: noteChange(of: entry)
+        case .connecting, .draining: break
+        }
     }
 
     private func ended(_ entry: Entry) {
+        entry.service.close()
         // It may have ended within `stop` or `abandon`, whose callers still use it.
         guard let one = entry.leaving, leaving.removeValue(forKey: one.number) != nil else { return }
         entry.leaving = nil
@@ -497,6 +443,7 @@ extension HTTPServiceSettings {
 
 extension TCPServiceSettings {
     init(_ listener: ListenerConfig) {
+        self.init()
         timeout = listener.timeout
         switch listener.proxyProtocol {
         case .off: break

@@ -7,6 +7,7 @@ internal import Glibc
 internal import PikoReactor
 internal import PikoTelemetry
 internal import PikoTransport
+internal import PikoTunnels
 
 /// Why a program can't start.
 struct ProgramError: Error, Equatable, CustomStringConvertible {
@@ -19,11 +20,11 @@ struct ProgramError: Error, Equatable, CustomStringConvertible {
 
 /// The surroundings of a running program.
 final class ProgramContext {
-    let loop: Loop
-    let logger: Logger
-    let resolver: Resolver
-    /// Of all connections with TLS.
-    let secure: TLSEngine
+    let tunnels: TunnelContext
+    var loop: Loop { tunnels.loop }
+    var logger: Logger { tunnels.logger }
+    var resolver: Resolver { tunnels.resolver }
+    var secure: TLSEngine { tunnels.secure }
     /// The exit status once the loop has stopped.
     private var status: Int32 = 0
     private var lingerMax = Duration.zero
@@ -32,25 +33,17 @@ final class ProgramContext {
     init(backend: IOBackend, log: LogConfig, sink: LogSink = StandardErrorSink()) throws(ProgramError) {
         let settings = LogSettings(
             level: log.level, subsystems: log.subsystems, format: ProgramEnvironment.isTerminal(2) ? .human : .json)
-        logger = Logger(settings: settings, clock: { SystemClock.unixNanoseconds }, sink: sink)
-        let choice: BackendChoice
-        switch backend {
-        case .auto: choice = .auto
-        case .ioUring: choice = .ioUring
-        case .epoll: choice = .epoll
-        }
+        let logger = Logger(settings: settings, clock: { SystemClock.unixNanoseconds }, sink: sink)
         do {
-            loop = try Loop(backend: choice)
+            tunnels = TunnelContext(loop: try Loop(backend: BackendChoice(backend)), logger: logger)
         } catch {
             throw ProgramError("\(error)")
         }
-        resolver = Resolver(loop)
-        secure = TLSEngine(loop)
     }
 
     /// TLS towards the host, with those settings; nil: none.
     func target(_ context: TLSContext?, host: String) -> TLSTarget? {
-        context.map { TLSTarget(engine: secure, context: $0, name: host) }
+        tunnels.target(context, host: host)
     }
 
     /// Says which proxy is on the way, and who named it: the environment may do so without anybody's thinking of it. A file that
@@ -96,7 +89,7 @@ final class ProgramContext {
             $0.field("io_backend", loop.backendDescription)
         }
         loop.run()
-        sendRest()
+        tunnels.sendRest(within: lingerMax)
         return status
     }
 
@@ -106,12 +99,5 @@ final class ProgramContext {
         self.status = status
         self.lingerMax = lingerMax
         loop.stop()
-    }
-
-    private func sendRest() {
-        let deadline = SystemClock.now + lingerMax
-        while loop.counters.handlesLingering > 0 || secure.counters.closing > 0, SystemClock.now < deadline {
-            loop.runTurn(until: min(deadline, SystemClock.now + .milliseconds(10)))
-        }
     }
 }

@@ -2,20 +2,20 @@
 // one limit of time.
 
 internal import PikoBase
-internal import PikoCrypto
-internal import PikoReactor
-internal import PikoTransport
+package import PikoCrypto
+package import PikoReactor
+package import PikoTransport
 
 /// How TLS is put on the connections to one target.
-struct TLSTarget {
-    let engine: TLSEngine
-    let context: TLSContext
+public struct TLSTarget {
+    package let engine: TLSEngine
+    package let context: TLSContext
     /// Whom the server must prove to be: the host as configured.
-    let name: String
+    package let name: String
 }
 
 /// One attempt to get a channel. Keeps itself alive until it is over.
-final class ChannelDial {
+package final class ChannelDial {
     private let loop: Loop
     private let tunnel: ProxyTunnel?
     private let tls: TLSTarget?
@@ -27,14 +27,14 @@ final class ChannelDial {
     private var connect: ConnectClient?
     private var start: TLSStart?
     /// What came of the channel's bytes with the proxy's answer.
-    private(set) var early: [UInt8] = []
+    package private(set) var early: [UInt8] = []
 
     /// The longest that a handshake may take, whatever is left of the time.
     private static let handshakeMax = Duration.seconds(10)
 
     /// Starts to connect; a `timeout` of zero means no limit. `tunnel`: the dialer's target is a proxy. `prepare` sets the socket's options. `completion` runs once, later,
     /// unless the dial is cancelled; the channel it gets has no delegate yet.
-    init(
+    package init(
         _ dialer: Dialer, tunnel: ProxyTunnel? = nil, tls: TLSTarget?, timeout: Duration, prepare: @escaping (Stream) -> Void,
         completion: @escaping (Result<Channel, DialError>) -> Void
     ) {
@@ -49,7 +49,7 @@ final class ChannelDial {
     }
 
     /// Gives up: no completion follows.
-    func cancel() {
+    package func cancel() {
         completion = nil
         dial?.cancel()
         connect?.cancel()

@@ -3,13 +3,13 @@
 internal import PikoReactor
 
 /// A connection of an owner that can be asked to come to an end.
-protocol DrainableConnection: AnyObject {
+package protocol DrainableConnection: AnyObject {
     /// Ends when what runs is done; at once when nothing runs.
     func finishSoon()
 }
 
 /// The owner of streams.
-protocol StreamOwner: AnyObject {
+package protocol StreamOwner: AnyObject {
     /// The server's address as text, for X-Forwarded-For.
     var peerHost: String { get }
     /// Whether no new exchange should begin.

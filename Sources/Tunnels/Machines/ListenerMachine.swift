@@ -28,8 +28,8 @@ internal import PikoBase
 ///
 ///     any of these ──stop──► stopping (retired sessions finish) ──last one ended──► finished
 ///     any          ──abandon──► finished
-struct ListenerMachine {
-    struct Limits: Equatable {
+package struct ListenerMachine {
+    package struct Limits: Equatable {
         var backoff = Backoff.Limits()
         /// A session that lived this long proves that the server is well: the waits start over.
         var stableAfter: Duration = .seconds(10)
@@ -39,6 +39,8 @@ struct ListenerMachine {
         /// A server that asks to go elsewhere after that long is obeyed at once.
         var obeysAfter: Duration = .seconds(1)
         var retiredSessionsMax = 4
+
+        package init() {}
     }
 
     /// Why an attempt to connect failed.

@@ -5,11 +5,11 @@
 // second and no more.
 
 /// The decisions of one dial over `count` addresses.
-struct DialMachine {
+package struct DialMachine {
     /// How long an attempt is alone before the next one starts beside it.
-    static let stagger = Duration.milliseconds(250)
+    package static let stagger = Duration.milliseconds(250)
     /// More addresses than these are not tried.
-    static let addressesMax = 8
+    package static let addressesMax = 8
 
     enum Event: Equatable {
         case start

@@ -6,9 +6,9 @@
 internal import PikoBase
 
 /// Advice for the client of one of the server's ports.
-enum UpgradeHints {
+package enum UpgradeHints {
     /// What the client needs.
-    enum Port {
+    package enum Port {
         /// For agents; 8001 by default.
         case upstream
         /// For clients, `forward` among them; 8000 by default.
@@ -40,7 +40,7 @@ enum UpgradeHints {
     }
 
     /// What to do about a failure; nil: nothing is known that the message does not say. `status`: of the answer, if there was one.
-    static func hint(_ port: Port, status: Int?, message: String) -> String? {
+    package static func hint(_ port: Port, status: Int?, message: String) -> String? {
         guard let status else {
             return rowsWithoutStatus.first { message.hasSuffix($0.words) }?.hint ?? Hints.hint(for: message)
         }

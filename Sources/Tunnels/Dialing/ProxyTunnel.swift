@@ -1,17 +1,22 @@
 // One tunnel through a proxy: what is asked for, and what people are told when there is none: which proxy, who named it, what it
 // said, and what to do. Nothing here shows the credentials to anybody but the proxy.
 
-internal import PikoConfig
-internal import PikoTransport
-internal import PikoWire
+package import PikoConfig
+package import PikoTransport
+package import PikoWire
 
 /// What is asked of the proxy to which the dialer connects.
-struct ProxyTunnel {
-    let proxy: NamedProxy
+package struct ProxyTunnel {
+    package let proxy: NamedProxy
     /// The server's "host:port".
-    let target: String
+    package let target: String
 
-    var request: ConnectRequest {
+    package init(proxy: NamedProxy, target: String) {
+        self.proxy = proxy
+        self.target = target
+    }
+
+    package var request: ConnectRequest {
         ConnectRequest(target: target, credentials: proxy.proxy.credentials.map { "\($0.user):\($0.password)" })
     }
 
@@ -19,10 +24,10 @@ struct ProxyTunnel {
     private var name: String { "proxy \(proxy.proxy.authority) (\(proxy.source))" }
 
     /// What people are told of a failure on the way to the proxy.
-    func error(_ failure: DialError) -> DialError { .proxy("\(name): \(failure)") }
+    package func error(_ failure: DialError) -> DialError { .proxy("\(name): \(failure)") }
 
     /// What people are told of a failure of CONNECT.
-    func error(_ failure: ConnectFailure) -> DialError {
+    package func error(_ failure: ConnectFailure) -> DialError {
         switch failure {
         case .refused(407, _):
             .proxy(

@@ -3,9 +3,9 @@
 // (`DataPool`), where the server takes them.
 
 internal import PikoBase
-internal import PikoConfig
-internal import PikoReactor
-internal import PikoTelemetry
+package import PikoConfig
+package import PikoReactor
+package import PikoTelemetry
 internal import PikoTransport
 internal import PikoWire
 
@@ -22,7 +22,7 @@ enum ServerStep {
 }
 
 /// A listener and its sessions.
-final class TunnelListener {
+package final class TunnelListener {
     let endpoint: String
     private let loop: Loop
     /// The server that the next attempt goes to.
@@ -47,11 +47,11 @@ final class TunnelListener {
     /// What is counted of its connections.
     var gauge = ConnectionGauge()
     /// Whether the service is there, as far as it is checked. The server gives no requests to one that is not.
-    var isHealthy = true { didSet { if isHealthy != oldValue { tellHealth() } } }
+    package var isHealthy = true { didSet { if isHealthy != oldValue { tellHealth() } } }
     /// Whether the current session's server goes by that.
     private var heedsHealth = false
-    /// Called when `isConnected` or `hasTried` may have changed.
-    var changed: () -> Void = {}
+    /// Receives each event after `isConnected` and `hasTried` are up to date.
+    var report: (TunnelEvent) -> Void = { _ in }
     /// Told of what the choice of a server depends on. The server to ask from now on; nil: the same.
     var chooseServer: (ServerStep) -> ServerConnector? = { _ in nil }
     /// How many servers there are to choose from.
@@ -73,10 +73,10 @@ final class TunnelListener {
     /// How long each of several servers has to answer before the next one is asked.
     private static let firstTimeMax = Duration.seconds(5)
     /// Whether an attempt to connect has come to an end, good or bad.
-    private(set) var hasTried = false
+    package private(set) var hasTried = false
 
     /// `finished` runs once, when nothing is left after `stop` or `abandon`. The service is its owner's, to be closed then.
-    init(
+    package init(
         endpoint: String, loop: Loop, connector: ServerConnector, service: TunnelService, logger: Logger,
         transport: TransportChoice = .auto, keepAlive: Duration = .seconds(30), limits: ListenerMachine.Limits = .init(),
         finished: @escaping () -> Void
@@ -101,19 +101,19 @@ final class TunnelListener {
     }
 
     /// Whether requests can reach the service now.
-    var isConnected: Bool { machine.isConnected }
+    package var isConnected: Bool { machine.isConnected }
 
     /// Connects, and comes back for ever.
-    func start() { send(.start) }
+    package func start() { send(.start) }
 
     /// Takes nothing new and ends when what runs is done.
-    func stop() {
+    package func stop() {
         pool?.stop()
         send(.stop)
     }
 
     /// Ends at once.
-    func abandon() {
+    package func abandon() {
         pool?.abandon()
         send(.abandon)
     }
@@ -144,6 +144,7 @@ final class TunnelListener {
         }
         leaveServer()
         isDoubted = false
+        report(.draining(server: sessionServer))
         send(.peerWentAway)
     }
 
@@ -185,15 +186,16 @@ final class TunnelListener {
             silence?.end()
             _ = chooseServer(.lost)
             let action = machine.handle(.lost, now: loop.now)
+            let reason: String = failure == .keepAliveTimeout ? "no answer from the server" : Self.text(error)
             logger.warn(.client, "connection to server lost") {
                 $0.field("endpoint-id", endpoint)
                 $0.field("addr", sessionServer)
-                $0.field("err", failure == .keepAliveTimeout ? "no answer from the server" : Self.text(error))
+                $0.field("err", reason)
                 if case .wait(let backoff) = action { $0.field("backoff", backoff) }
             }
             leaveServer()
             perform(action)
-            changed()
+            report(.lost(server: sessionServer, reason: reason))
         } else if let index = retired.firstIndex(where: { $0 === session }) {
             retired.remove(at: index)
             send(.retiredEnded)
@@ -263,7 +265,7 @@ final class TunnelListener {
         pool?.granted(connection.upgraded.pool, credential: connection.upgraded.credential, by: connector)
         send(.opened)
         hasTried = true
-        changed()
+        report(.connected(server: sessionServer, isDirect: isDirect, publicURL: connection.upgraded.publicURL))
     }
 
     private func tellHealth() {
@@ -288,10 +290,11 @@ final class TunnelListener {
             if let hint = UpgradeHints.hint(.upstream, status: error.status, message: error.description) { $0.field("hint", hint) }
             if case .wait(let backoff) = action { $0.field("backoff", backoff) }
         }
+        let server: String = connector.target
         moveOn()
         perform(action)
         hasTried = true
-        changed()
+        report(.refused(server: server, error))
     }
 
     private func moveOn() {
@@ -359,6 +362,7 @@ final class TunnelListener {
             case .failure(let error): self.connectFailed(error)
             }
         }
+        report(.connecting(server: connector.target))
     }
 
     private func cancelConnect() {

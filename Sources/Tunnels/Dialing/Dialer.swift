@@ -8,12 +8,12 @@
 // moment does not take a service with it. The address that answered last is tried first.
 
 internal import PikoBase
-internal import PikoConfig
+package import PikoConfig
 internal import Glibc
-internal import PikoReactor
+package import PikoReactor
 
 /// Why no connection could be made.
-enum DialError: Error, CustomStringConvertible {
+package enum DialError: Error, CustomStringConvertible {
     /// The name could not be resolved: the resolver's words.
     case unresolved(String)
     /// The last address that was tried failed.
@@ -25,7 +25,7 @@ enum DialError: Error, CustomStringConvertible {
     /// There is no way through the proxy: which one, and why.
     case proxy(String)
 
-    var description: String {
+    package var description: String {
         switch self {
         case .unresolved(let text): text
         case .failed(let error): error.description
@@ -36,14 +36,14 @@ enum DialError: Error, CustomStringConvertible {
 }
 
 /// Makes connections to one host and port, or to one Unix socket.
-final class Dialer {
+package final class Dialer {
     /// How long the addresses of a name are used without asking again.
-    var answerTime = Duration.seconds(5)
+    package var answerTime = Duration.seconds(5)
 
     /// As configured, for logs: "localhost:3000" or "unix:/run/app.sock".
-    let target: String
+    package let target: String
 
-    let loop: Loop
+    package let loop: Loop
     private let resolver: Resolver
     private let host: String
     private let port: UInt16
@@ -52,17 +52,17 @@ final class Dialer {
     /// When `addresses` were found.
     private var resolvedAt: Instant?
     /// No name has to be looked up: `addresses` stay as they are.
-    let isLiteral: Bool
+    package let isLiteral: Bool
     private var isResolving = false
     /// Dials that wait for the look-up in progress.
     private var waiting: [Dial] = []
     /// Those who asked for a look-up alone.
     private var asking: [() -> Void] = []
     /// Gets all addresses of each answer, before anything connects to one of them.
-    var answered: ([SocketAddress]) -> Void = { _ in }
+    package var answered: ([SocketAddress]) -> Void = { _ in }
 
     /// Connections to `host`, a name or an address, and `port`.
-    convenience init(loop: Loop, resolver: Resolver, host: String, port: UInt16) {
+    package convenience init(loop: Loop, resolver: Resolver, host: String, port: UInt16) {
         // RFC 6761 section 6.3: "localhost" is this machine, whatever a name server says.
         let literals = host == "localhost" ? ["127.0.0.1", "::1"] : [host]
         let addresses = literals.compactMap { SocketAddress(address: $0, port: port) }
@@ -70,7 +70,7 @@ final class Dialer {
     }
 
     /// The same, with the addresses of the host; none: they are looked up.
-    init(loop: Loop, resolver: Resolver, host: String, port: UInt16, addresses: [SocketAddress]) {
+    package init(loop: Loop, resolver: Resolver, host: String, port: UInt16, addresses: [SocketAddress]) {
         self.loop = loop
         self.resolver = resolver
         self.host = host
@@ -81,7 +81,7 @@ final class Dialer {
     }
 
     /// Connections to a Unix socket.
-    init(loop: Loop, resolver: Resolver, socket: UnixSocketPath) {
+    package init(loop: Loop, resolver: Resolver, socket: UnixSocketPath) {
         self.loop = loop
         self.resolver = resolver
         host = ""
@@ -93,7 +93,7 @@ final class Dialer {
 
     /// Starts to connect; a `timeout` of zero means no limit. `completion` runs once, later, unless the dial is cancelled;
     /// the stream it gets has no delegate yet.
-    func dial(timeout: Duration, completion: @escaping (Result<Stream, DialError>) -> Void) -> Dial {
+    package func dial(timeout: Duration, completion: @escaping (Result<Stream, DialError>) -> Void) -> Dial {
         let dial = Dial(dialer: self, timeout: timeout, completion: completion)
         if isLiteral || isFresh {
             dial.begin(with: addresses)
@@ -105,7 +105,7 @@ final class Dialer {
     }
 
     /// Looks the name up again, whatever is known. `completion` runs once, later, when `answered` has the answer or there is none.
-    func lookUp(completion: @escaping () -> Void) {
+    package func lookUp(completion: @escaping () -> Void) {
         asking.append(completion)
         resolve()
     }
@@ -157,7 +157,7 @@ final class Dialer {
 }
 
 /// One attempt to get a connection; see `DialMachine` for how it goes through the addresses.
-final class Dial {
+package final class Dial {
     private let dialer: Dialer
     private var machine = DialMachine(count: 0)
     private var addresses: [Destination] = []
@@ -184,7 +184,7 @@ final class Dial {
     }
 
     /// Gives up: no completion follows.
-    func cancel() {
+    package func cancel() {
         completion = nil
         perform(machine.handle(.stop))
         release()

@@ -1,16 +1,16 @@
 // One address to connect to: of the network, or a Unix socket.
 
-internal import PikoConfig
+package import PikoConfig
 internal import Glibc
-internal import PikoReactor
+package import PikoReactor
 
 /// Where one attempt to connect goes.
-enum Destination: Equatable, CustomStringConvertible {
+package enum Destination: Equatable, CustomStringConvertible {
     case network(SocketAddress)
     case unix(UnixSocketPath)
 
     /// Starts to connect.
-    func open(_ loop: Loop) throws(SystemError) -> Stream {
+    package func open(_ loop: Loop) throws(SystemError) -> Stream {
         switch self {
         case .network(let address): try Stream(loop, connectTo: address)
         case .unix(let socket): try Stream(loop, connectToUnix: socket.path)
@@ -24,7 +24,7 @@ enum Destination: Equatable, CustomStringConvertible {
     }
 
     /// What to do when nobody could be reached; nil: the message says enough, or the table for all messages does (`Hints`).
-    func hint(for error: DialError) -> String? {
+    package func hint(for error: DialError) -> String? {
         guard case .unix = self, case .failed(let error) = error else { return nil }
         return switch error.code {
         case ENOENT: "the service has not created the socket, or in another place; a /tmp of its own (PrivateTmp= of systemd) hides it"
@@ -35,7 +35,7 @@ enum Destination: Equatable, CustomStringConvertible {
     }
 
     /// "127.0.0.1:3000" or "unix:/run/app.sock".
-    var description: String {
+    package var description: String {
         switch self {
         case .network(let address): address.description
         case .unix(let socket): socket.description

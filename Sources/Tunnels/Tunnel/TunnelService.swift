@@ -1,28 +1,28 @@
 // What is behind a listener: something that takes the streams that the server opens. HTTP and TCP listeners differ here
 // and nowhere else.
 
-internal import PikoMemory
-internal import PikoReactor
-internal import PikoTelemetry
+package import PikoMemory
+package import PikoReactor
+public import PikoTelemetry
 internal import PikoTransport
 
 /// A stream that the server opened.
-struct IncomingStream: ~Copyable {
-    let channel: Channel
-    let owner: any StreamOwner
+public struct IncomingStream: ~Copyable {
+    package let channel: Channel
+    package let owner: any StreamOwner
     /// The client as the server sees it; nil: not known (streams of a session).
-    let client: SocketAddress?
+    package let client: SocketAddress?
     /// Whether the server wants to hear first whether the service is reached.
-    let asks: Bool
+    package let asks: Bool
     /// What was read of it already.
-    let early: ByteBuffer
+    package let early: ByteBuffer
 
     /// A stream of which nothing was read.
-    init(_ channel: Channel, owner: any StreamOwner) {
+    package init(_ channel: Channel, owner: any StreamOwner) {
         self.init(channel, owner: owner, client: nil, asks: false, early: ByteBuffer())
     }
 
-    init(_ channel: Channel, owner: any StreamOwner, client: SocketAddress?, asks: Bool, early: consuming ByteBuffer) {
+    package init(_ channel: Channel, owner: any StreamOwner, client: SocketAddress?, asks: Bool, early: consuming ByteBuffer) {
         self.channel = channel
         self.owner = owner
         self.client = client
@@ -32,36 +32,38 @@ struct IncomingStream: ~Copyable {
 }
 
 /// Serves the streams of one listener.
-class TunnelService {
+open class TunnelService {
+    package init() {}
+
     /// Whether every stream is to begin with who its client is, and whether the server asks for the service.
     var needsClients: Bool { false }
     /// Whether it tells the server when it could not reach what is behind it.
-    var saysUnreached: Bool { false }
+    open var saysUnreached: Bool { false }
 
     /// Whether the last connection to what is behind it could not be made.
-    private(set) final var isUnreachable = false
+    package private(set) final var isUnreachable = false
     /// Told when that changes.
-    final var reachabilityChanged: () -> Void = {}
+    package final var reachabilityChanged: () -> Void = {}
 
     /// Takes note of how a connection to the service ended.
-    final func note(isUnreachable: Bool) {
+    package final func note(isUnreachable: Bool) {
         guard isUnreachable != self.isUnreachable else { return }
         self.isUnreachable = isUnreachable
         reachabilityChanged()
     }
 
     /// Connects to the service once and hangs up, to find out whether it is there.
-    func tryService() {}
+    open func tryService() {}
 
     /// Serves a new stream.
-    func serve(_ stream: consuming IncomingStream) {}
+    open func serve(_ stream: consuming IncomingStream) {}
 
     /// Requests are logged in another way from now on.
-    func change(_ accessLog: AccessLogSettings) {}
+    open func change(_ accessLog: AccessLogSettings) {}
 
     /// What was read from the files of TLS again is for connections to come.
-    func use(_ tls: TLSTarget?) {}
+    open func use(_ tls: TLSTarget?) {}
 
     /// No more streams come: idle connections to the service are of no more use.
-    func close() {}
+    open func close() {}
 }

@@ -1,20 +1,20 @@
 // What an agent's or `forward`'s configuration says about the way to the server and the services, read and put to use: the files of
 // TLS, for the server with an https URL and for each service with one, and the proxy.
 
-internal import PikoConfig
-internal import PikoCrypto
+package import PikoConfig
+package import PikoCrypto
 internal import PikoReactor
 
 /// The settings of TLS towards the server and the services, and the proxy towards the server.
-struct AgentCredentials {
+package struct AgentCredentials {
     /// For the servers with an https URL; nil: there is none.
-    var server: TLSContext?
+    package var server: TLSContext?
     /// For each listener, in the configuration's order.
-    var services: [TLSContext?] = []
+    package var services: [TLSContext?] = []
     /// For each server, in the configuration's order.
-    var routes: [ProxyRoute]
+    package var routes: [ProxyRoute]
 
-    init(reading config: AgentConfig, environment: ProxyEnvironment) throws(ConfigError) {
+    package init(reading config: AgentConfig, environment: ProxyEnvironment) throws(ConfigError) {
         let servers = config.connect.servers
         routes = []
         for url in servers { routes.append(try ProxyRoute(config.connect.proxy, to: url, environment: environment)) }
@@ -24,7 +24,7 @@ struct AgentCredentials {
         }
     }
 
-    init(reading config: ForwardConfig, environment: ProxyEnvironment) throws(ConfigError) {
+    package init(reading config: ForwardConfig, environment: ProxyEnvironment) throws(ConfigError) {
         routes = [try ProxyRoute(config.connect.proxy, to: config.connect.url, environment: environment)]
         if config.connect.url.isSecure { server = try Self.context("connect.tls", config.connect.tls) }
     }

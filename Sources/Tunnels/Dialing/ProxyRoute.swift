@@ -1,28 +1,28 @@
 // The way to the server: straight, or through the proxy that the configuration, its file, or the environment names.
 
-internal import PikoConfig
+package import PikoConfig
 internal import PikoReactor
 
 /// Says for each connection which proxy is on the way.
-struct ProxyRoute {
+package struct ProxyRoute {
     private let config: ProxyConfig
     private let fromEnvironment: NamedProxy?
 
     /// Straight to the server.
-    init() {
+    package init() {
         config = ProxyConfig()
         fromEnvironment = nil
     }
 
     /// The way to the server with the URL.
-    init(_ config: ProxyConfig, to url: ServerURL, environment: ProxyEnvironment) throws(ConfigError) {
+    package init(_ config: ProxyConfig, to url: ServerURL, environment: ProxyEnvironment) throws(ConfigError) {
         self.config = config
         let isOpen = config.setting == .environment && config.file.isEmpty
         fromEnvironment = isOpen ? try environment.proxy(for: url) : nil
     }
 
     /// The proxy for a connection that is made now; nil: none. What is in a file is read anew.
-    func proxy() throws(ConfigError) -> NamedProxy? {
+    package func proxy() throws(ConfigError) -> NamedProxy? {
         guard config.file.isEmpty else { return try fileProxy() }
         switch config.setting {
         case .environment: return fromEnvironment

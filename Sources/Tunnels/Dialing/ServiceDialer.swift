@@ -1,11 +1,11 @@
 // From a service's configured address to what connects to it.
 
-internal import PikoConfig
-internal import PikoReactor
+package import PikoConfig
+package import PikoReactor
 
 extension Dialer {
     /// Connections to a listener's service.
-    convenience init(loop: Loop, resolver: Resolver, to service: ServiceAddress) {
+    package convenience init(loop: Loop, resolver: Resolver, to service: ServiceAddress) {
         if let socket = service.unixSocket {
             self.init(loop: loop, resolver: resolver, socket: socket)
         } else {

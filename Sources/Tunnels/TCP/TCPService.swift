@@ -4,29 +4,31 @@
 
 internal import PikoBase
 internal import PikoMemory
-internal import PikoReactor
-internal import PikoTelemetry
+package import PikoReactor
+package import PikoTelemetry
 internal import PikoTransport
-internal import PikoWire
+package import PikoWire
 
 /// How a TCP listener reaches its service.
-struct TCPServiceSettings {
+package struct TCPServiceSettings {
     /// To connect.
-    var timeout: Duration = .seconds(10)
+    package var timeout: Duration = .seconds(10)
     /// The header that the service gets in front of a connection's bytes; nil: none.
-    var proxyProtocol: ProxyVersion?
-    var accessLog = AccessLogSettings()
+    package var proxyProtocol: ProxyVersion?
+    package var accessLog = AccessLogSettings()
+
+    package init() {}
 }
 
 /// Serves the streams of a TCP listener.
-final class TCPService: TunnelService {
+package final class TCPService: TunnelService {
     fileprivate let endpoint: String
     fileprivate let loop: Loop
     fileprivate let dialer: Dialer
     fileprivate private(set) var settings: TCPServiceSettings
     fileprivate let logger: Logger
 
-    init(endpoint: String, loop: Loop, dialer: Dialer, settings: TCPServiceSettings, logger: Logger) {
+    package init(endpoint: String, loop: Loop, dialer: Dialer, settings: TCPServiceSettings, logger: Logger) {
         self.endpoint = endpoint
         self.loop = loop
         self.dialer = dialer
@@ -35,11 +37,11 @@ final class TCPService: TunnelService {
     }
 
     override var needsClients: Bool { true }
-    override var saysUnreached: Bool { true }
+    package override var saysUnreached: Bool { true }
 
-    override func change(_ accessLog: AccessLogSettings) { settings.accessLog = accessLog }
+    package override func change(_ accessLog: AccessLogSettings) { settings.accessLog = accessLog }
 
-    override func serve(_ stream: consuming IncomingStream) {
+    package override func serve(_ stream: consuming IncomingStream) {
         TCPConnection(self, stream).start()
     }
 }

@@ -2,19 +2,20 @@
 // within one time limit. The agent's sessions and data connections and the connections of `forward` are made here.
 
 internal import PikoBase
-internal import PikoConfig
-internal import PikoReactor
-internal import PikoTransport
+package import PikoConfig
+package import PikoReactor
+package import PikoTransport
+internal import PikoWire
 
 /// Why there is no connection to the server.
-struct ConnectError: Error, CustomStringConvertible {
+package struct ConnectError: Error, CustomStringConvertible {
     /// The status of the answer, when there was one.
-    var status: Int?
-    var description: String
+    package var status: Int?
+    package var description: String
 }
 
 /// What is asked of the server.
-struct ConnectTarget {
+package struct ConnectTarget {
     /// Below the path of the server's URL.
     var path: String
     /// Further fields, each `Name: value`.
@@ -27,23 +28,30 @@ struct ConnectTarget {
     /// The time for the attempt, if it is to have less than the connector gives it.
     var timeMax: Duration?
 
-    init(_ path: String) { self.path = path }
+    package init(_ path: String) { self.path = path }
+
+    /// A client's TCP connection to an endpoint, through the proxy port.
+    package init(endpoint: String, transport: TransportChoice) {
+        path = "/_piko/v1/tcp/\(endpoint)"
+        if transport != .mux { raw = Direct.rawProtocol }
+        offersWebSocket = transport != .direct
+    }
 }
 
 /// A connection to the server after the upgrade.
-struct ServerConnection {
-    let upgraded: Upgraded
+package struct ServerConnection {
+    package let upgraded: Upgraded
     /// The other end as the socket has it: the server or the proxy.
-    let peer: SocketAddress?
+    package let peer: SocketAddress?
     /// The address that it came from.
-    let local: SocketAddress?
+    package let local: SocketAddress?
     /// The "host:port" of the proxy; nil: the peer is the server.
-    let proxy: String?
+    package let proxy: String?
 }
 
 extension TokenConfig {
     /// The token, from its file if it is in one; empty: there is none.
-    func read() throws(ConfigError) -> String {
+    package func read() throws(ConfigError) -> String {
         guard !file.isEmpty else { return token }
         let text = try SecretFile.read(file, "connect.token_file", FileContents.read)
         if let refusal = TokenRule.token(text) { throw ConfigError("connect.token_file: \(file): \(refusal)") }
@@ -52,7 +60,7 @@ extension TokenConfig {
 }
 
 /// Makes connections to one server.
-final class ServerConnector {
+package final class ServerConnector {
     fileprivate let loop: Loop
     private let resolver: Resolver
     private let dialer: Dialer
@@ -60,20 +68,20 @@ final class ServerConnector {
     private var proxyDialer: Dialer?
     fileprivate let url: ServerURL
     /// From the first look-up to the 101.
-    var timeout: Duration
+    package var timeout: Duration
     /// The time between two pings on a session, which keep its connection alive.
-    var keepAlive = Duration.seconds(30)
+    package var keepAlive = Duration.seconds(30)
     /// Of its connections; empty: the system's.
-    var congestionControl = ""
+    package var congestionControl = ""
     /// Called when it can't be chosen.
     var congestionControlFailed: (SystemError) -> Void = { _ in }
-    var token: TokenConfig
+    package var token: TokenConfig
     /// For connections to come.
-    var route: ProxyRoute
+    package var route: ProxyRoute
     /// nil: without TLS.
     fileprivate private(set) var tls: TLSTarget?
 
-    init(
+    package init(
         loop: Loop, resolver: Resolver, url: ServerURL, timeout: Duration, token: TokenConfig = TokenConfig(), route: ProxyRoute = ProxyRoute(),
         tls: TLSTarget? = nil
     ) {
@@ -91,7 +99,7 @@ final class ServerConnector {
     fileprivate private(set) var ready: ReadyConnection?
 
     /// From now on a connection is kept ready for whoever comes next.
-    func keepReady() {
+    package func keepReady() {
         ready = ReadyConnection(loop) { [unowned self] completion in
             guard let (dialer, tunnel) = try? way() else { return nil }
             return ChannelDial(dialer, tunnel: tunnel, tls: tls, timeout: timeout, prepare: { [self] in prepare($0) }, completion: completion)
@@ -99,16 +107,16 @@ final class ServerConnector {
     }
 
     /// No more connections are kept ready.
-    func close() {
+    package func close() {
         ready?.close()
         ready = nil
     }
 
     /// The server's address as configured, for logs.
-    var target: String { dialer.target }
+    package var target: String { dialer.target }
 
     /// What was read from the files of TLS again is for connections to come.
-    func use(_ tls: TLSTarget?) { self.tls = tls }
+    package func use(_ tls: TLSTarget?) { self.tls = tls }
 
     /// The dialer of a new connection, and what is asked of the proxy when it leads to one.
     fileprivate func way() throws(ConfigError) -> (Dialer, ProxyTunnel?) {
@@ -142,7 +150,7 @@ final class ServerConnector {
     }
 
     /// Connects and upgrades. `completion` runs once, later, unless the attempt is cancelled.
-    func connect(
+    package func connect(
         _ target: ConnectTarget, completion: @escaping (Result<ServerConnection, ConnectError>) -> Void
     ) -> ConnectAttempt {
         ConnectAttempt(connector: self, target: target, completion: completion)
@@ -150,7 +158,7 @@ final class ServerConnector {
 }
 
 /// One attempt to connect to the server.
-final class ConnectAttempt {
+package final class ConnectAttempt {
     private let connector: ServerConnector
     private let target: ConnectTarget
     private let deadline: Instant
@@ -218,7 +226,7 @@ final class ConnectAttempt {
     }
 
     /// Gives up: no completion follows.
-    func cancel() {
+    package func cancel() {
         completion = nil
         dial?.cancel()
         upgrade?.cancel()

@@ -1,0 +1,15 @@
+// What a tunnel reports to its owner.
+
+/// A change in one tunnel. `server` is the configured "host:port".
+package enum TunnelEvent {
+    /// An attempt to connect has started.
+    case connecting(server: String)
+    /// The server accepted the tunnel. `publicURL` is its `x-piko-public-url` header.
+    case connected(server: String, isDirect: Bool, publicURL: String?)
+    /// The attempt failed and another will follow. The error has no status if the server did not answer.
+    case refused(server: String, ConnectError)
+    /// The server asked the tunnel to move. The tunnel keeps serving until its replacement is connected.
+    case draining(server: String)
+    /// The connection ended, and the tunnel will reconnect.
+    case lost(server: String, reason: String)
+}

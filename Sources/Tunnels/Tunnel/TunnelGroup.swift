@@ -1,0 +1,77 @@
+// The tunnels of one listener: one for each degree of redundancy, each at a different server.
+
+internal import PikoBase
+package import PikoConfig
+internal import PikoReactor
+
+/// Offers one endpoint through one or more tunnels.
+package final class TunnelGroup {
+    package private(set) var tunnels: [TunnelListener] = []
+    /// Called once, when the last tunnel has ended. That can happen inside `stop` or `abandon`.
+    package var finished: () -> Void = {}
+    private var tunnelsLeft: Int
+    private var places: ServerPlaces
+
+    package init(
+        endpoint: String, service: TunnelService, servers: [ServerConnector], connect: AgentConfig.Connect, context: TunnelContext,
+        metrics: ConnectionMetrics? = nil
+    ) {
+        places = ServerPlaces(servers: servers.count, tunnels: connect.redundancy, first: Int(Random.number() & 0xffff))
+        tunnelsLeft = connect.redundancy
+        for (number, place) in places.places.enumerated() {
+            let tunnel: TunnelListener = TunnelListener(
+                endpoint: endpoint, loop: context.loop, connector: servers[place], service: service, logger: context.logger,
+                transport: connect.transport, keepAlive: connect.keepAlive
+            ) { [unowned self] in tunnelEnded() }
+            tunnel.gauge.metrics = metrics
+            tunnel.serverCount = servers.count - connect.redundancy + 1
+            if servers.count > 1 { tunnel.chooseServer = { [unowned self] step in take(step, tunnel: number).map { servers[$0] } } }
+            tunnels.append(tunnel)
+        }
+    }
+
+    /// Whether clients can reach the service now.
+    package var isConnected: Bool { tunnels.contains(where: \.isConnected) }
+
+    /// Sends the events of all tunnels to `report`.
+    package func observe(_ report: @escaping (TunnelEvent) -> Void) { for tunnel in tunnels { tunnel.report = report } }
+
+    /// Connects, and reconnects until stopped.
+    package func start() { for tunnel in tunnels { tunnel.start() } }
+
+    /// Sends go-away and ends when the open streams are done.
+    package func stop() { for tunnel in tunnels { tunnel.stop() } }
+
+    /// Ends at once and cuts the open streams.
+    package func abandon() { for tunnel in tunnels { tunnel.abandon() } }
+
+    /// Reconnects the tunnels whose source address has changed.
+    package static func networkChanged(_ groups: [TunnelGroup]) {
+        // Most tunnels go to the same server, so each route is looked up once.
+        var known: [String: IPAddress?] = [:]
+        func source(_ peer: SocketAddress) -> IPAddress? {
+            let name: String = peer.description
+            if let found = known[name] { return found }
+            let found: IPAddress? = SocketAddress.source(towards: peer)
+            known[name] = .some(found)
+            return found
+        }
+        for group in groups { for tunnel in group.tunnels { tunnel.networkChanged(source) } }
+    }
+
+    /// Returns the server that the tunnel asks next, or nil if that doesn't change.
+    private func take(_ step: ServerStep, tunnel: Int) -> Int? {
+        switch step {
+        case .next: return places.move(tunnel)
+        case .back: return places.goBack(tunnel)
+        case .took: places.hold(tunnel)
+        case .lost: places.release(tunnel)
+        }
+        return nil
+    }
+
+    private func tunnelEnded() {
+        tunnelsLeft -= 1
+        if tunnelsLeft == 0 { finished() }
+    }
+}

@@ -1,0 +1,67 @@
+// What all tunnels and connections on one event loop share, in the agent and in the Swift library.
+
+internal import PikoBase
+package import PikoConfig
+package import PikoCrypto
+package import PikoReactor
+package import PikoTelemetry
+package import PikoTransport
+
+/// An event loop with its log, resolver and TLS engine.
+package final class TunnelContext {
+    package let loop: Loop
+    package let logger: Logger
+    package let resolver: Resolver
+    package let secure: TLSEngine
+
+    package init(loop: Loop, logger: Logger) {
+        self.loop = loop
+        self.logger = logger
+        resolver = Resolver(loop)
+        secure = TLSEngine(loop)
+    }
+
+    /// TLS towards the host, or nil without a TLS context.
+    package func target(_ context: TLSContext?, host: String) -> TLSTarget? {
+        context.map { TLSTarget(engine: secure, context: $0, name: host) }
+    }
+
+    /// One connector for each configured server, in order.
+    package func connectors(_ connect: AgentConfig.Connect, _ credentials: AgentCredentials) -> [ServerConnector] {
+        zip(connect.servers, credentials.routes).map { url, route in
+            let connector: ServerConnector = ServerConnector(
+                loop: loop, resolver: resolver, url: url, timeout: connect.timeout, token: connect.token, route: route,
+                tls: target(url.isSecure ? credentials.server : nil, host: url.host))
+            connector.keepAlive = connect.keepAlive
+            connector.congestionControl = connect.congestionControl
+            connector.congestionControlFailed = { [logger, unowned connector] error in
+                logger.error(.client, "connect.congestion_control can't be chosen; connections have the system's") {
+                    $0.field("err", error.description)
+                    $0.field("hint", CongestionControl.hint(for: error, connector.congestionControl))
+                }
+                // Once is enough.
+                connector.congestionControl = ""
+            }
+            return connector
+        }
+    }
+
+    /// Runs the stopped loop until closed connections have sent their queued bytes, for `limit` at most.
+    package func sendRest(within limit: Duration) {
+        let deadline: Instant = SystemClock.now + limit
+        while loop.counters.handlesLingering > 0 || secure.counters.closing > 0, SystemClock.now < deadline {
+            loop.runTurn(until: min(deadline, SystemClock.now + .milliseconds(10)))
+        }
+    }
+}
+
+extension BackendChoice {
+    /// The backend that a configuration names.
+    package init(_ backend: IOBackend) {
+        switch backend {
+        case .auto: self = .auto
+        case .ioUring: self = .ioUring
+        case .epoll: self = .epoll
+        }
+    }
+}
