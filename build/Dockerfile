@@ -1,5 +1,5 @@
 # The image of Piko: `piko` and the programs that it becomes, and nothing else that could be executed. docs/containers.md says how it is
-# built, run and checked, docs/decisions/013-an-image-of-nothing-else.md why it is so; script/check-image builds and checks it.
+# built, run and checked, docs/dev/decisions/013-an-image-of-nothing-else.md why it is so; script/check-image builds and checks it.
 #
 #   docker build -f build/Dockerfile -t piko .                              the image
 #   docker build -f build/Dockerfile -t piko-demo-service --target demo-service .
@@ -20,7 +20,7 @@ COPY Package.swift ./
 COPY Tests Tests
 COPY Sources Sources
 # What was compiled is kept between builds, so that a change compiles what depends on it. Lines of source go into /symbols; names of
-# functions stay in the programs: without them perf on a slow node shows numbers (docs/profiling.md). They are a third of the size.
+# functions stay in the programs: without them perf on a slow node shows numbers (docs/tuning.md). They are a third of the size.
 RUN --mount=type=cache,target=/src/.build,sharing=locked \
     mkdir -p /programs /demo /symbols \
     && for program in piko piko-supervisor piko-worker piko-agent piko-demo-service; do \

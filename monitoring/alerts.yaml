@@ -14,7 +14,7 @@ groups:
           summary: "{{ $labels.instance }} does not answer"
           description: "The admin port of {{ $labels.instance }} has not answered for two minutes."
           action: "Look whether the process runs (`piko server info` on its machine) and what its log said last. Other nodes of the cluster serve what agents they have."
-          document: "docs/running-a-cluster.md#leaving-draining-dying"
+          document: "docs/running-a-cluster.md#removing-a-node"
       - alert: PikoNodeNotReady
         expr: piko_workers_ready == 0
         for: 1m
@@ -23,7 +23,7 @@ groups:
           summary: "No worker of {{ $labels.instance }} serves"
           description: "{{ $labels.instance }} answers, but for a minute none of its workers has been ready."
           action: "See why workers end: `piko_worker_restarts_total`, `piko_worker_start_failures_total`, and the log's lines at level error."
-          document: "docs/security.md#stacks"
+          document: "docs/security.md#stack-traces"
       - alert: PikoNodeDrains
         expr: max by (job) (piko_cluster_nodes{status="draining"}) > 0
         for: 30m
@@ -58,7 +58,7 @@ groups:
           summary: "A worker of {{ $labels.instance }} ended by itself"
           description: "{{ $value | humanize }} workers were replaced within a quarter of an hour. Their connections were lost."
           action: "The log has the stack of a worker that crashed (`stack of a worker`): report it. Signal 9 without a stack is the kernel, short of memory."
-          document: "docs/security.md#stacks"
+          document: "docs/security.md#stack-traces"
       - alert: PikoWorkersCannotStart
         expr: increase(piko_worker_start_failures_total[5m]) > 0
         for: 5m
@@ -105,7 +105,7 @@ groups:
           summary: "Event loops of {{ $labels.instance }} keep everything waiting for {{ $value | humanizeDuration }}"
           description: "One in a hundred turns of the event loops takes longer than 50 ms; all connections of the worker wait meanwhile."
           action: "`/debug/loops` says which worker. Is the machine too busy (steal, other processes)? If not, profile the worker."
-          document: "docs/profiling.md#reading-the-loops-lag"
+          document: "docs/tuning.md#event-loop-lag"
       - alert: PikoLogLinesDropped
         expr: increase(piko_log_lines_dropped_total[5m]) > 0
         for: 5m
@@ -122,7 +122,7 @@ groups:
           summary: "Processes of {{ $labels.instance }} refuse each other's messages"
           description: "{{ $value | humanize }} messages within a quarter of an hour. That is a fault of the program, or of an upgrade between versions that don't fit."
           action: "Report it with the log around it."
-          document: "docs/protocol-control.md#message"
+          document: "docs/dev/protocol-control.md#message"
       - alert: PikoPipesShort
         expr: rate(piko_pump_pipe_shortages_total[5m]) > 0
         for: 15m
@@ -131,7 +131,7 @@ groups:
           summary: "{{ $labels.instance }} copies bytes for want of pipes"
           description: "{{ $value | humanize }} flows a second could have no pipe, so that their bytes are copied, which costs processor time."
           action: "Raise /proc/sys/fs/pipe-user-pages-soft, or the limit of descriptors."
-          document: "docs/profiling.md#slabs-and-pools"
+          document: "docs/tuning.md#slabs-and-pools"
 
   - name: piko requests
     rules:
@@ -154,7 +154,7 @@ groups:
           summary: "{{ $value | humanizePercentage }} of the requests of {{ $labels.job }} fail"
           description: "They are answered with a status of 500 or more: by services, or because of agents or nodes."
           action: "The dashboard of the proxy has them by cause and by endpoint. 502 and 504 are of the tunnel, others are the services' own."
-          document: "docs/protocol.md#a-request"
+          document: "docs/troubleshooting.md#symptoms"
       - alert: PikoUpstreamsFail
         expr: sum by (job, instance) (rate(piko_proxy_request_upstream_errors_total[5m]) + rate(piko_proxy_request_timeouts_total[5m])) > 1
         for: 5m
@@ -172,7 +172,7 @@ groups:
           summary: "p99 of the requests of {{ $labels.job }} is {{ $value | humanizeDuration }}"
           description: "Latency is counted to the end of the answer: where long downloads or event streams are served, raise the threshold."
           action: "Compare it with the time to first byte and with the endpoints' mean times (dashboard of the proxy), then with the loops' turns."
-          document: "docs/profiling.md#where-the-time-goes"
+          document: "docs/tuning.md#profiling"
       - alert: PikoConnectionsRefused
         expr: sum by (job, instance, reason) (rate(piko_connections_refused_total[5m])) > 1
         for: 5m
@@ -208,7 +208,7 @@ groups:
           summary: "{{ $labels.instance }} refuses many tokens"
           description: "{{ $value | humanize }} requests a second have no token that permits them: keys that were changed, tokens that are over, or somebody who tries."
           action: "At `log.level: debug` the log says why. Compare keys and clocks with who issues them."
-          document: "docs/tokens.md#what-a-client-is-told"
+          document: "docs/tokens.md#error-responses"
       - alert: PikoHandshakesFail
         expr: >-
           rate(piko_tls_handshakes_failed_total[5m]) > 1
@@ -219,7 +219,7 @@ groups:
           summary: "TLS handshakes of {{ $labels.instance }} fail"
           description: "{{ $value | humanize }} a second, and more than a fifth of all: a certificate that is over or not trusted, or clients that speak no TLS 1.2."
           action: "At `log.level: debug` the log says why. See until when the certificates are good."
-          document: "docs/tls.md#on-a-servers-ports"
+          document: "docs/tls.md#server-ports"
       - alert: PikoTunnelsBreakTheProtocol
         expr: rate(piko_upstreams_protocol_errors_total[5m]) > 0.1
         for: 10m
@@ -240,7 +240,7 @@ groups:
           summary: "{{ $value }} nodes of {{ $labels.job }} can't be reached"
           description: "At least one node can't reach them. After a minute they are forgotten, and this ends; PikoNodeDown or PikoNodesDisagree go on."
           action: "`piko server status cluster nodes --status unreachable` says which. Look at the machine and at the network (UDP and TCP of the gossip port)."
-          document: "docs/running-a-cluster.md#leaving-draining-dying"
+          document: "docs/running-a-cluster.md#removing-a-node"
       - alert: PikoNodesDisagree
         expr: max by (job) (piko_cluster_nodes{status="active"}) != min by (job) (piko_cluster_nodes{status="active"})
         for: 3m
@@ -306,7 +306,7 @@ groups:
           summary: "Agents of {{ $labels.job }} are gone"
           description: "{{ $value }} tunnels are connected, more than 30 % fewer than a quarter of an hour ago."
           action: "Agents come back by themselves. Can they reach the upstream port (load balancer, certificate, token)? Their logs say what refuses them."
-          document: "docs/agent.md#connecting-and-connecting-again"
+          document: "docs/agent.md#reconnecting"
       - alert: PikoAgentDown
         expr: up{job="piko-agent"} == 0
         for: 5m

@@ -325,7 +325,7 @@ NODE = dashboard("node", "Piko: node", "The processes of a node: workers, event 
               per_instance(("piko_control_errors_total", "messages refused"), ("piko_log_lines_dropped_total", "log lines dropped")), "ops", limits=ANY),
     ]),
     ("Event loops", [
-        Panel("Turns", "How long a turn kept everything else waiting (docs/profiling.md).", quantiles("piko_loop_turn_seconds"), "s", limits=((0.05, "red"),)),
+        Panel("Turns", "How long a turn kept everything else waiting (docs/tuning.md).", quantiles("piko_loop_turn_seconds"), "s", limits=((0.05, "red"),)),
         Panel("Busy", "Share of the time that the loops spend in turns; all workers together.",
               [(f"{rate('piko_loop_turn_seconds_sum')} / {of('piko_workers_ready')}", "{{instance}}")], "percentunit", limits=((0.8, "red"),)),
         Panel("Turns, events, system calls", "Events per turn rise with the load, system calls per event fall.",

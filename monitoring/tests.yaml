@@ -18,7 +18,7 @@ tests:
               summary: "a:8002 does not answer"
               description: "The admin port of a:8002 has not answered for two minutes."
               action: "Look whether the process runs (`piko server info` on its machine) and what its log said last. Other nodes of the cluster serve what agents they have."
-              document: "docs/running-a-cluster.md#leaving-draining-dying"
+              document: "docs/running-a-cluster.md#removing-a-node"
 
   - name: a cluster that is split
     interval: 30s
@@ -55,7 +55,7 @@ tests:
               summary: "10% of the requests of piko fail"
               description: "They are answered with a status of 500 or more: by services, or because of agents or nodes."
               action: "The dashboard of the proxy has them by cause and by endpoint. 502 and 504 are of the tunnel, others are the services' own."
-              document: "docs/protocol.md#a-request"
+              document: "docs/troubleshooting.md#symptoms"
 
   - name: turns of 100 ms, and of 1 ms
     interval: 1m
@@ -75,7 +75,7 @@ tests:
               summary: "Event loops of a:8002 keep everything waiting for 95ms"
               description: "One in a hundred turns of the event loops takes longer than 50 ms; all connections of the worker wait meanwhile."
               action: "`/debug/loops` says which worker. Is the machine too busy (steal, other processes)? If not, profile the worker."
-              document: "docs/profiling.md#reading-the-loops-lag"
+              document: "docs/tuning.md#event-loop-lag"
 
   - name: a worker that crashes
     interval: 1m
@@ -91,7 +91,7 @@ tests:
               summary: "A worker of a:8002 ended by itself"
               description: "1 workers were replaced within a quarter of an hour. Their connections were lost."
               action: "The log has the stack of a worker that crashed (`stack of a worker`): report it. Signal 9 without a stack is the kernel, short of memory."
-              document: "docs/security.md#stacks"
+              document: "docs/security.md#stack-traces"
       - {eval_time: 35m, alertname: PikoWorkerRestarts, exp_alerts: []}
 
   - name: a worker with connections for nine tenths of its descriptors
@@ -127,7 +127,7 @@ tests:
               summary: "Agents of piko are gone"
               description: "10 tunnels are connected, more than 30 % fewer than a quarter of an hour ago."
               action: "Agents come back by themselves. Can they reach the upstream port (load balancer, certificate, token)? Their logs say what refuses them."
-              document: "docs/agent.md#connecting-and-connecting-again"
+              document: "docs/agent.md#reconnecting"
 
   - name: gossip with a wrong signature
     interval: 1m

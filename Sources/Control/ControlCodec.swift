@@ -1,4 +1,4 @@
-// Control messages to bytes; ControlDecoder.swift has the way back. docs/protocol-control.md is the specification;
+// Control messages to bytes; ControlDecoder.swift has the way back. docs/dev/protocol-control.md is the specification;
 // Tests/Golden/control holds recorded bytes of each message.
 
 import PikoBase

@@ -1,5 +1,5 @@
 // The messages between the supervisor and its workers, and between sibling workers: one message a SOCK_SEQPACKET
-// datagram, with descriptors beside it where the type says so. docs/protocol-control.md specifies the bytes.
+// datagram, with descriptors beside it where the type says so. docs/dev/protocol-control.md specifies the bytes.
 //
 // Why values and not views: all messages but `accepted` and `move` are rare, and those two cost one allocation a message,
 // not one a connection: `accepted` carries up to 64 connections.

@@ -1,5 +1,5 @@
 // What is around every packet and stream message: from which life of a node to which, of which cluster, its number, and the
-// proof that a holder of the cluster's key made it. docs/cluster.md is the specification.
+// proof that a holder of the cluster's key made it. docs/dev/gossip.md is the specification.
 //
 // A node's life is a random number of 64 bits, drawn when it starts. As every message names the life that it is for, what was
 // recorded before a node started again is not for it, whatever clocks say. The one exception is `hello`, for whoever has an

@@ -1,6 +1,6 @@
 // The cluster's gossip as one deterministic machine: who is there, what each node has, who is to be avoided.
 //
-// How it works is told in docs/cluster.md; in short: each interval a node pings another one, in turn, with the hash of what
+// How it works is told in docs/dev/gossip.md; in short: each interval a node pings another one, in turn, with the hash of what
 // it knows and the news; the other answers with its hash and its news. Where hashes differ they compare further, bucket by
 // bucket and life by life, and send what the other lacks, on a stream where it is much. Who does not answer, not to
 // others who are asked either, is suspected, and is held dead when nothing was heard of it for a while longer.

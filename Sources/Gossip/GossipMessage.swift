@@ -1,4 +1,4 @@
-// The body of a message: parts, each behind a byte that says what it is. docs/cluster.md is the specification.
+// The body of a message: parts, each behind a byte that says what it is. docs/dev/gossip.md is the specification.
 //
 // A body is read completely before anything of it is done, so a malformed one changes nothing. The reader trusts no count: it
 // takes memory for what is there, not for what is announced.

@@ -1,4 +1,4 @@
-// The smallest parts of gossip on the wire: numbers and texts. docs/cluster.md is the specification.
+// The smallest parts of gossip on the wire: numbers and texts. docs/dev/gossip.md is the specification.
 //
 // Numbers of fixed width are little-endian. A varint has seven bits a byte, the lowest first, and no more bytes than it needs,
 // so that there is one way only to write a number. A text is its length in bytes as a varint, and UTF-8.

@@ -1,4 +1,4 @@
-// The attacks of docs/tokens.md on the form, the keys and the signature of a token; each test has its number in its name.
+// The attacks of docs/dev/attacks.md on the form, the keys and the signature of a token; each test has its number in its name.
 
 import PikoCrypto
 import Testing

@@ -1,4 +1,4 @@
-// Row 23 of the attacks of docs/tokens.md: what becomes of which claim. The tables there and here are the same.
+// Row 23 of the attacks of docs/dev/attacks.md: what becomes of which claim. The tables there and here are the same.
 
 import Testing
 

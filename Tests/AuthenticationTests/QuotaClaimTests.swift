@@ -1,4 +1,4 @@
-// `piko.limits`, with row 23 of the attacks of docs/tokens.md: what becomes of which value; and whom a token's use is counted for.
+// `piko.limits`, with row 23 of the attacks of docs/dev/attacks.md: what becomes of which value; and whom a token's use is counted for.
 
 import PikoBase
 import Testing

@@ -1,4 +1,4 @@
-// Measurements on simulated clusters, for the table in docs/cluster.md: one function each, which prints a row. Sizes are payloads of
+// Measurements on simulated clusters, for the table in docs/dev/gossip.md: one function each, which prints a row. Sizes are payloads of
 // UDP and of streams, as the machine makes them, envelopes with proofs included.
 
 import PikoBase

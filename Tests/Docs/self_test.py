@@ -84,10 +84,10 @@ class Documents(unittest.TestCase):
             taken.add(anchor)
 
     def test_links(self):
-        text = "# A `b`\n[a](x.txt#c) [over\nlines](o.txt) ![p](y.png) `[no](z.txt)` and `docs/README.md`\n```sh\n[no](q.txt)\n```\n"
+        text = "# A `b`\n[a](x.txt#c) [over\nlines](o.txt) ![p](y.png) `[no](z.txt)` and `README.md`\n```sh\n[no](q.txt)\n```\n"
         document = markdown.read("-", text)
         self.assertEqual(document.links, [(2, "x.txt#c", False), (2, "o.txt", False), (3, "y.png", True)])
-        self.assertEqual(document.names, [(3, "docs/README.md")])
+        self.assertEqual(document.names, [(3, "README.md")])
         self.assertEqual(document.anchors, {"a-b"})
 
     def test_outputs(self):

@@ -1,4 +1,4 @@
-// Simulated clusters from the command line: many seeds, or the figures of docs/cluster.md.
+// Simulated clusters from the command line: many seeds, or the figures of docs/dev/gossip.md.
 //
 //   Simulate seeds FIRST COUNT [long]                runs so many random lives of small clusters; names the seeds that fail
 //   Simulate dissemination NODES TRIALS [LOSS]       LOSS: packets in a thousand

@@ -214,7 +214,7 @@ def test_defect_9_a_client_cannot_pass_for_a_node(clusters, tunnel, endpoint, ho
 
 
 def proof(endpoint, method="GET", target="/", age=0, key=KEYS[1], node="n2"):
-    """The field with which a node proves itself, by docs/protocol.md."""
+    """The field with which a node proves itself, by docs/dev/protocol.md."""
     now = int(time.time()) - age
     text = "\n".join(["piko node request 1", node, str(now), method, target, "", endpoint])
     return ("x-piko-node", f"{node}; t={now}; mac={hmac.new(key.encode(), text.encode(), hashlib.sha256).hexdigest()}")

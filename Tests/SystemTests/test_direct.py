@@ -1,4 +1,4 @@
-"""The direct transport (docs/protocol-direct.md): our server against an independent agent, our agent against an independent
+"""The direct transport (docs/dev/protocol-direct.md): our server against an independent agent, our agent against an independent
 server. That everything else works over it as well is seen by the other tests, which run with `transport` direct, too."""
 
 import asyncio

@@ -1,5 +1,5 @@
 """Rows of the security table that no other file has: one name for routing and all else, credentials, slow peers, dead peers,
-compression, the admin port's reach, bounds of memory, descriptors between processes. docs/security.md has the table."""
+compression, the admin port's reach, bounds of memory, descriptors between processes. docs/dev/attacks.md has the table."""
 
 import gzip
 import json

@@ -1,6 +1,6 @@
 """TLS on the ports, from agents and forward to the server, to services, between nodes; with Python's ssl as the other end.
 
-Certificates are made by the openssl command once for all tests. Row numbers are those of docs/security.md.
+Certificates are made by the openssl command once for all tests. Row numbers are those of docs/dev/attacks.md.
 """
 
 import json

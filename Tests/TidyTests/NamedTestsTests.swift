@@ -5,7 +5,7 @@ import Testing
 
 @Suite struct NamedTestsTests {
     /// The documents, and how many tests each names at least.
-    static let documents = [("docs/security.md", 50), ("docs/limits.md", 25)]
+    static let documents = [("docs/dev/attacks.md", 50), ("docs/dev/limit-tests.md", 25)]
 
     /// Every function of every test.
     static let functions: Set<Substring> = {

@@ -1,4 +1,4 @@
-// The words of the direct transport: preamble, credential, offer, pool limits. docs/protocol-direct.md.
+// The words of the direct transport: preamble, credential, offer, pool limits. docs/dev/protocol-direct.md.
 
 import PikoBase
 import PikoMemory

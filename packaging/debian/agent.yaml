@@ -7,7 +7,7 @@
 # and after a later change: systemctl reload piko-agent. Files with tokens or keys belong to root and the group piko-agent, with mode 0640.
 #
 # On a device that nobody can walk to, the agent can start from a copy of the last file that worked when this one can't be used:
-# edge.md in /usr/share/doc/piko-agent/docs, under "A configuration that went wrong".
+# edge.md in /usr/share/doc/piko-agent/docs, under "Configuration rollback".
 
 connect:
   # The server's upstream port.

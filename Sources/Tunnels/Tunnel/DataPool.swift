@@ -1,5 +1,5 @@
 // The data connections of one listener: opens them as `DataPoolMachine` says, with the credential that the session's 101
-// brought, and lets them serve. docs/protocol-direct.md specifies what goes over the wire.
+// brought, and lets them serve. docs/dev/protocol-direct.md specifies what goes over the wire.
 
 internal import PikoBase
 internal import PikoReactor

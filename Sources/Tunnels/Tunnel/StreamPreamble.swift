@@ -1,4 +1,4 @@
-// A stream of a session that begins with who its client is, because the listener asked for that (docs/protocol-direct.md): reads it,
+// A stream of a session that begins with who its client is, because the listener asked for that (docs/dev/protocol-direct.md): reads it,
 // and then gives the stream to the service.
 
 internal import PikoMemory

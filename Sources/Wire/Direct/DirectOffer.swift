@@ -1,4 +1,4 @@
-// The words of the `direct` transport in HTTP heads: what an agent offers, what a server grants. docs/protocol-direct.md
+// The words of the `direct` transport in HTTP heads: what an agent offers, what a server grants. docs/dev/protocol-direct.md
 // specifies them.
 
 public import PikoMemory

@@ -1,4 +1,4 @@
-// The first bytes of a stream on a data connection of the `direct` transport: who the client is. docs/protocol-direct.md
+// The first bytes of a stream on a data connection of the `direct` transport: who the client is. docs/dev/protocol-direct.md
 // specifies them. After them nothing is framed.
 //
 //     0   magic "PIKO"          4   version 1           5   flags          6   zero, 2 bytes

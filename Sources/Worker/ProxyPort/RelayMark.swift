@@ -1,5 +1,5 @@
 // How a client's connection moves between the workers of a node: the number that goes along with it says how often it has moved, or that
-// it is no client's but a relay of another worker. docs/protocol-control.md has the numbers.
+// it is no client's but a relay of another worker. docs/dev/protocol-control.md has the numbers.
 
 /// What `moves` of a connection says.
 enum RelayMark {

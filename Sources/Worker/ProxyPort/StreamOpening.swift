@@ -1,4 +1,4 @@
-// A stream to a TCP service, until its agent has said whether it reached the service (docs/protocol-direct.md). Nothing of the client has
+// A stream to a TCP service, until its agent says whether it reached the service (docs/dev/protocol-direct.md). Nothing of the client has
 // been sent yet, so that another agent can have it.
 
 import PikoMemory

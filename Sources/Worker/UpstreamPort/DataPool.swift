@@ -1,5 +1,5 @@
 // The data connections of one endpoint at this worker: each is one TCP connection that an agent opened ahead of its use, and
-// carries one raw stream, or one HTTP exchange after another. docs/protocol-direct.md says how they come about.
+// carries one raw stream, or one HTTP exchange after another. docs/dev/protocol-direct.md says how they come about.
 //
 // Each agent's are a group, and the groups take turns, so that agents share the load. Of a group, whichever was used last is
 // taken next, so that those that are not needed age and are closed. All of them together are one entry in the node's routing

@@ -1,4 +1,4 @@
-"""The direct transport, both sides, from docs/protocol-direct.md: data connections beside a session, and raw connections."""
+"""The direct transport, both sides, from docs/dev/protocol-direct.md: data connections beside a session, and raw connections."""
 
 import asyncio
 import ipaddress
