@@ -6,6 +6,8 @@ public struct ServerConfig: Configuration {
     public struct Proxy: Equatable, Sendable {
         public var bindAddress = BindAddress(host: "", port: 8000)
         public var advertiseAddress = AdvertiseAddress()
+        /// Where clients reach endpoints; "*" stands for the endpoint. Empty: unknown.
+        public var publicURL = ""
         /// The time to the head of a response; zero means no limit.
         public var timeout = Duration.seconds(30)
         /// How long a request waits for an agent to come back; zero means not at all.
@@ -350,6 +352,12 @@ extension ServerConfig.Proxy {
                 "bind_addr", \.bindAddress,
                 "Where clients' requests arrive. Without a host: all addresses, IPv6 and IPv4."),
             Setting("advertise_addr", \.advertiseAddress, AdvertiseAddress.help("proxy.bind_addr")),
+            Setting(
+                "public_url", \.publicURL, placeholder: "URL", check: Rule.publicURL,
+                """
+                The URL at which clients reach endpoints, such as https://*.piko.example.com, where * stands for the endpoint. \
+                Agents show it when they connect. It does not affect routing.
+                """),
             Setting(
                 "timeout", \.timeout, check: Rule.notNegative,
                 """

@@ -11,6 +11,8 @@ public struct TenantConfig: Equatable, Sendable {
     @CopyOnWrite public var proxyAuth = AuthConfig()
     /// What follows the endpoint's label in a host of the tenant's: "acme.example.com".
     public var domains: [String] = []
+    /// Where clients reach its endpoints; "*" stands for the endpoint. Empty: unknown.
+    public var publicURL = ""
     public var limits = Limits()
     /// The addresses that its agents and its clients may have.
     @CopyOnWrite public var access = AccessLists()
@@ -98,6 +100,9 @@ public struct TenantConfig: Equatable, Sendable {
                 Domains whose hosts are the tenant's: with acme.example.com, ENDPOINT.acme.example.com is its ENDPOINT. A request \
                 with x-piko-tenant-id is for the tenant that this names, whatever its host.
                 """),
+            Setting(
+                "public_url", \.publicURL, placeholder: "URL", check: Rule.publicURL,
+                "Like proxy.public_url, for the tenant's endpoints: https://*.acme.example.com."),
         ]
         + Setting.group("limits", \.limits, Limits.settings)
         + Setting.group("auth", \.auth, AuthConfig.settings(hasEndpoints: true, hasTunnels: true))

@@ -28,6 +28,8 @@ final class Tenant {
     let proxyAccess: AddressAccess
     /// Whether agents and clients are refused.
     let isSuspended: Bool
+    /// Where clients reach its endpoints; "*" stands for the endpoint. Empty: unknown.
+    let publicURL: String
     /// In small letters.
     fileprivate let domains: [[UInt8]]
 
@@ -46,6 +48,7 @@ final class Tenant {
         proxy = config.proxyAuth.isEnabled || config.isPublic
             ? PortAuthentication(.proxy, tenant: config.id, config.proxyAuth, subjectKey: subjectKey) : nil
         isSuspended = config.isSuspended
+        publicURL = config.publicURL
         access = AddressAccess(config.access)
         proxyAccess = AddressAccess(config.proxyAccess)
         domains = config.domains.map { Array($0.lowercased().utf8) }
@@ -72,6 +75,8 @@ final class TenantTable {
 
     /// Whether tenants come from a folder. Then there are tenants even if no file is valid at the moment.
     var hasFolder = false
+    /// `proxy.public_url`, for endpoints without a tenant.
+    var publicURL = ""
 
     /// Whether the server has no tenants, so that everything belongs to nobody in particular.
     var isEmpty: Bool { byID.isEmpty && !hasFolder }
