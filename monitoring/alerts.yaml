@@ -153,7 +153,7 @@ groups:
         annotations:
           summary: "{{ $value | humanizePercentage }} of the requests of {{ $labels.job }} fail"
           description: "They are answered with a status of 500 or more: by services, or because of agents or nodes."
-          action: "The dashboard of the proxy has them by cause and by endpoint. 502 and 504 are of the tunnel, others are the services' own."
+          action: "Run `piko server status failures --output table` to see the endpoints and causes."
           document: "docs/troubleshooting.md#symptoms"
       - alert: PikoUpstreamsFail
         expr: sum by (job, instance) (rate(piko_proxy_request_upstream_errors_total[5m]) + rate(piko_proxy_request_timeouts_total[5m])) > 1

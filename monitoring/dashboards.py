@@ -159,7 +159,8 @@ CLUSTER = dashboard("cluster", "Piko: cluster", "The nodes together: who is ther
     ("Between nodes", [
         Panel("Requests sent to other nodes", "Requests whose agent is at another node.", [(rate("piko_upstreams_remote_requests_total"), "{{instance}}")], "reqps"),
         Panel("Requests from other nodes", "And those of them that were declined, because the agent is gone: they are tried elsewhere.",
-              per_instance(("piko_proxy_node_requests_total", "came"), ("piko_proxy_node_requests_declined_total", "declined")), "reqps"),
+              per_instance(("piko_proxy_node_requests_total", "came"), ("piko_proxy_node_requests_declined_total", "declined"),
+                           ("piko_proxy_node_request_errors_total", "failed")), "reqps"),
         Panel("Connections to other nodes", "In use or kept.", [(of("piko_proxy_node_connections"), "{{instance}}")]),
         Panel("Trouble between nodes", "Connections that could not be made, and requests that claimed to come from a node without proof: other keys, or clocks that are "
               "more than 30 s apart.",
@@ -189,7 +190,11 @@ PROXY = dashboard("proxy", "Piko: proxy", "Requests, endpoints, tunnels and byte
         Panel("Size of responses", "Bodies.", quantiles("piko_proxy_response_size_bytes"), "bytes"),
     ]),
     ("Failures", [
-        Panel("Failed requests by cause", "No upstream: nobody serves the endpoint. Upstream: the tunnel or the service broke. Timeout: no answer within `proxy.timeout`. "
+        Panel("Failed requests by cause", "The same causes as in the access log. `piko server status failures` names the endpoints.",
+              [(rate("piko_failures_total", OF_CLIENTS, by="cause") + " > 0", "{{cause}}")], "reqps"),
+        Panel("Rejected agents by cause", "The log line `agent rejected` names the endpoint and the address.",
+              [(rate("piko_failures_total", 'port="upstream"', by="cause") + " > 0", "{{cause}}")], "ops"),
+        Panel("Failed requests by stage", "No upstream: nobody serves the endpoint. Upstream: the tunnel or the service broke. Timeout: no answer within `proxy.timeout`. "
               "Head: malformed or too large. Slow: a body below `min_body_rate`.",
               [(rate(metric, by=""), name) for metric, name in (
                   ("piko_proxy_requests_without_upstream_total", "no upstream"), ("piko_proxy_request_upstream_errors_total", "upstream"),

@@ -54,7 +54,7 @@ tests:
             exp_annotations:
               summary: "10% of the requests of piko fail"
               description: "They are answered with a status of 500 or more: by services, or because of agents or nodes."
-              action: "The dashboard of the proxy has them by cause and by endpoint. 502 and 504 are of the tunnel, others are the services' own."
+              action: "Run `piko server status failures --output table` to see the endpoints and causes."
               document: "docs/troubleshooting.md#symptoms"
 
   - name: turns of 100 ms, and of 1 ms

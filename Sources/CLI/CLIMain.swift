@@ -45,11 +45,11 @@ enum CLIMain {
                 return Output.print(found) ? status : 1
             case .serverStatusUpstreamEndpoints, .serverStatusClusterNodes, .serverStatusClusterNode, .serverStatusGossipNodes,
                 .serverStatusGossipNode, .serverStatusNode, .serverStatusWorkers, .serverStatusUpstreamTunnels,
-                .serverStatusUpstreamTraffic, .serverStatusClusterSummary, .serverStatusEndpoints, .serverUsage:
+                .serverStatusUpstreamTraffic, .serverStatusClusterSummary, .serverStatusEndpoints, .serverStatusFailures, .serverUsage:
                 text = try StatusCommand.run(invocation)
             case .tokenCreate: text = try TokenCommand.create(invocation)
             case .tokenInspect: text = try TokenCommand.inspect(invocation)
-            case .tokenKey: text = try TokenCommand.makeSecret(invocation)
+            case .tokenKey: text = TokenCommand.makeSecret()
             case .testCluster:
                 text = try TestCluster.run(invocation)
             case .completion:
@@ -87,18 +87,18 @@ enum CLIMain {
     /// Executes a program that stands beside this one. Returns only by throwing.
     private static func become(_ program: String, words: [String]) throws(CommandFailure) -> String {
         guard let path = ProgramEnvironment.siblingPath(program) else {
-            throw CommandFailure("piko: can't find out where it runs from (is /proc mounted?), so it can't find \(program)")
+            throw CommandFailure("piko: can't find its own path (is /proc mounted?), so it can't find \(program)")
         }
         do throws(SystemError) {
             try FileContents.checkExecutable(path)
         } catch {
             throw CommandFailure(
-                "piko: \(program) is not here (\(error)); it must stand beside piko\(program == "piko-agent" ? ". On Debian: apt install piko-agent" : "")")
+                "piko: \(program) is missing (\(error)); it must be in the same folder as piko\(program == "piko-agent" ? ". On Debian: apt install piko-agent" : "")")
         }
         // The agent starts itself anew, for an upgrade, by the way that it was started.
         if let own = ProgramEnvironment.startedPath { ProgramEnvironment.set("PIKO_STARTED_AS", own) }
         let failure = ProcessReplacement.execute(path, arguments: [program] + words)
-        throw CommandFailure("piko: \(failure) (\(program) must stand beside piko)")
+        throw CommandFailure("piko: \(failure) (\(program) must be in the same folder as piko)")
     }
 }
 

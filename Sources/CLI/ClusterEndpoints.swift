@@ -1,78 +1,112 @@
 // `piko server status endpoints`: the state of every endpoint, over all nodes of the cluster.
+internal import PikoBase
 internal import PikoConfig
 internal import PikoTelemetry
 
 enum ClusterEndpoints {
-    /// Asks every node, or the one that `--forward` names. Nodes that don't answer are left out: their agents have moved, or will.
-    static func ask(_ config: StatusConfig) throws(CommandFailure) -> JSONValue {
-        if !config.forward.isEmpty { return merge([(config.forward, try StatusCommand.get("/status/endpoints", config))]) }
-        guard let nodes = try StatusCommand.get("/status/cluster/nodes", config).array else {
-            throw CommandFailure("the answer is no list of nodes")
-        }
-        var answers: [(String, JSONValue)] = []
-        var problem: CommandFailure?
-        for node in nodes {
-            guard let name = node["id"]?.string, node["status"]?.string != "left" else { continue }
-            var asked = config
-            asked.forward = name
+    static let path: String = "/status/endpoints"
+
+    /// The endpoints of all nodes as one list, those with problems first.
+    static func ask(_ config: StatusConfig, warnings: inout String) throws(CommandFailure) -> JSONValue {
+        var rows: [String: Row] = [:]
+        var failures: [ClusterNodes.Answer] = []
+        for (node, endpoints) in try ClusterNodes.ask(path, config, warnings: &warnings) {
+            for entry in endpoints.array ?? [] { rows[entry.endpointName, default: Row()].add(entry, node) }
             do throws(CommandFailure) {
-                answers.append((name, try StatusCommand.get("/status/endpoints", asked)))
+                failures.append((node, try ClusterNodes.get(ClusterFailures.path, from: node, config)))
+                for tunnel in try ClusterNodes.get("/status/upstream/tunnels", from: node, config)["tunnels"]?.array ?? [] {
+                    rows[tunnel.endpointName]?.add(tunnel: tunnel)
+                }
             } catch {
-                problem = CommandFailure("node \(name): \(error.message)")
+                warnings += Diagnosis.plain("warning: node \(node): \(error.message); some causes may be missing") + "\n"
             }
         }
-        if answers.isEmpty, let problem { throw problem }
-        return merge(answers)
+        for failure in ClusterFailures.merge(failures) where failure["ongoing"] == .bool(true) && !failure.endpointName.isEmpty {
+            rows[failure.endpointName, default: Row()].ongoing.append(failure)
+        }
+        return .array(rows.sorted { ($0.value.state.rawValue, $0.key) < ($1.value.state.rawValue, $1.key) }.map { $0.value.json($0.key) })
     }
 
-    /// The lists of all nodes as one, failing endpoints first.
-    static func merge(_ answers: [(node: String, endpoints: JSONValue)]) -> JSONValue {
-        var rows: [String: Row] = [:]
-        for (node, endpoints) in answers {
-            for entry in endpoints.array ?? [] {
-                guard let endpoint = entry["endpoint"]?.string else { continue }
-                let name = entry["tenant"]?.string.map { "\($0)/\(endpoint)" } ?? endpoint
-                rows[name, default: Row()].add(entry, node)
-            }
-        }
-        return .array(
-            rows.sorted { ($0.value.rank, $0.key) < ($1.value.rank, $1.key) }.map { name, row in row.json(name) })
+    /// In the order of the list.
+    private enum State: Int {
+        /// Requests failed within the last minute.
+        case failing
+        /// The last agent has left.
+        case offline
+        /// Clients or rejected agents use the name, but no agent has served it lately.
+        case unknown
+        /// Some agents can't reach their service.
+        case impaired
+        /// Clients or agents were rejected within the last minute.
+        case rejecting
+        case serving
+        /// Only old numbers are left.
+        case idle
     }
 
     private struct Row {
+        /// The failures of the last minute, the latest first.
+        var ongoing: [JSONValue] = []
         private var agents: Int64 = 0
         private var nodes: [String] = []
         private var requests: Int64 = 0
         private var errors: Int64 = 0
-        private var isFailing = false
-        private var offlineSince: String?
-        private var failure: (time: String, text: String)?
+        private var isFailing: Bool = false
+        private var offlineSince: String = ""
+        private var lastFailure: JSONValue = .null
+        /// The tunnels whose agent can't reach its service.
+        private var impaired: [JSONValue] = []
 
         /// Adds what one node says of the endpoint.
         mutating func add(_ entry: JSONValue, _ node: String) {
-            let here = entry["agents"]?.integer ?? 0
-            agents += here
+            let here: Int64 = entry["agents"]?.integer ?? 0
+            agents &+= here
             if here > 0 { nodes.append(node) }
-            requests += entry["requests"]?.integer ?? 0
-            errors += entry["errors"]?.integer ?? 0
-            if let since = entry["offline_since"]?.string { offlineSince = max(offlineSince ?? since, since) }
-            guard let last = entry["last_failure"], let time = last["time"]?.string, let text = last["text"]?.string else { return }
-            // An offline endpoint fails, too, as long as clients ask for it.
-            if entry["state"]?.string == "failing" { isFailing = true }
-            if time > failure?.time ?? "" { failure = (time, text) }
+            requests &+= entry["requests"]?.integer ?? 0
+            errors &+= entry["errors"]?.integer ?? 0
+            offlineSince = max(offlineSince, entry.text("offline_since"))
+            if entry.text("state") == "failing" { isFailing = true }
+            if let last: JSONValue = entry["last_failure"], last.text("time") > lastFailure.text("time") { lastFailure = last }
         }
 
-        private var state: String { agents == 0 && offlineSince != nil ? "offline" : isFailing ? "failing" : agents > 0 ? "serving" : "no agent" }
+        mutating func add(tunnel: JSONValue) {
+            if tunnel["going_away"] != .bool(true), tunnel["service"]?.string ?? "ok" != "ok" { impaired.append(tunnel) }
+        }
 
-        /// The order in the list.
-        var rank: Int { ["offline", "failing", "no agent", "serving"].firstIndex(of: state) ?? 0 }
+        /// The latest failure that is not the endpoint's own: a token or a limit, for example.
+        private var rejection: JSONValue? { ongoing.first { FailureCause(name: $0.text("cause"))?.isOfEndpoint != true } }
+
+        var state: State {
+            if agents == 0, !offlineSince.isEmpty { return .offline }
+            if isFailing { return .failing }
+            if agents == 0 { return ongoing.isEmpty ? .idle : .unknown }
+            return !impaired.isEmpty ? .impaired : rejection != nil ? .rejecting : .serving
+        }
+
+        /// Why the endpoint is in its state.
+        private var reason: (cause: String, text: String) {
+            let failure: JSONValue?
+            switch state {
+            case .serving, .idle: return ("", "")
+            case .impaired:
+                let cause: FailureCause = impaired[0].text("service") == "unhealthy" ? .serviceUnhealthy : .serviceUnreachable
+                return ("\(cause.name)", "\(impaired.count) of \(agents) agents (\(impaired[0].text("agent_addr"))): \(cause.text)")
+            case .failing: failure = lastFailure
+            // A rejected agent explains why there is none.
+            case .offline, .unknown, .rejecting: failure = rejection ?? ongoing.first { $0.text("cause") == "node_unreachable" }
+            }
+            return (failure?.text("cause") ?? "\(FailureCause.noAgent.name)", failure?.text("text") ?? "\(FailureCause.noAgent.text)")
+        }
 
         func json(_ name: String) -> JSONValue {
-            .object([
-                JSONMember("endpoint", .string(name)), JSONMember("state", .string(state)), JSONMember("agents", .integer(agents)),
+            let (cause, text) = reason
+            return .object([
+                JSONMember("endpoint", .string(name)), JSONMember("state", .string("\(state)")), JSONMember("agents", .integer(agents)),
                 JSONMember("nodes", .string(nodes.joined(separator: " "))), JSONMember("requests", .integer(requests)),
-                JSONMember("errors", .integer(errors)), JSONMember("last_failure", .string(failure?.time ?? "")),
-                JSONMember("cause", .string(failure?.text ?? "")), JSONMember("offline_since", .string(agents == 0 ? offlineSince ?? "" : "")),
+                JSONMember("errors", .integer(errors)),
+                JSONMember("last_failure", .string(ongoing.first?.text("last") ?? lastFailure.text("time"))),
+                JSONMember("offline_since", .string(agents == 0 ? offlineSince : "")),
+                JSONMember("cause", .string(cause)), JSONMember("text", .string(text)),
             ])
         }
     }

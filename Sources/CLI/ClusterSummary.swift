@@ -5,9 +5,9 @@ internal import PikoTelemetry
 enum ClusterSummary {
     /// What of a node's numbers is shown, with the way to it in the node's answer.
     private static let shown: [(name: String, path: [String])] = [
-        ("requests", ["requests", "total"]), ("from_nodes", ["requests", "from_nodes"]), ("errors", ["requests", "by_status", "5xx"]), ("errors_from_nodes", ["requests", "errors_from_nodes"]), ("in_flight", ["requests", "in_flight"]),
+        ("requests", ["requests", "total"]), ("from_nodes", ["requests", "from_nodes"]), ("errors", ["requests", "by_status", "5xx"]), ("in_flight", ["requests", "in_flight"]),
         ("connections", ["connections", "proxy"]), ("bytes_in", ["bytes", "in"]), ("bytes_out", ["bytes", "out"]),
-        ("cpu_seconds", ["cpu_seconds"]), ("memory_bytes", ["memory_bytes"]),
+        ("cpu_seconds", ["cpu_seconds"]), ("memory_bytes", ["memory_bytes"]), ("errors_from_nodes", ["requests", "errors_from_nodes"]),
     ]
 
     /// Asks for the nodes, and then each for its numbers.

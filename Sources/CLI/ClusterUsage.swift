@@ -9,16 +9,10 @@ enum ClusterUsage {
     /// bill incomplete totals.
     static func ask(_ config: StatusConfig) throws(CommandFailure) -> JSONValue {
         if !config.forward.isEmpty { return try StatusCommand.get("/status/usage", config) }
-        guard let nodes = try StatusCommand.get("/status/cluster/nodes", config).array else {
-            throw CommandFailure("the answer is no list of nodes")
-        }
         var answers: [JSONValue] = []
-        for node in nodes {
-            guard let name = node["id"]?.string, node["status"]?.string != "left" else { continue }
-            var asked = config
-            asked.forward = name
+        for (name, _) in try ClusterNodes.list(config) {
             do throws(CommandFailure) {
-                answers.append(try StatusCommand.get("/status/usage", asked))
+                answers.append(try ClusterNodes.get("/status/usage", from: name, config))
             } catch {
                 throw CommandFailure(
                     "node \(name): \(error.message); without it the totals are incomplete. Use --forward NODE for a single node")

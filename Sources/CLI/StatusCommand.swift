@@ -16,17 +16,21 @@ enum StatusCommand {
         let path = try path(of: invocation)
         if config.watch > .zero { return try StatusWatch.run(invocation.command, path, config) }
         do throws(CommandFailure) {
-            return text(of: try answer(invocation.command, path, config), config.output)
+            var warnings = ""
+            let value = try answer(invocation.command, path, config, warnings: &warnings)
+            if !warnings.isEmpty { Output.complain(warnings) }
+            return text(of: value, config.output)
         } catch {
             throw CommandFailure("piko: \(config.url.settingText): \(error.message)")
         }
     }
 
-    /// What the command prints.
-    static func answer(_ command: Command, _ path: String, _ config: StatusConfig) throws(CommandFailure) -> JSONValue {
+    /// What the command prints. `warnings`: lines for standard error.
+    static func answer(_ command: Command, _ path: String, _ config: StatusConfig, warnings: inout String) throws(CommandFailure) -> JSONValue {
         if command == .serverStatusClusterSummary { return try ClusterSummary.ask(config) }
         if command == .serverUsage { return try ClusterUsage.ask(config) }
-        if command == .serverStatusEndpoints { return try ClusterEndpoints.ask(config) }
+        if command == .serverStatusEndpoints { return try ClusterEndpoints.ask(config, warnings: &warnings) }
+        if command == .serverStatusFailures { return .array(ClusterFailures.merge(try ClusterNodes.ask(path, config, warnings: &warnings))) }
         return select(try get(path, config), config)
     }
 
@@ -36,7 +40,8 @@ enum StatusCommand {
         case .serverStatusClusterNode: return "/status/cluster/nodes/\(try name(invocation.arguments[0]))"
         case .serverStatusGossipNodes: return "/status/gossip/nodes"
         case .serverStatusGossipNode: return "/status/gossip/nodes/\(try name(invocation.arguments[0]))"
-        case .serverStatusEndpoints: return "/status/endpoints"
+        case .serverStatusEndpoints: return ClusterEndpoints.path
+        case .serverStatusFailures: return ClusterFailures.path
         case .serverStatusNode: return "/status/node"
         case .serverStatusWorkers: return "/status/workers"
         case .serverStatusUpstreamTunnels: return "/status/upstream/tunnels"
@@ -99,7 +104,9 @@ enum StatusCommand {
         guard let node = config.forward.isEmpty ? asked : config.forward else {
             return CommandFailure("status 404: this is not the admin port of a server (8002 by default)")
         }
-        return CommandFailure("status 404: no node \"\(node)\" in this cluster; list them: piko server status cluster nodes")
+        let isNew = [ClusterEndpoints.path, ClusterFailures.path, "/status/usage"].contains(path)
+        let orOld = isNew ? ", or its version is too old for this command" : ""
+        return CommandFailure("status 404: no node \"\(node)\" in this cluster\(orOld); list them: piko server status cluster nodes")
     }
 
     static func get(_ path: String, _ config: StatusConfig) throws(CommandFailure) -> JSONValue {

@@ -13,8 +13,9 @@ enum StatusWatch {
         while true {
             let started = SystemClock.now
             var text: String
+            var warnings = ""
             do throws(CommandFailure) {
-                let answer = try StatusCommand.answer(command, path, config)
+                let answer = try StatusCommand.answer(command, path, config, warnings: &warnings)
                 let shown = before.map { StatusRates.added(to: answer, since: $0.answer, seconds: (started - $0.at).inSeconds) } ?? answer
                 before = (started, answer)
                 text = StatusCommand.text(of: shown, config.output)
@@ -24,6 +25,7 @@ enum StatusWatch {
             // A terminal is cleared, and gets the whole answer at once.
             if isTerminal { text = "\u{1b}[H\u{1b}[2J" + text } else if config.output != .json { text += "\n" }
             guard Output.print(text) else { return "" }
+            if !warnings.isEmpty { Output.complain(warnings) }
             pause.wait(until: started + config.watch)
         }
     }

@@ -25,7 +25,7 @@ final class TestCluster {
 
     private let loop: Loop
     private let config: TestClusterConfig
-    private let passed: [FlagValue]
+    private var passed: [FlagValue]
     private let program: String
     private let folder: String
     private var members: [Member] = []
@@ -41,11 +41,15 @@ final class TestCluster {
         own.flags.removeAll { $0.name.hasPrefix("config.") }
         let config = try ConfigurationFile.load(TestClusterConfig.self, own, environment: [:])
         guard let program = ProgramEnvironment.siblingPath("piko") else {
-            throw CommandFailure("piko test cluster: can't find out where it runs from (is /proc mounted?)")
+            throw CommandFailure("piko test cluster: can't find its own path (is /proc mounted?)")
         }
+        var nodes = invocation
+        nodes.flags.removeAll { !$0.name.hasPrefix("config.") }
+        // The nodes report errors in the file themselves.
+        let server = try? ConfigurationFile.load(ServerConfig.self, nodes, environment: ProgramEnvironment.variables)
         do throws(SystemError) {
-            let cluster = try TestCluster(config, invocation.flags.filter { $0.name.hasPrefix("config.") }, program)
-            try cluster.run()
+            let cluster = try TestCluster(config, nodes.flags, program)
+            try cluster.run(needsKey: server?.cluster.gossip.secretKeys.isEmpty ?? false)
             if cluster.status != 0 { throw SystemError(code: ECHILD, call: "a node could not start; its messages say why") }
             return ""
         } catch {
@@ -62,8 +66,15 @@ final class TestCluster {
         try FileContents.makePrivateDirectory(folder)
     }
 
-    private func run() throws(SystemError) {
+    private func run(needsKey: Bool) throws(SystemError) {
         defer { FileContents.removeDirectory(folder) }
+        // An agent's direct connections reach any of the nodes, which accept them only if they share a key.
+        let keyFile = "\(folder)/cluster.key"
+        defer { FileContents.remove(keyFile) }
+        if needsKey {
+            try FileContents.replace(keyFile, with: Array(TokenCommand.makeSecret().utf8), isDurable: false)
+            passed.append(FlagValue(name: "cluster.gossip.secret-key-files", value: keyFile))
+        }
         SignalSource.ignorePipeSignal()
         System.raiseDescriptorLimit()
         let signals = try SignalSource(loop, signals: [SIGINT, SIGTERM, SIGHUP]) { [unowned self] in signal($0) }

@@ -8,7 +8,7 @@ internal import PikoTelemetry
 
 enum TokenCommand {
     /// A new secret: 256 random bits as text.
-    static func makeSecret(_ invocation: Invocation) throws(CommandFailure) -> String {
+    static func makeSecret() -> String {
         NewToken.secret(of: Random.bytes(SecretStrength.bytesMin)) + "\n"
     }
 
@@ -18,7 +18,7 @@ enum TokenCommand {
         let key = try signingKey(config.keyFile)
         var token = NewToken()
         token.endpoints = config.endpoints
-        if config.expires > .zero { token.expiry = now + UInt64(clamping: config.expires.components.seconds) }
+        if config.expires > .zero { token.expiry = now + max(1, UInt64(clamping: config.expires.components.seconds)) }
         (token.subject, token.id, token.issuer, token.audience) = (config.subject, config.id, config.issuer, config.audience)
         token.limits = QuotaLimits(
             tunnels: config.tunnelsMax.value, endpoints: config.endpointsMax.value, streams: config.streamsMax.value,
@@ -35,7 +35,9 @@ enum TokenCommand {
         } catch {
             let reason =
                 error != .malformed
-                ? error.text : text.contains("PUBLIC KEY") ? "holds the public key; sign with the private one" : "holds no private key without a passphrase"
+                ? error.text
+                : text.contains("PUBLIC KEY")
+                    ? "holds the public key; sign with the private one" : "holds no usable private key; use a PEM key without a passphrase"
             throw CommandFailure("piko: --key-file: \(file): \(reason)")
         }
         if let problem = SecretStrength.problem(of: text) {
@@ -73,7 +75,7 @@ enum TokenCommand {
             algorithm = try CompactToken(token.span).algorithm
             claims = try TokenClaims.unproven(of: token.span)
         } catch {
-            throw CommandFailure("piko: this is no token that a server accepts: \(error.detail)")
+            throw CommandFailure("piko: this is not a valid token: \(error.detail)")
         }
         let signature = try signatureState(token, config)
         let report = lines(claims, algorithm, signature.text).map { "\($0): \(VisibleText.escaping($1))\n" }.joined()
@@ -84,7 +86,7 @@ enum TokenCommand {
 
     private static func problem(of claims: TokenClaims) -> String? {
         if let expiry = claims.expiry, expiry <= now { return "it expired \(Diagnosis.span(now - expiry)) ago" }
-        if let start = claims.notBefore, start > now { return "it is valid only in \(Diagnosis.span(start - now))" }
+        if let start = claims.notBefore, start > now { return "it is not valid for another \(Diagnosis.span(start - now))" }
         return nil
     }
 
@@ -94,7 +96,9 @@ enum TokenCommand {
             let distance = seconds > now ? "in \(Diagnosis.span(seconds - now))" : "\(Diagnosis.span(now - seconds)) ago"
             return "\(Timestamp.text(unixSeconds: seconds)) (\(distance))"
         }
-        var lines = [("endpoints", claims.endpoints?.names?.joined(separator: ", ") ?? "all"), ("expires", claims.expiry.map(time) ?? "never")]
+        var lines = [
+            ("endpoints", claims.endpoints?.names?.joined(separator: ", ") ?? "all"), ("expires", claims.expiry.map(time) ?? "never"),
+        ]
         if let notBefore = claims.notBefore { lines.append(("valid from", time(notBefore))) }
         if let issued = claims.issuedAt { lines.append(("issued", time(issued))) }
         for (name, value) in [("sub", claims.subject), ("jti", claims.id), ("iss", claims.issuer)] {
@@ -122,6 +126,6 @@ enum TokenCommand {
         } catch {
             throw CommandFailure("piko: --key-file: \(config.keyFile): \(error.text)")
         }
-        return CompactToken.isSigned(token.span, by: key) ? ("valid", nil) : ("wrong", "its signature is not of this key")
+        return CompactToken.isSigned(token.span, by: key) ? ("valid", nil) : ("wrong", "it was not signed with this key")
     }
 }

@@ -125,14 +125,10 @@ public final class TrafficRegion {
     /// Where the endpoint is counted; `now` in seconds, on any clock that all processes share.
     public func place(of name: Span<UInt8>, now: UInt64) -> TrafficPlace {
         guard name.count <= Self.nameBytesMax, !name.isEmpty, !Self.isOthers(name) else { return others(now) }
+        if let known = knownPlace(of: name, now: now) { return known }
         let key = Self.key(name)
         let start = Int(truncatingIfNeeded: key >> 32)
-        let window = min(slotCount, Self.windowMax)
-        for step in 0..<window {
-            let slot = (start &+ step) % slotCount
-            if self.key(slot) == key, isNamed(slot, name) { return TrafficPlace(slot: slot, key: key, since: now) }
-        }
-        for step in 0..<window {
+        for step in 0..<min(slotCount, Self.windowMax) {
             let slot = (start &+ step) % slotCount
             let found = self.key(slot)
             guard found == 0 || found != Self.claimed && used(slot) &+ Self.keptSeconds < now else { continue }

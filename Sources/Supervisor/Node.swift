@@ -359,7 +359,7 @@ final class Node {
             pipeShortages: loop.pipeShortages, pumps: loop.pumps, pipes: loop.pipes)
         counters.set(.loopTurn, self.loop.turnTimes.counts)
         saveUsage()
-        if history.isDue(self.loop.now) { history.note(NodeTotals(memory.region.read()), at: self.loop.now, SystemClock.unixNanoseconds) }
+        if history.isDue(self.loop.now) { history.note(clientTotals, at: self.loop.now, SystemClock.unixNanoseconds) }
         publisher?.schedule(after: Self.publishEvery)
     }
 

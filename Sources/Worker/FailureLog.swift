@@ -71,14 +71,14 @@ struct FailureLog {
     private mutating func makeEntry(isKnown: Bool, at now: UInt64) -> Entry {
         let isCrowded = !isKnown && entries.values.count { !$0.isKnown } >= Self.unknownMax
         if isCrowded || entries.count >= Self.entriesMax {
-            let oldest = entries.filter { !isCrowded || !$0.value.isKnown }.min { $0.value.last < $1.value.last }
+            let oldest = entries.lazy.filter { !isCrowded || !$0.value.isKnown }.min { $0.value.last < $1.value.last }
             if let oldest { entries[oldest.key] = nil }
         }
         return Entry(since: now, isKnown: isKnown)
     }
 
-    /// All entries, the latest first, as the status route shows them.
-    var report: [JSONValue] {
+    /// All entries, the latest first, as the status route shows them. `now`: nanoseconds since 1970.
+    func report(at now: UInt64) -> [JSONValue] {
         entries.sorted { $0.value.last > $1.value.last }.map { key, entry in
             let slash = key.endpoint.firstIndex(of: "/")
             let example = entry.example
@@ -94,6 +94,7 @@ struct FailureLog {
                         JSONMember("text", .string("\(key.cause.text)")), JSONMember("count", .integer(Int64(clamping: entry.count))),
                         JSONMember("since", .string(Timestamp.text(unixNanoseconds: entry.since))),
                         JSONMember("last", .string(Timestamp.text(unixNanoseconds: entry.last))),
+                        JSONMember("ongoing", .bool(now <= entry.last &+ Self.quietTime)),
                         JSONMember("status", .integer(Int64(example.status))),
                     ] + texts.filter { !$0.1.isEmpty }.map { JSONMember($0.0, .string($0.1)) })
         }

@@ -191,27 +191,25 @@ final class WorkerTelemetry {
     /// A request moved to a sibling before it was served: the sibling counts it.
     func requestMoved() { counters.subtract(.requestsInFlight) }
 
-    /// An agent serves the endpoint: it is counted by itself from now on.
-    func agentConnected(_ endpoint: Endpoint) { if let traffic = traffic?.endpoints { _ = place(of: endpoint, traffic) } }
-
     /// A request failed. Clients that leave early are counted, but not listed.
     func requestFailed(_ cause: FailureCause, _ endpoint: Endpoint?, example: () -> FailureExample) {
         counters.failed(cause, .proxy)
-        let place = endpoint.flatMap(knownPlace)
-        if let place, cause.isOfEndpoint {
-            traffic?.endpoints.set(place, .lastFailure, SystemClock.unixSeconds << 8 | UInt64(cause.rawValue))
-        }
         if cause == .clientLeft { return }
-        _ = failures.note(
-            cause, .proxy, endpoint: endpoint?.name ?? "", isKnown: place != nil, at: SystemClock.unixNanoseconds, example: example)
+        let isKnown = endpoint.map(wasServed) ?? false
+        if isKnown, cause.isOfEndpoint, let endpoint, let traffic = traffic?.endpoints {
+            traffic.set(place(of: endpoint, traffic), .lastFailure, SystemClock.unixSeconds << 8 | UInt64(cause.rawValue))
+        }
+        _ = failures.note(cause, .proxy, endpoint: endpoint?.name ?? "", isKnown: isKnown, at: SystemClock.unixNanoseconds, example: example)
     }
 
     /// An agent was rejected. A node that drains is no reason for a warning.
     func agentRejected(_ cause: FailureCause, endpoint: String, tenant: String, address: String, status: Int) {
         counters.failed(cause, .upstream)
         if cause == .draining { return }
+        // Anyone can send any text as the tenant.
+        let tenant = tenant.isEmpty || TenantRule.id(tenant) == nil ? tenant : "(invalid)"
         let name = tenant.isEmpty ? endpoint : "\(tenant)/\(endpoint)"
-        let isKnown = traffic?.endpoints.knownPlace(of: Array(name.utf8).span, now: loop.now.nanoseconds / 1_000_000_000) != nil
+        let isKnown = isCounted(Array(name.utf8))
         let isDue = failures.note(cause, .upstream, endpoint: name, isKnown: isKnown, at: SystemClock.unixNanoseconds) {
             FailureExample(status: status, address: address)
         }
@@ -271,16 +269,14 @@ final class WorkerTelemetry {
 
     /// Where a request is counted for its endpoint; nil: it is not, since it was not sent on.
     private func place(of endpoint: Endpoint, _ traffic: TrafficRegion, _ summary: ExchangeSummary) -> TrafficPlace? {
-        if summary.attempts > 0 { return place(of: endpoint, traffic) }
-        return summary.failure?.isOfEndpoint == true ? knownPlace(of: endpoint) : nil
+        summary.attempts > 0 || summary.failure?.isOfEndpoint == true && wasServed(endpoint) ? place(of: endpoint, traffic) : nil
     }
 
-    /// Where the endpoint is counted already.
-    private func knownPlace(of endpoint: Endpoint) -> TrafficPlace? {
-        guard let traffic = traffic?.endpoints else { return nil }
-        if let known = endpoint.traffic, traffic.isOwn(known) { return known }
-        let name = endpoint.bytes
-        return traffic.knownPlace(of: name.span, now: loop.now.nanoseconds / 1_000_000_000)
+    /// Whether the endpoint has or had an agent. Other names get no counters, because clients can invent any number of them.
+    private func wasServed(_ endpoint: Endpoint) -> Bool { endpoint.isKnownServed || endpoint.lostAt != nil || isCounted(endpoint.bytes) }
+
+    private func isCounted(_ name: [UInt8]) -> Bool {
+        traffic?.endpoints.knownPlace(of: name.span, now: loop.now.nanoseconds / 1_000_000_000) != nil
     }
 
     /// Where the endpoint is counted.

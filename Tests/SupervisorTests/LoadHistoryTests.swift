@@ -33,6 +33,16 @@ import Testing
         #expect(samples.last?["end"]?.string == Timestamp.text(unixNanoseconds: 99 * 60_000_000_000))
     }
 
+    @Test func anEndpointThatComesAndGoesPushesNobodyOut() {
+        var losses: LossList = LossList()
+        _ = losses.add("shop", at: Instant(nanoseconds: 0), countMax: 3, time: .seconds(60))
+        for time: UInt64 in 1...100 {
+            #expect(losses.add("flapping", at: Instant(nanoseconds: time), countMax: 3, time: .seconds(60)).isEmpty)
+            losses.remove("flapping")
+        }
+        #expect(losses.endpoints.keys.map(\.text) == ["shop"])
+    }
+
     @Test func forgetsTheOldestLossFirst() {
         var losses = LossList()
         var forgotten: [String] = []

@@ -9,11 +9,12 @@ import contextlib
 import json
 import socket
 import struct
+import subprocess
 import threading
 
 from peer import http1
 from peer.http1 import Connection, request, wait_until
-from programs import SLOW, address_of
+from programs import BIN, SLOW, address_of
 
 
 def get(node, target):
@@ -25,6 +26,14 @@ def status(node, path):
     answer = get(node, f"/status/{path}")
     assert answer.status in (200, 404), answer
     return json.loads(answer.body) if answer.status == 200 else None
+
+
+def status_command(node, *words):
+    """What `piko server status WORDS` prints as JSON, and its warnings."""
+    done = subprocess.run([BIN / "piko", "server", "status", *words, "--output", "json", "--server.url", f"http://{node.admin[0]}:{node.admin[1]}"],
+                          capture_output=True, text=True, timeout=60 * SLOW)
+    assert done.returncode == 0, done.stderr
+    return json.loads(done.stdout), done.stderr
 
 
 def seen(node):
@@ -208,4 +217,4 @@ class Tap:
 
 
 __all__ = ["Balancer", "Clusters", "Load", "Tap", "REASONS", "address_of", "counter", "dropped", "endpoints", "get", "knowledge", "seen",
-           "status", "wait_all_active", "wait_seen"]
+           "status", "status_command", "wait_all_active", "wait_seen"]

@@ -2,15 +2,14 @@
 same cause. And no request or error of a cluster counts twice."""
 
 import json
-import subprocess
 import time
 
 import pytest
 
-from clusters import get, status, wait_all_active
+from clusters import get, status, status_command, wait_all_active
 from peer import agent as agents
-from peer.http1 import request, response, wait_until
-from programs import BIN, SLOW, metric
+from peer.http1 import Connection, request, response, wait_until
+from programs import SLOW, metric
 from test_auth import SECRET, bearer, token
 
 
@@ -29,7 +28,14 @@ def assert_named(node, endpoint, cause, before, requests=1):
     found = wait_until(lambda: failure(node, endpoint), 10 * SLOW, "the failure in the list")
     assert found["cause"] == cause and found["text"] and found["count"] >= requests, found
     assert metric(node, "piko_failures_total", cause=cause, port="proxy") == before + requests
+    assert (endpoint, cause) in [(one["endpoint"], one["cause"]) for one in status_command(node, "failures")[0]]
+    assert row(node, endpoint)["cause"] == cause
     return line, found
+
+
+def row(node, endpoint):
+    """The endpoint in `piko server status endpoints`."""
+    return next((one for one in status_command(node, "endpoints")[0] if one["endpoint"] == endpoint), {})
 
 
 def count(node, cause):
@@ -81,6 +87,7 @@ def test_http_to_a_tcp_endpoint(node, real_agent, service, endpoint, host):
     before = count(node, "not_http")
     answer = request(node.proxy, host=host)
     assert answer.status == 502 and answer.get("x-piko-cause") == "not_http" and b"piko forward" in answer.body
+    assert json.loads(answer.body)["error"] == "upstream unreachable"
     assert_named(node, endpoint, "not_http", before)
 
 
@@ -158,22 +165,83 @@ def test_an_endpoint_without_agents_stays_listed(node, real_agent, service, endp
 
 
 def test_nothing_counts_twice_in_a_cluster(clusters, tunnel, endpoint, host):
-    """One node sends the request to another: both see it, one counts it. The other node's cause reaches the first."""
+    """One node sends the request to another: both see it, one counts it. The service can't choose the cause."""
     first = clusters.node()
     second = clusters.node(join=[first])
     wait_all_active([first, second])
-    tunnel(second, agents.Recorder(lambda seen: response(500, "Oops")))
+    tunnel(second, agents.Recorder(lambda seen: response(500, "Oops", [("x-piko-cause", "token_expired")])))
     wait_until(lambda: request(first.proxy, host=host).status == 500, 10 * SLOW, "the agent through the other node")
     for _ in range(4):
         assert request(first.proxy, host=host).status == 500
-    done = subprocess.run([BIN / "piko", "server", "status", "cluster", "summary", "--output", "json", "--server.url", f"http://{first.admin[0]}:{first.admin[1]}"],
-                          capture_output=True, text=True)
-    summary = json.loads(done.stdout)
+    summary, _ = status_command(first, "cluster", "summary")
     errors = metric(first, "piko_failures_total", cause="service_error") + metric(first, "piko_failures_total", cause="no_agent")
     assert summary["errors"] == summary["requests"] == errors >= 5, summary
+    assert row(second, endpoint)["errors"] == row(second, endpoint)["requests"] == 5
     assert failure(first, endpoint)["cause"] == "service_error" and failure(second, endpoint) is None
 
 
 def test_the_front_page_leads_to_the_page(node):
     answer = get(node, "/")
     assert answer.status == 308 and answer.get("location") == "ui/"
+
+
+def test_a_rejected_agent(new_node, real_agent, endpoint):
+    """Its own log says why, and so does the list of endpoints."""
+    node = new_node(workers=1, config=f"upstream: {{auth: {{hmac_secret_key: '{SECRET}'}}}}\n")
+    agent = real_agent(node.upstream, "http", endpoint, 1, "--connect.token", token(seconds=-60), wait=False)
+    wait_until(lambda: any("expired token" in line.get("err", "") and line.get("hint") for line in agent.logged()), 20 * SLOW, agent.tail)
+    agent.kill()
+    found = row(node, endpoint)
+    assert (found["state"], found["cause"], found["text"]) == ("unknown", "token_expired", "agent rejected: the token has expired")
+
+
+def test_a_huge_tenant_name_is_not_kept(new_node, endpoint):
+    node = new_node(workers=1, config=f"upstream: {{auth: {{hmac_secret_key: '{SECRET}'}}}}\n")
+    answer = request(node.upstream, target=f"/piko/v1/upstream/{endpoint}", host="x", headers=[("x-piko-tenant-id", '"' * 7_000)])
+    assert answer.status == 401
+    assert failure(node, endpoint, "upstream")["tenant"] == "(invalid)"
+
+
+def test_service_down_at_one_of_two_agents(node, real_agent, service, endpoint, host):
+    """No request fails, but the list shows it."""
+    real_agent(node.upstream, "http", endpoint, service().port)
+    broken = real_agent(node.upstream, "http", endpoint, 1)
+
+    def was_tried():
+        assert request(node.proxy, host=host).status == 200
+        return broken.logged("service unreachable")
+    wait_until(was_tried, 20 * SLOW)
+    wait_until(lambda: row(node, endpoint)["state"] == "impaired", 10 * SLOW, lambda: row(node, endpoint))
+    assert row(node, endpoint)["text"].startswith("1 of 2 agents (127.0.0.1:")
+
+
+def test_a_missing_node_is_named(clusters):
+    first, second = clusters.start(2)
+    second.kill()
+    for command in ("endpoints", "failures"):
+        assert status_command(first, command)[1].startswith(f"warning: node {second.id}: ")
+
+
+def test_idle_and_unknown_endpoints_use_no_counters(node, tunnel, endpoint, host):
+    """There is room for 1,024 endpoints, and those with traffic need it."""
+    tunnel(node)
+    assert request(node.proxy, host=f"x{host}").status == 502
+    assert endpoint.encode() not in get(node, "/metrics").body
+
+
+def test_a_client_that_leaves_does_not_lower_the_sum(clusters, tunnel, endpoint, host):
+    first, second = clusters.start(2)
+    arrived = []
+
+    async def silent(stream):
+        while piece := await stream.read():
+            arrived.append(piece)
+    tunnel(second, silent, judged=False)
+    wait_until(lambda: endpoint in status(first, f"cluster/nodes/{second.id}")["endpoints"], 10 * SLOW, "the route")
+    client = Connection(first.proxy)
+    client.send(f"GET / HTTP/1.1\r\nHost: {host}\r\n\r\n")
+    wait_until(lambda: arrived, 10 * SLOW, "the request")
+    client.close()
+    wait_until(lambda: status_command(first, "cluster", "summary")[0]["in_flight"] == 0, 20 * SLOW, "the end of the request")
+    assert status_command(first, "cluster", "summary")[0]["requests"] == 0
+    assert (count(first, "client_left"), count(second, "client_left")) == (1, 0)

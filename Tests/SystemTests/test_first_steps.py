@@ -1,16 +1,18 @@
 """What newcomers and operators are told at a start: open ports, mistakes in a file, services that are not there; and the state of the whole cluster."""
 
-import json
 import os
 import pty
 import re
 import subprocess
 import threading
 
-from clusters import wait_all_active
+import pytest
+
+from clusters import status_command, wait_all_active
 from peer import agent as agents
 from peer.http1 import request, wait_until
 from programs import BIN, SLOW, Program
+from test_moved_service import with_hosts
 
 
 def test_open_ports_are_named(new_node):
@@ -85,10 +87,7 @@ def test_status_of_the_whole_cluster(clusters, tunnel, endpoint, host):
     wait_all_active([first, second])
 
     def endpoints(node, *words):
-        done = subprocess.run([BIN / "piko", "server", "status", "endpoints", "--output", "json", "--server.url", f"http://{node.admin[0]}:{node.admin[1]}", *words],
-                              capture_output=True, text=True)
-        assert done.returncode == 0, done.stderr
-        return json.loads(done.stdout)
+        return status_command(node, "endpoints", *words)[0]
     tunnel(second, name="a-good-one")
     agent = Program([BIN / "piko", "agent", "http", endpoint, "1", "--connect.url", second.upstream_url], name="agent")
     agent.wait_log("connected")
@@ -96,9 +95,28 @@ def test_status_of_the_whole_cluster(clusters, tunnel, endpoint, host):
     for node in (first, second):
         wait_until(lambda: [(one["endpoint"], one["state"], one["agents"], one["nodes"]) for one in endpoints(node)]
                    == [(endpoint, "failing", 1, second.id), ("a-good-one", "serving", 1, second.id)], 10 * SLOW, lambda: endpoints(node))
-    assert endpoints(first)[0]["cause"] == "the agent can't connect to its service" and endpoints(first)[0]["errors"] == endpoints(first)[0]["requests"]
+    assert endpoints(first)[0]["cause"] == "service_unreachable" and endpoints(first)[0]["errors"] == endpoints(first)[0]["requests"]
     agent.stop()
     wait_until(lambda: endpoints(first)[0]["state"] == "offline" and endpoints(first)[0]["offline_since"], 10 * SLOW, lambda: endpoints(first))
     assert endpoints(first, "--forward", second.id)[0]["endpoint"] == endpoint
     done = subprocess.run([BIN / "piko", "server", "status", "cluster", "node", "foo", "--server.url", f"http://{first.admin[0]}:{first.admin[1]}"], capture_output=True, text=True)
     assert done.returncode == 1 and 'no node "foo" in this cluster' in done.stderr
+
+
+def test_a_name_under_localhost(node, tunnel, endpoint):
+    tunnel(node)
+    assert request(node.proxy, host=f"{endpoint}.localhost:{node.proxy[1]}").status == 200
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="a mount namespace needs root")
+def test_one_name_for_several_nodes(new_node, real_agent, service, endpoint, host, tmp_path):
+    """When its node dies, the agent moves to another address of the name."""
+    first = new_node(workers=1, host="127.0.0.2")
+    nodes = [first, new_node(workers=1, host="127.0.0.3", ports=(0, first.upstream[1], 0))]
+    hosts = tmp_path / "hosts"
+    hosts.write_text("127.0.0.2 piko.test\n127.0.0.3 piko.test\n")
+    real_agent(f"http://piko.test:{first.upstream[1]}", "http", endpoint, f"127.0.0.1:{service().port}", "--connect.proxy-url", "none",
+               before_exec=lambda: with_hosts(hosts))
+    used, other = sorted(nodes, key=lambda one: request(one.proxy, host=host).status)
+    used.kill()
+    wait_until(lambda: request(other.proxy, host=host).status == 200, 20 * SLOW, "the agent at the other node")

@@ -60,7 +60,7 @@ def test_the_server_takes_them(new_node, secret, endpoint):
 @pytest.mark.parametrize("text, message", [
     ("short", "has 5 bytes; a secret needs at least 32 random ones; make one with: piko token key"), ("ab" * 30, "repeats the same few characters"),
     ("", "is empty"), (pem(EC), "holds the public key; sign with the private one"),
-    ("-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n", "holds no private key without a passphrase"),
+    ("-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n", "holds no usable private key"),
 ], ids=["short", "repeated", "empty", "public", "broken"])
 def test_bad_keys(tmp_path, text, message):
     path = tmp_path / "key"
@@ -79,11 +79,11 @@ def test_keys_with_a_passphrase_ask_nobody(tmp_path):
 def test_what_can_not_be_used_now(secret):
     """The exit status tells scripts."""
     key = secret.read_text().strip()
-    for claims, message in (({"exp": time.time() - 90}, "it expired 90 s ago"), ({"nbf": time.time() + 86_400}, "it is valid only in")):
+    for claims, message in (({"exp": time.time() - 90}, "it expired 90 s ago"), ({"nbf": time.time() + 86_400}, "it is not valid for another")):
         done = piko("inspect", text=jwt.encode(claims, key, algorithm="HS256"))
         assert done.returncode == 1 and "endpoints: all\n" in done.stdout and message in done.stderr, done
     done = piko("inspect", "--key-file", secret, text=jwt.encode({}, key + "x", algorithm="HS256"))
-    assert done.returncode == 1 and "signature: wrong\n" in done.stdout and "not of this key" in done.stderr
+    assert done.returncode == 1 and "signature: wrong\n" in done.stdout and "not signed with this key" in done.stderr
     for text in ("", "a.b", "a.b.c", "\x00\x01", "x" * 20_000):
         done = piko("inspect", text=text)
         assert done.returncode == 1 and done.stdout == "" and done.stderr.startswith("piko: "), (text[:10], done)
@@ -101,3 +101,16 @@ def test_weak_secrets_go_on_with_a_warning(new_node, host):
     assert request(node.proxy, host=host, headers=[("Authorization", f"Bearer {token}")]).status == 502
     done = subprocess.run([BIN / "piko", "server", "check", "--proxy.auth.hmac-secret-key", "abc"], capture_output=True, text=True)
     assert done.returncode == 0 and "# Warning: proxy.auth.hmac_secret_key: has 3 bytes" in done.stdout
+
+
+@pytest.mark.parametrize("value", ["", " ", ","])
+def test_an_empty_endpoint_does_not_permit_all(secret, value):
+    """An unset shell variable must not widen the token."""
+    done = piko("create", "--key-file", secret, "--endpoint", value)
+    assert done.returncode != 0 and done.stdout == "" and "--endpoint: is empty" in done.stderr, done
+
+
+@pytest.mark.parametrize("seconds", [0, -1, 2**40, 2**63 - 1, 2**64, 1e300])
+def test_extreme_dates(seconds):
+    done = piko("inspect", text=jwt.encode({"exp": seconds, "nbf": seconds, "iat": seconds}, "k" * 32, algorithm="HS256"))
+    assert done.returncode == 1 and done.stderr.startswith("piko: "), done

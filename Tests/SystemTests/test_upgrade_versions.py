@@ -11,6 +11,7 @@ import conftest
 import programs
 from peer import http1
 from programs import BIN, ROOT, metric
+from test_failure_causes import assert_named, row
 from test_reload import Load, command, demo, wait_for_generations  # noqa: F401 (demo is a fixture)
 from test_tls import SecureConnection, certificates, client_context, port_tls  # noqa: F401
 
@@ -127,3 +128,22 @@ def test_a_reload_names_what_earlier_workers_did_not_hear(new_node, real_agent, 
     wait_for_generations(node, 1)
     status, said = command(node, "reload")
     assert status == 0 and "unheard" not in said, said
+
+
+@pytest.mark.soak
+@pytest.mark.timeout(1_200)
+def test_failures_are_counted_in_the_earlier_memory(new_node, real_agent, endpoint, host, earlier, monkeypatch):
+    """The earlier build laid out the counters, and knew no causes."""
+    monkeypatch.setattr(programs, "BIN", earlier)
+    node = new_node()
+    monkeypatch.setattr(programs, "BIN", BIN)
+    real_agent(node.upstream, "http", endpoint, 1)
+    assert http1.request(node.proxy, host=host).status == 502
+    status, said = command(node, "upgrade", "--binary", BIN / "piko")
+    assert status == 0, said
+    wait_for_generations(node, 1)
+    assert http1.request(node.proxy, host=host).status == 502
+    assert_named(node, endpoint, "service_unreachable", 0)
+    assert row(node, endpoint)["errors"] == 2
+    assert http1.request(node.upstream, target=f"/piko/v1/upstream/{endpoint}", host="x").status >= 400
+    assert metric(node, "piko_failures_total", cause="invalid_request", port="upstream") == 1

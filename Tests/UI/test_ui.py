@@ -6,6 +6,7 @@ import base64
 import contextlib
 import io
 import json
+import re
 import signal
 import subprocess
 import threading
@@ -26,7 +27,7 @@ from peer import http1
 from peer.http1 import response
 from programs import BIN, Program
 
-HEALTHY = f"All {len(ENDPOINTS)} endpoints serve, 3 nodes"
+HEALTHY = f"{len(ENDPOINTS)} endpoints are up, 3 nodes"
 SECRET = "a-secret-of-the-page's-test-that-is-long-enough"
 
 
@@ -59,7 +60,7 @@ def test_cluster_at_a_glance(page, cluster):
     assert page.text("#tile-errors .figure") == "0"
     # A chart is a picture with a text that says what it shows.
     labels = page.execute_script("return [...document.querySelectorAll('#charts svg')].map((one) => one.getAttribute('aria-label'))")
-    assert len(labels) == 4 and labels[0].startswith("Requests a second: all now ") and "p99 now" in labels[2], labels
+    assert len(labels) == 4 and labels[0].startswith("Requests per second: all now ") and "p99 now" in labels[2], labels
     assert all("M" in path for path in page.execute_script("return [...document.querySelectorAll('#charts path')].map((one) => one.getAttribute('d'))"))
     assert page.text("#problems") == ""
 
@@ -76,7 +77,7 @@ def test_endpoints_are_shown_sorted_and_searched(page):
     page.wait(lambda: [one["Endpoint"] for one in page.rows("endpoints")] == ["billing"], "only what is called so")
     assert page.text("#endpoints .count") == f"1 of {len(ENDPOINTS)}"
     search.send_keys("nobody")
-    page.wait(lambda: page.text("#endpoints tbody") == "Nothing is called so.", "nothing")
+    page.wait(lambda: page.text("#endpoints tbody") == "No matches.", "nothing")
     search.send_keys(Keys.CONTROL, "a")
     search.send_keys(Keys.BACKSPACE)
     page.wait(lambda: len(page.rows("endpoints")) == len(ENDPOINTS), "all again")
@@ -130,7 +131,7 @@ def test_keys_reach_everything(page):
     ActionChains(page).send_keys(Keys.TAB * 60).perform()
     reached = page.execute_script("return window.reached")
     order = [key for key, _, _ in reached]
-    wanted = ["skip", "Glance", "Nodes", "pause", "1 hour", "endpoint-search", "endpoints-title", "failure-search", "failures-title", "nodes-title", "tunnel-search", "tunnels-title",
+    wanted = ["skip", "Overview", "Nodes", "pause", "1 hour", "endpoint-search", "endpoints-title", "failure-search", "failures-title", "nodes-title", "tunnel-search", "tunnels-title",
               "heading"]
     places = [order.index(key) for key in wanted]
     assert places == sorted(places), order
@@ -312,7 +313,7 @@ def test_page_whose_node_dies(browser, new_node):
     browser.wait(lambda: browser.text("#state") == "No agents yet, 1 node", "the node")
     node.kill()
     browser.wait(lambda: browser.text("#state") == "The admin port does not answer", "the end")
-    assert "could not be asked: no connection" in browser.text("#problems")
+    assert "is unreachable: no connection" in browser.text("#problems")
 
 
 def test_node_alone(browser, new_node):
@@ -352,6 +353,35 @@ def problems(page):
         "return [...document.querySelectorAll('#problems .problem')].map((one) => [one.children[0].textContent, one.classList[1], one.children[1].textContent])")}
 
 
+def test_each_cause_is_shown(browser, new_node):
+    """A wrong token of a client and of an agent, a slow service, a limit, and a service that is down at one of two agents."""
+    auth = f"auth: {{hmac_secret_key: \"{SECRET}\"}}"
+    node = new_node(config=f"proxy: {{timeout: 2s, {auth}}}\nupstream: {{{auth}}}\n")
+
+    def ask(name, port=node.proxy, target="/", **claims):
+        headers = [("Authorization", f"Bearer {jwt.encode(claims, SECRET)}")]
+        return http1.request(port, target=target, host=f"{name}.localhost", headers=headers).status
+    with contextlib.ExitStack() as stack:
+        def start(*words):
+            program = Program(list(words), name=Path(words[0]).name)
+            stack.callback(program._finish)
+            return program
+        service = start(BIN / "piko-demo-service", "--listen", "127.0.0.1:0")
+        address = browser.wait(lambda: re.findall(r"127\.0\.0\.1:\d+", service.output), "the service's port")[0]
+        for name, target in (("slow", address), ("half", address), ("half", "127.0.0.1:9")):
+            agent = start(BIN / "piko", "agent", "http", name, target, "--connect.url", node.upstream_url, "--connect.token", jwt.encode({}, SECRET))
+            agent.wait_log("connected")
+        browser.wait(lambda: ask("half") and agent.logged("service unreachable"), "a request at the agent without a service")
+        assert ask("slow", target="/slow/9000") == 504 and ask("shop", exp=1) == 401
+        assert ask("x", node.upstream, "/piko/v1/upstream/till", exp=1) == 401
+        browser.wait(lambda: ask("slow", sub="a", piko={"limits": {"max_request_rate": 1}}) == 429, "the limit")
+        browser.get(page_of(node))
+        for text in ("slowthe service didn't answer in time", "shoprequests are rejected: the token has expired", "tillan agent at 127.0.0.1:",
+                     "is rejected: the token has expired", "max_request_rate", "half1 of 2 agents can't reach the service (127.0.0.1:"):
+            browser.wait(lambda: text in browser.text("#problems"), text)
+        browser.get("about:blank")
+
+
 def test_drain(page, cluster, pytestconfig):
     """What is planned is a warning, and no outage."""
     drain = [BIN / "piko", "server", "drain", "--server.control-socket", cluster[2].control_socket]
@@ -379,7 +409,7 @@ def test_outage(page, cluster, pytestconfig):
         page.wait(lambda: problems(page) == expected, lambda: problems(page))
         assert page.text("#state") == "2 problems" and page.find_element(By.ID, "mark").get_attribute("class") == "mark bad"
         # The failing ones come first, with their share of errors.
-        rows = page.rows("endpoints")
+        rows = page.wait(lambda: (now := page.rows("endpoints")) and all(row["Errors"] == "100 %" for row in now[:2]) and now, "the shares")
         assert {row["Endpoint"] for row in rows[:2]} == {"legacy-crm", "payments"} and {row["State"] for row in rows[:2]} == {"failing", "offline"}
         assert all(row["Errors"] == "100 %" and row["Cause"] for row in rows[:2]) and rows[2]["State"] == "serving"
         failures = {(row["Endpoint"], row["Cause"]): row for row in page.rows("failures")}

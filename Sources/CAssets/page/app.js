@@ -73,10 +73,7 @@ function difference(now, before) {
   return {
     requests: per(fromClients),
     errors: per(clientErrors),
-    bytesIn: per((one) => one.bytes.in),
-    bytesOut: per((one) => one.bytes.out),
     cpu: per((one) => one.cpu_seconds),
-    count: Math.max(0, fromClients(now) - fromClients(before)),
     latencySum: Math.max(0, now.requests.latency_seconds_sum - before.requests.latency_seconds_sum),
     latencies: now.requests.latency_counts.map((count, index) => Math.max(0, count - before.requests.latency_counts[index])),
     workers: new Map(now.workers.map((worker) =>
@@ -227,7 +224,7 @@ const clock = (ago) => new Date(Date.now() - ago * 1000).toLocaleTimeString("en-
 
 function fail(error) {
   say("bad", "The admin port does not answer");
-  showProblems([{ mark: "bad", subject: location.host, text: `could not be asked: ${error.message}. What is shown is from before.` }]);
+  showProblems([{ mark: "bad", subject: location.host, text: `is unreachable: ${error.message}. The numbers below are out of date.` }]);
   $("content").classList.add("stale");
 }
 
@@ -265,17 +262,17 @@ function tile(name, value, more, kind = "") {
 }
 
 const charts = {
-  requests: new Chart($("charts"), "Requests a second", ["all"], rate, 1),
-  errors: new Chart($("charts"), "Errors a second", ["5xx"], rate, 1),
+  requests: new Chart($("charts"), "Requests per second", ["all"], rate, 1),
+  errors: new Chart($("charts"), "Errors per second", ["5xx"], rate, 1),
   latency: new Chart($("charts"), "Latency", ["p50", "p99"], latency, 0.005),
-  bytes: new Chart($("charts"), "Bytes a second", ["to clients", "from clients"], bytes, 1000),
+  bytes: new Chart($("charts"), "Bytes per second", ["to clients", "from clients"], bytes, 1000),
 };
 
 const muted = (condition) => condition ? "muted" : "";
 const WEIGHTS = { bad: 4, warning: 2, "": 0, good: 0 };
 
 /** What a tunnel is at. The service's state is missing in answers of older nodes. */
-const tunnelState = (row) => row.going_away ? "going away" : (row.service ?? "ok") === "ok" ? "open" : `service ${row.service}`;
+const tunnelState = (row) => row.going_away ? "closing" : (row.service ?? "ok") === "ok" ? "open" : `service ${row.service}`;
 const tables = {
   nodes: new Table($("nodes"), "Nodes of the cluster", [
     { name: "Node", value: (row) => row.id },
@@ -346,7 +343,7 @@ function endpointRows(all, failures) {
   for (const node of all) {
     for (const [key, traffic] of node.trafficRates) {
       if (!rows.has(key)) {
-        rows.set(key, { key, agents: 0, impaired: 0, requests: 0, errors: 0, bytesIn: 0, bytesOut: 0, count: 0, seconds: 0, total: 0, nodes: [], offlineAgo: null, lastFailure: null });
+        rows.set(key, { key, agents: 0, impaired: [], requests: 0, errors: 0, bytesIn: 0, bytesOut: 0, count: 0, seconds: 0, total: 0, nodes: [], offlineAgo: null, lastFailure: null });
       }
       const row = rows.get(key);
       const entry = traffic.entry;
@@ -357,9 +354,9 @@ function endpointRows(all, failures) {
       if (entry.offline_since) row.offlineAgo = Math.min(row.offlineAgo ?? Infinity, Math.max(0, (Date.parse(node.now.now) - Date.parse(entry.offline_since)) / 1000));
     }
   }
-  for (const tunnel of all.flatMap((node) => node.tunnels)) {
+  for (const tunnel of all.flatMap((node) => node.tunnels.map((one) => ({ ...one, node: node.id })))) {
     const row = rows.get(endpointKey(tunnel));
-    if (row && !tunnel.going_away && (tunnel.service ?? "ok") !== "ok") row.impaired += 1;
+    if (row && !tunnel.going_away && (tunnel.service ?? "ok") !== "ok") row.impaired.push(`${tunnel.agent_addr} at ${tunnel.node}`);
   }
   for (const row of rows.values()) {
     row.mean = row.count ? row.seconds / row.count : null;
@@ -372,7 +369,7 @@ function endpointRows(all, failures) {
 function judge(node) {
   if (node.status !== "active") return [node.status, node.status === "draining" ? "warning" : "bad"];
   if (node.problem) return ["no answer", "bad"];
-  if (!node.now) return ["asked", ""];
+  if (!node.now) return ["loading", ""];
   if (node.now.state !== "serving") return [node.now.state, "warning"];
   return node.now.ready ? ["serving", "good"] : ["not ready", "warning"];
 }
@@ -412,20 +409,23 @@ function draw() {
   const endpoints = endpointRows(answering, failures);
   const tunnels = sum(answering, (node) => node.now.upstreams);
   const total = (name) => measured.length ? sum(measured, (node) => node.rates[name]) : null;
-  const [requests, errors, bytesOut, bytesIn, count] = ["requests", "errors", "bytesOut", "bytesIn", "count"].map(total);
+  const [requests, errors] = ["requests", "errors"].map(total);
+  // A node's own bytes include what it carried for other nodes; those of endpoints are counted once.
+  const [bytesOut, bytesIn] = ["bytesOut", "bytesIn"].map((name) => measured.length ? sum(endpoints, (row) => row[name]) : null);
   const bounds = answering[0]?.now.requests.latency_bounds_seconds ?? [];
   const counts = [...bounds, Infinity].map((_, index) => sum(measured, (node) => node.rates.latencies[index]));
+  const count = sum(counts, (one) => one);
   const [p50, p99] = [percentile(counts, bounds, 0.5), percentile(counts, bounds, 0.99)];
   const known = endpoints.filter((one) => one.agents > 0).length;
 
-  tile("Nodes", `${answering.length} / ${all.length}`, "answer", answering.length < all.length ? "bad" : "");
+  tile("Nodes", `${answering.length} / ${all.length}`, "responding", answering.length < all.length ? "bad" : "");
   tile("Endpoints", number(known), "with an agent");
   tile("Tunnels", number(tunnels), `${number(sum(answering, (node) => node.now.connections.proxy))} clients connected`);
-  tile("Requests", rate(requests), `a second, ${number(sum(answering, (node) => node.now.requests.in_flight))} in flight`);
-  tile("Errors", rate(errors), `a second, ${percent(requests ? errors / requests : requests)} of requests`, errors ? "bad" : "");
+  tile("Requests", rate(requests), `per second, ${number(sum(answering, (node) => node.now.requests.in_flight))} in flight`);
+  tile("Errors", rate(errors), `per second, ${percent(requests ? errors / requests : requests)} of requests`, errors ? "bad" : "");
   tile("Latency", p99.text, `p99; p50 ${p50.text}, mean ${latency(count ? total("latencySum") / count : null)}`);
-  tile("To clients", bytes(bytesOut), "a second");
-  tile("From clients", bytes(bytesIn), "a second");
+  tile("To clients", bytes(bytesOut), "per second");
+  tile("From clients", bytes(bytesIn), "per second");
 
   const time = performance.now();
   if (!hasHistory && all.every((node) => node.history || node.problem)) drawHistory(answering, time);

@@ -1,8 +1,8 @@
 // What is wrong in the cluster, and how each endpoint is. Everything here is computed from what the nodes answered; times are seconds ago by the clock of
 // the node that noted them.
 
-const RECENT = 15;               // seconds for which an endpoint counts as failing after its last failure
-const LINGERING = 60;            // the same for rejected clients and agents, which come less often
+const RECENT = 60;               // seconds for which a failure counts as a current problem
+const OFFLINE = 900;             // seconds for which an endpoint without agents is a warning, if no client asks for it
 const FEW = 0.01;                // a smaller share of errors is a warning
 
 /** Causes that are the endpoint's, and those for which clients are rejected. The others need nobody's help. */
@@ -11,13 +11,13 @@ const isRejection = (cause) => /^(token_|address_|tenant_|unknown_|ambiguous_|re
 
 export const endpointKey = (entry) => entry.tenant ? `${entry.tenant}/${entry.endpoint}` : entry.endpoint;
 
-/** The failures of all nodes and workers, those of one kind added up, the latest first. `lists`: [{ node, now, failures }]. */
+/** The failures of all nodes and workers, those of one kind added up, past ones apart from ongoing ones, the latest first. `lists`: [{ node, now, failures }]. */
 export function mergeFailures(lists) {
   const merged = new Map();
   for (const { node, now, failures } of lists) {
     const ago = (text) => Math.max(0, (Date.parse(now) - Date.parse(text)) / 1000);
     for (const one of failures) {
-      const key = `${one.port} ${one.cause} ${endpointKey(one)}`;
+      const key = `${one.port} ${one.cause} ${one.ongoing} ${endpointKey(one)}`;
       const known = merged.get(key);
       const [last, since] = [ago(one.last), ago(one.since)];
       const newest = known && known.ago <= last ? known : { ...one, key: endpointKey(one), ago: last };
@@ -32,16 +32,18 @@ export function mergeFailures(lists) {
 /** How an endpoint is: a word, a mark, and the cause. */
 export function judgeEndpoint(row, failures) {
   const failure = failures.find((one) => one.port === "proxy" && one.key === row.key && isOfEndpoint(one.cause) && one.ago < RECENT);
-  const share = row.requests ? Math.min(1, row.errors / row.requests) : failure || row.errors ? 1 : 0;
+  // A page that was just opened has no rates yet, and a quiet endpoint has none either.
+  const share = row.requests ? Math.min(1, row.errors / row.requests) : failure ? null : 0;
   const text = failure?.text ?? row.lastFailure?.text ?? "";
   const since = failure?.sinceAgo ?? null;
   if (!row.agents && row.offlineAgo !== null) {
-    return { state: "offline", mark: failure ? "bad" : "warning", share, text: text || "no agent serves this endpoint", since: row.offlineAgo };
+    const mark = failure ? "bad" : row.offlineAgo < OFFLINE ? "warning" : "";
+    return { state: "offline", mark, share, text: "no agent serves this endpoint", since: row.offlineAgo };
   }
-  if (failure || row.errors) return { state: "failing", mark: share >= FEW ? "bad" : "warning", share, text, since };
-  if (row.impaired) {
-    const which = row.agents === 1 ? "the agent" : `${row.impaired} of ${row.agents} agents`;
-    return { state: "impaired", mark: "warning", share, text: `${which} can't reach the service`, since: null };
+  if (failure || row.errors) return { state: "failing", mark: share === null || share >= FEW ? "bad" : "warning", share, text, since };
+  if (row.impaired.length) {
+    const which = row.agents === 1 ? "the agent" : `${row.impaired.length} of ${row.agents} agents`;
+    return { state: "impaired", mark: "warning", share, text: `${which} can't reach the service (${row.impaired[0]}${row.impaired.length > 1 ? ", …" : ""})`, since: null };
   }
   return { state: row.agents ? "serving" : "no agent", mark: row.agents ? "good" : "", share, text: "", since: null };
 }
@@ -74,7 +76,7 @@ export function findProblems(rows, failures, nodes) {
   for (const row of rows) if (row.mark === "bad" || row.mark === "warning") found.push({ mark: row.mark, subject: row.key, text: row.text, since: row.since, share: row.share });
   const known = new Set(rows.map((row) => row.key));
   for (const one of failures) {
-    if (one.ago >= LINGERING) continue;
+    if (one.ago >= RECENT) continue;
     if (one.port === "upstream") {
       const served = rows.some((row) => row.key === one.key && row.agents);
       found.push({ mark: served ? "warning" : "bad", subject: one.key, text: `an agent at ${one.agent_addr ?? "an unknown address"} is rejected: ${one.text}`, since: one.sinceAgo });
@@ -83,6 +85,8 @@ export function findProblems(rows, failures, nodes) {
     } else if (one.cause === "no_agent" && !known.has(one.key)) {
       const meant = similar(one.key, rows);
       found.push({ mark: "warning", subject: one.key, text: `clients ask for this endpoint, but no agent has served it${meant ? `. Did they mean ${meant}?` : ""}`, since: one.sinceAgo });
+    } else if (isOfEndpoint(one.cause) && !known.has(one.key)) {
+      found.push({ mark: "bad", subject: one.key, text: one.text, since: one.sinceAgo });
     }
   }
   return found.sort((left, right) => (left.mark === "bad" ? 0 : 1) - (right.mark === "bad" ? 0 : 1));
@@ -101,6 +105,6 @@ export function summarize(problems, rows, nodeCount) {
     return ["warning", names.length === 1 ? `Warning about ${names[0]}` : `${names.length} warnings`];
   }
   const serving = rows.filter((row) => row.agents).length;
-  const endpoints = serving === 1 ? "1 endpoint serves" : `All ${serving} endpoints serve`;
+  const endpoints = serving === 1 ? "1 endpoint is up" : `${serving} endpoints are up`;
   return ["good", `${serving ? endpoints : "No agents yet"}, ${nodeCount === 1 ? "1 node" : `${nodeCount} nodes`}`];
 }

@@ -125,7 +125,7 @@ export class Table {
       const now = index !== this.sortBy ? "none" : this.isDescending ? "descending" : "ascending";
       if (header.getAttribute("aria-sort") !== now) header.setAttribute("aria-sort", now);
     });
-    this.drawRows(shown, wanted ? "Nothing is called so." : this.empty);
+    this.drawRows(shown, wanted ? "No matches." : this.empty);
     const more = found.length > shown.length ? `; the first ${number(shown.length)} are shown, ${number(found.length - shown.length)} more are not` : "";
     setText(this.count, (wanted ? `${number(found.length)} of ${number(this.rows.length)}` : number(this.rows.length)) + more);
   }

@@ -24,6 +24,8 @@ public enum Command: Equatable, Sendable {
     case serverStatusUpstreamEndpoints
     /// `piko server status endpoints`
     case serverStatusEndpoints
+    /// `piko server status failures`
+    case serverStatusFailures
     /// `piko server status node`
     case serverStatusNode
     /// `piko server status workers`

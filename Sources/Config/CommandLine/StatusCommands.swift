@@ -7,7 +7,7 @@ extension Commands {
             Asks a server's admin port, on this machine or another, and prints the answer. With --forward another node of its \
             cluster answers.
             """,
-        subcommands: [statusEndpoints, statusNode, statusWorkers, statusUpstream, statusCluster, statusGossip])
+        subcommands: [statusEndpoints, statusFailures, statusNode, statusWorkers, statusUpstream, statusCluster, statusGossip])
 
     private static let statusEndpoints = CommandSpec(
         name: "endpoints", summary: "Show the state of every endpoint of the cluster.",
@@ -20,6 +20,15 @@ extension Commands {
             ExampleSpec("piko server status endpoints --output table", "Find out what is broken:"),
             ExampleSpec("piko server status endpoints --output table --forward node-2", "Ask a single node:"),
         ])
+
+    private static let statusFailures = CommandSpec(
+        name: "failures", summary: "Show the last failures of the cluster and their causes.",
+        details: """
+            Lists failed requests and rejected agents of all nodes, the latest first. Failures with the same endpoint and cause share a \
+            row. Shows at most 100 rows.
+            """,
+        command: .serverStatusFailures, flags: statusFlags,
+        examples: [ExampleSpec("piko server status failures --output table", "Find out why requests fail, and since when:")])
 
     private static let statusNode = CommandSpec(
         name: "node", summary: "Show the server's numbers and its workers.",

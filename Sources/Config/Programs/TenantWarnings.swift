@@ -10,8 +10,9 @@ public struct ConfigWarning: Equatable, Sendable {
 extension ServerConfig {
     public var warnings: [ConfigWarning] {
         let tenants = upstream.tenants
-        return weakSecrets + Self.shared(tenants.enumerated().map { ("upstream.tenants.\($0).auth", $1.id, $1.auth) })
-            + Self.shared(tenants.enumerated().map { ("upstream.tenants.\($0).proxy_auth", $1.id, $1.proxyAuth) })
+        // Only the first warnings are logged, and shared keys matter most.
+        return Self.shared(tenants.enumerated().map { ("upstream.tenants.\($0).auth", $1.id, $1.auth) })
+            + Self.shared(tenants.enumerated().map { ("upstream.tenants.\($0).proxy_auth", $1.id, $1.proxyAuth) }) + weakSecrets
     }
 
     /// One warning for each tenant that accepts the tokens of an earlier tenant.

@@ -23,24 +23,34 @@ public struct TokenCreationConfig: Configuration {
         Setting(
             "key_file", \.keyFile, placeholder: "FILE",
             """
-            The file with the key to sign with: the server's secret (hmac_secret_key), or a private key in PEM without a passphrase. The key decides \
-            the algorithm: HS256, RS256, ES256, ES384, ES512 or EdDSA.
+            The file with the signing key: the server's secret (hmac_secret_key), or a PEM private key without a passphrase. The key \
+            determines the algorithm: HS256, RS256, ES256, ES384, ES512 or EdDSA.
             """),
         Setting(
             "endpoint", list: \.endpoints, placeholder: "ENDPOINT",
-            check: { $0.dropLast($0.hasSuffix("*") ? 1 : 0).contains("*") ? "has a \"*\" elsewhere than at its end" : nil },
-            "An endpoint that the token permits; \"team-a-*\" permits all whose name begins with team-a-. Without any, the token permits all endpoints."),
+            check: { $0.dropLast($0.hasSuffix("*") ? 1 : 0).contains("*") ? "may have a \"*\" only at its end" : nil },
+            isGuard: true,
+            """
+            An endpoint that the token permits. "team-a-*" permits every name that starts with team-a-. By default, the token \
+            permits all endpoints.
+            """),
         Setting(
             "expires", \.expires, check: Rule.notNegative,
-            "How long the token is valid. 0 means forever: such a token can only be revoked by its jti, its sub or its key."),
-        Setting("sub", \.subject, "Whom the token is for (sub). Limits are counted and tokens revoked by it."),
-        Setting("jti", \.id, "The token's own name (jti), to revoke it by."),
-        Setting("issuer", \.issuer, "The token's iss, if the server asks for one."),
-        Setting("audience", \.audience, "The token's aud, if the server asks for one."),
-        Setting("max_tunnels", \.tunnelsMax, "The tunnels that an agent with this token may have at once, of each node. No limit by default."),
-        Setting("max_endpoints", \.endpointsMax, "The endpoints that it may serve at once. No limit by default."),
-        Setting("max_streams", \.streamsMax, "The requests and TCP connections that a client with this token may have at once. No limit by default."),
-        Setting("max_request_rate", \.requestRateMax, "The requests that it may begin in a second. No limit by default."),
+            "How long the token is valid. 0 means that it never expires."),
+        Setting("sub", \.subject, "The token's owner (sub claim). Tokens with the same owner share limits and can be revoked together."),
+        Setting("jti", \.id, "A unique ID (jti claim), so that you can revoke this token alone."),
+        Setting("issuer", \.issuer, "The iss claim, if the server requires one."),
+        Setting("audience", \.audience, "The aud claim, if the server requires one."),
+        Setting("max_tunnels", \.tunnelsMax, "The maximum number of tunnels per node for agents with this token. No limit by default."),
+        Setting(
+            "max_endpoints", \.endpointsMax,
+            "The maximum number of endpoints per node for agents with this token. No limit by default."),
+        Setting(
+            "max_streams", \.streamsMax,
+            "The maximum number of concurrent requests and TCP connections per node for this token. No limit by default."),
+        Setting(
+            "max_request_rate", \.requestRateMax,
+            "The maximum number of requests per second and node for this token. No limit by default."),
     ])
 
     public func validate() throws(ConfigError) {}
@@ -57,7 +67,7 @@ public struct TokenInspectionConfig: Configuration {
         Setting("token_file", \.tokenFile, placeholder: "FILE", "The file with the token."),
         Setting(
             "key_file", \.keyFile, placeholder: "FILE",
-            "A file with the server's secret, or with the public key in PEM, to check the signature with. Without it, the signature is not checked."),
+            "Verify the signature with the secret or PEM public key in this file. By default, the signature is not checked."),
     ])
 
     public func validate() throws(ConfigError) {}

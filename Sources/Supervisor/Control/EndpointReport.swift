@@ -7,6 +7,15 @@ import PikoReactor
 import PikoTelemetry
 
 extension Node {
+    /// The node's totals with only the bytes of its own clients, so that sums over a cluster count each byte once.
+    var clientTotals: NodeTotals {
+        var totals: NodeTotals = NodeTotals(memory.region.read())
+        let entries: [TrafficEntry] = traffic?.endpoints.read() ?? []
+        totals.bytesIn = entries.reduce(0) { $0 &+ $1[.bytesIn] }
+        totals.bytesOut = entries.reduce(0) { $0 &+ $1[.bytesOut] }
+        return totals
+    }
+
     /// What `/status/endpoints` answers.
     var endpointReport: JSONValue {
         var endpoints: [ExactName: EndpointState] = [:]
@@ -21,8 +30,6 @@ extension Node {
                 continue
             }
             let name = String(decoding: entry.name, as: UTF8.self)
-            // One that left more than a day ago is still counted, but not listed.
-            guard endpoints[name] != nil || entry.requests + entry[.connections] > 0 else { continue }
             endpoints[name, default: EndpointState()].traffic = entry
         }
         let sorted = endpoints.sorted { $0.key.text < $1.key.text }

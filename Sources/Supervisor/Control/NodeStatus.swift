@@ -100,8 +100,7 @@ extension Node {
 
     private var trafficReport: JSONValue {
         .array(
-            // Endpoints have a place in the memory as soon as an agent has connected.
-            (traffic?.endpoints.read() ?? []).filter { $0.requests + $0[.connections] > 0 }.map { entry in
+            (traffic?.endpoints.read() ?? []).map { entry in
                 let name = TrafficName(entry)
                 return .object(
                     [JSONMember("endpoint", .string(name.endpoint))]

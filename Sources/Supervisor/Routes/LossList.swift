@@ -9,7 +9,6 @@ struct LossList {
     private var order: [(endpoint: String, at: Instant)] = []
     private var first = 0
 
-    var isEmpty: Bool { lostAt.isEmpty }
     var endpoints: [ExactName: Instant] { lostAt }
 
     /// When the endpoint lost its last agent.
@@ -23,7 +22,7 @@ struct LossList {
         lostAt[endpoint] = now
         order.append((endpoint, now))
         var forgotten: [String] = []
-        while order.count - first > countMax || order[first].at + time < now {
+        while lostAt.count > countMax || order[first].at + time < now {
             let oldest = order[first]
             if lostAt[oldest.endpoint] == oldest.at {
                 lostAt[oldest.endpoint] = nil
@@ -31,8 +30,9 @@ struct LossList {
             }
             first += 1
         }
-        if first > order.count / 2 {
-            order.removeFirst(first)
+        // An endpoint that comes and goes leaves outdated entries behind. They must not push out other endpoints.
+        if order.count > 2 * countMax {
+            order = lostAt.map { (endpoint: $0.key.text, at: $0.value) }.sorted { $0.at < $1.at }
             first = 0
         }
         return forgotten

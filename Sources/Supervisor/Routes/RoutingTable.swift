@@ -115,7 +115,7 @@ struct RoutingTable {
         }
         if kind != .dataConnections { tunnelCount += 1 }
         routes[endpoint] = route
-        if kind != .dataConnections, !offline.isEmpty {
+        if kind != .dataConnections {
             lost.remove(endpoint)
             offline.remove(endpoint)
         }

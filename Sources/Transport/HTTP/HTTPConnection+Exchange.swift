@@ -299,7 +299,7 @@ extension HTTPConnection {
     private func statedCause(_ head: borrowing Head, _ bytes: Span<UInt8>) -> FailureCause? {
         guard head.status >= 400, let field = head.firstValue(of: .xPikoCause) else { return nil }
         let cause = FailureCause.allCases.first { equalsIgnoringCase(bytes, field, $0.name) }
-        return exchange.passage.isOurs || cause?.isOfService == true ? cause : nil
+        return exchange.passage.isOurs || head.status >= 500 && cause?.isOfService == true ? cause : nil
     }
 
     /// Answers the routed request, which the service could not be reached for: it got nothing of it. Whoever sent the request may have
@@ -355,6 +355,7 @@ extension HTTPConnection {
         summary.cause = statedCause(upstream.head, bytes)
         willRespond(status: upstream.head.status, head: upstream.head, bytes: bytes)
         var rewrite = ResponseRewrite()
+        rewrite.keepsCause = summary.cause != nil
         rewrite.framing = outgoing
         rewrite.connection = connectionMode
         rewrite.fields = responseFields
@@ -489,11 +490,18 @@ extension HTTPConnection {
         discardUpstream()
         if exchange.hasResponded {
             cut(by: .service)
+        } else if error.cause == .notHTTP {
+            if summary.outcome == .completed { summary.outcome = .service }
+            summary.cause = .notHTTP
+            respond(status: 502, contentType: "application/json", body: Self.notHTTPBody.span)
         } else {
-            let text: StaticString = error.cause == .notHTTP ? "the service does not speak HTTP; use piko forward for a TCP endpoint" : "upstream unreachable"
-            respondError(status: 502, text, by: .service, cause: error.cause ?? .invalidResponse)
+            respondError(status: 502, "upstream unreachable", by: .service, cause: .invalidResponse)
         }
     }
+
+    /// Scripts match `error`, so the explanation is a member of its own.
+    private static let notHTTPBody: [UInt8] = Array(
+        #"{"error":"upstream unreachable","hint":"the service does not speak HTTP; use piko forward for a TCP endpoint"}"#.utf8)
 
     /// Ends the request or byte stream: the client may not use the endpoint any more. False: there is none.
     public final func revoke(_ error: HTTPError) -> Bool {

@@ -59,6 +59,8 @@ public struct ResponseRewrite: Sendable {
     public var hostRestoration: HostRestoration?
     /// Field lines of ours.
     public var fields: [UInt8] = []
+    /// Whether `x-piko-cause` is passed on. The next worker or node trusts it.
+    public var keepsCause = true
 
     public init() {}
 }
@@ -121,6 +123,7 @@ public enum HeadWriter {
             case .other: !field.isConnectionNamed
             // A word between nodes, which no service may say.
             case .contentLength, .xPikoNode: false
+            case .xPikoCause: rewrite.keepsCause && !field.isConnectionNamed
             case .location, .setCookie: rewrite.hostRestoration == nil && !field.isConnectionNamed
             case .upgrade: rewrite.connection == .upgrade
             default: !field.isConnectionNamed && !field.known.isHopByHop

@@ -49,7 +49,7 @@ final class WorkerAnswers {
         case "connections":
             parts = connections.all.prefix(ControlLimits.connectionsToldMax).map { connection in { [unowned self] in describe(connection) }
             }
-        case "failures": parts = telemetry.failures.report.map { failure in { failure } }
+        case "failures": parts = telemetry.failures.report(at: SystemClock.unixNanoseconds).map { failure in { failure } }
         case "loop": parts = [{ [unowned self] in .object(loopMembers) }]
         default:
             // A newer supervisor asks for what this worker does not know.
@@ -80,10 +80,11 @@ final class WorkerAnswers {
     /// How busy the agent is, and whether it reaches its service.
     private func load(of tunnel: Tunnel) -> [JSONMember] {
         guard let place = tunnel.place, let load = agents.load(place) else { return [] }
-        let isPaused = load.pausedUntil > loop.now.nanoseconds
+        // A pause may last only a second. Keep showing the failure for a minute, unless the service has answered since.
+        let hasFailed = load.pausedUntil != 0 && load.pausedUntil &+ 60_000_000_000 > loop.now.nanoseconds
         return [
             JSONMember("agent_id", .string(AgentTable.text(place.agent))), JSONMember("running", .integer(Int64(clamping: load.running))),
-            JSONMember("service", .string(load.traits.contains(.unhealthy) ? "unhealthy" : isPaused ? "unreachable" : "ok")),
+            JSONMember("service", .string(load.traits.contains(.unhealthy) ? "unhealthy" : hasFailed ? "unreachable" : "ok")),
         ]
     }
 

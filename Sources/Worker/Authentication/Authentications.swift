@@ -17,12 +17,14 @@ final class Authentications {
         let upstream: PortAuthentication
         let admin: PortAuthentication
         let hasTenantsFolder: Bool
+        let publicURL: String
 
         init(_ config: ServerConfig, subjectKey: [UInt8]) {
             proxy = PortAuthentication(.proxy, config.proxy.auth, subjectKey: subjectKey)
             upstream = PortAuthentication(.upstream, config.upstream.auth, subjectKey: subjectKey)
             admin = PortAuthentication(.admin, config.admin.auth, subjectKey: subjectKey)
             hasTenantsFolder = !config.upstream.tenantsFolder.isEmpty
+            publicURL = config.proxy.publicURL
         }
 
         subscript(listener: ListenerKind) -> PortAuthentication {
@@ -55,6 +57,7 @@ final class Authentications {
         self.supervisor = supervisor
         ports = Ports(config, subjectKey: subjectKey)
         tenants.hasFolder = ports.hasTenantsFolder
+        tenants.publicURL = ports.publicURL
     }
 
     var proxy: PortAuthentication { ports.proxy }
@@ -101,6 +104,7 @@ final class Authentications {
         nextTenants = [:]
         tenants.change(changes)
         tenants.hasFolder = ports.hasTenantsFolder
+        tenants.publicURL = ports.publicURL
         return Set(changes.compactMap { id, tenant in tenant?.isSuspended ?? true ? id : nil })
     }
 

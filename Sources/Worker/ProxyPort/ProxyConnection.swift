@@ -342,7 +342,10 @@ final class ProxyConnection: HTTPConnection, TrackedConnection {
         warnOfRefusedResponse()
         if summary.wasUpgraded { port.connections.relayClosed() }
         if isRelayed { return }
-        if request.isFromNode { port.telemetry.nodeRequest(status: request.isDeclined ? 0 : summary.status) }
+        // A request without a response is not in this node's total, so it must not be subtracted from it.
+        if request.isFromNode, request.isDeclined || summary.status != 0 {
+            port.telemetry.nodeRequest(status: request.isDeclined ? 0 : summary.status)
+        }
         if request.isDeclined {
             // The node that sent it counts it.
             port.telemetry.requestMoved()

@@ -151,7 +151,6 @@ final class TunnelTable {
             return unregister(tunnel)
         }
         routes.add(tunnel)
-        telemetry.agentConnected(tunnel.endpoint)
         if let place = tunnel.place { agents.open(place) }
         tunnel.endpoint.serveWaiting()
         tunnel.endpoint.agentMayBeBack()
