@@ -90,7 +90,7 @@ public struct KeyDocument: Sendable {
         }
         var identifier: [UInt8]?
         if let value = entry["kid"] {
-            guard let text = value.string else { throw Skip("its 'kid' is no string") }
+            guard let text = value.string else { throw Skip("its 'kid' is not a string") }
             identifier = [UInt8](text.utf8)
         }
         var algorithms = SignatureAlgorithm.allCases
@@ -106,7 +106,7 @@ public struct KeyDocument: Sendable {
     private static func material(_ entry: JSONValue, _ type: String, from source: Source) throws(Skip) -> VerificationKey {
         switch Array(type.utf8) {
         case Array("oct".utf8):
-            guard source == .file else { throw Skip("a secret in a document that was fetched") }
+            guard source == .file else { throw Skip("secrets are not accepted from a fetched key set") }
             let secret = try number(entry, "k")
             return try made { () throws(KeyError) in try VerificationKey(secret: secret) }
         case Array("RSA".utf8):
@@ -145,7 +145,7 @@ public struct KeyDocument: Sendable {
     /// The bytes of a member in base64url.
     private static func number(_ entry: JSONValue, _ name: String) throws(Skip) -> [UInt8] {
         guard let text = entry[name]?.string, let bytes = Base64URL.decode(text.utf8Span.span), !bytes.isEmpty else {
-            throw Skip("no '\(name)' that is base64url")
+            throw Skip("'\(name)' is missing or not base64url")
         }
         return bytes
     }

@@ -13,7 +13,7 @@ enum ClusterSummary {
     /// Asks for the nodes, and then each for its numbers.
     static func ask(_ config: StatusConfig) throws(CommandFailure) -> JSONValue {
         guard let nodes = StatusCommand.select(try StatusCommand.get("/status/cluster/nodes", config), config).array else {
-            throw CommandFailure("the answer is no list of nodes")
+            throw CommandFailure("the response is not a list of nodes")
         }
         var numbers: [JSONValue?] = []
         for node in nodes {

@@ -255,7 +255,7 @@ final class Node {
             setups[generation] = nil
             log.info(.server, "the last worker of an old generation has ended") { $0.field("generation", UInt64(generation)) }
         case .giveUp:
-            log.error(.server, "giving up: workers keep ending before they are ready; the log lines above may say why")
+            log.error(.server, "giving up: workers keep exiting before they are ready; see the log lines above")
         case .exit(let code):
             controlServer?.close()
             if code != 0 { exitCode = code }
@@ -318,7 +318,7 @@ final class Node {
         isEnding = true
         cluster?.setDraining(true)
         parts.services.stopping(status: "draining")
-        if case .upgrading(let task) = change { task.abandon("the node is told to end") }
+        if case .upgrading(let task) = change { task.abandon("the node is shutting down") }
         log.info(.server, "draining") {
             $0.field("grace_period", setup.config.gracePeriod)
             if setup.config.shutdownDelay > .zero { $0.field("shutdown_delay", setup.config.shutdownDelay) }

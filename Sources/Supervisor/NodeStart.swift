@@ -232,7 +232,7 @@ enum NodeStart {
             for descriptor in opened {
                 ProcessReplacement.keepToItself(descriptor)
                 guard DescriptorKind(of: descriptor) == .listeningSocket else {
-                    throw StartError("socket activation: descriptor \(descriptor), for \(kind.name), is no listening socket")
+                    throw StartError("socket activation: descriptor \(descriptor), for \(kind.name), is not a listening socket")
                 }
                 ports.adopt(kind, Listener.adopt(OwnedDescriptor(descriptor)))
             }
@@ -274,7 +274,7 @@ enum NodeStart {
             }
         }
         log.warn(.server, "no control socket: commands such as piko server info can't reach this server") {
-            $0.field("err", lastError?.description ?? "no place for it")
+            $0.field("err", lastError?.description ?? "no usable path")
             $0.field("tried", candidates)
         }
         return nil

@@ -140,7 +140,7 @@ public enum Counter: Int, CaseIterable, Sendable {
 
     /// Requests, on any port, without a token that permits them.
     case tokensRefused = 70
-    /// Tunnels that were closed because the time of their token was over.
+    /// Tunnels that were closed because their token expired.
     case tunnelsExpired = 71
     /// Tunnels that were closed because their token was revoked, or its key removed.
     case tunnelsRevoked = 72
@@ -157,7 +157,7 @@ public enum Counter: Int, CaseIterable, Sendable {
     case refusedByRate = 83
     /// A load balancer's header was wrong, or did not come in time.
     case refusedByProxyHeader = 84
-    /// Tunnels turned away because the node has as many as it may.
+    /// Tunnels refused because the node reached its limit.
     case refusedTunnels = 85
     /// Requests cut because their body came too slowly.
     case requestsTooSlow = 86
@@ -331,7 +331,7 @@ extension Counter {
         case .tunnelsExpired:
             .init(
                 name: "piko_upstreams_expired_total", kind: .counter,
-                help: "Upstreams that were disconnected because the time of their token was over.")
+                help: "Upstreams that were disconnected because their token expired.")
         case .tunnelsRevoked:
             .init(
                 name: "piko_upstreams_revoked_total", kind: .counter,
@@ -345,9 +345,9 @@ extension Counter {
     private var secureDescription: CounterDescription {
         switch self {
         case .handshakes:
-            .init(name: "piko_tls_handshakes_total", kind: .counter, help: "TLS handshakes that were done.")
+            .init(name: "piko_tls_handshakes_total", kind: .counter, help: "Completed TLS handshakes.")
         case .handshakesResumed:
-            .init(name: "piko_tls_handshakes_resumed_total", kind: .counter, help: "TLS handshakes that went on with an earlier session.")
+            .init(name: "piko_tls_handshakes_resumed_total", kind: .counter, help: "TLS handshakes that resumed an earlier session.")
         case .handshakesFailed:
             .init(name: "piko_tls_handshakes_failed_total", kind: .counter, help: "TLS handshakes that failed.")
         default: preconditionFailure("a counter without a description")
@@ -358,7 +358,7 @@ extension Counter {
         func refused(_ labels: StaticString) -> CounterDescription {
             CounterDescription(
                 name: "piko_refused_by_quota_total", kind: .counter,
-                help: "Requests and upstreams refused because who sent them uses as much as he may, by the limit.", labels: labels)
+                help: "Requests and upstreams refused because of a quota, by limit.", labels: labels)
         }
         func delayed(_ labels: StaticString) -> CounterDescription {
             CounterDescription(
@@ -391,11 +391,11 @@ extension Counter {
         case .refusedTunnels:
             .init(
                 name: "piko_upstreams_refused_total", kind: .counter,
-                help: "Upstreams turned away because the node has as many as it may.")
+                help: "Upstreams refused because the node reached its limit.")
         case .requestsTooSlow:
             .init(
                 name: "piko_proxy_requests_too_slow_total", kind: .counter,
-                help: "Requests cut because their body came more slowly than it may.")
+                help: "Requests cut because their body arrived too slowly.")
         default: preconditionFailure("a counter without a description")
         }
     }
@@ -413,7 +413,7 @@ extension Counter {
         case .nodeRequestErrors:
             .init(
                 name: "piko_proxy_node_request_errors_total", kind: .counter,
-                help: "Requests of other nodes that ended with a status from 500 on. The other node counts them, too.")
+                help: "Requests from other nodes that ended with status 500 or above. The other node counts them, too.")
         case .nodeProofsRefused:
             .init(
                 name: "piko_proxy_node_proofs_refused_total", kind: .counter,
@@ -485,16 +485,16 @@ extension Counter {
         switch self {
         case .pumpBytesCopied:
             .init(
-                name: "piko_pump_bytes_total", kind: .counter, help: "Bytes carried between two sockets, by how.",
+                name: "piko_pump_bytes_total", kind: .counter, help: "Bytes carried between two sockets, by method.",
                 labels: "how=\"copied\"")
         case .pumpBytesSpliced:
             .init(
-                name: "piko_pump_bytes_total", kind: .counter, help: "Bytes carried between two sockets, by how.",
+                name: "piko_pump_bytes_total", kind: .counter, help: "Bytes carried between two sockets, by method.",
                 labels: "how=\"spliced\"")
         case .pipeShortages:
             .init(
                 name: "piko_pump_pipe_shortages_total", kind: .counter,
-                help: "Times that bytes were copied because no pipe could be had.")
+                help: "Times that bytes were copied because no pipe was available.")
         case .pumpsOpen: .init(name: "piko_pumps", kind: .gauge, help: "Flows carried between two sockets, by direction.")
         case .pipesOpen: .init(name: "piko_pump_pipes", kind: .gauge, help: "Pipes open, in use or kept.")
         case .dataConnectionsOpen:
@@ -504,7 +504,7 @@ extension Counter {
         case .dataShortages:
             .init(
                 name: "piko_direct_shortages_total", kind: .counter,
-                help: "Streams that found no data connection waiting, of agents that open them.")
+                help: "Streams for direct agents that found no idle data connection.")
         case .dataConnectionsMoved:
             .init(
                 name: "piko_direct_moved_total", kind: .counter,

@@ -85,7 +85,7 @@ public struct Diagnosis: Sendable {
         }
         let failures = checks.count { $0.verdict == .fail }
         let warnings = checks.count { $0.verdict == .warn }
-        return text + "\n\(failures) failed, \(warnings) to be looked at, \(checks.count { $0.verdict == .ok }) in order\n"
+        return text + "\n\(failures) failed, \(warnings) with warnings, \(checks.count { $0.verdict == .ok }) ok\n"
     }
 
     private var json: String {
@@ -163,7 +163,7 @@ extension Diagnosis {
         let end = "valid until \(Timestamp.text(unixSeconds: UInt64(max(0, notAfter))))"
         if notAfter <= now { return ("\(end): expired \(span(UInt64(now - notAfter))) ago", .fail, "renew it, or set the clock of this machine") }
         if notBefore > now {
-            return ("\(end): not valid for another \(span(UInt64(notBefore - now)))", .fail, "set the clock of this machine, if it is slow")
+            return ("\(end): not valid for another \(span(UInt64(notBefore - now)))", .fail, "check this machine's clock")
         }
         let left = span(UInt64(notAfter - now))
         return ("\(end) (\(left))", notAfter - now < renewalSeconds ? .warn : .ok, notAfter - now < renewalSeconds ? "renew it" : "")

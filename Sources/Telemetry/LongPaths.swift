@@ -12,11 +12,11 @@ extension Diagnosis {
         let control = chosen.isEmpty ? system : chosen
         var hints: [String] = []
         if restart != "0" {
-            hints.append("what follows a pause begins slowly, two round trips for 100 kB: sysctl -w net.ipv4.tcp_slow_start_after_idle=0")
+            hints.append("transfers start slowly after a pause (two round trips for 100 kB): sysctl -w net.ipv4.tcp_slow_start_after_idle=0")
         }
         if control != "bbr" {
             hints.append(
-                "where packets are lost, bbr is many times faster, if the kernel has it: sysctl -w net.ipv4.tcp_congestion_control=bbr")
+                "bbr is much faster on links that lose packets, if the kernel has it: sysctl -w net.ipv4.tcp_congestion_control=bbr")
         }
         let key = chosen.isEmpty ? "net.ipv4.tcp_congestion_control" : "congestion_control"
         return Check(

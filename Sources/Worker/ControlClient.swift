@@ -198,7 +198,7 @@ final class ControlClient: MessageDelegate {
         } catch {
             wipeCredentials()
             guard let worker else { return end("credentials: \(error)") }
-            worker.telemetry.log.error(.server, "new certificates can't be used; the ones before go on") { $0.field("err", "\(error)") }
+            worker.telemetry.log.error(.server, "new certificates can't be used; keeping the previous ones") { $0.field("err", "\(error)") }
         }
     }
 

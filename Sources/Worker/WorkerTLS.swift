@@ -55,7 +55,7 @@ final class WorkerTLS {
     func channelToNode(_ descriptor: consuming OwnedDescriptor, _ port: ListenerKind) throws -> Channel {
         guard isWanted[port] ?? false else { return try Stream(engine.loop, adopting: descriptor) }
         let context = try nodeContext ?? nodeMaterial?.context()
-        guard let context else { throw TLSError(part: .authorities, description: "there are none of other nodes") }
+        guard let context else { throw TLSError(part: .authorities, description: "TLS to other nodes is not configured") }
         nodeContext = context
         let name = nodeName.isEmpty ? SocketAddress.peer(of: descriptor.raw)?.host ?? "" : nodeName
         return try TLSChannel(engine, adopting: descriptor, context: context, name: name)

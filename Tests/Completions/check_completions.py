@@ -171,7 +171,7 @@ def check_lists(shells, shell):
 
 def check_fish_answers(shells):
     failures = []
-    for line, wanted in [("piko server sta", ["status\tAsk a server's admin port for its state"]), ("piko server --log.level ", ["debug", "info", "warn", "error"])]:
+    for line, wanted in [("piko server sta", ["status\tShow the state of a server or its cluster"]), ("piko server --log.level ", ["debug", "info", "warn", "error"])]:
         found = shells.fish_answers(line)
         if found != wanted:
             failures.append(f"fish: complete -C '{line}': {found}, not {wanted}")

@@ -12,9 +12,9 @@ import Testing
 
     /// A line, whose last word is typed, and what is offered.
     static let rows: [(String, String)] = [
-        ("", "server agent forward bench test completion man"), ("s", "server"), ("x", ""), ("help ser", "server"),
+        ("", "server agent forward token bench test completion man"), ("s", "server"), ("x", ""), ("help ser", "server"),
         ("help server sta", "status"), ("server sta", "status"),
-        ("server status ", "node workers upstream cluster gossip"), ("server status cluster n", "nodes node"),
+        ("server status ", "endpoints failures node workers upstream cluster gossip"), ("server status cluster n", "nodes node"),
         ("completion ", "bash zsh fish"), ("completion z", "zsh"), ("completion zsh ", ""), ("man piko-agent", "piko-agent piko-agent.yaml"),
         ("server --log.lev", "--log.level"), ("server --log.level ", "debug info warn error"), ("server --log.level=", "--log.level=debug --log.level=info --log.level=warn --log.level=error"),
         ("server --log.level=w", "--log.level=warn"), ("server --log.level w", "warn"), ("server --log.level warn --log.l", ""),
@@ -50,7 +50,7 @@ import Testing
         // A description is one sentence, and short.
         #expect(
             Completion(of: ["server", "--proxy.http.idle"], in: Commands.piko).candidates
-                == [.init("--proxy.http.idle-timeout", "How long a connection may wait for its next request")])
+                == [.init("--proxy.http.idle-timeout", "How long to keep an idle client connection open")])
     }
 
     /// Each command is offered where it stands, with exactly its flags; each word that is a value is one that the parser takes.

@@ -18,7 +18,7 @@ import Testing
     @Test func names() {
         #expect(
             ManualPage.names == [
-                "piko", "piko-server", "piko-agent", "piko-forward", "piko-bench", "piko-test", "piko-server.yaml", "piko-agent.yaml",
+                "piko", "piko-server", "piko-agent", "piko-forward", "piko-token", "piko-bench", "piko-test", "piko-server.yaml", "piko-agent.yaml",
                 "piko-forward.yaml",
             ])
         #expect(ManualPage.make("piko-nothing", date: "", version: "") == nil)

@@ -324,7 +324,7 @@ func refusal<Value: Configuration>(
             ("--proxy.auth.hmac-secret-key-file empty", "proxy.auth.hmac_secret_key_file: empty: is empty"),
             ("--proxy.auth.hmac-secret-key-file secret --proxy.auth.hmac-secret-key a", "proxy.auth.hmac_secret_key_file: proxy.auth.hmac_secret_key is set, too"),
             ("--proxy.auth.hmac-secret-key a --proxy.auth.jwks.endpoint file:///k", "proxy.auth: jwks.endpoint and hmac_secret_key can't both be set"),
-            ("--proxy.auth.audience a", "proxy.auth.audience: is set, but no key: anybody could use the port"),
+            ("--proxy.auth.audience a", "proxy.auth.audience: is set without a key, so anyone could use the port; add a key"),
         ] {
             #expect(throws: ConfigError(message)) { try config(words) }
         }
@@ -405,7 +405,7 @@ func refusal<Value: Configuration>(
         ),
         (
             "cluster: {node_id: local}\n",
-            "file.yaml:1:20: cluster.node_id: \"local\" is not a node's name: it means the node that is asked"
+            "file.yaml:1:20: cluster.node_id: \"local\" is reserved: it refers to the node that answers; choose another name"
         ),
         (
             "cluster: {node_id_prefix: \(String(repeating: "a", count: 122))}\n",
@@ -438,7 +438,7 @@ func refusal<Value: Configuration>(
         ("server:\n  user: a b\n", "file.yaml:2:9: server.user: \"a b\" is not of the form USER or USER:GROUP"),
         ("server:\n  user: 'a:b:c'\n", "file.yaml:2:9: server.user: \"a:b:c\" is not of the form USER or USER:GROUP"),
         ("server:\n  workers: two\n", "file.yaml:2:12: server.workers: \"two\" is not a whole number"),
-        ("server:\n  workers: 010\n", "file.yaml:2:12: server.workers: \"010\" is not a whole number; write it without zeros in front"),
+        ("server:\n  workers: 010\n", "file.yaml:2:12: server.workers: \"010\" is not a whole number; write it without leading zeros"),
         ("server:\n  workers: 1025\n", "file.yaml:2:12: server.workers: \"1025\" is not between 0 and 1024"),
         (
             "server:\n  workers: '2'\n",

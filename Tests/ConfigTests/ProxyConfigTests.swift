@@ -43,7 +43,7 @@ import Testing
         ("http://a:65536", "has no valid host and port"), ("http://a:b", "has no valid host and port"), ("http://::1:80", "has no valid host and port"),
         ("http://[::1", "has no valid host and port"), ("http://u:p@", "has no valid host and port"),
         ("http://a%3Ab:c@h:1", "has a user with a colon"), ("https://a:1", "is an https URL"), ("HTTPS://u:p@a", "is an https URL"),
-        ("socks5://a:1", "is a SOCKS proxy's"), ("socks5h://a:1", "is a SOCKS proxy's"), ("socks4://a:1", "is a SOCKS proxy's"),
+        ("socks5://a:1", "is a SOCKS proxy"), ("socks5h://a:1", "is a SOCKS proxy"), ("socks4://a:1", "is a SOCKS proxy"),
         ("http://" + String(repeating: "a", count: 4_096), "is longer than 4096 bytes"),
     ]
 
@@ -84,7 +84,7 @@ import Testing
 
     /// The value is never shown: it may hold a password.
     static let refusals: [(String, String?, String)] = [
-        ("agent http a 1 --connect.proxy-url socks5://u:s3cret@p", nil, "--connect.proxy-url: the value is a SOCKS proxy's"),
+        ("agent http a 1 --connect.proxy-url socks5://u:s3cret@p", nil, "--connect.proxy-url: the value is a SOCKS proxy"),
         ("agent http a 1 --connect.proxy-url u:s3cret@p:1", nil, "--connect.proxy-url: the value is not a proxy's URL"),
         ("agent start", "connect: {proxy_url: 'https://u:s3cret@p'}\n", "file.yaml:1:22: connect.proxy_url: the value is an https URL"),
         ("agent http a 1 --connect.proxy-url http://p --connect.proxy-url-file f", nil, "connect.proxy_url_file: connect.proxy_url is set, too"),

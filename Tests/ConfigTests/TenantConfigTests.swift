@@ -58,24 +58,24 @@ import Testing
 
     @Test(arguments: [
         ("- id: a", "file.yaml:3:7: upstream.tenants.0.auth: has no key: anybody could be tenant \"a\""),
-        ("- id: a\n  auth: {audience: x}", "file.yaml:4:14: upstream.tenants.0.auth.audience: is set, but no key: anybody could use the port"),
+        ("- id: a\n  auth: {audience: x}", "file.yaml:4:14: upstream.tenants.0.auth.audience: is set without a key, so anyone could use the port; add a key"),
         ("- auth: {hmac_secret_key: x}", "file.yaml:3:7: upstream.tenants.0.id is missing"),
-        ("- id: a/b", "file.yaml:3:11: upstream.tenants.0.id: \"a/b\" is no tenant's name (1 to 63 letters, digits, \"-\", \"_\" and \".\")"),
-        ("- id: \"\"", "file.yaml:3:11: upstream.tenants.0.id: \"\" is no tenant's name (1 to 63 letters, digits, \"-\", \"_\" and \".\")"),
+        ("- id: a/b", "file.yaml:3:11: upstream.tenants.0.id: \"a/b\" is not a valid tenant name (1 to 63 letters, digits, \"-\", \"_\" and \".\")"),
+        ("- id: \"\"", "file.yaml:3:11: upstream.tenants.0.id: \"\" is not a valid tenant name (1 to 63 letters, digits, \"-\", \"_\" and \".\")"),
         ("- {id: a, auth: {hmac_secret_key: x}}\n- {id: a, auth: {hmac_secret_key: y}}", "file.yaml:4:8: upstream.tenants.1.id: \"a\" is there twice"),
         ("- {id: a, auth: {hmac_secret_key: x}, domains: [x.y, X.Y]}", "file.yaml:3:43: upstream.tenants.0.domains: \"X.Y\" is there twice"),
         (
             "- {id: a, auth: {hmac_secret_key: x}, public: true, proxy_auth: {hmac_secret_key: y}}",
-            "file.yaml:3:43: upstream.tenants.0.public: is set, and proxy_auth has a key; only one can count"
+            "file.yaml:3:43: upstream.tenants.0.public: can't be combined with a key in proxy_auth; remove one of them"
         ),
         ("- {id: a, auth: {hmac_secret_key: x}, limits: {max_streams: -1}}", "file.yaml:3:65: upstream.tenants.0.limits.max_streams: \"-1\" is not within 0 to 4294967294"),
         (
             "- {id: a, auth: {hmac_secret_key: x}, domains: [\"*.y\"]}",
-            "file.yaml:3:53: upstream.tenants.0.domains: \"*.y\" is no domain (for example acme.example.com)"
+            "file.yaml:3:53: upstream.tenants.0.domains: \"*.y\" is not a domain (for example acme.example.com)"
         ),
         (
             "- {id: a, auth: {hmac_secret_key: x}, proxy_auth: {issuer: i}}",
-            "file.yaml:3:56: upstream.tenants.0.proxy_auth.issuer: is set, but no key: anybody could use the port"
+            "file.yaml:3:56: upstream.tenants.0.proxy_auth.issuer: is set without a key, so anyone could use the port; add a key"
         ),
     ])
     func refuses(_ tenants: String, _ expected: String) {
@@ -130,6 +130,7 @@ import Testing
     func warnsOfSharedKeys(_ one: String, _ other: String, _ isShared: Bool) throws {
         let text = "upstream:\n  tenants:\n    - {id: acme, auth: \(one), public: true}\n    - {id: beta, auth: \(other), public: true}\n"
         let warnings = try load(ServerConfig.self, "server check --config.path f", text).warnings
+            .prefix { !$0.message.hasSuffix(SecretStrength.hint) }
         #expect(warnings.map(\.key) == (isShared ? ["upstream.tenants.1.auth"] : []))
         #expect(warnings.allSatisfy { $0.message.hasPrefix("\"beta\" and \"acme\" use the same key") })
     }

@@ -86,7 +86,7 @@ private func read(_ text: String, limits: YAMLLimits = YAMLLimits()) -> String {
         ("[a]: b\n", "1:4: a \":\""), ("a: [b: c]\n", "1:6: a \": \""), ("a: {b}\n", "1:6: expected \"key: value\""),
         // Anchors.
         ("a: *b\n", "1:4: no value above"), ("a: &b *b\n", "1:7: an alias"), ("a: &b [*b]\n", "1:8: no value above"), ("a: & b\n", "1:4: \"&\""),
-        ("a: &b &c d\n", "1:7: a value has one"), ("- &a b: c\n", "1:6: what is named"), ("a: &b c\n*b : d\n", "2:1: an alias"),
+        ("a: &b &c d\n", "1:7: a value has one"), ("- &a b: c\n", "1:6: start an anchored"), ("a: &b c\n*b : d\n", "2:1: an alias"),
         ("a: &b c\n<<: *b\n", "2:1: \"<<\" takes"), ("<<: a\n", "1:1: \"<<\" takes"), ("a: &b {}\n<<: *b\n<<: *b\n", "3:1: the key \"<<\""),
         // Copied from pages.
         ("a:\u{A0}b\n", "1:3: a no-break space"), ("```yaml\na: b\n", "1:1: \"```\" is not a part"),
@@ -98,10 +98,10 @@ private func read(_ text: String, limits: YAMLLimits = YAMLLimits()) -> String {
         ("'a': b\na: c\n", "2:1: the key \"a\" comes twice"), ("a\n", "1:1: expected \"key: value\""), ("a:b\n", "1:1: expected \"key: value\""),
         ("'a'\n", "1:1: expected \"key: value\""), ("a: b\nc\n", "2:1: expected \"key: value\""), ("a: b: c\n", "1:5: a \": \""),
         ("a: - b\n", "1:4: a list starts"), ("a: b\n- c\n", "2:1: expected \"key: value\", not a list's item"),
-        ("- a\nb: c\n", "2:1: expected \"- \""), ("a:\n    b: c\n  d: e\n", "3:3: this line is indented"),
+        ("- a\nb: c\n", "2:1: expected \"- \""), ("a:\n    b: c\n  d: e\n", "3:3: wrong indentation"),
         (" a: b\nc: d\n", "2:1: this line is indented less"), ("a: b\n  c: d\n", "2:3: unexpected indentation"), (": a\n", "1:1: a key is missing"),
         ("'': a\n", "1:1: a key must not be empty"), ("a: 'b' c\n", "1:8: the value has ended"), ("a: 'b'#c\n", "1:7: a comment needs a space"),
-        ("a: 'b': c\n", "1:7: a \":\""), ("a: b:\n", "1:5: a \": \""), ("- - a\n b\n", "2:2: this line is indented"),
+        ("a: 'b': c\n", "1:7: a \":\""), ("a: b:\n", "1:5: a \": \""), ("- - a\n b\n", "2:2: wrong indentation"),
         // Characters that mean something else.
         ("a: @b\n", "1:4: a value can't start with \"@\""), ("a: `b\n", "1:4: a value can't"), ("a: %b\n", "1:4: a value can't"),
         ("a: ]\n", "1:4: a value can't"), ("a: ? b\n", "1:4: a value can't"), ("a: : b\n", "1:4: a value can't"), ("a: [:b]\n", "1:5: a value can't"),

@@ -95,7 +95,7 @@ def test_access_of_mapped_addresses(new_node, tunnel, host):
 @pytest.mark.parametrize("text, says", [
     ("proxy:\n  access:\n    allow: [10.0.0.1/8]\n", "the block is 10.0.0.0/8"),
     ("proxy:\n  access:\n    deny: [localhost]\n", "is not an address block"),
-    ("trusted_proxies: [none, 10.0.0.0/8]\n", "none must stand alone"),
+    ("trusted_proxies: [none, 10.0.0.0/8]\n", "none can't be combined"),
     ("proxy:\n  proxy_protocol: true\n", "needs trusted_proxies"),
     ("upstream:\n  proxy_protocol: true\ntrusted_proxies: [none]\n", "needs trusted_proxies"),
     ("admin:\n  limits:\n    max_connections: -1\n", "is not between"),

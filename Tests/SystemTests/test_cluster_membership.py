@@ -167,7 +167,7 @@ def test_a_join_that_fails_ends_the_server(clusters):
     node = clusters.node(join=[f"127.0.0.1:{free_port()}"], arguments=["--cluster.join-timeout", "1s"], wait=False)
     node.expected_errors.append("no node of cluster.join")
     assert node.wait(20) == 1
-    assert node.logged("no node of cluster.join was reached in time; ending")
+    assert node.logged("no node of cluster.join was reached in time; exiting")
 
 
 def test_a_join_that_fails_may_be_no_matter(clusters):
@@ -176,7 +176,7 @@ def test_a_join_that_fails_may_be_no_matter(clusters):
     node.expected_errors.append("no node of cluster.join")
     assert get(node, "/ready").status == 503
     wait_until(lambda: get(node, "/ready").status == 200, 10 * SLOW)
-    node.wait_log("goes on alone")
+    node.wait_log("running alone")
     # And when there is somebody at last, it is found.
     other = clusters.node(gossip=f"127.0.0.1:{port}")
     wait_all_active([node, other], 30)
@@ -267,7 +267,7 @@ def test_an_upgrade_is_seen_by_nobody(clusters, tunnel, endpoint):
         wait_until(lambda: endpoints(node, "n1") == {endpoint: 1}, 5 * SLOW)
         assert counter(node, "piko_gossip_suspicions_total") == 0 and counter(node, "piko_gossip_unreachable_total") == 0
     assert [status(node, "gossip/nodes/n1")["version"] for node in nodes] >= lives
-    assert not nodes[0].logged("is forgotten|joins anew")
+    assert not nodes[0].logged("is forgotten|rejoining")
     # The node that went over still hears of others, and others of it.
     tunnel(nodes[1], name=f"{endpoint}-late")
     tunnel(nodes[0], name=f"{endpoint}-later")
@@ -459,7 +459,7 @@ def test_a_cluster_to_play_with(program, real_agent, service, endpoint, host):
         return re.search(r"nodes serve: clients at .*:(\d+), agents at .*:(\d+), admin at .*:(\d+)\n", cluster.output)
     wait_until(ports, 30 * SLOW, lambda: cluster.tail())
     clients, agents, admin = (("127.0.0.1", int(port)) for port in ports().groups())
-    real_agent(agents, "http", endpoint, f"127.0.0.1:{service().port}", "--access-log.disable")
+    agent = real_agent(agents, "http", endpoint, f"127.0.0.1:{service().port}", "--access-log.disable")
     def served():
         return all(request(clients, host=host).status == 200 for _ in range(6))
     wait_until(served, 10 * SLOW)
@@ -471,6 +471,8 @@ def test_a_cluster_to_play_with(program, real_agent, service, endpoint, host):
     wait_until(lambda: seen(front) == {f"node-{number}": "active" for number in (1, 2, 3)}, 10 * SLOW)
     cluster.send_signal(signal.SIGHUP)
     wait_until(lambda: len(cluster.logged("^reloaded$")) == 3, 30 * SLOW)
+    # The nodes share a key, so each accepts the agent's direct connections.
+    assert "invalid credential" not in agent.tail()
     # One is killed: the others go on.
     victim = next(pid for pid in cluster.children() if b"node-2" in open(f"/proc/{pid}/cmdline", "rb").read())
     os.kill(victim, signal.SIGKILL)

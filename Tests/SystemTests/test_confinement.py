@@ -90,7 +90,7 @@ def test_server_that_is_not_root_has_no_other_users(new_node):
     node = new_node(wait=False, user=OTHER, arguments=["--server.user", "daemon"])
     node.expected_errors = ["config: server.user"]
     assert node.wait() == 1
-    assert node.logged("cannot start", err="config: server.user: daemon: only a server that runs as root can have workers of another user")
+    assert node.logged("cannot start", err="config: server.user: daemon: the server must run as root to start workers as another user")
 
 
 PR_CAPBSET_DROP, CAP_KILL, CAP_SETGID, CAP_SETUID = 24, 5, 6, 7

@@ -71,10 +71,10 @@ def test_without_a_choice_the_systems_counts_at_any_time(backend):
 def test_a_name_that_the_kernel_does_not_know(new_node, agent_file, service, endpoint):  # noqa: F811
     """Both say so, once, and go on without."""
     node = new_node(arguments=["--upstream.congestion-control", "snail"])
-    node.expected_errors = ["congestion_control can't be chosen"]
+    node.expected_errors = ["cannot set upstream.congestion_control"]
     agent = agent_file(None, agent_text(node, "snail", service, endpoint))
     agent.wait_line("connected")
     assert request(node.proxy, host=f"{endpoint}.x.y").status == 200
     for program in node, agent:
-        lines = program.logged("congestion_control can't be chosen")
+        lines = program.logged("congestion_control")
         assert len(lines) == 1 and lines[0]["hint"].startswith(f"the kernel has {AVAILABLE}; "), lines

@@ -281,7 +281,7 @@ def test_environment(node, connect_proxy, real_agent, service, endpoint, host, r
 def test_what_can_not_be_used_is_said(program, line, value):
     """In the environment as in a flag: nothing goes past a proxy that somebody meant."""
     for flags, variables, words in (
-            ((), {"HTTP_PROXY": value}, "config: HTTP_PROXY of the environment: the value is a"),
+            ((), {"HTTP_PROXY": value}, "config: environment variable HTTP_PROXY: the value is a"),
             (("--connect.proxy-url", value), {}, "config: --connect.proxy-url: the value is a"),
             (("--connect.proxy-url", "http://p", "--connect.proxy-url-file", "f"), {}, "config: connect.proxy_url_file: connect.proxy_url is set, too")):
         one = program(*line, "--connect.url", f"http://{NAME}:1", *flags, environment=environment(**variables))

@@ -182,7 +182,7 @@ def test_server_that_could_not_run(certificates):  # noqa: F811
             "server", "diagnose", *server_flags(listener.getsockname()[1]), *port_tls(certificates, "proxy", name="expired"),
             "--server.user", "nobody-of-that-name", preexec_fn=lambda: resource.setrlimit(resource.RLIMIT_NOFILE, (128, 128)))
     result.assert_fails("proxy.bind_addr", f"in use by process {os.getpid()} (", "choose another address")
-    result.assert_fails("descriptors", "128 for each process", "LimitNOFILE")
+    result.assert_fails("descriptors", "128 per process", "LimitNOFILE")
     result.assert_fails("proxy.tls", "expired", "renew it")
     result.assert_fails("workers' user", "there is no such user", "server.user")
     assert result["upstream.bind_addr"]["result"] == "ok"

@@ -94,7 +94,7 @@ def test_the_list_of_revoked_tokens_over_changes(new_node, endpoint, host, tmp_p
     for change in ("reload", "new workers", "upgrade"):
         changed(node, change)
         assert is_refused("7") and not is_refused("8")
-    for damage, reason in (("", "is empty"), ("- jti: [7\n", "revoked.yaml:"), ("jti: 7\n", "is no list"), ("- {jti: 7, sub: 8}\n", "both jti and sub"), (None, "No such file")):
+    for damage, reason in (("", "is empty"), ("- jti: [7\n", "revoked.yaml:"), ("jti: 7\n", "is not a list"), ("- {jti: 7, sub: 8}\n", "both jti and sub"), (None, "No such file")):
         mark = node.mark()
         path.unlink() if damage is None else write(path, damage)
         assert reason in node.wait_log("^the list of revoked tokens can't be read", after=mark)["err"]
@@ -121,7 +121,7 @@ def test_a_revoked_token_of_one_tenant(new_node, host, tmp_path):
 
 
 @pytest.mark.parametrize("text, reason", [("- x: 1\n", 'unknown key "x"'), ("- jti:\n", "jti: has no value"), ("- tenant: a\n", "neither jti nor sub"),
-                                          ("- {jti: a, tenant: a/b}\n", "is no tenant's name"), (None, "No such file")])
+                                          ("- {jti: a, tenant: a/b}\n", "is not a valid tenant name"), (None, "No such file")])
 def test_a_wrong_list_is_refused_at_the_start(tmp_path, text, reason):
     path = tmp_path / "revoked.yaml"
     if text is not None:
@@ -227,9 +227,9 @@ def test_no_upgrade_forgets_the_list(new_node, host, tmp_path):
 
 
 @pytest.mark.parametrize("words, code, text", [
-    ((), 2, "needs one of --tenant-id"), (("--tenant-id", "", "--sub", "x"), 2, "--tenant-id: is empty"), (("--endpoint", "a/b/c"), 1, "is no endpoint's name"),
-    (("--endpoint", "acme/"), 1, "is no endpoint's name"), (("--endpoint", "beta/web", "--tenant-id", "acme"), 1, "is no endpoint of tenant"),
-    (("--agent-id", "a;b=c"), 1, "can't exist")])
+    ((), 2, "needs one of --tenant-id"), (("--tenant-id", "", "--sub", "x"), 2, "--tenant-id: is empty"), (("--endpoint", "a/b/c"), 1, "is not a valid endpoint name"),
+    (("--endpoint", "acme/"), 1, "is not a valid endpoint name"), (("--endpoint", "beta/web", "--tenant-id", "acme"), 1, "is not an endpoint of tenant"),
+    (("--agent-id", "a;b=c"), 1, "is not valid")])
 def test_disconnect_ends_no_more_than_was_meant(new_node, peers, endpoint, words, code, text):
     node = new_node()
     agent = peers.call(agents.Agent.connect(node.upstream, endpoint))

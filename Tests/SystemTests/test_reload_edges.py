@@ -399,7 +399,7 @@ def test_workers_that_end_in_the_middle_of_an_upgrade(new_node):
         victim = node.workers()[0]
         upgrade = threading.Thread(target=changed, args=(node, "upgrade"))
         upgrade.start()
-        node.wait_log("the new program has tried the take-over", after=mark)
+        node.wait_log("the new program passed its trial run", after=mark)
         time.sleep(step * 0.0003)      # another moment of the exec each time
         with contextlib.suppress(ProcessLookupError):
             os.kill(victim, signal.SIGKILL)

@@ -28,7 +28,7 @@ def test_a_port_without_its_secret_lets_nobody_in(new_node, key, text):
     assert request(node.proxy, host="web.example.com").status == 401
     assert request(node.proxy, host="web.example.com", headers=bearer(token())).status == 401
     assert request(node.admin, target="/ready", host="admin").status == 200
-    line = node.wait_log("a setting came out empty: what it guards is closed to everybody")
+    line = node.wait_log("a security setting is empty; denying all access")
     assert line["level"] == "error" and line["key"] == key and "server.yaml:3:" in line["err"]
 
 
@@ -112,7 +112,7 @@ def test_a_reload_refuses_a_file_that_lost_its_text(new_node):
     for text in ("", "# nothing left\n\n"):
         path.write_text(text)
         found = run("server", "reload", "--server.control-socket", node.control_socket)
-        assert found.returncode == 1 and "holds no key" in found.stdout + found.stderr
+        assert found.returncode == 1 and "has no settings" in found.stdout + found.stderr
         assert request(node.proxy, host="web.example.com").status == 401
     path.write_text("{}\n")
     assert run("server", "reload", "--server.control-socket", node.control_socket).returncode == 0

@@ -105,7 +105,7 @@ def test_a_folder_that_comes_later(new_node, agent, endpoint, host, tmp_path):  
     node = new_node(config=TENANTS)
     agent(node, "acme")
     assert request(node.proxy, headers=of("acme"), host=host).status == 200
-    node.expected_errors.append("usage totals of another folder are replaced")
+    node.expected_errors.append("replacing the usage totals")
     changed(node, "upgrade")
 
     def saved(folder):
@@ -117,7 +117,7 @@ def test_a_folder_that_comes_later(new_node, agent, endpoint, host, tmp_path):  
         configure(node, TENANTS + f"server: {{state_dir: {folder}}}\n")
         changed(node, "reload")
         wait_until(lambda: saved(folder) == 8, 20 * SLOW, f"{folder}")
-    assert '"requests_2xx":7' in Path(node.wait_log("^usage totals of another folder")["kept_as"]).read_text()
+    assert '"requests_2xx":7' in Path(node.wait_log("^replacing the usage totals")["kept_as"]).read_text()
 
 
 @pytest.mark.parametrize("transport", ["direct"])

@@ -42,13 +42,17 @@ import Testing
         var log = FailureLog()
         for number in 0..<60 { _ = log.note(.noAgent, .proxy, endpoint: "known-\(number)", isKnown: true, at: start) { FailureExample() } }
         for number in 0..<10_000 {
-            _ = log.note(.noAgent, .proxy, endpoint: "random-\(number)", isKnown: false, at: start + UInt64(number) + 1) { FailureExample() }
+            _ = log.note(.noAgent, .proxy, endpoint: "random-\(number)", isKnown: false, at: start + UInt64(number) + 1) {
+                FailureExample()
+            }
         }
         #expect(texts(log, "endpoint").count { $0.hasPrefix("known-") } == 60)
         #expect(texts(log, "endpoint").count { $0.hasPrefix("random-") } == FailureLog.unknownMax)
         #expect(log.report(at: 0)[0]["endpoint"]?.string == "random-9999")
         for number in 0..<200 {
-            _ = log.note(.serviceError, .proxy, endpoint: "more-\(number)", isKnown: true, at: start + 20_000 + UInt64(number)) { FailureExample() }
+            _ = log.note(.serviceError, .proxy, endpoint: "more-\(number)", isKnown: true, at: start + 20_000 + UInt64(number)) {
+                FailureExample()
+            }
         }
         #expect(log.report(at: 0).count == FailureLog.entriesMax)
     }
@@ -56,7 +60,9 @@ import Testing
     @Test func aLineIsDueEveryTenSeconds() {
         var log = FailureLog()
         let due = (0..<25).filter { second in
-            log.note(.tokenExpired, .upstream, endpoint: "a", isKnown: true, at: start + UInt64(second) * Self.second) { FailureExample(address: "10.0.0.7:1") }
+            log.note(.tokenExpired, .upstream, endpoint: "a", isKnown: true, at: start + UInt64(second) * Self.second) {
+                FailureExample(address: "10.0.0.7:1")
+            }
         }
         #expect(due == [0, 10, 20])
         #expect(log.report(at: 0)[0]["agent_addr"]?.string == "10.0.0.7:1" && log.report(at: 0)[0]["port"]?.string == "upstream")

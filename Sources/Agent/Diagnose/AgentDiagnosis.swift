@@ -90,7 +90,7 @@ final class AgentDiagnosis {
             secure = context.target(url.isSecure ? credentials.server : nil, host: url.host)
             lookAtServer(route, isTokenThere: isTokenThere)
         }
-        if !hasClock { report.add("clock", .note, "unknown: the server did not say what time it has") }
+        if !hasClock { report.add("clock", .note, "unknown: the server did not send its time") }
         for (listener, context) in zip(config.listeners, credentials.services) { lookAtService(listener, context) }
         return report
     }
@@ -99,7 +99,7 @@ final class AgentDiagnosis {
         var connection = reachServer(route)
         if connection == nil || !isTokenThere || !registers {
             if let (channel, _) = connection { probe.close(channel) }
-            let why = !registers && connection != nil ? "--no-register" : "the server was not reached, or the token not read"
+            let why = !registers && connection != nil ? "--no-register" : "the server is unreachable, or the token can't be read"
             for listener in config.listeners { skip(tunnelSteps(listener), why) }
         } else {
             for listener in config.listeners {
@@ -126,7 +126,7 @@ final class AgentDiagnosis {
         do throws(ConfigError) {
             token = try config.connect.token.read()
         } catch {
-            report.add("token", .fail, error.description, hint: "write the token into the file, readable for the agent's user")
+            report.add("token", .fail, error.description, hint: "write the token into the file, and make it readable for the agent's user")
             return false
         }
         let checks = TokenReport.checks(
@@ -145,7 +145,7 @@ final class AgentDiagnosis {
             if let proxy = try route.proxy() {
                 tunnel = ProxyTunnel(proxy: proxy, target: target)
                 rest.insert(prefix + "CONNECT", at: 2)
-                report.add(prefix + "proxy", .ok, "\(proxy.proxy.authority) (\(proxy.source)); it looks the server's name up")
+                report.add(prefix + "proxy", .ok, "\(proxy.proxy.authority) (\(proxy.source)); the proxy resolves the server's name")
             } else {
                 report.add(prefix + "proxy", .ok, "none: \(target) is reached directly")
             }
@@ -154,7 +154,7 @@ final class AgentDiagnosis {
             skip(rest, "the proxy is not known")
             return nil
         }
-        let failed = "a step before failed"
+        let failed = "an earlier step failed"
         rest.removeFirst()
         guard let found = lookUp(prefix + "DNS", tunnel?.proxy.proxy.host ?? url.host, tunnel?.proxy.proxy.port ?? url.port) else {
             skip(rest, failed)
@@ -225,7 +225,7 @@ final class AgentDiagnosis {
     private func handshake(_ name: String, _ stream: Stream, _ target: TLSTarget, _ early: [UInt8] = []) -> TLSChannel? {
         guard early.isEmpty else {
             stream.closeNow()
-            report.add(name, .fail, "what came through the proxy is not TLS")
+            report.add(name, .fail, "the response through the proxy is not TLS")
             return nil
         }
         return add(name) {
@@ -276,7 +276,7 @@ final class AgentDiagnosis {
         } else {
             report.add(
                 names[2], .fail, "the server did not answer a ping on the session: timed out\(more)",
-                hint: "something on the way lets the upgrade through and not what follows it: a proxy that buffers, or knows no WebSocket",
+                hint: "a proxy passes the upgrade but not the data after it; turn off its buffering and enable WebSockets",
                 time: SystemClock.now - started)
         }
     }
@@ -293,7 +293,7 @@ final class AgentDiagnosis {
         let (answer, date) = probe.upgrade(channel, early: early, request)
         if let date { compareClocks(date) }
         switch answer {
-        case .success(let upgraded): return (upgraded, .ok, "the server took the tunnel", "")
+        case .success(let upgraded): return (upgraded, .ok, "the server accepted the tunnel", "")
         case .failure(let failure):
             return (nil, .fail, failure.text, UpgradeHints.hint(.upstream, status: failure.status, message: failure.text) ?? "")
         }
@@ -308,13 +308,13 @@ final class AgentDiagnosis {
         let words = difference < 0 ? "\(-difference) s behind" : "\(difference) s ahead of"
         report.add(
             "clock", isClose ? .ok : .warn, isClose ? "as the server's" : "\(words) the server's",
-            hint: isClose ? "" : "set both clocks by NTP: times of tokens and certificates are judged by them")
+            hint: isClose ? "" : "synchronize both clocks with NTP; tokens and certificates depend on the right time")
     }
 
     private func judge(_ upgraded: Upgraded, _ name: String) {
         let isOffered = upgraded.pool != nil && upgraded.credential != nil
         switch (config.connect.transport, isOffered) {
-        case (.mux, _): report.add(name, .ok, "mux: connect.transport says so")
+        case (.mux, _): report.add(name, .ok, "mux: set by connect.transport")
         case (_, true):
             let most = upgraded.pool.map { ": at most \($0.connectionsMax) connections beside the session, \($0.idleMax) of them idle" }
             report.add(name, .ok, "direct\(most ?? "")")
@@ -341,7 +341,7 @@ final class AgentDiagnosis {
             case .success(let addresses): found = addresses.map { .network($0) }
             case .failure(let error):
                 report.add(name, .fail, error.description)
-                return skip(rest, "its name is not known")
+                return skip(rest, "its name can't be resolved")
             }
         }
         guard let stream = connect(name, found) else { return skip(rest, "it can't be reached") }
@@ -356,9 +356,9 @@ final class AgentDiagnosis {
         let path = address.pathPrefix + "/"
         add("\(name) HTTP") {
             let (status, failure) = probe.head(channel, host: address.hostField, path: path)
-            guard let status else { return ((), .fail, failure, "is this the port of an HTTP service? For others use a tcp listener") }
+            guard let status else { return ((), .fail, failure, "is this an HTTP service? For other protocols, use a tcp listener") }
             let isGood = status < 500
-            return ((), isGood ? .ok : .warn, "HEAD \(path): status \(status)", isGood ? "" : "the service itself says that it has a fault")
+            return ((), isGood ? .ok : .warn, "HEAD \(path): status \(status)", isGood ? "" : "the service itself reports an error; check its log")
         }
     }
 }

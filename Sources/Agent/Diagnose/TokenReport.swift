@@ -8,7 +8,7 @@ internal import PikoTelemetry
 enum TokenReport {
     /// The checks of a token, for listeners on the endpoints. `now`: seconds since 1970.
     static func checks(_ token: String, endpoints: [String], now: UInt64) -> [Diagnosis.Check] {
-        guard !token.isEmpty else { return [.init("token", .note, "none is configured; a server that asks for one answers 401")] }
+        guard !token.isEmpty else { return [.init("token", .note, "none is configured; a server that requires a token answers 401")] }
         let claims: TokenClaims
         do throws(AuthenticationError) {
             claims = try TokenClaims.unproven(of: Array(token.utf8).span)
@@ -23,7 +23,7 @@ enum TokenReport {
                     ? .init("token endpoints", .ok, names.joined(separator: ", "))
                     : .init(
                         "token endpoints", .fail, "\(names.joined(separator: ", ")): not \(missing.joined(separator: ", "))",
-                        hint: "get a token whose claim piko.endpoints names them, or change endpoint_id"))
+                        hint: "get a token that lists these endpoints in piko.endpoints, or change endpoint_id"))
         } else {
             checks.append(.init("token endpoints", .ok, "every endpoint (it has no claim piko.endpoints)"))
         }
@@ -44,10 +44,10 @@ enum TokenReport {
             return .init("token", .fail, "\(text): expired \(Diagnosis.span(now - expiry)) ago", hint: "get a new token, or set the clock of this machine")
         }
         if let start = claims.notBefore, start > now {
-            return .init("token", .fail, "\(text): good only in \(Diagnosis.span(start - now))", hint: "set the clock of this machine, if it is slow; or wait")
+            return .init("token", .fail, "\(text): not valid for another \(Diagnosis.span(start - now))", hint: "check this machine's clock, or wait")
         }
         if let issued = claims.issuedAt, issued > now {
-            return .init("token", .warn, "\(text): made \(Diagnosis.span(issued - now)) in the future", hint: "the clock of this machine is slow, or that of the issuer fast")
+            return .init("token", .warn, "\(text): issued \(Diagnosis.span(issued - now)) in the future", hint: "this machine's clock is behind, or the issuer's clock is ahead")
         }
         guard let expiry = claims.expiry else { return .init("token", .ok, "\(text): it never expires") }
         return .init("token", .ok, "\(text): good for \(Diagnosis.span(expiry - now))")

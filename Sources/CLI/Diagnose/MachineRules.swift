@@ -49,13 +49,13 @@ enum MachineRules {
     static func descriptors(_ facts: MachineFacts, _ config: ServerConfig) -> Check {
         let name = "descriptors"
         guard let limit = facts.descriptors else { return unread(name) }
-        let hint = "raise the hard limit: ulimit -Hn, LimitNOFILE= of systemd, or --ulimit nofile= of a container"
+        let hint = "raise the hard limit: ulimit -Hn, LimitNOFILE= in systemd, or --ulimit nofile= for a container"
         guard let hard = limit.hard else { return Check(name, .ok, "no limit; a worker uses \(descriptorsMost) at most") }
         let each = min(hard, descriptorsMost)
         let reserve = min(each / 4, max(64, each / 16))
         let room = (each - reserve) * UInt64(facts.workers)
         let soft = limit.soft.map(String.init) ?? "none"
-        let text = "\(hard) for each process (the soft limit, \(soft), is raised): room for \(room) connections of \(facts.workers) workers"
+        let text = "\(hard) per process (raised from the soft limit of \(soft)): room for \(room) connections with \(facts.workers) workers"
         let entrances = [config.proxy.entrance, config.upstream.entrance, config.admin.entrance]
         let wanted = entrances.reduce(0) { $0 + UInt64($1.connectionsMax) }
         if hard < descriptorsLeast { return Check(name, .fail, text, hint: hint) }
@@ -67,8 +67,8 @@ enum MachineRules {
         guard let limit = facts.lockedMemory else { return unread("locked memory") }
         guard let hard = limit.hard else { return Check("locked memory", .ok, "no limit") }
         return Check(
-            "locked memory", .note, "\(KernelText.bytes(hard)): enough if io_uring can be used here, as said above",
-            hint: "should io_uring be refused for want of memory: ulimit -l, LimitMEMLOCK= of systemd")
+            "locked memory", .note, "\(KernelText.bytes(hard)): enough if the io_uring check above passed",
+            hint: "if io_uring fails for lack of memory, raise ulimit -l or LimitMEMLOCK= in systemd")
     }
 
     static func pipes(_ facts: MachineFacts) -> Check {
@@ -79,13 +79,13 @@ enum MachineRules {
         let pipePages = pipeBytes / facts.pageBytes
         let wanted = pipePages * UInt64(facts.workers)
         let limits = "soft \(soft == 0 ? "none" : "\(soft)"), hard \(hard == 0 ? "none" : "\(hard)")"
-        let text = "of \(KernelText.bytes(size)) at most; pages of a user: \(limits); \(facts.workers) workers take \(wanted) at most"
+        let text = "up to \(KernelText.bytes(size)) each; pages per user: \(limits); \(facts.workers) workers need up to \(wanted)"
         if size < 1_048_576 || (soft != 0 && soft < pipePages) || (hard != 0 && hard < pipePages) {
             return Check(
                 name, .warn, text,
                 hint: """
-                    beyond them bytes are copied, which costs more: sysctl -w fs.pipe-max-size=1048576 fs.pipe-user-pages-soft=\(wanted) \
-                    fs.pipe-user-pages-hard=0
+                    above these limits, data is copied, which uses more CPU: sysctl -w fs.pipe-max-size=1048576 \
+                    fs.pipe-user-pages-soft=\(wanted) fs.pipe-user-pages-hard=0
                     """)
         }
         if soft != 0, soft < wanted {
@@ -103,7 +103,7 @@ enum MachineRules {
             "backlog", isSmall ? .note : .ok,
             "net.core.somaxconn \(queue), net.ipv4.tcp_max_syn_backlog \(handshakes.map(String.init) ?? "unknown")",
             hint: isSmall
-                ? "many clients that come at once wait a second and more: sysctl -w net.core.somaxconn=4096 net.ipv4.tcp_max_syn_backlog=4096" : "")
+                ? "in a burst of connections, clients wait a second or more: sysctl -w net.core.somaxconn=4096 net.ipv4.tcp_max_syn_backlog=4096" : "")
     }
 
     static func ports(_ facts: MachineFacts) -> Check {
@@ -112,17 +112,17 @@ enum MachineRules {
         return Check(
             "local ports", count < 10_000 ? .note : .ok, "\(count) (net.ipv4.ip_local_port_range \(range[0]) to \(range[1]))",
             hint: count < 10_000
-                ? "connections to other nodes need one each: sysctl -w net.ipv4.ip_local_port_range=\"10240 65535\"" : "")
+                ? "each connection to another node needs a local port: sysctl -w net.ipv4.ip_local_port_range=\"10240 65535\"" : "")
     }
 
     static func socketMemory(_ facts: MachineFacts) -> Check {
         guard let pages = facts.sysctls["net.ipv4.tcp_mem"], pages.count == 3 else { return unread("socket memory") }
-        let text = "pressure begins at \(KernelText.bytes(pages[1] * facts.pageBytes)), the most is \(KernelText.bytes(pages[2] * facts.pageBytes))"
+        let text = "pressure begins at \(KernelText.bytes(pages[1] * facts.pageBytes)), the maximum is \(KernelText.bytes(pages[2] * facts.pageBytes))"
             + (facts.socketPages.map { "; in use: \(KernelText.bytes($0 * facts.pageBytes))" } ?? "")
         let isUnderPressure = (facts.socketPages ?? 0) >= pages[1]
         return Check(
             "socket memory", isUnderPressure ? .warn : .ok, text,
-            hint: isUnderPressure ? "the kernel shrinks windows now: look for who holds it (ss -tm), or raise net.ipv4.tcp_mem" : "")
+            hint: isUnderPressure ? "the kernel is shrinking TCP windows: find the sockets that use the memory (ss -tm), or raise net.ipv4.tcp_mem" : "")
     }
 
     static func gossip(_ facts: MachineFacts) -> Check {
@@ -140,14 +140,14 @@ enum MachineRules {
         let least = processMemory * UInt64(facts.workers + 1)
         return Check(
             "cgroup memory", limit < least ? .warn : .ok, "\(KernelText.bytes(limit)) for \(facts.workers) workers and the supervisor",
-            hint: limit < least ? "the kernel may end workers when they are busy: allow \(KernelText.bytes(least)), or set server.workers lower" : "")
+            hint: limit < least ? "the kernel may kill workers under load: allow \(KernelText.bytes(least)), or lower server.workers" : "")
     }
 
     static func processors(_ facts: MachineFacts) -> Check {
         let isMany = facts.workers > facts.processors
         return Check(
             "processors", isMany ? .note : .ok, "\(facts.processors) for \(facts.workers) workers (affinity and cgroup quota count)",
-            hint: isMany ? "more workers than processors make nothing faster: server.workers: 0 means one for each" : "")
+            hint: isMany ? "more workers than CPUs add no speed: set server.workers to 0 for one worker per CPU" : "")
     }
 
     private static func unread(_ name: String) -> Check { Check(name, .note, "can't be read here") }

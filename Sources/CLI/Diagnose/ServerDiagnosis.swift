@@ -34,7 +34,7 @@ struct ServerDiagnosis {
     private init(config: ServerConfig) { self.config = config }
 
     private mutating func look() {
-        report.add("configuration", .ok, "it can be used (piko server check shows it)")
+        report.add("configuration", .ok, "valid (piko server check prints it)")
         report.add("kernel", .ok, KernelFile.text("/proc/sys/kernel/osrelease").map { "Linux \(Self.line($0))" } ?? "unknown")
         lookAtPrograms()
         lookAtBackend()
@@ -52,14 +52,14 @@ struct ServerDiagnosis {
 
     private mutating func lookAtPrograms() {
         guard let path = ProgramEnvironment.siblingPath("piko-worker"), let supervisor = ProgramEnvironment.siblingPath("piko-supervisor") else {
-            return report.add("programs", .fail, "/proc is not mounted", hint: "mount it: the server finds its programs and the processes' files by it")
+            return report.add("programs", .fail, "/proc is not mounted", hint: "mount /proc: the server needs it to find its programs and inspect its workers")
         }
         do throws(SystemError) {
             try FileContents.checkExecutable(supervisor)
             try FileContents.checkExecutable(path)
             report.add("programs", .ok, path)
         } catch {
-            report.add("programs", .fail, error.description, hint: "piko, piko-supervisor and piko-worker must stand beside each other")
+            report.add("programs", .fail, error.description, hint: "piko, piko-supervisor and piko-worker must be in the same folder")
         }
     }
 
@@ -145,16 +145,16 @@ struct ServerDiagnosis {
                 if error.code == addressInUse { break }
             }
         }
-        guard let failure else { return .init(name, .fail, "\(text): it stands for no address") }
+        guard let failure else { return .init(name, .fail, "\(text): the name resolves to no address") }
         guard failure.code == addressInUse else { return .init(name, .fail, failure.description) }
         guard let holder = PortHolder.find(port: address.port, isTCP: isTCP) else {
             if let running, running.ports.contains(address.port) {
-                return .init(name, .note, "\(text) is in use by the server of Piko that answers at \(running.path): no second one can have it")
+                return .init(name, .note, "\(text) is in use by the Piko server at \(running.path); a second server needs another port")
             }
-            return .init(name, .fail, "\(failure), by a process that this user may not see")
+            return .init(name, .fail, "\(failure), by a process that this user can't see")
         }
         let who = "\(text) is in use by process \(holder.process) (\(holder.name))"
-        if holder.isServer { return .init(name, .note, "\(who), a server of Piko: no second one can have it") }
+        if holder.isServer { return .init(name, .note, "\(who), a Piko server; a second server needs another port") }
         return .init(name, .fail, who, hint: "stop that process, or choose another address")
     }
 
@@ -187,8 +187,8 @@ struct ServerDiagnosis {
     }
 
     private static func fileHint(_ message: String) -> String {
-        if message.contains("Permission denied") { return "the server's user must be able to read the file; workers need not" }
-        return message.contains("No such file") ? "correct the path, or have the certificate made" : ""
+        if message.contains("Permission denied") { return "make the file readable for the server's user; workers don't need access" }
+        return message.contains("No such file") ? "correct the path, or create the certificate" : ""
     }
 
     private mutating func lookAtUser() {
@@ -199,12 +199,12 @@ struct ServerDiagnosis {
                 if wanted == own { return report.add("workers' user", .ok, "\(config.server.user): who runs this") }
                 guard own.user == 0 else {
                     return report.add(
-                        "workers' user", .fail, "\(config.server.user): only a server that runs as root can have workers of another user",
+                        "workers' user", .fail, "\(config.server.user): the server must run as root to start workers as another user",
                         hint: "run this and the server as root, or leave server.user out")
                 }
                 become(config.server.user, wanted, .fail)
             } catch {
-                report.add("workers' user", .fail, "\(config.server.user): \(error)", hint: "correct server.user, or make the account")
+                report.add("workers' user", .fail, "\(config.server.user): \(error)", hint: "correct server.user, or create the user")
             }
             return
         }
@@ -213,7 +213,7 @@ struct ServerDiagnosis {
             guard let wanted = try? UserIdentity(lookUp: name) else { continue }
             return become(name, wanted, .warn)
         }
-        report.add("workers' user", .warn, "root, without capabilities: there is no user piko or nobody", hint: "make a user piko")
+        report.add("workers' user", .warn, "root, without capabilities: there is no user piko or nobody", hint: "create a user named piko")
     }
 
     private mutating func become(_ name: String, _ user: UserIdentity, _ failure: Diagnosis.Verdict) {
@@ -223,18 +223,18 @@ struct ServerDiagnosis {
         } catch {
             report.add(
                 "workers' user", failure, "\(name): \(error)",
-                hint: "root needs CAP_SETUID, CAP_SETGID and CAP_KILL here; without, workers stay root, without capabilities, if server.user is not set")
+                hint: "grant CAP_SETUID, CAP_SETGID and CAP_KILL; otherwise, if server.user is not set, workers run as root without capabilities")
         }
     }
 
     private mutating func lookAtClock() {
         switch SystemClock.isSynchronised {
-        case true?: report.add("clock", .ok, "kept right by NTP")
+        case true?: report.add("clock", .ok, "synchronized by NTP")
         case false?:
             report.add(
-                "clock", .note, "nothing in this kernel keeps it right",
-                hint: "tokens, certificates and nodes' proofs are judged by it: run chrony or systemd-timesyncd (on the host, for a container)")
-        case nil: report.add("clock", .note, "the kernel does not say whether it is kept right")
+                "clock", .note, "not synchronized",
+                hint: "tokens, certificates and requests between nodes need the right time: run chrony or systemd-timesyncd (on the host, for a container)")
+        case nil: report.add("clock", .note, "the kernel does not report whether it is synchronized")
         }
     }
 }

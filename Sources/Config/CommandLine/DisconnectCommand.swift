@@ -4,29 +4,29 @@
 enum DisconnectFlags {
     /// Each flag, with the member of the request that has its value.
     static let all: [(flag: FlagSpec, member: String)] = [
-        (FlagSpec(name: "tenant-id", placeholder: "TENANT", help: "Agents and clients of this tenant."), "tenant"),
+        (FlagSpec(name: "tenant-id", placeholder: "TENANT", help: "Disconnect this tenant's agents and clients."), "tenant"),
         (
             FlagSpec(
                 name: "endpoint", placeholder: "ENDPOINT",
-                help: "Agents and clients of this endpoint. ENDPOINT means that of every tenant, TENANT/ENDPOINT that of one."),
+                help: "Disconnect this endpoint's agents and clients. ENDPOINT matches in every tenant, TENANT/ENDPOINT in one."),
             "endpoint"
         ),
         (
             FlagSpec(
                 name: "agent-id", placeholder: "ID",
-                help: "This agent, as piko server status upstream tunnels shows it, with the requests that it serves."),
+                help: "Disconnect this agent and end its requests. piko server status upstream tunnels lists the agent IDs."),
             "agent_id"
         ),
-        (FlagSpec(name: "sub", placeholder: "SUBJECT", help: "Agents and clients whose token has this sub."), "sub"),
-        (FlagSpec(name: "jti", placeholder: "ID", help: "Agents and clients whose token has this jti."), "jti"),
+        (FlagSpec(name: "sub", placeholder: "SUBJECT", help: "Disconnect agents and clients whose token has this sub claim."), "sub"),
+        (FlagSpec(name: "jti", placeholder: "ID", help: "Disconnect agents and clients whose token has this jti claim."), "jti"),
     ]
 
     static let command = CommandSpec(
         name: "disconnect", summary: "Disconnect agents and clients from the whole cluster.",
         details: """
-            Tells a running server to end the connections of agents and clients, here and at all other nodes of its cluster. Of several flags, \
-            all must be true. Prints how many of them this node had, and which other nodes were told. Agents connect again at once if they still may. To keep a token out, add it to the list of revoked tokens \
-            (server.revoked_tokens_file), which disconnects it, too.
+            Closes the connections of agents and clients on every node of the cluster. A connection must match all given flags. \
+            Prints how many connections this node closed, and which other nodes it notified. Agents reconnect at once if their token \
+            is still valid. To lock a token out, add it to server.revoked_tokens_file, which also closes its connections.
             """,
         command: .serverDisconnect, flags: Commands.controlFlags + all.map(\.flag), needsOneOf: all.map(\.flag.name),
         examples: [

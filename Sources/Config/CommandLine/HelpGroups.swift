@@ -30,7 +30,8 @@ extension CommandSpec {
     private static let titles = [
         "proxy": "Clients: the proxy port", "upstream": "Agents: the upstream port", "admin": "Status and metrics: the admin port",
         "cluster": "The cluster", "server": "The process", "reload": "Reloads", "log": "Logs", "config": "The configuration file",
-        "connect": "The connection to the server", "metrics": "Metrics", "http-client": "Connections to the service", "access-log": "The access log",
+        "connect": "The connection to the server", "metrics": "Metrics", "http-client": "Connections to the service",
+        "access-log": "The access log",
         "tls": "TLS to the service", "health": "Health checks of the service",
     ]
 

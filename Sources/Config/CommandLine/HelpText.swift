@@ -47,7 +47,7 @@ enum HelpText {
 
     private static func flag(_ flag: FlagSpec) -> [String] {
         let value = flag.isTruth ? "" : " " + flag.placeholder
-        let repeats = flag.isList ? " Comma-separated, or given several times." : ""
+        let repeats = flag.isList ? " Separate values with commas, or repeat the flag." : ""
         let fallback = flag.defaultText.isEmpty ? "" : " (default\u{A0}\(flag.defaultText))"
         return ["  --\(flag.name)\(value)"] + wrap(flag.help + repeats + fallback, indent: 6)
     }

@@ -27,7 +27,7 @@ struct ManualFile {
 
     static let server = ManualFile(
         "piko-server.yaml", "Configuration of a Piko server.", "piko server", ServerConfig.self,
-        trial: ExampleSpec("piko server check --config.path server.yaml", "Check a file before it is used:"),
+        trial: ExampleSpec("piko server check --config.path server.yaml", "Check a file before using it:"),
         """
         proxy:
           bind_addr: :8000
@@ -41,7 +41,7 @@ struct ManualFile {
 
     static let agent = ManualFile(
         "piko-agent.yaml", "Configuration of a Piko agent.", "piko agent start", AgentConfig.self,
-        trial: ExampleSpec("piko agent diagnose --config.path agent.yaml", "Try the way to the server and to the services:"),
+        trial: ExampleSpec("piko agent diagnose --config.path agent.yaml", "Test the connections to the server and the services:"),
         """
         connect:
           url: https://piko.example.com:8001
@@ -70,19 +70,18 @@ struct ManualFile {
         page.section("DESCRIPTION")
         page.lead(
             """
-            A file that \(command) --config.path FILE reads, in YAML. Every key may be left out, but for those that are \
-            required in an element of a list. A key's flag is its path, with - where the file has _; a flag wins over the file. Unknown \
-            keys are refused.
+            \(command) --config.path FILE reads this YAML file. All keys are optional unless marked as required. Each key has a flag named \
+            after its path, with - instead of _. Flags override the file. Unknown keys are errors.
             """)
         page.paragraphs(
             """
-            Keys are written here with dots between their levels. With --config.expand-env, ${NAME}, $NAME and \
-            ${NAME:default} are replaced by variables of the environment.
+            This page joins nested keys with dots. With --config.expand-env, ${NAME}, $NAME and ${NAME:default} are replaced with \
+            environment variables.
             """)
         page.section("VALUES")
         for (kind, help) in Self.kinds { page.item(kind, "", help) }
         page.section("KEYS")
-        page.lead("In the order of their groups.")
+        page.lead("Keys are listed by group.")
         for key in keys { write(key, path: key.path, hasFlag: true, &page) }
         for list in lists {
             page.section(list.path.uppercased())
@@ -108,11 +107,11 @@ struct ManualFile {
     private static let kinds = [
         (
             "DURATION",
-            "30s, 1m30s, 100ms, 1.5h, 0. The units are ns, us, ms, s, m and h. A number without a unit is refused, but for 0."
+            "30s, 1m30s, 100ms, 1.5h, 0. The units are ns, us, ms, s, m and h. Every number except 0 needs a unit."
         ),
-        ("ADDRESS", "Where to listen: :8000, 127.0.0.1:8000, [::1]:8000. Without a host: all addresses, IPv6 and IPv4."),
-        ("ADDR", "A service, or a local port: 3000 (of this machine), 10.0.0.7:3000, http://10.0.0.7:3000/api, unix:/run/app.sock."),
-        ("URL", "http://localhost:8001, https://example.com/piko. A path is put in front of the protocol's own."),
+        ("ADDRESS", "An address to listen on: :8000, 127.0.0.1:8000, [::1]:8000. Omit the host to listen on all IPv4 and IPv6 addresses."),
+        ("ADDR", "A service or a local port: 3000 (on this machine), 10.0.0.7:3000, http://10.0.0.7:3000/api, unix:/run/app.sock."),
+        ("URL", "http://localhost:8001, https://example.com/piko. A path is used as a prefix for Piko's own paths."),
         ("BOOL", "true or false, not quoted."),
         ("NUMBER", "Decimal, not quoted."),
     ]

@@ -38,7 +38,7 @@ public enum ManualPage {
         page.section("DESCRIPTION")
         page.lead(root.details)
         page.section("COMMANDS")
-        page.lead("piko COMMAND --help lists the flags of each. The pages under SEE ALSO have the same.")
+        page.lead("piko COMMAND --help lists a command's flags. So do the pages under SEE ALSO.")
         for (path, command) in tree(["piko"], root).dropFirst() {
             page.item((path + command.arguments.map(\.name)).joined(separator: " "), "", command.summary)
         }
@@ -49,12 +49,12 @@ public enum ManualPage {
         writeCommonFlags(&page)
         writeExamples(root, title: "EXAMPLES", &page)
         page.section("ENVIRONMENT")
-        page.item("HTTPS_PROXY, HTTP_PROXY, NO_PROXY", "", "The proxy on the way to the server, for piko agent and piko forward.")
-        page.item("PIKO_TOKEN", "", "The token for piko server status, where --server.token names none.")
-        page.item("XDG_RUNTIME_DIR", "", "Where a server's control socket is, if it is set: piko/server.sock in it.")
+        page.item("HTTPS_PROXY, HTTP_PROXY, NO_PROXY", "", "The proxy that piko agent and piko forward use to reach the server.")
+        page.item("PIKO_TOKEN", "", "The token for piko server status, unless --server.token is set.")
+        page.item("XDG_RUNTIME_DIR", "", "If set, the server's control socket is piko/server.sock in this folder.")
         page.section("FILES")
-        page.item("/run/piko/server.sock", "", "The control socket of a server of the system.")
-        page.item("/etc/piko/server.yaml, /etc/piko/agent.yaml", "", "What the services of Debian's packages read.")
+        page.item("/run/piko/server.sock", "", "The control socket of a server that runs as a system service.")
+        page.item("/etc/piko/server.yaml, /etc/piko/agent.yaml", "", "The configuration of the services in the Debian packages.")
         tail(except: "piko", &page)
     }
 
@@ -73,7 +73,7 @@ public enum ManualPage {
         page.lead(group.details)
         if group.name != "server" && group.name != "test" {
             page.paragraphs(
-                "Where the program piko-agent stands alone, as on an edge device, the same commands are called piko-agent \(group.name).")
+                "If only piko-agent is installed, as on an edge device, run these commands as piko-agent \(group.name).")
         }
         if !group.arguments.isEmpty {
             page.section("ARGUMENTS")
@@ -88,9 +88,9 @@ public enum ManualPage {
         }
         page.section("OPTIONS")
         if group.command == nil {
-            page.lead("All commands take these flags, unless their own section has a list of its own.")
+            page.lead("All commands take these flags, unless their section lists others.")
         } else {
-            page.lead("The flags of piko \(group.name), and of the commands above that say so.")
+            page.lead("These flags apply to piko \(group.name), and to the commands above that refer to them.")
         }
         writeCommonFlags(&page)
         writeFlags(shared, &page)
@@ -121,7 +121,7 @@ public enum ManualPage {
                     page.paragraphs("Takes the flags under OPTIONS\(flags.isEmpty ? "." : ", and:")")
                 } else if !given.near.isEmpty && contains(flags, given.near) {
                     flags.removeAll { given.near.contains($0) }
-                    page.paragraphs("Takes the flags of the commands of its group, above\(flags.isEmpty ? "." : ", and:")")
+                    page.paragraphs("Takes its group's flags, listed above\(flags.isEmpty ? "." : ", and:")")
                 }
             }
             writeFlags(flags, &page)
@@ -166,7 +166,7 @@ public enum ManualPage {
 
     private static func writeFlags(_ flags: [FlagSpec], _ page: inout ManualText) {
         for flag in flags {
-            let repeats = flag.isList ? " Comma-separated, or given several times." : ""
+            let repeats = flag.isList ? " Separate values with commas, or repeat the flag." : ""
             let fallback = flag.defaultText.isEmpty ? "" : " The default is\u{A0}\(flag.defaultText)."
             page.item("--\(flag.name)", flag.isTruth ? "" : flag.placeholder, flag.help + repeats + fallback)
         }
@@ -188,8 +188,8 @@ public enum ManualPage {
 
     private static func tail(except name: String, _ page: inout ManualText) {
         page.section("EXIT STATUS")
-        page.item("0", "", "Done; of a program that runs: ended by a signal.")
-        page.item("1", "", "It could not be done, or the configuration is wrong.")
+        page.item("0", "", "Success, or a clean shutdown after a signal.")
+        page.item("1", "", "The command failed, or the configuration is invalid.")
         page.item("2", "", "The command line is wrong.")
         seeAlso(except: name, &page)
     }

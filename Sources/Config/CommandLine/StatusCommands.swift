@@ -2,18 +2,18 @@
 
 extension Commands {
     static let serverStatus = CommandSpec(
-        name: "status", summary: "Ask a server's admin port for its state.",
+        name: "status", summary: "Show the state of a server or its cluster.",
         details: """
-            Asks a server's admin port, on this machine or another, and prints the answer. With --forward another node of its \
-            cluster answers.
+            Queries the admin port of a local or remote server and prints the result. Use --forward to query another node of its \
+            cluster.
             """,
         subcommands: [statusEndpoints, statusFailures, statusNode, statusWorkers, statusUpstream, statusCluster, statusGossip])
 
     private static let statusEndpoints = CommandSpec(
         name: "endpoints", summary: "Show the state of every endpoint of the cluster.",
         details: """
-            Asks all nodes of the cluster, and shows each endpoint with its state, its agents, its requests and errors, and the cause of its last \
-            failure. Failing endpoints come first. An endpoint without an agent stays in the list for a day.
+            Lists each endpoint with its state, agents, requests and errors on all nodes. Endpoints with problems come first, with \
+            the cause. An endpoint that lost its agents stays listed as offline for a day.
             """,
         command: .serverStatusEndpoints, flags: statusFlags,
         examples: [
@@ -31,10 +31,10 @@ extension Commands {
         examples: [ExampleSpec("piko server status failures --output table", "Find out why requests fail, and since when:")])
 
     private static let statusNode = CommandSpec(
-        name: "node", summary: "Show the server's numbers and its workers.",
+        name: "node", summary: "Show the server's totals and its workers.",
         details: """
-            Shows what the server has and has done since its start: connections, requests, bytes, processor time, memory, and the \
-            same of its workers. With --watch what is counted is shown per second as well.
+            Shows connections, requests, bytes, CPU time and memory for the server and its workers. Totals count from the server's \
+            start. --watch adds rates per second.
             """,
         command: .serverStatusNode, flags: statusFlags,
         examples: [
@@ -45,8 +45,8 @@ extension Commands {
     private static let statusWorkers = CommandSpec(
         name: "workers", summary: "Show the workers and their event loops.",
         details: """
-            Shows each worker: its generation, its state, its connections, what it uses of the machine, and how long the turns of its \
-            event loop kept others waiting. During a reload there are workers of two generations.
+            Shows each worker's generation, state, connections, CPU and memory use, and event loop delays. After an upgrade or a \
+            reload that starts new workers, several generations may run.
             """,
         command: .serverStatusWorkers, flags: statusFlags,
         examples: [ExampleSpec("piko server status workers --output table --watch 1s", "Watch a reload:")])
@@ -54,10 +54,10 @@ extension Commands {
     private static let statusFlags = StatusConfig.flags(StatusConfig.common)
 
     static let serverUsage = CommandSpec(
-        name: "usage", summary: "Show what each tenant has used of the cluster.",
+        name: "usage", summary: "Show each tenant's usage across the cluster.",
         details: """
-            Adds up the requests, bytes, connections and tunnel time of each tenant over all nodes of the cluster. Fails if a node doesn't \
-            answer. The totals continue over reloads and upgrades, and over restarts if server.state_dir is set.
+            Adds up each tenant's requests, bytes, connections and tunnel time across all nodes. Fails if a node doesn't answer. The \
+            totals survive reloads and upgrades. They also survive restarts if server.state_dir is set.
             """,
         command: .serverUsage, flags: statusFlags,
         examples: [
@@ -66,13 +66,14 @@ extension Commands {
         ])
 
     private static let statusUpstream = CommandSpec(
-        name: "upstream", summary: "The agents that are connected.",
-        details: "What a server knows about the agents that are connected to it.",
+        name: "upstream", summary: "Show the agents connected to one server.",
+        details: "Shows the endpoints, tunnels and traffic of one server. For the whole cluster, use piko server status endpoints.",
         subcommands: [
             CommandSpec(
                 name: "endpoints", summary: "List the endpoints and how many listeners each has.",
                 details: """
-                    Lists the endpoints that agents listen on at the server, and how many listeners each has, sorted by name.
+                    Lists this server's endpoints by name, each with its number of listeners. For the whole cluster, use piko server \
+                    status endpoints.
                     """,
                 command: .serverStatusUpstreamEndpoints, flags: statusFlags,
                 examples: [
@@ -82,70 +83,67 @@ extension Commands {
             CommandSpec(
                 name: "tunnels", summary: "List the tunnels of agents.",
                 details: """
-                    Lists the tunnels that agents have open to the server: the endpoint, the agent's address and program, the \
-                    transport, since when, and what goes through.
+                    Lists the server's open tunnels with their endpoint, agent address and program, transport, start time and \
+                    traffic.
                     """,
                 command: .serverStatusUpstreamTunnels, flags: statusFlags,
                 examples: [ExampleSpec("piko server status upstream tunnels --output table", "Show them as a table:")]),
             CommandSpec(
-                name: "traffic", summary: "List what each endpoint was sent.",
+                name: "traffic", summary: "List the traffic of each endpoint.",
                 details: """
-                    Lists the requests, errors, connections and bytes of each endpoint that clients used at the server since its \
-                    start. Up to 1,024 endpoints are counted by themselves, the rest as other.
+                    Lists each endpoint's requests, errors, connections and bytes since the server started. Up to 1,024 endpoints \
+                    are counted separately; the rest are added up as "other".
                     """,
                 command: .serverStatusUpstreamTraffic, flags: statusFlags,
                 examples: [ExampleSpec("piko server status upstream traffic --output table --watch 2s", "Watch it:")]),
         ])
 
     private static let nodeArgument = [
-        ArgumentSpec(name: "NODE", help: "The node's name; local means the one that answers.")
+        ArgumentSpec(name: "NODE", help: "The node's name, or local for the node that answers.")
     ]
 
     private static let statusCluster = CommandSpec(
-        name: "cluster", summary: "The nodes of the cluster, and what agents they have.",
-        details: "What a server knows about the nodes of its cluster.",
+        name: "cluster", summary: "Show the cluster's nodes and their agents.",
+        details: "Shows the nodes of the cluster as one server sees them.",
         subcommands: [
             CommandSpec(
-                name: "summary", summary: "Add up the nodes.",
-                details: """
-                    Asks every node of the cluster through the server, and shows each node's numbers and their sums. Nodes that do \
-                    not answer are listed without numbers.
-                    """,
+                name: "summary", summary: "Show totals for the whole cluster.",
+                details: "Shows each node's numbers and the totals for the cluster. Nodes that don't answer are listed without numbers.",
                 command: .serverStatusClusterSummary, flags: statusFlags,
                 examples: [ExampleSpec("piko server status cluster summary --output table --watch 2s", "Watch the cluster:")]),
             CommandSpec(
                 name: "nodes", summary: "List the nodes.",
                 details: """
-                    Lists the nodes of the cluster as the server sees them, itself among them: their status, their addresses, how \
-                    many endpoints agents listen on at each, and how many listeners those have.
+                    Lists all nodes that the server knows, including itself, with their status, addresses and numbers of endpoints \
+                    and listeners.
                     """,
                 command: .serverStatusClusterNodes, flags: statusFlags + StatusConfig.flags(StatusConfig.ofNodes),
                 examples: [
                     ExampleSpec("piko server status cluster nodes --output table", "Show all nodes as a table:"),
-                    ExampleSpec("piko server status cluster nodes --status unreachable", "Show those that do not answer:"),
+                    ExampleSpec("piko server status cluster nodes --status unreachable", "Show unreachable nodes:"),
                 ]),
             CommandSpec(
                 name: "node", summary: "Show one node and its endpoints.",
                 details: "Shows a node as the server sees it, and how many listeners each of its endpoints has.",
                 command: .serverStatusClusterNode, arguments: nodeArgument, flags: statusFlags,
-                examples: [ExampleSpec("piko server status cluster node local", "Show the server that is asked:")]),
+                examples: [ExampleSpec("piko server status cluster node local", "Show the node that answers:")]),
         ])
 
     private static let statusGossip = CommandSpec(
-        name: "gossip", summary: "What the nodes tell each other.",
-        details: "What a server knows by gossip, entry by entry. For finding faults.",
+        name: "gossip", summary: "Show the gossip state, for debugging.",
+        details: "Shows the entries that a server has received from other nodes by gossip.",
         subcommands: [
             CommandSpec(
-                name: "nodes", summary: "List the nodes and how far each is known.",
-                details: "Lists the nodes that the server knows by gossip, and the version up to which it knows each.",
+                name: "nodes", summary: "List the nodes and their gossip versions.",
+                details: "Lists the nodes that the server knows by gossip, each with the latest version received.",
                 command: .serverStatusGossipNodes, flags: statusFlags,
                 examples: [ExampleSpec("piko server status gossip nodes --output table", "Show them as a table:")]),
             CommandSpec(
                 name: "node", summary: "Show every entry of one node.",
-                details: "Shows everything that the server knows of a node by gossip, in the order of versions.",
+                details: "Shows all gossip entries that the server has for a node, ordered by version.",
                 command: .serverStatusGossipNode, arguments: nodeArgument, flags: statusFlags,
                 examples: [
-                    ExampleSpec("piko server status gossip node node-1 --forward node-2", "What node-2 knows of node-1:")
+                    ExampleSpec("piko server status gossip node node-1 --forward node-2", "Show what node-2 knows about node-1:")
                 ]),
         ])
 
@@ -153,23 +151,22 @@ extension Commands {
 
     static let test = CommandSpec(
         name: "test", summary: "Try things out on this machine.",
-        details: "Runs things on this machine that otherwise need several.",
+        details: "Runs setups on this machine that normally need several machines.",
         subcommands: [
             CommandSpec(
                 name: "cluster", summary: "Run a cluster on this machine.",
                 details: """
-                    Runs several servers on this machine, which form a cluster, and listens in front of them on the default \
-                    ports: connections to 8000 (clients), 8001 (agents) and 8002 (admin) go to the nodes in turn. SIGHUP reloads the \
-                    nodes' configuration, SIGTERM and SIGINT end them all.
+                    Runs a cluster of servers on this machine behind a round-robin load balancer on ports 8000 (clients), 8001 \
+                    (agents) and 8002 (admin). SIGHUP reloads all nodes. SIGTERM and SIGINT stop them.
 
-                    A file that is named with --config.path is each node's configuration, but for its addresses and names.
+                    Every node reads the file in --config.path, but gets its own addresses and name.
                     """,
                 command: .testCluster,
                 flags: CommonFlags.all + TestClusterConfig.keys.map(FlagSpec.init),
                 examples: [
                     ExampleSpec("piko test cluster", "Run three nodes:"),
-                    ExampleSpec("piko agent http my-endpoint 3000", "Listen on an endpoint at one of them:"),
-                    ExampleSpec("piko server status cluster nodes --output table", "Ask one of them about the cluster:"),
+                    ExampleSpec("piko agent http my-endpoint 3000", "Connect an agent:"),
+                    ExampleSpec("piko server status cluster nodes --output table", "Show the cluster's nodes:"),
                 ])
         ])
 }

@@ -2,15 +2,15 @@
 
 extension Commands {
     static let completion = CommandSpec(
-        name: "completion", summary: "Print the completion for a shell.",
+        name: "completion", summary: "Print a shell completion script.",
         details: """
-            Prints what a shell has to read to complete commands, flags, their values and files. The shell then asks the program that \
-            stands on the line, so that it completes what that version understands. Debian's packages bring it along.
+            Prints a script that completes commands, flags, values and files. The script calls the installed program, so it always \
+            matches that version. The Debian packages install it.
             """,
         command: .completion,
         arguments: [ArgumentSpec(name: "SHELL", help: "Which shell: bash, zsh or fish.", values: CompletionShell.allCases.map(\.rawValue))],
         examples: [
-            ExampleSpec("source <(piko completion bash)", "In bash, for the session; in ~/.bashrc for all:"),
+            ExampleSpec("source <(piko completion bash)", "Enable it in bash; add the line to ~/.bashrc to keep it:"),
             ExampleSpec("piko completion zsh > ~/.zfunc/_piko", "In zsh, with ~/.zfunc in its fpath:"),
             ExampleSpec("piko completion fish > ~/.config/fish/completions/piko.fish", "In fish:"),
         ])
@@ -18,8 +18,8 @@ extension Commands {
     static let manual = CommandSpec(
         name: "man", summary: "Print a manual page.",
         details: """
-            Prints a manual page in the form that man and mandoc read, made of the commands, flags and keys that this version has. Its date \
-            is that of $SOURCE_DATE_EPOCH, if it is set, else today.
+            Prints a manual page for man or mandoc, generated from this version's commands, flags and keys. The page's date is \
+            $SOURCE_DATE_EPOCH if set, otherwise today.
             """,
         command: .manual,
         arguments: [
@@ -28,6 +28,6 @@ extension Commands {
         ],
         examples: [
             ExampleSpec("piko man piko-server | man -l -", "Read the page of piko server:"),
-            ExampleSpec("piko man piko-server.yaml > piko-server.yaml.5", "Write that of its configuration file:"),
+            ExampleSpec("piko man piko-server.yaml > piko-server.yaml.5", "Save the page about its configuration file:"),
         ])
 }

@@ -92,7 +92,7 @@ public struct AuthConfig: Equatable, Sendable {
         for (key, isSet) in [
             ("audience", !audience.isEmpty), ("issuer", !issuer.isEmpty), ("require_endpoints", requiresEndpoints),
         ] where isSet {
-            throw ConfigError("\(path).\(key): is set, but no key: anybody could use the port")
+            throw ConfigError("\(path).\(key): is set without a key, so anyone could use the port; add a key")
         }
     }
 
@@ -149,57 +149,59 @@ extension AuthConfig {
             Setting(
                 "hmac_secret_key", \.hmacSecretKey, isSecret: true, isGuard: true,
                 """
-                The secret that tokens are signed with (HS256, HS384, HS512). Any of the keys closes the port to requests without \
-                a valid token (docs/tokens.md). Flags are seen by everybody on the machine: prefer the file, or hmac_secret_key_file.
+                The secret that verifies HS256, HS384 and HS512 tokens. With any key set, the port requires a valid token \
+                (docs/tokens.md). Other local users can see flags, so prefer the configuration file or hmac_secret_key_file.
                 """),
             Setting(
                 "hmac_secret_key_file", \.hmacSecretKeyFile, placeholder: "FILE", isGuard: true,
-                "A file with the secret. White space around it is not a part of it. Read again when it changes."),
-            Setting("rsa_public_key", \.rsaPublicKey, isGuard: true, "An RSA key in PEM, for tokens with RS256, RS384 and RS512. At least 2048 bits."),
+                "A file with the HMAC secret. Surrounding whitespace is ignored. Reloaded when it changes."),
+            Setting("rsa_public_key", \.rsaPublicKey, isGuard: true,
+                "The RSA public key (PEM, at least 2048 bits) that verifies RS256, RS384 and RS512 tokens."),
             Setting(
                 "rsa_public_key_file", \.rsaPublicKeyFile, placeholder: "FILE", isGuard: true,
-                "A file with the RSA key. Read again when it changes."),
-            Setting("ecdsa_public_key", \.ecdsaPublicKey, isGuard: true, "An elliptic curve key in PEM, for tokens with ES256, ES384 or ES512."),
+                "A file with the RSA public key. Reloaded when it changes."),
+            Setting("ecdsa_public_key", \.ecdsaPublicKey, isGuard: true,
+                "The ECDSA public key (PEM) that verifies ES256, ES384 or ES512 tokens."),
             Setting(
                 "ecdsa_public_key_file", \.ecdsaPublicKeyFile, placeholder: "FILE", isGuard: true,
-                "A file with the elliptic curve key. Read again when it changes."),
+                "A file with the ECDSA public key. Reloaded when it changes."),
             Setting(
                 "jwks.endpoint", \.jwks.endpoint, check: AuthRule.endpoint, isGuard: true,
                 """
-                Where a set of keys (JWKS) is, in place of the keys above: file:///PATH, https://HOST/PATH (of a server that the system trusts), \
-                or http://HOST/PATH. Whoever is on the way of an http URL can exchange the keys.
+                The URL of a key set (JWKS) to use instead of single keys: file:///PATH, https://HOST/PATH or http://HOST/PATH. \
+                https uses the system's CAs. With http, anyone on the network path can replace the keys.
                 """),
             Setting(
                 "jwks.cache_ttl", \.jwks.cacheTTL, check: Rule.notNegative,
-                "How often the set is fetched, and how long a key is good for that a newer set lacks. 0 means 1h."),
-            Setting("jwks.timeout", \.jwks.timeout, check: Rule.notNegative, "How long fetching the set may take. 0 means 10s."),
-            Setting("audience", \.audience, isGuard: true, "What the token's aud must name. Empty: it is not looked at."),
-            Setting("issuer", \.issuer, isGuard: true, "What the token's iss must be. Empty: it is not looked at."),
+                "How often to fetch the key set. A key that was removed from the set stays valid for this long. 0 means 1h."),
+            Setting("jwks.timeout", \.jwks.timeout, check: Rule.notNegative, "The timeout for fetching the key set. 0 means 10s."),
+            Setting("audience", \.audience, isGuard: true, "Require this value in the token's aud claim. Not checked if empty."),
+            Setting("issuer", \.issuer, isGuard: true, "Require this value as the token's iss claim. Not checked if empty."),
         ]
             + (hasEndpoints
                 ? [
                     Setting(
                         "require_endpoints", \.requiresEndpoints, isGuard: true,
-                        "Refuse tokens that name no endpoints (piko.endpoints). Otherwise they are for all endpoints.")
+                        "Reject tokens that list no endpoints in piko.endpoints. By default, such tokens permit all endpoints.")
                 ] : [])
             + (hasTunnels
                 ? [
                     Setting(
                         "disable_disconnect_on_expiry", \.disablesDisconnectOnExpiry,
-                        "Let tunnels go on when the time of the token is over that they were opened with.")
+                        "Keep a tunnel open after its token expires.")
                 ]
                 : [
                     Setting(
                         "disable_disconnect_on_expiry", \.disablesDisconnectOnExpiry,
-                        "Accepted for the sake of existing files. Nothing on this port is cut when the time of a token is over.")
+                        "Accepted for compatibility; has no effect. This port never closes connections when a token expires.")
                 ])
             + (hasEndpoints && !hasTunnels
                 ? [
                     Setting(
                         "allow_preflight", \.allowsPreflight,
                         """
-                        Let CORS preflights (OPTIONS requests with Origin and Access-Control-Request-Method) through without a token. \
-                        Browsers never send credentials with them, so pages of other origins can't use the service otherwise.
+                        Allow CORS preflights (OPTIONS requests with Origin and Access-Control-Request-Method) without a token. \
+                        Pages on other origins need this, because browsers send preflights without credentials.
                         """)
                 ] : [])
     }
@@ -211,7 +213,7 @@ enum AuthRule {
         if text.isEmpty { return nil }
         if filePath(text) != nil { return nil }
         if FetchURL(text) != nil { return nil }
-        return "is no URL of a key set (file:///PATH, https://HOST/PATH or http://HOST/PATH)"
+        return "is not a key set URL (file:///PATH, https://HOST/PATH or http://HOST/PATH)"
     }
 
     static func filePath(_ text: String) -> String? {

@@ -26,17 +26,17 @@ public struct BenchConfig: Configuration {
 
     public static let schema = Schema<BenchConfig>(
         [
-            Setting("requests", \.requests, check: Rule.within(1...1_000_000_000), "How many requests to send in all."),
-            Setting("clients", \.clients, check: Rule.within(1...65_536), "How many clients send at the same time."),
+            Setting("requests", \.requests, check: Rule.within(1...1_000_000_000), "The total number of requests."),
+            Setting("clients", \.clients, check: Rule.within(1...65_536), "The number of concurrent clients."),
             Setting("endpoints", \.endpoints, check: Rule.within(1...65_536), "How many endpoints the requests go to."),
             Setting("upstreams", \.upstreams, check: Rule.within(1...65_536), "How many upstreams serve the endpoints."),
-            Setting("size", \.size, check: Rule.within(0...1_073_741_824), "The bytes of each request's body."),
+            Setting("size", \.size, check: Rule.within(0...1_073_741_824), "The size of each request body in bytes."),
             Setting("connect.proxy_url", \.connect.proxyURL, "The server's proxy port."),
             Setting("connect.upstream_url", \.connect.upstreamURL, "The server's upstream port."),
-            Setting("connect.timeout", \.connect.timeout, check: Rule.positive, "How long connecting may take."),
+            Setting("connect.timeout", \.connect.timeout, check: Rule.positive, "The timeout for connecting."),
             Setting(
                 "connect.transport", \.connect.transport,
-                "How streams travel between the upstreams and the server: auto, direct or mux, as for piko agent."),
+                "The transport between the upstreams and the server: auto, direct or mux, as for piko agent."),
         ]
             + Setting.group("log", \.log, LogConfig.settings)
             + [Setting("io_backend", \.ioBackend, flag: "io-backend", IOBackend.help)])

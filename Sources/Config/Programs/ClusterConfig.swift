@@ -76,25 +76,25 @@ extension ServerConfig.Cluster {
         [
             Setting(
                 "node_id", \.nodeID, check: ClusterRule.nodeID,
-                "The node's name in the cluster, unlike any other's. By default seven random letters and digits at each start."),
+                "The node's unique name in the cluster. By default, each start picks seven random letters and digits."),
             Setting(
                 "node_id_prefix", \.nodeIDPrefix, check: ClusterRule.nodeIDPrefix,
-                "What a random name begins with. Not used with cluster.node_id."),
+                "A prefix for the random node name. Ignored if cluster.node_id is set."),
             Setting(
                 "id", \.id, check: ClusterRule.clusterID,
-                "The cluster's name. Nodes that have another one, or none, are not listened to."),
+                "The cluster's name. Nodes with a different cluster name, or none, are ignored."),
             Setting(
                 "join", list: \.join, placeholder: "HOST[:PORT]", check: ClusterRule.joinAddress,
                 """
-                Nodes to join: addresses, or a name that stands for all of them. It is looked up again and again, so \
-                parts of a cluster that lost each other meet. By default the port of cluster.gossip.bind_addr.
+                The nodes to join: addresses, or a DNS name that resolves to all of them. Names are resolved regularly, so a split \
+                cluster can rejoin. The default port is the one in cluster.gossip.bind_addr.
                 """),
             Setting(
                 "join_timeout", \.joinTimeout, check: Rule.positive,
-                "How long a start may take to reach any of cluster.join, by trying again and again."),
+                "How long to keep trying to reach a node in cluster.join at startup."),
             Setting(
                 "abort_if_join_fails", \.abortsIfJoinFails,
-                "Whether the server ends when none of cluster.join was reached in time. Otherwise it serves alone and goes on trying."),
+                "Exit if no node in cluster.join is reached in time. If false, the server runs alone and keeps trying."),
         ]
         + Setting.group("gossip", \.gossip, ServerConfig.Gossip.settings)
 }
@@ -103,26 +103,26 @@ extension ServerConfig.Gossip {
     static let settings: [Setting<ServerConfig.Gossip>] = [
         Setting(
             "bind_addr", \.bindAddress,
-            "Where other nodes reach this one, by UDP and TCP. Without a host: all addresses, IPv6 and IPv4."),
+            "The address to listen on for gossip from other nodes (UDP and TCP). Omit the host to listen on all IPv4 and IPv6 addresses."),
         Setting("advertise_addr", \.advertiseAddress, AdvertiseAddress.help("cluster.gossip.bind_addr")),
         Setting(
             "interval", \.interval, check: ClusterRule.interval,
-            "How often the node talks to another one."),
+            "The time between gossip rounds."),
         Setting(
             "max_packet_size", \.packetBytesMax, check: Rule.within(512...65_000),
-            "The largest UDP packet that is sent, in bytes. What does not fit goes over TCP."),
+            "The maximum size of a UDP packet in bytes. Larger messages use TCP."),
         Setting(
             "secret_keys", list: \.secretKeys, placeholder: "KEY", keepsBlanks: true, check: ClusterRule.secretKey, isSecret: true, isGuard: true,
             """
-            Keys of the cluster, at least 16 bytes each: nodes believe only who has one of them. The first one signs, all \
-            verify, so keys can be changed one node after the other (docs/running-a-cluster.md). Flags are seen by everybody on \
-            the machine: prefer the file, or secret_key_files.
+            The cluster's shared keys, at least 16 bytes each. Only nodes with one of these keys are trusted. The first key signs \
+            and all keys verify, so you can rotate keys node by node (docs/running-a-cluster.md). Other local users can see flags, \
+            so prefer the configuration file or secret_key_files.
             """),
         Setting(
             "secret_key_files", list: \.secretKeyFiles, placeholder: "FILE", isGuard: true,
             """
-            Files with one key each, read at start and at each reload; their keys come after those of secret_keys. White \
-            space around a key is not a part of it.
+            Files with one key each, read at startup and on reload. These keys follow those in secret_keys. Surrounding whitespace \
+            is ignored.
             """),
     ]
 
@@ -158,10 +158,10 @@ extension ServerConfig.Rebalance {
             """),
         Setting(
             "shed_rate", \.shedRate, check: ClusterRule.within(0...1),
-            "The part of its agents that such a node asks each second."),
+            "The fraction of its agents that an overloaded node moves away per second."),
         Setting(
             "min_conns", \.tunnelsMin, check: Rule.within(0...10_000_000),
-            "A node with fewer agents asks none."),
+            "Don't move agents away from a node that has fewer than this many."),
     ]
 }
 
@@ -179,7 +179,7 @@ enum ClusterRule {
     /// A node's name goes into paths, headers and labels.
     @Sendable static func nodeID(_ text: String) -> String? {
         if text.utf8.count > 128 { return "is longer than 128 bytes" }
-        if text == "local" { return "is not a node's name: it means the node that is asked" }
+        if text == "local" { return "is reserved: it refers to the node that answers; choose another name" }
         return text.utf8.allSatisfy(AddressText.isPlainNameByte) ? nil : "is not a node's name (letters, digits, - . _)"
     }
 

@@ -26,31 +26,31 @@ extension ServerConfig.Entrance {
         Setting(
             "access.allow", list: \.allow, placeholder: "BLOCK", check: Rule.addressBlock, isGuard: true,
             """
-            The only addresses that may connect to this port: blocks such as 10.0.0.0/8 or 2001:db8::/32, or single addresses. \
-            Others are closed before a byte is read. An empty list means all.
+            Allow only these addresses or CIDR blocks (10.0.0.0/8, 2001:db8::/32) to connect to this port. Other connections are \
+            closed unread. An empty list allows all.
             """),
         Setting(
             "access.deny", list: \.deny, placeholder: "BLOCK", check: Rule.addressBlock, isGuard: true,
-            "Addresses that may not connect to this port, whatever access.allow says."),
+            "Deny these addresses or CIDR blocks, even if access.allow includes them."),
         Setting(
             "proxy_protocol", \.usesProxyProtocol,
             """
-            Whether connections from trusted_proxies begin with a header of the PROXY protocol (version 1 or 2), which says who \
-            the client is. Connections from other addresses, and from nodes of the cluster, begin without.
+            Expect a PROXY protocol header (version 1 or 2) with the client's address on connections from trusted_proxies. Other \
+            addresses and the cluster's nodes connect without it.
             """),
         Setting(
             "limits.max_connections", \.connectionsMax, check: Rule.within(0...1_000_000_000),
-            "The most connections of this port that are open at once. Further ones are closed. 0 means as many as there is room for."),
+            "The maximum number of open connections on this port. Extra connections are closed. 0 means as many as the workers can hold."),
         Setting(
             "limits.max_connections_per_ip", \.connectionsPerAddressMax, check: Rule.within(0...1_000_000_000),
             """
-            The most connections of this port that one IPv4 address, or one /64 network of IPv6, has open at once. Further \
-            ones are closed. 0 means no limit.
+            The maximum number of open connections on this port per IPv4 address or IPv6 /64 network. Extra connections are closed. \
+            0 means no limit.
             """),
         Setting(
             "limits.max_connection_rate", \.connectionRateMax, check: Rule.within(0...1_000_000_000),
             """
-            The most new connections a second that this port takes, with as many at once after a pause. Further ones are \
+            The maximum number of new connections per second on this port, which is also the burst size. Extra connections are \
             closed. 0 means no limit.
             """),
     ]
@@ -60,7 +60,7 @@ extension ServerConfig.Entrance {
             throw ConfigError("\(path).access.\(key): has more than \(AddressBlocks.countMax) blocks")
         }
         if usesProxyProtocol, !hasTrusted {
-            throw ConfigError("\(path).proxy_protocol: needs trusted_proxies, the addresses of the load balancers that speak it")
+            throw ConfigError("\(path).proxy_protocol: needs trusted_proxies; list your load balancers there")
         }
     }
 }
@@ -92,14 +92,14 @@ public struct TrustedProxies: Equatable, Sendable {
         "trusted_proxies", list: \.trustedProxies.texts, placeholder: "BLOCK",
         check: { $0 == nobody ? nil : Rule.addressBlock($0) }, isGuard: true,
         """
-        Addresses of load balancers and proxies in front of this server. What they say in X-Forwarded-For, \
-        X-Forwarded-Proto, X-Forwarded-Host and Forwarded is kept and added to, and the client is who they say; what \
-        anybody else says there is replaced. none alone trusts nobody. When the list is empty, X-Forwarded-For \
-        is added to whoever sent it, the others are passed on as they came, and the client is who connects.
+        The addresses of load balancers and proxies in front of this server. Their X-Forwarded-For, X-Forwarded-Proto, \
+        X-Forwarded-Host and Forwarded headers identify the client, and are kept and extended. These headers are replaced in \
+        requests from any other address. The single value none trusts no address. With an empty list, the connecting address counts \
+        as the client and is appended to X-Forwarded-For; the other headers pass unchanged.
         """)
 
     func validate() throws(ConfigError) {
-        if texts.contains(Self.nobody), texts.count > 1 { throw ConfigError("trusted_proxies: none must stand alone") }
+        if texts.contains(Self.nobody), texts.count > 1 { throw ConfigError("trusted_proxies: none can't be combined with addresses") }
         if texts.count > AddressBlocks.countMax { throw ConfigError("trusted_proxies: has more than \(AddressBlocks.countMax) blocks") }
     }
 }

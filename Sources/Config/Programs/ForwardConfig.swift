@@ -19,8 +19,8 @@ public struct ForwardConfig: Configuration {
             Setting(
                 "addr", \.address, isRequired: true,
                 """
-                Where to listen: a port, which only this machine reaches, host:port, or a Unix socket (unix:/run/app.sock). ":port" means \
-                all addresses.
+                The address to listen on: a port (this machine only), host:port, :port (all addresses), or a Unix socket \
+                (unix:/run/app.sock).
                 """),
             Setting(
                 "endpoint_id", \.endpointID, isRequired: true, check: Rule.endpoint,
@@ -54,15 +54,15 @@ public struct ForwardConfig: Configuration {
         [
             Setting(
                 "connect.url", \.connect.url,
-                "The server's proxy port. A path is put in front of the protocol's own, for servers behind a proxy."),
+                "The URL of the server's proxy port. Add a path prefix if the server is behind a reverse proxy."),
             Setting(
                 "connect.timeout", \.connect.timeout, check: Rule.positive,
-                "How long it may take to reach the endpoint before a connection is closed."),
+                "Close a connection if it can't reach the endpoint within this time."),
             Setting(
                 "connect.transport", \.connect.transport,
                 """
-                How a connection's bytes travel. direct sends them as they are, mux in WebSocket messages, as every Piko \
-                server knows it. auto takes direct where the server does.
+                How data is carried. direct sends raw bytes. mux uses WebSocket messages and works with every Piko server. auto uses \
+                direct if the server supports it.
                 """),
         ]
             + Setting.group("connect", \.connect.token, TokenConfig.settings)
@@ -72,7 +72,7 @@ public struct ForwardConfig: Configuration {
             + [Setting("io_backend", \.ioBackend, flag: "io-backend", IOBackend.help)],
         lists: [
             SettingList(
-                "ports", \.ports, new: { Port() }, Port.settings, "The local ports, and the endpoint that each leads to.")
+                "ports", \.ports, new: { Port() }, Port.settings, "The local ports and the endpoints they forward to.")
         ])
 
     public func validate() throws(ConfigError) {

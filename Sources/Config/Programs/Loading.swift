@@ -109,7 +109,7 @@ extension AgentConfig {
             listeners = [listener]
         default:
             if listeners.isEmpty {
-                if let path = invocation.configPath { throw ConfigError("\(path): no listeners configured; they stand under the key listeners") }
+                if let path = invocation.configPath { throw ConfigError("\(path): no listeners configured; add them under the key listeners") }
                 let commands = invocation.command == .agentDiagnose ? "agent diagnose http or agent diagnose tcp" : "agent http or agent tcp"
                 throw ConfigError("no listeners configured; name a file with --config.path, or use \(commands)")
             }
@@ -128,7 +128,7 @@ extension ForwardConfig {
             ports = [port]
         default:
             if ports.isEmpty {
-                if let path = invocation.configPath { throw ConfigError("\(path): no ports configured; they stand under the key ports") }
+                if let path = invocation.configPath { throw ConfigError("\(path): no ports configured; add them under the key ports") }
                 throw ConfigError("no ports configured; name a file with --config.path, or use forward tcp")
             }
         }

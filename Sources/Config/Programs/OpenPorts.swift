@@ -17,7 +17,10 @@ extension ServerConfig {
         let hasTenants = !upstream.tenants.isEmpty || !upstream.tenantsFolder.isEmpty
         let ports = [
             ("proxy", proxy.bindAddress, proxy.auth, proxy.tls, proxy.entrance, "send requests to every endpoint"),
-            ("upstream", upstream.bindAddress, upstream.auth, upstream.tls, upstream.entrance, "serve any endpoint and receive its requests"),
+            (
+                "upstream", upstream.bindAddress, upstream.auth, upstream.tls, upstream.entrance,
+                "serve any endpoint and receive its requests"
+            ),
             ("admin", admin.bindAddress, admin.auth, admin.tls, admin.entrance, "see all endpoints, agents and clients"),
         ]
         return ports.compactMap { name, address, auth, tls, entrance, risk in
@@ -29,5 +32,7 @@ extension ServerConfig {
 
 extension BindAddress {
     /// Whether only this machine reaches it.
-    var isLoopback: Bool { host == "localhost" || host == "::1" || IPAddress(text: Array(host.utf8).span)?.isIPv4 == true && host.hasPrefix("127.") }
+    var isLoopback: Bool {
+        host == "localhost" || host == "::1" || IPAddress(text: Array(host.utf8).span)?.isIPv4 == true && host.hasPrefix("127.")
+    }
 }

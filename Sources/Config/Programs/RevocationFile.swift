@@ -60,7 +60,7 @@ public enum RevocationFile {
             throw ConfigError("\(file.name):\(error)")
         }
         guard case .list(let items) = root.content else {
-            throw ConfigError("\(file.name):\(root.position.line): is no list; write each token as \"- jti: …\" or \"- sub: …\"")
+            throw ConfigError("\(file.name):\(root.position.line): is not a list; write each token as \"- jti: …\" or \"- sub: …\"")
         }
         if items.count > countMax { throw ConfigError("\(file.name): has more than \(countMax) tokens; remove those that have expired") }
         var entries: [Revocation] = []

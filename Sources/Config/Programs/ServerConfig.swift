@@ -166,30 +166,30 @@ public struct ServerConfig: Configuration {
             + [
                 Setting(
                     "upstream.bind_addr", \.upstream.bindAddress,
-                    "Where agents connect. Without a host: all addresses, IPv6 and IPv4."),
+                    "The address to listen on for agents. Omit the host to listen on all IPv4 and IPv6 addresses."),
                 Setting(
                     "upstream.advertise_addr", \.upstream.advertiseAddress,
                     AdvertiseAddress.help("upstream.bind_addr")),
                 Setting(
                     "upstream.limits.max_tunnels", \.upstream.tunnelsMax, check: Rule.within(1...262_144),
-                    "The most tunnels that the node has at once. An agent that comes beyond gets 503, and tries again."),
+                    "The maximum number of tunnels on this node. Extra agents get 503 and retry."),
                 Setting(
                     "upstream.limits.max_streams", \.upstream.streamsMax, check: Rule.within(1...1_048_576),
-                    "The most streams that one tunnel carries at once. A request beyond waits for one, at most proxy.timeout."),
+                    "The maximum number of concurrent streams per tunnel. Extra requests wait for up to proxy.timeout."),
             ]
             + [
                 Setting(
                     "upstream.tenants_dir", \.upstream.tenantsFolder, placeholder: "FOLDER",
                     """
-                    A folder with tenants: a file NAME.yaml for each, with the keys of an element of upstream.tenants. Changes take effect within \
-                    seconds, without a reload. A file with an error only affects its own tenant.
+                    A folder with one NAME.yaml file per tenant, using the keys of upstream.tenants. Changes take effect within \
+                    seconds, without a reload. An invalid file affects only its own tenant.
                     """)
             ]
             + Setting.group("upstream.tenant_defaults.limits", \.upstream.tenantLimits, TenantConfig.Limits.settings)
             + [
                 Setting(
                     "upstream.access_log.disable", \.upstream.isAccessLogDisabled,
-                    "Don't log when agents connect and disconnect, from where and with which token.")
+                    "Don't log when agents connect and disconnect.")
             ]
             + Setting.group("upstream.auth", \.upstream.auth, AuthConfig.settings(hasEndpoints: true, hasTunnels: true))
             + Setting.group("upstream.rebalance", \.upstream.rebalance, Rebalance.settings)
@@ -199,15 +199,18 @@ public struct ServerConfig: Configuration {
                 Setting(
                     "upstream.congestion_control", \.upstream.congestionControl, placeholder: "NAME", check: Rule.congestionControl,
                     """
-                    The TCP congestion control of agents' connections, for what the server sends. bbr is many times faster where packets are \
-                    lost. By default the system's.
+                    The TCP congestion control for data sent to agents. bbr is much faster on links that lose packets. Defaults to \
+                    the system's setting.
                     """)
             ]
             + Setting.group("upstream", \.upstream.entrance, Entrance.settings)
             + [
                 Setting(
                     "admin.bind_addr", \.admin.bindAddress,
-                    "Where /health, /ready, /metrics and /status answer. Without a host: all addresses, IPv6 and IPv4."),
+                    """
+                    The address to listen on for the web page, /health, /ready, /metrics and /status. Omit the host to listen on all \
+                    IPv4 and IPv6 addresses.
+                    """),
                 Setting("admin.advertise_addr", \.admin.advertiseAddress, AdvertiseAddress.help("admin.bind_addr")),
             ]
             + Setting.group("admin.auth", \.admin.auth, AuthConfig.settings(hasEndpoints: false, hasTunnels: false))
@@ -219,13 +222,12 @@ public struct ServerConfig: Configuration {
             + [
                 Setting(
                     "grace_period", \.gracePeriod, check: Rule.positive,
-                    "How long requests and tunnels may go on after SIGTERM before they are cut."),
+                    "How long requests and tunnels may continue after SIGTERM before they are closed."),
                 Setting(
                     "shutdown_delay", \.shutdownDelay, check: Rule.notNegative,
                     """
-                    How long the node goes on as before after SIGTERM, but for /ready, which says 503 at once, and answers to \
-                    clients, which say "Connection: close": the time that a load balancer needs to send clients and agents \
-                    elsewhere. grace_period begins after it.
+                    Keep serving for this long after SIGTERM, so that a load balancer can move traffic away. Meanwhile /ready \
+                    returns 503 and responses carry "Connection: close". grace_period starts afterwards.
                     """),
             ]
             + Setting.group("reload", \.reload, Reload.settings)
@@ -234,8 +236,8 @@ public struct ServerConfig: Configuration {
             SettingList(
                 "upstream.tenants", \.upstream.tenants, new: { TenantConfig() }, TenantConfig.settings,
                 """
-                Tenants, each with its own keys and its own namespace of endpoints (docs/tokens.md). With one, the upstream port \
-                takes agents of tenants only, and upstream.auth counts for nobody.
+                Tenants, each with its own keys and endpoint names (docs/tokens.md). If any tenant is set, every agent must belong \
+                to a tenant, and upstream.auth is ignored.
                 """)
         ],
         // Only the proxy port is connected to by other nodes with TLS settings of its own.
@@ -337,7 +339,7 @@ public struct ServerConfig: Configuration {
             throw ConfigError("\(key): is longer than 65,536 bytes")
         }
         if all.count > 2_000 || all.reduce(0, { $0 + $1.0.utf8.count + $1.1.utf8.count + 6 }) > 120_000 {
-            throw ConfigError("it holds too much: 2,000 values and 120,000 bytes are the most beside the tenants, keys in files included")
+            throw ConfigError("the configuration is too large: the limit is 2,000 values and 120,000 bytes, including key files but not tenants")
         }
         if upstream.direct.idleMax > upstream.direct.connectionsMax {
             throw ConfigError("upstream.direct.max_idle: is more than upstream.direct.max_connections")
@@ -350,7 +352,7 @@ extension ServerConfig.Proxy {
         [
             Setting(
                 "bind_addr", \.bindAddress,
-                "Where clients' requests arrive. Without a host: all addresses, IPv6 and IPv4."),
+                "The address to listen on for clients. Omit the host to listen on all IPv4 and IPv6 addresses."),
             Setting("advertise_addr", \.advertiseAddress, AdvertiseAddress.help("proxy.bind_addr")),
             Setting(
                 "public_url", \.publicURL, placeholder: "URL", check: Rule.publicURL,
@@ -361,32 +363,32 @@ extension ServerConfig.Proxy {
             Setting(
                 "timeout", \.timeout, check: Rule.notNegative,
                 """
-                How long to wait for the head of a response before the client gets 504. Bodies, event streams and \
-                upgraded connections may take any time. 0 means no limit.
+                How long to wait for the response headers before returning 504. Does not limit bodies, event streams or upgraded \
+                connections. 0 means no limit.
                 """),
             Setting(
                 "affinity", \.affinity,
                 """
-                Whether a client's requests go to the same agent each time, as long as its service answers: by the client's address, or by a \
-                cookie (piko-agent) that the first response sets. off shares them out evenly.
+                Send a client's requests to the same agent while that agent's service responds. Clients are recognized by their \
+                address, or by a piko-agent cookie that the first response sets. off spreads requests evenly.
                 """),
             Setting(
                 "reconnect_wait", \.reconnectWait, check: Rule.notNegative,
                 """
-                How long a request waits for an agent when the endpoint's last one went away a moment ago, before the client \
-                gets 502. 0 means not at all.
+                After an endpoint loses its last agent, hold requests for this long before returning 502, so that the agent can \
+                reconnect. 0 turns this off.
                 """),
             Setting(
                 "limits.max_waiting_requests", \.waitingMax, check: Rule.within(0...1_048_576),
-                "The most requests that wait for an agent (reconnect_wait) at one worker. Further ones get 502 at once."),
+                "The maximum number of requests per worker that wait for an agent (reconnect_wait). Extra requests get 502 at once."),
             Setting(
                 "limits.max_waiting_bytes", \.waitingBytesMax, check: Rule.within(0...1_099_511_627_776),
-                "The most bytes that the requests which wait for an agent hold at one worker. Further ones get 502 at once."),
+                "The maximum number of bytes per worker buffered for requests that wait for an agent. Extra requests get 502 at once."),
             Setting(
                 "limits.max_request_rate_per_ip", \.strangerRateMax, check: Rule.within(0...1_000_000),
                 """
-                Requests without a valid token that an IPv4 address, or a /64 of IPv6, may begin in a second at a node; beyond: 429. 0 means no \
-                limit. Proxies in trusted_proxies have none.
+                The maximum number of requests per second without a valid token, per IPv4 address or IPv6 /64 network, on each node. \
+                Extra requests get 429. Addresses in trusted_proxies are exempt. 0 means no limit.
                 """),
         ]
         + Setting.group("access_log", \.accessLog, AccessLogConfig.settings)
@@ -394,16 +396,16 @@ extension ServerConfig.Proxy {
             Setting(
                 "trace.disable", \.isTraceDisabled,
                 """
-                Give requests without a traceparent (W3C Trace Context) or an x-request-id none, and pass on whatever comes there. \
-                Without this, those that come without get one, and those that are not valid are replaced.
+                Pass the traceparent (W3C Trace Context) and x-request-id headers unchanged. By default, missing headers are added \
+                and invalid ones are replaced.
                 """)
         ]
         + [
             Setting(
                 "infer_tenant", \.infersTenant,
                 """
-                Serve a request that names no tenant from the only tenant that has the endpoint, as the original Piko does. With \
-                several such tenants the client gets 502.
+                If a request names no tenant, use the tenant that has the endpoint, as the original Piko does. If several tenants \
+                have it, the client gets 502.
                 """)
         ]
         + Setting.group("http", \.http, ServerConfig.HTTP.settings)
@@ -417,14 +419,14 @@ extension ServerConfig.Reload {
         Setting(
             "drain_timeout", \.drainTimeout, check: Rule.notNegative,
             """
-            How long connections may stay with the workers of before a reload or an upgrade. Only those stay that can't move: \
-            running requests, TCP connections and WebSockets. 0 means for as long as they last.
+            How long old workers may keep running requests, TCP connections and WebSockets after a reload or upgrade. Other \
+            connections move to the new workers. 0 means no limit.
             """),
         Setting(
             "max_generations", \.generationsMax, check: Rule.within(2...64),
             """
-            How many generations of workers may run at the same time. Each upgrade starts one, and so does a reload that needs new workers. \
-            At the limit both are refused until the oldest workers have ended.
+            The maximum number of worker generations that run at once. Each upgrade starts a generation, as does a reload that needs \
+            new workers. At the limit, both are refused until the oldest workers exit.
             """),
     ]
 }
@@ -434,18 +436,18 @@ extension ServerConfig.Direct {
         Setting(
             "enabled", \.isEnabled,
             """
-            Offer agents the direct transport: one TCP connection for each stream, whose bytes the kernel carries, beside \
-            the session. Agents that do not know it are served as ever.
+            Offer agents the direct transport, which gives each stream its own TCP connection. Agents that don't support it use \
+            their main connection.
             """),
         Setting(
             "max_connections", \.connectionsMax, check: Rule.within(1...65_536),
-            "The most data connections of one endpoint that a worker takes. Beyond, streams go through the sessions."),
+            "The maximum number of direct connections per endpoint and worker. Extra streams use the agents' main connections."),
         Setting(
             "max_idle", \.idleMax, check: Rule.within(1...65_536),
-            "The most data connections that one listener of an agent keeps waiting for streams."),
+            "The maximum number of idle direct connections per agent listener."),
         Setting(
             "idle_timeout", \.idleTimeout, check: Rule.positive,
-            "How long a data connection may wait for a stream before it is closed."),
+            "Close a direct connection after it has been idle for this long."),
     ]
 }
 
@@ -453,46 +455,42 @@ extension ServerConfig.HTTP {
     static let settings: [Setting<ServerConfig.HTTP>] = [
         Setting(
             "read_timeout", \.readTimeout, check: Rule.notNegative,
-            """
-            The longest time without progress of a request's body. It does not bound the whole upload, which may take \
-            any time while bytes arrive. 0 means no limit.
-            """),
+            "How long a request body may stall. An upload can take any time as long as data keeps arriving. 0 means no limit."),
         Setting(
             "read_header_timeout", \.readHeaderTimeout, check: Rule.notNegative,
-            "How long a request's head may take from its first byte. 0 means no limit."),
+            "How long a client may take to send the request headers, from the first byte. 0 means no limit."),
         Setting(
             "write_timeout", \.writeTimeout, check: Rule.notNegative,
             """
-            The longest time without progress of a response that waits for the client to take it. It does not bound the \
-            whole response: long downloads and event streams are not cut. 0 means no limit.
+            How long a client may stop reading a response. Downloads and event streams can take any time as long as the client keeps \
+            reading. 0 means no limit.
             """),
         Setting(
             "idle_timeout", \.idleTimeout, check: Rule.notNegative,
-            "How long a connection may wait for its next request. 0 means no limit."),
+            "How long to keep an idle client connection open. 0 means no limit."),
         Setting(
             "max_header_bytes", \.headBytesMax, check: Rule.within(1024...16_777_216),
-            "The largest head of a request: its first line and headers, in bytes."),
+            "The maximum size of the request line and headers in bytes."),
         Setting(
             "max_headers", \.headersMax, check: Rule.within(16...10_000),
-            "The most header lines of a request. More get 431."),
+            "The maximum number of request headers. A request with more gets 431."),
         Setting(
             "max_response_header_bytes", \.responseHeadBytesMax, check: Rule.within(1024...16_777_216),
-            "The largest head of a response: its status line and headers, in bytes. Beyond it, the client gets 502."),
+            "The maximum size of a response's status line and headers in bytes. If they are larger, the client gets 502."),
         Setting(
             "max_response_headers", \.responseHeadersMax, check: Rule.within(16...10_000),
-            "The most header lines of a response. With more, the client gets 502."),
+            "The maximum number of response headers. If there are more, the client gets 502."),
         Setting(
             "min_body_rate", \.bodyRateMin, check: Rule.within(0...1_000_000_000),
             """
-            The bytes a second that a request's body has to bring, on the average of each stretch of read_timeout; one that \
-            is slower is cut with 408. Time in which the service takes nothing does not count. It does not concern responses. 0 \
-            means that one byte in read_timeout is enough.
+            The minimum speed of a request body in bytes per second, averaged over each read_timeout period. Slower requests get \
+            408. Time spent waiting for the service does not count. 0 requires only one byte per read_timeout.
             """),
         Setting(
             "allow_half_close", \.allowsHalfClose,
             """
-            Keep serving a client that has closed its sending side, however long the response takes. By default the request \
-            is cancelled, and the service sees its connection close, once such a client has acknowledged nothing new for a second.
+            Keep serving a client that has closed its sending side. By default, if such a client acknowledges no new data for a \
+            second, its request is cancelled and the connection to the service is closed.
             """),
     ]
 }
@@ -501,36 +499,34 @@ extension ServerConfig.Process {
     static let settings: [Setting<ServerConfig.Process>] = [
         Setting(
             "workers", \.workers, check: Rule.within(0...1024),
-            "How many worker processes carry the traffic. 0 means one for each processor."),
+            "The number of worker processes. 0 means one per CPU."),
         Setting(
             "control_socket", \.controlSocket, placeholder: "PATH", check: Rule.socketPath,
             """
-            The Unix socket for commands such as piko server info. By default piko/server.sock in $XDG_RUNTIME_DIR if \
-            that is set, else /run/piko/server.sock, or /tmp/piko-UID/server.sock where /run can't be written.
+            The Unix socket for commands such as piko server info. Defaults to $XDG_RUNTIME_DIR/piko/server.sock if that variable is \
+            set. Otherwise /run/piko/server.sock, or /tmp/piko-UID/server.sock if /run is not writable.
             """),
         Setting("io_backend", \.ioBackend, flag: "io-backend", IOBackend.help),
         Setting(
             "user", \.user, check: Rule.account,
             """
-            The user that the workers run as, when the server is root: USER or USER:GROUP, names or numbers. By default \
-            piko, or nobody where there is no such user. root leaves them root, without capabilities. See docs/security.md.
+            Run workers as this USER or USER:GROUP (names or numbers) if the server runs as root. Defaults to the user piko if it \
+            exists, otherwise nobody. With root, workers stay root but drop all capabilities. See docs/security.md.
             """),
         Setting(
             "seccomp", \.isFiltered,
-            """
-            Hold each worker to the system calls that it needs; any other ends it. See docs/security.md.
-            """),
+            "Restrict workers to the system calls they need. Any other call kills the worker. See docs/security.md."),
         Setting(
             "state_dir", \.stateFolder, placeholder: "FOLDER",
             """
-            A folder where the server keeps the usage totals of tenants over a restart (docs/customers.md). By default $STATE_DIRECTORY, which \
-            systemd sets for units with StateDirectory=. Without a folder, they start at zero.
+            A folder that keeps tenants' usage totals across restarts (docs/customers.md). Defaults to $STATE_DIRECTORY, which \
+            systemd sets for units with StateDirectory=. Without a folder, the totals restart at zero.
             """),
         Setting(
             "revoked_tokens_file", \.revokedTokensFile, placeholder: "FILE",
             """
-            A YAML list of tokens that are not accepted any more, by their jti or sub (docs/tokens.md). Changes take effect within two seconds, \
-            without a reload, and end what runs with these tokens.
+            A YAML file that lists revoked tokens by jti or sub (docs/tokens.md). Changes take effect within two seconds, without a \
+            reload, and close connections that use these tokens.
             """),
     ]
 }

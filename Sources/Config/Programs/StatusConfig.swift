@@ -30,17 +30,17 @@ public struct StatusConfig: Configuration {
     /// What all of the commands take.
     static let common: [Setting<StatusConfig>] =
         [
-            Setting("server.url", \.url, "The server's admin port."),
+            Setting("server.url", \.url, "The URL of the server's admin port."),
             Setting(
                 "server.token", \.token, check: StatusConfig.token,
-                "The token for a server whose admin port asks for one. $PIKO_TOKEN is used when this is not given."),
+                "The token for the admin port, if it requires one. Defaults to $PIKO_TOKEN."),
             Setting(
                 "forward", \.forward, check: ClusterRule.nodeID,
-                "The name of another node of the cluster that is to answer. The server passes the question on."),
-            Setting("output", \.output, "How the answer is printed. original is the YAML of the original Piko, with lists of nodes below \"nodes:\"."),
+                "Forward the request to the node with this name."),
+            Setting("output", \.output, "The output format. original is the original Piko's YAML, which lists nodes under \"nodes:\"."),
             Setting(
                 "watch", \.watch, check: { $0 == .zero || $0 >= .milliseconds(100) ? nil : "is below 100ms" },
-                "Ask again after that time, and again, until interrupted; 0 asks once. What is counted is shown per second then, too."),
+                "Repeat at this interval until interrupted, and add rates per second. 0 runs once."),
         ] + Setting.group("server.tls", \.tls, ClientTLS.settings)
 
     /// What `cluster nodes` takes as well.
@@ -48,7 +48,7 @@ public struct StatusConfig: Configuration {
         Setting(
             "status", \.status, placeholder: "active|draining|unreachable|left",
             check: { ["", "active", "draining", "unreachable", "left"].contains($0) ? nil : "is not a node's status (active, draining, unreachable or left)" },
-            "Only nodes of this status: active, draining, unreachable or left.")
+            "Show only nodes with this status: active, draining, unreachable or left.")
     ]
 
     public static let schema = Schema<StatusConfig>(common + ofNodes)
@@ -60,7 +60,7 @@ public struct StatusConfig: Configuration {
     }
 
     @Sendable private static func token(_ text: String) -> String? {
-        text.utf8.allSatisfy { $0 > 0x20 && $0 < 0x7f } ? nil : "holds a byte that a token can't have"
+        text.utf8.allSatisfy { $0 > 0x20 && $0 < 0x7f } ? nil : "contains a character that is not allowed in a token"
     }
 
     public func validate() throws(ConfigError) { try tls.validate("server.tls") }

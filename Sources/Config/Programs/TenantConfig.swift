@@ -44,10 +44,10 @@ public struct TenantConfig: Equatable, Sendable {
             [
                 Setting(
                     "allow", list: \.allow, placeholder: "BLOCK", check: Rule.addressBlock, isGuard: true,
-                    "The only addresses from which the tenant's \(who) may connect. An empty list allows all."),
+                    "Allow the tenant's \(who) to connect only from these addresses. An empty list allows all."),
                 Setting(
                     "deny", list: \.deny, placeholder: "BLOCK", check: Rule.addressBlock, isGuard: true,
-                    "Addresses from which the tenant's \(who) may not connect."),
+                    "Reject the tenant's \(who) if they connect from these addresses."),
             ]
         }
     }
@@ -66,17 +66,28 @@ public struct TenantConfig: Equatable, Sendable {
         public init() {}
 
         static let settings: [Setting<Limits>] = [
-            Setting("max_tunnels", \.tunnelsMax, "The tunnels that the tenant may have of a node; beyond: 429. No limit by default."),
+            Setting("max_tunnels", \.tunnelsMax,
+                "The tenant's maximum number of tunnels per node. Extra agents get 429. No limit by default."),
             Setting(
                 "max_endpoints", \.endpointsMax,
-                "The endpoints with a tunnel that the tenant may have of a node; beyond: 429. No limit by default."),
+                "The tenant's maximum number of connected endpoints per node. Agents for extra endpoints get 429. No limit by default."),
             Setting(
                 "max_streams", \.streamsMax,
-                "The requests and TCP connections to the tenant's endpoints that a node serves at once; beyond: 429. No limit by default."),
-            Setting("max_request_rate", \.requestRateMax, "Those that may begin in a second; beyond: 429. No limit by default."),
+                """
+                The tenant's maximum number of concurrent requests and TCP connections per node. Extra ones get 429. No limit by \
+                default.
+                """),
+            Setting("max_request_rate", \.requestRateMax,
+                """
+                The tenant's maximum number of new requests and TCP connections per second and node. Extra ones get 429. No limit by \
+                default.
+                """),
             Setting(
                 "max_byte_rate", \.byteRateMax,
-                "The bytes that a node carries for the tenant's clients in a second, in both directions together; beyond, it carries them more slowly. No limit by default."
+                """
+                The tenant's maximum bytes per second and node, in both directions together. Faster traffic is slowed down. No limit \
+                by default.
+                """
             ),
         ]
     }
@@ -93,12 +104,15 @@ public struct TenantConfig: Equatable, Sendable {
         [
             Setting(
                 "id", \.id, isRequired: true, check: TenantRule.id,
-                "The tenant's name, as agents and clients say it in x-piko-tenant-id: up to 63 of a-z, A-Z, 0-9, \"-\", \"_\" and \".\"."),
+                """
+                The tenant's name, which agents and clients send in x-piko-tenant-id. Up to 63 characters: a-z, A-Z, 0-9, "-", "_" \
+                and ".".
+                """),
             Setting(
                 "domains", list: \.domains, placeholder: "DOMAIN", check: TenantRule.domain,
                 """
-                Domains whose hosts are the tenant's: with acme.example.com, ENDPOINT.acme.example.com is its ENDPOINT. A request \
-                with x-piko-tenant-id is for the tenant that this names, whatever its host.
+                The tenant's domains. With acme.example.com, requests for ENDPOINT.acme.example.com go to this tenant's ENDPOINT. An \
+                x-piko-tenant-id header overrides the domain.
                 """),
             Setting(
                 "public_url", \.publicURL, placeholder: "URL", check: Rule.publicURL,
@@ -125,13 +139,13 @@ public struct TenantConfig: Equatable, Sendable {
         try auth.validate("\(path).auth")
         guard auth.isEnabled else { throw ConfigError("\(path).auth: has no key: anybody could be tenant \"\(id)\"") }
         try proxyAuth.validate("\(path).proxy_auth")
-        if isPublic, proxyAuth.isEnabled { throw ConfigError("\(path).public: is set, and proxy_auth has a key; only one can count") }
+        if isPublic, proxyAuth.isEnabled { throw ConfigError("\(path).public: can't be combined with a key in proxy_auth; remove one of them") }
         for (key, lists) in [("access", access), ("proxy_access", proxyAccess)] where max(lists.allow.count, lists.deny.count) > AddressBlocks.countMax {
             throw ConfigError("\(path).\(key): has more than \(AddressBlocks.countMax) blocks")
         }
         let text = flattened
         if text.count > Self.settingsMax || text.reduce(0, { $0 + $1.0.utf8.count + $1.1.utf8.count + 6 }) > Self.textBytesMax {
-            throw ConfigError("\(path): holds too much: \(Self.textBytesMax) bytes are the most, keys in files included")
+            throw ConfigError("\(path): is too large: the limit is \(Self.textBytesMax) bytes, including key files")
         }
     }
 
@@ -156,7 +170,7 @@ public enum TenantRule {
     @Sendable public static func id(_ text: String) -> String? {
         let isName = text.utf8.allSatisfy { isLetterOrDigit($0) || $0 == UInt8(ascii: "-") || $0 == UInt8(ascii: "_") || $0 == UInt8(ascii: ".") }
         guard !text.isEmpty, text.utf8.count <= TenantConfig.idBytesMax, isName else {
-            return "is no tenant's name (1 to \(TenantConfig.idBytesMax) letters, digits, \"-\", \"_\" and \".\")"
+            return "is not a valid tenant name (1 to \(TenantConfig.idBytesMax) letters, digits, \"-\", \"_\" and \".\")"
         }
         return nil
     }
@@ -166,7 +180,7 @@ public enum TenantRule {
         let areLabels = labels.allSatisfy { label in
             !label.isEmpty && label.count <= 63 && label.allSatisfy { isLetterOrDigit($0) || $0 == UInt8(ascii: "-") || $0 == UInt8(ascii: "_") }
         }
-        return areLabels && text.utf8.count <= 240 ? nil : "is no domain (for example acme.example.com)"
+        return areLabels && text.utf8.count <= 240 ? nil : "is not a domain (for example acme.example.com)"
     }
 
     private static func isLetterOrDigit(_ byte: UInt8) -> Bool {

@@ -12,10 +12,10 @@ public struct TestClusterConfig: Configuration {
 
     public static let schema = Schema<TestClusterConfig>(
         [
-            Setting("nodes", \.nodes, check: Rule.within(1...64), "How many nodes run."),
-            Setting("proxy.bind_addr", \.proxy, "Where clients reach the nodes in turn."),
-            Setting("upstream.bind_addr", \.upstream, "Where agents reach the nodes in turn."),
-            Setting("admin.bind_addr", \.admin, "Where the nodes' admin ports are reached in turn."),
+            Setting("nodes", \.nodes, check: Rule.within(1...64), "The number of nodes."),
+            Setting("proxy.bind_addr", \.proxy, "The load balancer's address for clients."),
+            Setting("upstream.bind_addr", \.upstream, "The load balancer's address for agents."),
+            Setting("admin.bind_addr", \.admin, "The load balancer's address for the admin ports."),
         ] + Setting.group("log", \.log, LogConfig.settings))
 
     public func validate() throws(ConfigError) {}

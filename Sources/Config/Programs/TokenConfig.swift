@@ -14,17 +14,15 @@ public struct TokenConfig: Equatable, Sendable {
     static let settings: [Setting<TokenConfig>] = [
         Setting(
             "tenant_id", \.tenantID, check: { $0.isEmpty ? nil : TenantRule.id($0) },
-            "The tenant whose endpoints are meant, of a server that has tenants."),
+            "The tenant that owns the endpoints, if the server has tenants."),
         Setting(
             "token", \.token, check: TokenRule.token, isSecret: true, isGuard: true,
-            """
-            The token (JWT) to show to the server. Flags are seen by everybody on the machine: prefer the file, or token_file.
-            """),
+            "The token (JWT) to send to the server. Other local users can see flags, so prefer the configuration file or token_file."),
         Setting(
             "token_file", \.file, placeholder: "FILE", isGuard: true,
             """
-            A file with the token. It is read anew for each connection, so a token that is renewed there in time is used before \
-            the old one ends. White space around it is not a part of it.
+            A file with the token. It is read for each connection, so you can renew the token without a restart. Surrounding \
+            whitespace is ignored.
             """),
     ]
 

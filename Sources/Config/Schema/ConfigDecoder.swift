@@ -31,7 +31,7 @@ struct ConfigDecoder<Root> {
         if node.isNull { return [] }
         guard case .map(let entries) = node.content else {
             let name = prefix.isEmpty ? "a configuration" : "\(prefix.dropLast())"
-            throw failure(at: node.position, "\(name) holds keys (\"key: value\"), not \(Self.kind(of: node))")
+            throw failure(at: node.position, "\(name) must contain keys (\"key: value\"), not \(Self.kind(of: node))")
         }
         var paths: Set<String> = []
         for entry in entries {

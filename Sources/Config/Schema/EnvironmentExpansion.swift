@@ -44,7 +44,7 @@ enum EnvironmentExpansion {
                 output.append(byte)
                 index += 1
             }
-            if output.count > outputBytesMax { throw ConfigError("\(file.name): too long after the environment was put in") }
+            if output.count > outputBytesMax { throw ConfigError("\(file.name): too long after expanding environment variables") }
         }
         var expanded = ConfigFile(name: file.name, bytes: output)
         expanded.variables = variables
@@ -76,7 +76,7 @@ enum EnvironmentExpansion {
         }
         if let value = environment[name], !value.isEmpty {
             if value.utf8.contains(where: { $0 == UInt8(ascii: "\n") || $0 == UInt8(ascii: "\r") }) {
-                throw ConfigError("\(file):\(line): the environment variable \(name) holds a line break, which can't be put in")
+                throw ConfigError("\(file):\(line): the environment variable \(name) contains a line break, which is not allowed")
             }
             return Array(value.utf8)
         }

@@ -11,7 +11,7 @@ enum NumberText {
         let digits = bytes.prefix { $0 >= 48 && $0 <= 57 }
         let unit = String(decoding: bytes.dropFirst(digits.count), as: UTF8.self).lowercased()
         guard let number = Int(String(decoding: digits, as: UTF8.self)) else { return "" }
-        if unit.isEmpty { return digits.count > 1 && digits.first == 48 ? "; write it without zeros in front" : "; write \(number)" }
+        if unit.isEmpty { return digits.count > 1 && digits.first == 48 ? "; write it without leading zeros" : "; write \(number)" }
         guard let place = ["k", "m", "g"].firstIndex(of: String(unit.prefix(1))) else { return unit == "b" ? "; write \(number)" : "" }
         func total(_ step: Int) -> Int? {
             var result = number

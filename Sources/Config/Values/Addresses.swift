@@ -52,7 +52,7 @@ public struct AdvertiseAddress: SettingValue, Hashable {
         }
         guard let (host, port) = AddressText.split(text, defaultPort: 0), host.isEmpty || AddressText.isHost(host),
             !host.isEmpty || port > 0
-        else { throw SettingError("is not an address for others (for example 10.0.0.7, 10.0.0.7:8000 or node-1.example.com)") }
+        else { throw SettingError("is not an address to advertise (for example 10.0.0.7, 10.0.0.7:8000 or node-1.example.com)") }
         // With the port that the node adds when there is none.
         guard AddressText.join(host, port == 0 ? .max : port).utf8.count <= Self.bytesMax else {
             throw SettingError("is longer than \(Self.bytesMax) bytes with its port")
@@ -68,7 +68,7 @@ public struct AdvertiseAddress: SettingValue, Hashable {
     }
 
     static func help(_ key: String) -> String {
-        "What other nodes are told to be the address. By default that of \(key), or this machine's where it names none."
+        "The address that other nodes use to reach this port. Defaults to \(key), with this machine's address if that has no host."
     }
 }
 
@@ -94,7 +94,7 @@ public struct UnixSocketPath: Hashable, Sendable, CustomStringConvertible {
         }
         guard path.utf8.allSatisfy({ $0 >= 0x20 && $0 != 0x7f }) else { throw SettingError("has a control character in the path of the socket") }
         guard path.utf8.count <= Self.bytesMax else {
-            throw SettingError("has a path of more than \(Self.bytesMax) bytes, which is the most that a Unix socket can have")
+            throw SettingError("has a path of more than \(Self.bytesMax) bytes, the limit for a Unix socket")
         }
     }
 
@@ -231,7 +231,7 @@ public struct ServerURL: SettingValue, Hashable {
         let rest = bytes.dropFirst(scheme.utf8.count + "://".utf8.count)
         let authority = String(decoding: rest.prefix { $0 != UInt8(ascii: "/") }, as: UTF8.self)
         var path = rest.drop { $0 != UInt8(ascii: "/") }
-        if authority.contains("@") { throw SettingError("names a user; a token goes into connect.token or its file") }
+        if authority.contains("@") { throw SettingError("must not contain a user name; use connect.token or connect.token_file to authenticate") }
         while path.last == UInt8(ascii: "/") { path.removeLast() }
         guard path.allSatisfy(AddressText.isPathByte) else {
             throw SettingError("is not a plain http URL (a host, a port and a path, with no query and no spaces)")

@@ -10,9 +10,8 @@ public enum IOBackend: String, Sendable, SettingWord {
     case epoll
 
     static let help = """
-        Which of the kernel's interfaces carries the connections. auto tries io_uring and takes epoll where the \
-        kernel, a container's rules or a limit refuse it; the log says at start which one it is and why. The other \
-        two force one, and refuse to start without it.
+        The kernel interface for network I/O. auto tries io_uring and falls back to epoll; the startup log says which is used and \
+        why. With io_uring or epoll, the program fails to start if that interface is unavailable.
         """
 }
 
@@ -45,13 +44,10 @@ public struct LogConfig: Equatable, Sendable {
     public init() {}
 
     static let settings: [Setting<LogConfig>] = [
-        Setting("level", \.level, "The least severe log lines to write."),
+        Setting("level", \.level, "The minimum level to log."),
         Setting(
             "subsystems", list: \.subsystems, placeholder: "NAME", amend: Rule.subsystem,
-            """
-            Subsystems (as the log lines name them, such as proxy or upstream) of which every line is written, \
-            whatever its level.
-            """),
+            "Log everything from these subsystems (such as proxy or upstream), regardless of the level."),
     ]
 }
 
@@ -67,10 +63,10 @@ public struct HeaderFilter: Equatable, Sendable {
     static let settings: [Setting<HeaderFilter>] = [
         Setting(
             "allow_list", list: \.allowList, placeholder: "HEADER", amend: Rule.headerName,
-            "Log only these headers. Excludes the block list."),
+            "Log only these headers. Can't be combined with block_list."),
         Setting(
             "block_list", list: \.blockList, placeholder: "HEADER", amend: Rule.headerName,
-            "Log every header but these. Excludes the allow list."),
+            "Log all headers except these. Can't be combined with allow_list."),
     ]
 
     func validate(_ path: String) throws(ConfigError) {
@@ -108,24 +104,26 @@ public struct AccessLogConfig: Equatable, Sendable {
         [
             Setting(
                 "level", \.level,
-                "The level at which requests are logged. Responses with a status of 500 and above are at least warn."),
+                "The log level for requests. Responses with status 500 or above are logged at warn or higher."),
             Setting("disable", \.isDisabled, "Log no requests."),
             Setting(
                 "format", \.form,
                 """
-                json: one object a line with all that is known. combined: the combined log format of Apache, which has less; paths \
-                without their query. TCP connections are always json.
+                json logs one object per line with all fields. combined uses Apache's combined log format, without query strings. \
+                TCP connections are always logged as json.
                 """),
             Setting(
                 "sample", \.sample, check: ClusterRule.within(0...1),
                 """
-                The share of requests that is logged, from 0 to 1. Chosen by the trace's number, so that server, agent and every node \
-                log the same ones. Always logged are: statuses of 500 and above, what the client, we or the service ended early, \
-                and TCP connections.
+                The fraction of requests to log, from 0 to 1. The trace ID decides, so all nodes and agents log the same requests. \
+                Statuses of 500 and above, aborted requests and TCP connections are always logged.
                 """),
             Setting(
                 "show_secrets", \.showsSecrets,
-                "Write Authorization, Cookie, Set-Cookie and X-Piko-Authorization as they came, and not as ***. For a moment's search only."),
+                """
+                Log Authorization, Cookie, Set-Cookie and X-Piko-Authorization in clear text instead of ***. Use only briefly, while \
+                debugging.
+                """),
         ]
         + Setting.group("request_headers", \.requestHeaders, HeaderFilter.settings)
         + Setting.group("response_headers", \.responseHeaders, HeaderFilter.settings)
@@ -229,7 +227,7 @@ enum Rule {
     /// The path of a Unix socket, or nothing.
     @Sendable static func socketPath(_ path: String) -> String? {
         if path.isEmpty { return nil }
-        if path.utf8.count > 107 { return "is longer than 107 bytes, the most that a Unix socket's path can have" }
+        if path.utf8.count > 107 { return "is longer than 107 bytes, the limit for a Unix socket's path" }
         return path.utf8.contains(0) ? "holds a zero byte" : nil
     }
 }

@@ -64,9 +64,9 @@ public struct OutboundProxy: Hashable, Sendable, CustomStringConvertible, Custom
     private static func check(scheme: String) throws(SettingError) {
         if scheme == "http" { return }
         if scheme == "https" {
-            throw SettingError("is an https URL: TLS to the proxy itself is not spoken (http://HOST:PORT is; TLS to the server goes through it)")
+            throw SettingError("is an https URL, but TLS to the proxy is not supported; use http://HOST:PORT (TLS to the server still works)")
         }
-        if scheme.hasPrefix("socks") { throw SettingError("is a SOCKS proxy's: only HTTP proxies are spoken to (http://HOST:PORT)") }
+        if scheme.hasPrefix("socks") { throw SettingError("is a SOCKS proxy, but only HTTP proxies are supported (http://HOST:PORT)") }
         throw malformed
     }
 
@@ -142,16 +142,13 @@ public struct ProxyConfig: Equatable, Sendable {
         Setting(
             "proxy_url", \.setting, isSecret: true,
             """
-            An HTTP proxy to reach the server through, by CONNECT: http://USER:PASSWORD@HOST:PORT, without credentials if it asks for \
-            none. none means no proxy. By default HTTPS_PROXY, for an http URL HTTP_PROXY, and NO_PROXY of the environment say. Flags \
-            are seen by everybody on the machine: prefer the file, or proxy_url_file.
+            Reach the server through this HTTP CONNECT proxy: http://USER:PASSWORD@HOST:PORT (credentials are optional). none \
+            disables the proxy. By default, HTTPS_PROXY (HTTP_PROXY for an http server) and NO_PROXY apply. Other local users can \
+            see flags, so prefer the configuration file or proxy_url_file.
             """),
         Setting(
             "proxy_url_file", \.file, placeholder: "FILE",
-            """
-            A file with the proxy's URL, in place of proxy_url. It is read anew for each connection. White space around it is not a \
-            part of it.
-            """),
+            "A file with the proxy's URL, instead of proxy_url. It is read for each connection. Surrounding whitespace is ignored."),
     ]
 
     func validate() throws(ConfigError) {

@@ -36,7 +36,7 @@ public struct ProxyEnvironment: Sendable {
             // "proxy:3128" is what many write.
             return NamedProxy(try OutboundProxy(url: value.contains("://") ? value : "http://\(value)"), from: name)
         } catch {
-            throw ConfigError("\(name) of the environment: the value \(error.message); \(ProxyConfig.key): none is for no proxy")
+            throw ConfigError("environment variable \(name): the value \(error.message); set \(ProxyConfig.key) to none to use no proxy")
         }
     }
 

@@ -23,20 +23,17 @@ public struct PortTLS: Equatable, Sendable {
     static let settings: [Setting<PortTLS>] = [
         Setting(
             "cert", \.certificate, placeholder: "FILE",
-            """
-            The port's certificate, with its chain behind it (PEM). The port speaks TLS if it is set. Read at start and at each \
-            reload, and again when the file changes.
-            """),
+            "Enable TLS with the certificate and chain in this PEM file. The file is read at startup, on reload, and when it changes."),
         Setting("key", \.key, placeholder: "FILE", "The certificate's private key (PEM, without a passphrase)."),
         Setting(
             "certs", list: \.certificates, placeholder: "CERT:KEY", check: pairRule,
             """
-            Further certificates with their keys, for clients that ask for a host of theirs (SNI). Names may begin with *. \
-            Others get the one of cert.
+            More certificates with their keys, chosen by the host name that the client requests (SNI). Wildcard certificates work. \
+            If none matches, cert is used.
             """),
         Setting(
             "client_cas", \.clientAuthorities, placeholder: "FILE", isGuard: true,
-            "Require client certificates that are signed by a CA in this PEM file."),
+            "Require client certificates signed by a CA in this PEM file."),
     ]
 
     static func split(_ text: String) -> (certificate: String, key: String)? {
@@ -54,7 +51,7 @@ public struct PortTLS: Equatable, Sendable {
             throw ConfigError("\(path): \(certificate.isEmpty ? "key is set, and cert is not" : "cert is set, and key is not")")
         }
         guard !isEnabled else { return }
-        if !certificates.isEmpty { throw ConfigError("\(path).certs: needs cert and key, for clients that ask for no host of theirs") }
+        if !certificates.isEmpty { throw ConfigError("\(path).certs: needs cert and key as the default certificate") }
         if !clientAuthorities.isEmpty { throw ConfigError("\(path).client_cas: needs cert and key") }
     }
 }
@@ -75,18 +72,18 @@ public struct ClientTLS: Equatable, Sendable {
         settings + [
             Setting(
                 "server_name", \.serverName, placeholder: "NAME",
-                "The name that the certificates of other nodes must be for. By default the address at which the node is reached.")
+                "The name to expect in other nodes' certificates. Defaults to the node's address.")
         ]
 
     static let settings: [Setting<ClientTLS>] = [
-        Setting("cert", \.certificate, placeholder: "FILE", "A certificate to show to the server, with its chain behind it (PEM)."),
+        Setting("cert", \.certificate, placeholder: "FILE", "A PEM file with the client certificate and its chain."),
         Setting("key", \.key, placeholder: "FILE", "The certificate's private key (PEM, without a passphrase)."),
         Setting(
             "root_cas", \.rootAuthorities, placeholder: "FILE",
-            "Authorities (PEM) that sign servers' certificates. By default those that the system trusts."),
+            "Verify the server's certificate with the CAs in this PEM file. Defaults to the system's CAs."),
         Setting(
             "insecure_skip_verify", \.skipsVerification,
-            "Take any certificate of any name: whoever is in between can read and change everything."),
+            "Don't verify the server's certificate. Anyone on the network path can then read and change the traffic."),
     ]
 
     func validate(_ path: String) throws(ConfigError) {

@@ -42,7 +42,7 @@ extension YAMLReader {
         { at += 1 }
         guard at > start + 1, at - start <= limits.keyBytesMax, isBlank(at) || ",]}".utf8.contains(byte) else {
             at = start
-            throw failure("\"&\" and \"*\" begin the name of a value (letters, digits, _ -); put the text in quotes if it is one")
+            throw failure("\"&\" and \"*\" start an anchor or alias name (letters, digits, _ -); put the value in quotes if you mean text")
         }
         return String(decoding: bytes[(start + 1)..<at], as: UTF8.self)
     }
@@ -84,7 +84,7 @@ struct EntryTable {
         if case .list(let items) = entry.value.content { maps = items }
         for map in maps {
             guard case .map(let others) = map.content else {
-                throw YAMLError("\"<<\" takes a map's keys over; write \"<<: *name\", where &name is a map's anchor", at: entry.position)
+                throw YAMLError("\"<<\" merges the keys of a map; write \"<<: *name\", where &name is a map's anchor", at: entry.position)
             }
             self.others.append(others)
         }

@@ -298,7 +298,7 @@ struct YAMLReader {
     private mutating func listItem(indent: Int) throws(YAMLError) -> YAMLNode {
         if let name = try anchor() {
             // "- &name key: value" would name the key alone.
-            if !isLineOver, !isAtAlias, try isAtKey() { throw failure("what is named by an anchor starts on a line of its own") }
+            if !isLineOver, !isAtAlias, try isAtKey() { throw failure("start an anchored map or list on a new line") }
             return named(name, try listItem(indent: indent))
         }
         guard isLineOver else { return try block(parentIndent: indent) }
@@ -313,7 +313,7 @@ struct YAMLReader {
         if case .scalar = value.content {
             return failure("unexpected indentation: a value ends with its line; for longer text use \"|\"")
         }
-        return failure("wrong indentation: \(column) spaces, but the lines that it belongs to have \(indent)")
+        return failure("wrong indentation: \(column) spaces, but the items above have \(indent)")
     }
 
     /// A value that is not a block map or list: the rest of the line, or a flow collection or block scalar that starts

@@ -100,7 +100,7 @@ final class Cluster {
             advertised = AdvertisedAddresses(config, gossip: port.address, ports: node.ports)
             isDraining = taken.isDraining
         } catch {
-            node.log.error(.cluster, "the cluster's state can't be taken over; this node joins anew")
+            node.log.error(.cluster, "cannot take over the cluster state; rejoining the cluster")
             advertised = AdvertisedAddresses(config, gossip: port.address, ports: node.ports)
             let local = LocalNode(
                 id: taken.nodeID, incarnation: SystemClock.unixNanoseconds / 1_000_000, address: GossipAddress(advertised.gossip),
@@ -315,16 +315,16 @@ final class Cluster {
         guard join.state != .joining || !join.holdsReadiness else { return }
         switch join.state {
         case .joined: log.info(.cluster, "joined") { $0.field("nodes", known.count + 1) }
-        case .joining: log.warn(.cluster, "no node to join has answered yet; this one is ready meanwhile")
+        case .joining: log.warn(.cluster, "no node in cluster.join has answered yet; this node is ready anyway")
         case .failed:
             let config = owner.setup.config.cluster
             if config.abortsIfJoinFails {
-                log.error(.cluster, "no node of cluster.join was reached in time; ending (cluster.abort_if_join_fails)") {
+                log.error(.cluster, "no node of cluster.join was reached in time; exiting (cluster.abort_if_join_fails)") {
                     $0.field("join", config.join)
                 }
                 owner.end(status: 1)
             } else {
-                log.error(.cluster, "no node of cluster.join was reached in time; this one goes on alone, and goes on trying") {
+                log.error(.cluster, "no node of cluster.join was reached in time; running alone and retrying") {
                     $0.field("join", config.join)
                 }
             }

@@ -80,7 +80,7 @@ final class ClusterRebalance {
         let count = RebalancePlan.shed(own: tunnels, others: others.map(\.listeners), config)
         guard count > 0 else { return }
         asked += UInt64(count)
-        cluster.log.info(.upstream, "more agents than this node's share; asking some to connect anew") {
+        cluster.log.info(.upstream, "this node has too many agents; asking some to reconnect") {
             $0.field("shedding", count)
             $0.field("local_conns", tunnels)
         }

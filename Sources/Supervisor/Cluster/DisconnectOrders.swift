@@ -57,10 +57,10 @@ extension Node {
         if let name = request["endpoint"]?.string {
             // With tenants, an endpoint is shown as TENANT/ENDPOINT.
             let parts = name.split(separator: "/", omittingEmptySubsequences: false)
-            guard parts.count <= 2, !parts.contains(where: \.isEmpty) else { return fail("\"\(name)\" is no endpoint's name") }
+            guard parts.count <= 2, !parts.contains(where: \.isEmpty) else { return fail("\"\(name)\" is not a valid endpoint name") }
             if parts.count == 2 {
                 guard order.tenant.isEmpty || order.tenant == parts[0] else {
-                    return fail("\"\(name)\" is no endpoint of tenant \"\(order.tenant)\"")
+                    return fail("\"\(name)\" is not an endpoint of tenant \"\(order.tenant)\"")
                 }
                 order.tenant = String(parts[0])
             }
@@ -68,10 +68,10 @@ extension Node {
         }
         order.subject = mark("sub", TokenDigest.subject)
         order.id = mark("jti", TokenDigest.id)
-        if order.isForAll { return fail("names nobody; give an endpoint, a tenant, an agent or a token") }
+        if order.isForAll { return fail("nothing to disconnect; give an endpoint, a tenant, an agent or a token") }
         // What is plain text in an order must not say anything else.
         guard DisconnectOrder(order.text) == order, order.text.utf8.count <= GossipLimits.textBytesMax else {
-            return fail("names a tenant or an agent that can't exist")
+            return fail("the tenant name or agent ID is not valid")
         }
         guard machine.isServing, !handover.isFrozen else { return fail("the node is \(machine.stateName)") }
         guard cluster?.orders.hasRoom ?? true else {
@@ -92,7 +92,7 @@ extension Node {
     /// Another node was asked to disconnect them.
     func carryOut(_ text: String, from other: String) {
         guard let order = DisconnectOrder(text) else {
-            return log.warn(.cluster, "another node's order to disconnect agents or clients isn't understood") {
+            return log.warn(.cluster, "cannot parse a disconnect request from another node") {
                 $0.field("other_node", other)
             }
         }
@@ -107,7 +107,7 @@ extension Node {
             log.info(.server, "disconnected on request") {
                 $0.field("agents", Int(sum("agents")))
                 $0.field("clients", Int(sum("clients")))
-                if !isWhole { $0.field("hint", "workers from before the upgrade can't do it") }
+                if !isWhole { $0.field("hint", "workers from before the upgrade don't support this") }
             }
             done(sum("agents"), sum("clients"), isWhole)
         }

@@ -36,7 +36,7 @@ struct GossipSockets: ~Copyable {
                     if !error.isAddressMissing { break }
                 }
             }
-            guard let last else { throw BindError(key: key, address: address.settingText, reason: "it stands for no address") }
+            guard let last else { throw BindError(key: key, address: address.settingText, reason: "the name resolves to no address") }
             guard last.isAddressInUse, loop.now < deadline else {
                 throw BindError(key: key, address: address.settingText, reason: SystemError.text(of: last.code))
             }

@@ -21,7 +21,8 @@ extension Node {
         var endpoints: [ExactName: EndpointState] = [:]
         for entry in registry.routes.endpoints { endpoints[entry.name, default: EndpointState()].agents = entry.value }
         for (name, at) in registry.routes.offline(at: loop.now) {
-            endpoints[name, default: EndpointState()].offlineSince = SystemClock.unixNanoseconds - min(at.clampedNanoseconds, SystemClock.unixNanoseconds)
+            endpoints[name, default: EndpointState()].offlineSince =
+                SystemClock.unixNanoseconds - min(at.clampedNanoseconds, SystemClock.unixNanoseconds)
         }
         var others: TrafficEntry?
         for entry in traffic?.endpoints.read() ?? [] {
@@ -59,11 +60,13 @@ private struct EndpointState {
         let isFailing = failure > 0 && now / 1_000_000_000 < (failure >> 8) &+ Self.failingSeconds
         let state = offlineSince != nil ? "offline" : isFailing ? "failing" : agents > 0 ? "serving" : "elsewhere"
         members += [
-            JSONMember("state", .string(state)), JSONMember("agents", .integer(Int64(clamping: agents))), JSONMember("requests", .integer(Int64(clamping: traffic?.requests ?? 0))),
+            JSONMember("state", .string(state)), JSONMember("agents", .integer(Int64(clamping: agents))),
+            JSONMember("requests", .integer(Int64(clamping: traffic?.requests ?? 0))),
             JSONMember("errors", .integer(Int64(clamping: number(.status5xx) &+ number(.cutResponses)))),
             JSONMember("seconds", .number(Double(number(.nanoseconds)) / 1e9)),
             JSONMember("connections", .integer(Int64(clamping: number(.connections)))),
-            JSONMember("bytes_in", .integer(Int64(clamping: number(.bytesIn)))), JSONMember("bytes_out", .integer(Int64(clamping: number(.bytesOut)))),
+            JSONMember("bytes_in", .integer(Int64(clamping: number(.bytesIn)))),
+            JSONMember("bytes_out", .integer(Int64(clamping: number(.bytesOut)))),
         ]
         if let offlineSince { members.append(JSONMember("offline_since", .string(Timestamp.text(unixNanoseconds: offlineSince)))) }
         if failure > 0, let cause = FailureCause(rawValue: UInt8(truncatingIfNeeded: failure)) {

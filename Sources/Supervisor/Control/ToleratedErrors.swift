@@ -12,7 +12,7 @@ extension Node {
                 if !error.tenant.isEmpty {
                     "tenant disabled until its configuration is fixed"
                 } else if error.closesPort {
-                    "a setting came out empty: what it guards is closed to everybody"
+                    "a security setting is empty; denying all access that it controls"
                 } else {
                     "a setting is wrong, and will be refused at the next reload"
                 }
@@ -39,7 +39,7 @@ extension Node {
         guard !ports.isEmpty else { return }
         log.log(ports.contains { $0.name != "proxy" } ? .warn : .info, .server, "ports are open to the network without a token") { line in
             for port in ports { line.field(Self.portFields[port.name] ?? "port", "\(port.address.settingText): anyone can \(port.risk)") }
-            line.field("hint", "ask for tokens (piko token --help), or listen on 127.0.0.1 if only this machine needs the port")
+            line.field("hint", "require tokens (piko token --help), or listen on 127.0.0.1 if only this machine needs the port")
         }
     }
 

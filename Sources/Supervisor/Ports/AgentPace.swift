@@ -17,7 +17,7 @@ extension Node {
             try ports.chooseCongestionControl(name, for: .upstream)
         } catch {
             if configured.isEmpty { return }
-            log.error(.server, "upstream.congestion_control can't be chosen; agents' connections have the system's") {
+            log.error(.server, "cannot set upstream.congestion_control; using the system's default") {
                 $0.field("err", error.description)
                 $0.field("hint", CongestionControl.hint(for: error, name))
             }

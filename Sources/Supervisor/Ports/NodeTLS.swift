@@ -209,7 +209,7 @@ final class NodeTLS {
             node.log.info(.server, "certificates read again")
         } catch {
             // A file was replaced and the other is about to be, most likely.
-            node.log.warn(.server, "changed certificates can't be used; the ones before go on") { $0.field("err", error.message) }
+            node.log.warn(.server, "changed certificates can't be used; keeping the previous ones") { $0.field("err", error.message) }
         }
     }
 }

@@ -88,7 +88,7 @@ final class ReloadTask {
             let status = lastEnd.flatMap { $0.worker == worker ? $0.status.description : nil } ?? "it could not be started"
             reason = "worker \(worker) of the new generation ended before it was ready (\(status)); the log says why"
         case .workerTooSlow(let worker): reason = "worker \(worker) of the new generation was not ready in time"
-        case .abandoned: reason = "the node is told to end"
+        case .abandoned: reason = "the node is shutting down"
         }
         end(reason)
     }
@@ -143,7 +143,7 @@ extension Node {
         }
         config.cluster = setup.config.cluster.reloaded(with: config.cluster)
         if config.server.ioBackend != setup.config.server.ioBackend {
-            outcome.kept.append("server.io_backend: the workers have it now; the supervisor needs a restart")
+            outcome.kept.append("server.io_backend: applied to the workers; the supervisor needs a restart")
         }
         revocations.take(config)
         change = .preparing
@@ -161,7 +161,7 @@ extension Node {
         var outcome = given
         change = .none
         do {
-            guard machine.mayReload else { throw StartError("the node is told to end") }
+            guard machine.mayReload else { throw StartError("the node is shutting down") }
             let setup = try GenerationSetup(reading: config, after: self.setup)
             if let problem = setup.tokenKeys.problem { throw StartError(problem) }
             try begin(setup, workers, try plans.get(), outcome, done)
@@ -262,7 +262,7 @@ extension Node {
         guard let path = parts.invocation.configPath, let bytes = try? FileContents.read(path, bytesMax: ConfigFile.bytesMax),
             ConfigFile(name: path, bytes: bytes).isBlank
         else { return }
-        throw ConfigError("config: \(path): holds no key; write {} if everything should go back to its default")
+        throw ConfigError("config: \(path): has no settings; write {} to reset everything to its default")
     }
 
     /// The keys for which the file has another value than the flag that wins over it.

@@ -78,7 +78,7 @@ final class UpgradeTask: ChannelDelegate {
         description.diesWithParent = true
         child = try ChildProcess.spawn(node.loop, description) { [weak self] status in self?.childEnded(status) }
         let timer = CallbackTimer(node.loop) { [unowned self] in
-            fail("the rehearsal of the new program took more than \(Self.rehearsalMax.components.seconds) s")
+            fail("the trial run of the new program took more than \(Self.rehearsalMax.components.seconds) s")
         }
         timer.schedule(after: Self.rehearsalMax)
         self.timer = timer
@@ -110,7 +110,7 @@ final class UpgradeTask: ChannelDelegate {
         if json?["ok"] == .bool(true) {
             isOver = true
             timer?.cancel()
-            node.log.info(.server, "the new program has tried the take-over; it takes over now") {
+            node.log.info(.server, "the new program passed its trial run and takes over now") {
                 $0.field("new_version", json?["version"]?.string ?? "?")
             }
             node.handover.nextWorkerProgram = worker
@@ -381,6 +381,6 @@ extension Node {
                 ])
             reason = "\(failure)"
         }
-        fatalError("piko-supervisor: cannot go on: \(reason)")
+        fatalError("piko-supervisor: cannot continue: \(reason)")
     }
 }

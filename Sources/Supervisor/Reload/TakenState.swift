@@ -277,18 +277,18 @@ struct TakenState {
 
     init(reading bytes: Span<UInt8>) throws(StateError) {
         func number(at offset: Int, bytes count: Int) throws(StateError) -> UInt64 {
-            guard offset + count <= bytes.count else { throw StateError("the state is cut") }
+            guard offset + count <= bytes.count else { throw StateError("the state is truncated") }
             var value: UInt64 = 0
             for index in 0..<count { value |= UInt64(bytes[offset + index]) << (8 * UInt64(index)) }
             return value
         }
-        guard try number(at: 0, bytes: 8) == Self.magic else { throw StateError("this is no state of a node") }
+        guard try number(at: 0, bytes: 8) == Self.magic else { throw StateError("this is not a node's saved state") }
         let version = try number(at: 8, bytes: 4)
         guard version == Self.version else {
             throw StateError("the state is of version \(version), this program knows \(Self.version)")
         }
         let length = Int(try number(at: 12, bytes: 4))
-        guard 16 + length <= bytes.count else { throw StateError("the state is cut") }
+        guard 16 + length <= bytes.count else { throw StateError("the state is truncated") }
         let json: JSONValue
         do throws(JSONError) {
             json = try JSONValue.parse(bytes.extracting(16..<16 + length))

@@ -58,7 +58,7 @@ final class UsageMemory {
         saved = nil
         let path = Self.path(folder)
         guard !folder.isEmpty, FileStamp(of: path) != nil else { return }
-        if hadFolder { return setAside(path, "usage totals of another folder are replaced", log) }
+        if hadFolder { return setAside(path, "replacing the usage totals in the new state folder", log) }
         guard let bytes = try? FileContents.readFile(path, bytesMax: Self.fileBytesMax), let file = try? JSONValue.parse(bytes.span),
             let usage = TenantUsage.read(file: file)
         else { return setAside(path, "usage totals can't be read; counting starts at zero", log) }

@@ -170,7 +170,7 @@ final class KeySets {
         } catch {
             let reason = (error as? KeyDocument.Problem)?.text ?? "\(error)"
             if entry.problem != reason {
-                log.warn(.server, "a key set can't be fetched; the keys from before go on") {
+                log.warn(.server, "a key set can't be fetched; keeping the previous keys") {
                     $0.field("url", entry.url)
                     $0.field("err", reason)
                 }
@@ -263,7 +263,7 @@ final class KeySetFetch: ChannelDelegate {
         switch bytes.first {
         case KeySetHelper.found: end(.success(Array(bytes.dropFirst())))
         case KeySetHelper.failed: end(.failure(Failure(String(decoding: bytes.dropFirst(), as: UTF8.self))))
-        default: end(.failure(Failure("the program that fetches ended without a word")))
+        default: end(.failure(Failure("the fetch process exited without output")))
         }
     }
 

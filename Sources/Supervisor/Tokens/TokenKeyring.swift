@@ -123,7 +123,7 @@ final class TokenKeyring {
             } catch {
                 guard port.problem != error.description else { continue }
                 port.problem = error.description
-                log.error(.server, "the keys for tokens can't be read; those from before go on") {
+                log.error(.server, "the keys for tokens can't be read; keeping the previous keys") {
                     $0.field("port", port.path)
                     $0.field("err", error.description)
                 }

@@ -40,7 +40,7 @@ extension WorkerConfinement {
             throw failure(error.description)
         }
         if wanted == .current { return nil }
-        guard UserIdentity.current.user == 0 else { throw failure("only a server that runs as root can have workers of another user") }
+        guard UserIdentity.current.user == 0 else { throw failure("the server must run as root to start workers as another user") }
         do throws(SystemError) {
             try wanted.checkBecoming()
         } catch {

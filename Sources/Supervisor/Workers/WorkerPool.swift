@@ -70,7 +70,7 @@ final class WorkerPool {
     /// Starts a worker process; false when it can't be started.
     func start(_ worker: UInt32, _ generation: UInt32, _ place: Int, backend: String) -> Bool {
         guard let slab = slabs.take() else {
-            log.warn(.server, "cannot start a worker: so many workers need a restart of the node") {
+            log.warn(.server, "cannot start a worker: worker limit reached; restart the node to raise it") {
                 $0.field("worker", UInt64(worker))
             }
             return false
