@@ -279,7 +279,7 @@ class Run:
             path = Path(name)
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_text(block.text + "\n")
-        if block.language in judge.JUDGED:
+        if block.language in judge.JUDGED or block.marked("part of"):
             self.count["files"] += 1
             problem = judge.problem(block, self.environment())
             if problem:
