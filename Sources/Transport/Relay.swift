@@ -34,6 +34,8 @@ public final class Relay: ChannelDelegate {
     private var leftEnded = false
     private var rightEnded = false
     private var isOver = false
+    /// Copies the start of both directions. Set it before `start`.
+    var tap: ExchangeTap?
     private let pace: (any TransferPace)?
     /// Whether the pace has stopped both sides.
     private var isHeld = false
@@ -63,7 +65,7 @@ public final class Relay: ChannelDelegate {
     public func start() {
         if let left = left as? Stream, let right = right as? Stream {
             pumpedBefore = (left.pumpedBytes, right.pumpedBytes)
-            if pace == nil {
+            if pace == nil, tap == nil {
                 // Bytes of this turn that still come here are written before the first that is pumped.
                 _ = left.pump(to: right)
                 _ = right.pump(to: left)
@@ -93,10 +95,20 @@ public final class Relay: ChannelDelegate {
         }
         other.write(bytes.span)
         if !other.isWritable { channel.pauseReading() }
+        if let tap { show(bytes.span, to: tap, from: channel, other) }
         guard let pace, pace.carried(bytes.count, goOn: { [weak self] in self?.endHold() }) else { return }
         isHeld = true
         left.pauseReading()
         right.pauseReading()
+    }
+
+    /// A direction moves to a pump once the tap has seen enough of it.
+    private func show(_ bytes: Span<UInt8>, to tap: ExchangeTap, from channel: Channel, _ other: Channel) {
+        let side: ExchangeTap.Side = channel === left ? .request : .response
+        let wantedMore: Bool = tap.wantsMore(of: side)
+        tap.take(bytes, of: side)
+        guard wantedMore, !tap.wantsMore(of: side), pace == nil, let source = channel as? Stream, let target = other as? Stream else { return }
+        if source.pump(to: target) { source.resumeReading() }
     }
 
     private func endHold() {

@@ -35,6 +35,8 @@ struct BodyFlow: ~Copyable {
     private var decoder: ChunkedDecoder
     /// While a pump carries the rest, what its source's pumps had taken before; nil: no pump does.
     private var pumpedBefore: UInt64?
+    private var tap: ExchangeTap?
+    private var side = ExchangeTap.Side.request
 
     /// Data of at least this many bytes is written where it lies; less is gathered in the scratch with its frame, so that many
     /// small chunks make one write.
@@ -45,6 +47,12 @@ struct BodyFlow: ~Copyable {
         rest = Rest(framing)
         decoder = ChunkedDecoder(isTolerant: isTolerant)
         self.sendsChunks = sendsChunks
+    }
+
+    /// Shows the body's data to the tap.
+    mutating func attach(_ tap: ExchangeTap?, as side: ExchangeTap.Side) {
+        self.tap = tap
+        self.side = side
     }
 
     var isDone: Bool { if case .done = rest { true } else { false } }
@@ -62,10 +70,12 @@ struct BodyFlow: ~Copyable {
         case .length(let left):
             let used = Int(min(left, UInt64(bytes.count)))
             target.write(bytes.extracting(0..<used))
+            tap?.take(bytes.extracting(0..<used), of: side)
             take(UInt64(used), of: left)
             return (used, used)
         case .chunked: return try rechunk(bytes, to: target, scratch: &scratch)
         case .untilClose:
+            tap?.take(bytes, of: side)
             if sendsChunks {
                 defer { scratch.removeAll() }
                 Self.writeChunk(bytes, scratch: &scratch, to: target)
@@ -83,6 +93,7 @@ struct BodyFlow: ~Copyable {
         switch rest {
         case .length(let left):
             let used = min(left, UInt64(bytes.count))
+            tap?.take(bytes.extracting(0..<Int(used)), of: side)
             take(used, of: left)
             return Int(used)
         case .chunked:
@@ -90,8 +101,9 @@ struct BodyFlow: ~Copyable {
             while true {
                 switch try decoder.next(bytes, at: &offset) {
                 case .needMore: return offset
-                case .data: continue
+                case .data(let range): tap?.take(bytes.extracting(range), of: side)
                 case .end:
+                    tap?.end(trailers: decoder.trailers.span, of: side)
                     rest = .done
                     return offset
                 }
@@ -133,12 +145,14 @@ struct BodyFlow: ~Copyable {
                 return (offset, data)
             case .data(let range):
                 data += range.count
+                tap?.take(bytes.extracting(range), of: side)
                 if sendsChunks {
                     Self.writeChunk(bytes.extracting(range), scratch: &scratch, to: target)
                 } else {
                     target.write(bytes.extracting(range))
                 }
             case .end:
+                tap?.end(trailers: decoder.trailers.span, of: side)
                 if sendsChunks { ChunkedEncoder.writeEnd(trailers: decoder.trailers.span, into: &scratch) }
                 if !scratch.isEmpty { target.write(scratch.span) }
                 rest = .done
@@ -154,8 +168,8 @@ struct BodyFlow: ~Copyable {
     /// Whether the rest is worth a pump.
     func isLong(_ bytesMin: UInt64) -> Bool {
         switch rest {
-        case .length(let left): left >= bytesMin
-        case .untilClose: !sendsChunks
+        case .length(let left): left >= bytesMin && tap?.wantsMore(of: side) != true
+        case .untilClose: !sendsChunks && tap?.wantsMore(of: side) != true
         case .chunked, .done: false
         }
     }

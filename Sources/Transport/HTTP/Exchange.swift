@@ -24,6 +24,8 @@ struct Exchange: ~Copyable {
     var request: BodyFlow
     var response = BodyFlow()
     var stage = Stage.awaited
+    /// Copies the start of both bodies.
+    var tap: ExchangeTap?
     /// How the request's body is framed.
     let framing: BodyFraming
     let wantsUpgrade: Bool

@@ -159,6 +159,8 @@ extension HTTPConnection {
         exchange.retention = .none
         inputOffset = head.length
         exchange.request = BodyFlow(exchange.framing)
+        exchange.request.attach(exchange.tap, as: .request)
+        exchange.tap?.restartRequest()
         summary.requestBodyBytes = 0
         exchange.bodyWasSent = false
         return true
@@ -347,6 +349,7 @@ extension HTTPConnection {
             break
         }
         exchange.response = BodyFlow(framing, isTolerant: true, sendsChunks: sendsChunks)
+        exchange.response.attach(exchange.tap, as: .response)
         exchange.isFramedByClose = framing == .untilClose
         exchange.stage = exchange.response.isDone ? .complete : .body
         decideOnConnection()
@@ -581,6 +584,8 @@ extension HTTPConnection {
         channel.write(leftover)
         let other = upstream.takeChannel()
         other.write(input.span.extracting(inputOffset..<input.count))
+        exchange.tap?.take(input.span.extracting(inputOffset..<input.count), of: .request)
+        exchange.tap?.take(leftover, of: .response)
         let clientHasEnded = inputEnded
         let early = (request: UInt64(input.count - inputOffset), response: UInt64(leftover.count))
         self.upstream = nil
@@ -596,6 +601,7 @@ extension HTTPConnection {
             self.die()
             self.connectionClosed()
         }
+        relay.tap = exchange.tap
         self.relay = relay
         happened(.becameStream)
         relay.start()

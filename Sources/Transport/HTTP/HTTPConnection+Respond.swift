@@ -37,6 +37,7 @@ extension HTTPConnection {
         summary.status = status
         summary.responseBodyBytes = head.method == .head ? 0 : UInt64(body.count)
         willRespond(status: status, head: Head(), bytes: Span())
+        if head.method != .head { exchange.tap?.take(body, of: .response) }
         writeLocal(status: status, contentType: contentType, fields: fields, body: body, omitsBody: head.method == .head)
         state = .exchanging
         exchangeOver()

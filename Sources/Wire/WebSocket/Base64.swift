@@ -1,12 +1,12 @@
 // Base64 (RFC 4648 section 4): encoding, decoding, and the check that a text is the canonical encoding of so many bytes, which
 // is all that the WebSocket handshake asks.
 
-import PikoMemory
+package import PikoMemory
 
 /// Base64 with padding.
-enum Base64 {
+package enum Base64 {
     /// Appends the encoding of `bytes`.
-    static func encode(_ bytes: Span<UInt8>, into buffer: inout ByteBuffer) {
+    package static func encode(_ bytes: Span<UInt8>, into buffer: inout ByteBuffer) {
         var index = 0
         while index < bytes.count {
             let length = min(3, bytes.count - index)
@@ -34,7 +34,7 @@ enum Base64 {
 
     /// Appends the bytes that `text` encodes; false, with nothing of use appended, when it is not the canonical encoding of
     /// anything.
-    static func decode(_ text: Span<UInt8>, into buffer: inout ByteBuffer) -> Bool {
+    package static func decode(_ text: Span<UInt8>, into buffer: inout ByteBuffer) -> Bool {
         guard text.count % 4 == 0 else { return false }
         var padding = 0
         while padding < 2, padding < text.count, text[text.count - 1 - padding] == UInt8(ascii: "=") { padding += 1 }

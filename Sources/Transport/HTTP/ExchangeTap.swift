@@ -1,0 +1,31 @@
+// Lets an observer copy the start of an exchange's bodies while they are forwarded.
+
+/// Receives body data without chunk framing. After an upgrade it receives the raw bytes of both directions.
+open class ExchangeTap {
+    /// The message that a body belongs to.
+    public enum Side: Sendable {
+        case request, response
+    }
+
+    public init() {}
+
+    /// While this is true, the body stays out of the pump, where the tap could not see it.
+    open func wantsMore(of side: Side) -> Bool { false }
+
+    /// The next bytes of a body.
+    open func take(_ data: Span<UInt8>, of side: Side) {}
+
+    /// A chunked body has ended.
+    open func end(trailers: Span<UInt8>, of side: Side) {}
+
+    /// The request is retried, and its body will be delivered again from the start.
+    open func restartRequest() {}
+}
+
+extension HTTPConnection {
+    /// Shows the bodies of the current exchange to the tap. Call it from `requestArrived`.
+    public final func attach(_ tap: ExchangeTap) {
+        exchange.tap = tap
+        exchange.request.attach(tap, as: .request)
+    }
+}
