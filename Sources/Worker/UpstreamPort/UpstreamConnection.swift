@@ -133,6 +133,7 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
         let granted = [(tunnel.agent != nil, Direct.transport), (tunnel.hasPreambles, Direct.preambles), (heedsHealth, Direct.health)]
             .filter(\.0).map { "\($0.1)" }
         if !granted.isEmpty { answer.append("x-piko-transport: \(granted.joined(separator: ", "))\r\n") }
+        if let url = publicURL(of: tunnel.endpoint) { answer.append("x-piko-public-url: \(url)\r\n") }
         if let agent = tunnel.agent { writeGrant(agent, tunnel, into: &answer) }
         answer.append("\r\n")
         let lost = lostSession(of: tunnel.endpoint)
@@ -149,6 +150,15 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
             port.tunnels.lost(lost, of: tunnel.endpoint)
         }
         port.connections.untrack(self, isOpen: true)
+    }
+
+    /// Where clients reach the endpoint. Nil if no URL is configured, or if the name does not fit into one label of a host name.
+    private func publicURL(of endpoint: Endpoint) -> String? {
+        let tenants = port.authentications.tenants
+        let pattern: String = tenants.named(String(decoding: endpoint.tenant, as: UTF8.self))?.publicURL ?? tenants.publicURL
+        let isLabel: Bool = endpoint.ownName.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || $0 == "-" || $0 == "_") }
+        guard !pattern.isEmpty, isLabel || !pattern.contains("*") else { return nil }
+        return pattern.split(separator: "*", omittingEmptySubsequences: false).joined(separator: endpoint.ownName)
     }
 
     /// The session that the agent had before and lost, if it says so. It can't say go-away for it any more, so its data connections end here.
