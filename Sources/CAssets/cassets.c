@@ -1,4 +1,4 @@
-/* The files of the admin port's page. They lie beside this file in page/, where editors and browsers can read them. */
+/* The files of the admin page and the inspector. They lie beside this file in page/, where editors and browsers can read them. */
 #include "cassets.h"
 
 /* #embed is of C23; this compiler has it in every language. */
@@ -22,6 +22,27 @@ static const uint8_t style_css[] = {
 static const uint8_t icon_svg[] = {
 #embed "page/icon.svg"
 };
+static const uint8_t inspector_html[] = {
+#embed "page/inspector/index.html"
+};
+static const uint8_t inspector_css[] = {
+#embed "page/inspector/style.css"
+};
+static const uint8_t inspector_app_js[] = {
+#embed "page/inspector/app.js"
+};
+static const uint8_t inspector_list_js[] = {
+#embed "page/inspector/list.js"
+};
+static const uint8_t inspector_detail_js[] = {
+#embed "page/inspector/detail.js"
+};
+static const uint8_t inspector_decode_js[] = {
+#embed "page/inspector/decode.js"
+};
+static const uint8_t inspector_convert_js[] = {
+#embed "page/inspector/convert.js"
+};
 
 static const struct {
     const uint8_t *bytes;
@@ -33,6 +54,13 @@ static const struct {
     [CASSETS_HEALTH_JS] = {health_js, sizeof health_js},
     [CASSETS_STYLE_CSS] = {style_css, sizeof style_css},
     [CASSETS_ICON_SVG] = {icon_svg, sizeof icon_svg},
+    [CASSETS_INSPECTOR_HTML] = {inspector_html, sizeof inspector_html},
+    [CASSETS_INSPECTOR_CSS] = {inspector_css, sizeof inspector_css},
+    [CASSETS_INSPECTOR_APP_JS] = {inspector_app_js, sizeof inspector_app_js},
+    [CASSETS_INSPECTOR_LIST_JS] = {inspector_list_js, sizeof inspector_list_js},
+    [CASSETS_INSPECTOR_DETAIL_JS] = {inspector_detail_js, sizeof inspector_detail_js},
+    [CASSETS_INSPECTOR_DECODE_JS] = {inspector_decode_js, sizeof inspector_decode_js},
+    [CASSETS_INSPECTOR_CONVERT_JS] = {inspector_convert_js, sizeof inspector_convert_js},
 };
 
 size_t cassets_length(int file)

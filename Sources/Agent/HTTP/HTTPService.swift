@@ -32,6 +32,8 @@ struct HTTPServiceSettings {
     /// How long connections may go on to an address that the service's name no longer has; zero: for as long as they are used.
     var addressTime: Duration = .seconds(60)
     var accessLog = AccessLogSettings()
+    /// nil: visitors need no password.
+    var gate: VisitorGate?
 }
 
 /// Serves the streams of an HTTP listener.
@@ -40,6 +42,8 @@ final class HTTPService: TunnelService {
     private(set) var settings: HTTPServiceSettings
     let metrics: EndpointMetrics
     let logger: Logger
+    /// nil: neither the screen nor the inspector shows this listener.
+    var watch: ListenerWatch?
     let pool: UpstreamPool
     fileprivate let context: HTTPContext
     fileprivate let dialer: Dialer
@@ -177,6 +181,7 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
     private let owner: any StreamOwner
     private var dial: ChannelDial?
     private var log: AccessLogRecord
+    private var capture: Capture?
     /// The request at hand was sent over a connection that had served others before.
     private var usedKeptConnection = false
 
@@ -193,11 +198,17 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
     }
 
     override func requestArrived() {
-        log.isWanted = !service.settings.accessLog.isDisabled
+        log.isWanted = !service.settings.accessLog.isDisabled && service.watch?.screen == nil
+        capture = service.watch?.requestBegan(on: self)
         service.metrics.requestStarted()
         owner.exchangeBegan()
         // A server holds a long body back until the service is reached.
         comesFromOurs = head.contains(.xPikoExpect)
+        if let gate = service.settings.gate, !withHeadBytes({ gate.admits(head, $0) }) {
+            var body = ByteBuffer()
+            ErrorBody.write("user name or password missing or wrong", into: &body)
+            return respond(status: 401, contentType: "application/json", fields: BasicCredentials.challenge, body: body.span)
+        }
         if head.method == .connect {
             respondError(status: 405, "method not allowed")
             return
@@ -259,6 +270,8 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
 
     override func willRespond(status: Int, head: borrowing Head, bytes: Span<UInt8>) {
         log.noteResponse(head, bytes)
+        capture?.status = status
+        capture?.setHead(bytes, of: .response)
     }
 
     private func warnOfRefusedResponse() {
@@ -276,6 +289,8 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
         service.metrics.requestEnded(
             method: head.method, status: summary.status, latency: duration, requestBytes: summary.requestBodyBytes,
             responseBytes: summary.responseBodyBytes)
+        capture?.finish(summary, after: duration)
+        service.watch?.screen?.requestEnded(on: self, after: duration, isReplay: channel is Replay)
         writeAccessLog(duration)
         log.reset()
         if owner.isRetired { finishSoon() }

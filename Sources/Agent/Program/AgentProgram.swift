@@ -21,6 +21,8 @@ final class AgentProgram {
     private let registry = MetricsRegistry()
     private let metrics: MetricsPort
     private let listeners: ListenerSet
+    private let screen: LiveScreen?
+    private let observers: Observers
     private var reading: ConfigurationSource.Reading
     private var trial = ConfigurationTrial<ConfigurationSource.Reading>()
     /// The end of the trial.
@@ -60,7 +62,10 @@ final class AgentProgram {
         let credentials: AgentCredentials
         (reading, credentials) = try Self.firstReading(source, environment)
         let config = reading.configuration.value
-        context = try ProgramContext(backend: config.ioBackend, log: config.log)
+        let output: AgentOutput = LiveScreen.output(for: config, command: source.invocation.command)
+        screen = LiveScreen(output)
+        context = try ProgramContext(
+            backend: config.ioBackend, log: config.log, format: output == .text ? .human : .json, sink: screen ?? StandardErrorSink())
         services = ServiceManager(context.loop, inheritance == nil ? settings : ServiceSettings())
         metrics = MetricsPort(context, registry)
         for error in reading.configuration.tolerated {
@@ -87,6 +92,7 @@ final class AgentProgram {
         }
         context.announce(credentials.routes)
         listeners = ListenerSet(context, registry, config, credentials)
+        observers = Observers(context, listeners, screen)
         try begin()
     }
 
@@ -132,6 +138,8 @@ final class AgentProgram {
             if !inheritsMetrics { for number in note.metricsDescriptors { _ = OwnedDescriptor(number) } }
         }
         if !inheritsMetrics { try openMetrics() }
+        observers.attach(config)
+        if predecessor == nil { try observers.listen() }
         scheduleRevert()
     }
 
@@ -149,7 +157,7 @@ final class AgentProgram {
     func run() -> Int32 {
         listeners.start()
         // Somebody at a terminal wants to know now, and not with the first request.
-        if logsToTerminal { listeners.tryServices() }
+        if logsToTerminal || screen != nil { listeners.tryServices() }
         return context.run()
     }
 
@@ -188,6 +196,7 @@ final class AgentProgram {
             return
         }
         context.logger.info(.main, "took over")
+        observers.listen(after: ListenerSet.overlap)
         if inheritsMetrics, let note = inheritance?.note { metrics.open(config.metrics, inherited: note.metricsDescriptors) }
         services.ready(status: status)
         if reloadsLater { send(.reload) }
@@ -286,6 +295,8 @@ final class AgentProgram {
         context.logger.change(level: config.log.level, subsystems: config.log.subsystems)
         context.announce(credentials.routes)
         listeners.apply(plan, config, credentials)
+        observers.attach(config)
+        observers.listen(after: .zero)
         context.logger.info(.main, "reloaded") {
             $0.field("listeners_kept", plan.keptCount)
             $0.field("listeners_changed", plan.replacedCount)
@@ -416,6 +427,7 @@ final class AgentProgram {
         context.logger.info(.main, "handing over") { $0.field("pid", Int(successor.pid)) }
         services.handOver(to: successor.pid, status: status)
         metrics.release()
+        observers.close()
         successor.takeOver()
         if reloads { successor.reload() }
         overlap = CallbackTimer(context.loop) { [unowned self] in self.drain(self.config.drainTimeout) }
@@ -429,6 +441,7 @@ final class AgentProgram {
         context.logger.info(.main, "draining") {
             if time > .zero { $0.field("grace_period", time) }
         }
+        screen?.draining()
         statusTimer?.cancel()
         overlap?.cancel()
         if time > .zero {
@@ -444,6 +457,7 @@ final class AgentProgram {
             listeners.abandon()
         }
         metrics.close()
+        observers.close()
         context.logger.info(.main, "stopped")
         // What was sent last is given time to arrive, but no more than the grace period has left.
         let left = drainDeadline == .never ? Duration.seconds(2) : drainDeadline - context.loop.now

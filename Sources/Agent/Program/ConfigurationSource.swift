@@ -15,7 +15,7 @@ final class ConfigurationSource {
         var whyNotTheFile: String?
     }
 
-    private let invocation: Invocation
+    let invocation: Invocation
     private let environment: [String: String]
     /// Whether there is a configuration to go on with when the next one is wrong.
     private var hasRead = false

@@ -23,6 +23,7 @@ final class ListenerSet {
         var config: ListenerConfig
         let group: TunnelGroup
         let service: TunnelService
+        let watch: ListenerWatch
         /// nil: its service is not checked.
         var health: HealthCheck?
         /// Its part in the set's tally; nil: it is not in the configuration.
@@ -35,6 +36,8 @@ final class ListenerSet {
         init(_ config: ListenerConfig, _ service: TunnelService, _ group: TunnelGroup) {
             self.config = config
             self.service = service
+            watch = ListenerWatch(config)
+            watch.service = service as? HTTPService
             self.group = group
         }
 
@@ -136,8 +139,6 @@ final class ListenerSet {
     private var holdTime = Duration.zero
     /// Called when a listener's connection came or went, or a first attempt failed.
     var changed: () -> Void = {}
-    /// Receives the events of every tunnel, with its listener.
-    var report: (ListenerConfig, TunnelEvent) -> Void = { _, _ in }
     /// Called when nothing is left after `stop`.
     var finished: () -> Void = {}
 
@@ -150,6 +151,7 @@ final class ListenerSet {
         for entry in entries { count(entry) }
     }
 
+    var watches: [ListenerWatch] { entries.map(\.watch) }
     var count: Int { entries.count }
     var connectedCount: Int { tally.connected }
     /// Whether each is connected or has failed to connect.
@@ -272,6 +274,7 @@ final class ListenerSet {
             endpoint: listener.endpointID, service: service, servers: servers, connect: config.connect, context: context.tunnels,
             metrics: registry.connections(of: listener.endpointID))
         let entry = Entry(listener, service, group)
+        entry.watch.isConnected = { [weak entry] in entry?.isConnected == true }
         group.finished = { [unowned self, unowned entry] in self.ended(entry) }
         group.observe { [unowned self, weak entry] event in if let entry { self.note(event, of: entry) } }
         entry.service.reachabilityChanged = { [weak self, unowned entry] in self?.noteReachability(of: entry) }
@@ -388,7 +391,14 @@ final class ListenerSet {
     }
 
     private func note(_ event: TunnelEvent, of entry: Entry) {
-        report(entry.config, event)
+        let known: String? = entry.watch.publicURL
+        entry.watch.note(event)
+        if let url = entry.watch.publicURL, url != known {
+            context.logger.info(.main, "public address") {
+                $0.field("endpoint-id", entry.config.endpointID)
+                $0.field("url", url)
+            }
+        }
         switch event {
         case .connected, .refused, .lost: noteChange(of: entry)
         case .connecting, .draining: break
@@ -436,6 +446,7 @@ extension HTTPServiceSettings {
         hostHeader = listener.hostHeader.lowercased() == ListenerConfig.hostOfService ? listener.address.hostField : listener.hostHeader
         // A Unix socket has no name that a service could expect.
         missingHost = listener.address.unixSocket == nil ? "" : "localhost"
+        gate = VisitorGate(listener.basicAuth)
         addressTime = listener.httpClient.addressTime
         accessLog = AccessLogSettings(listener.accessLog)
     }

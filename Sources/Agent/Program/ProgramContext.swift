@@ -12,8 +12,11 @@ internal import PikoTunnels
 /// Why a program can't start.
 struct ProgramError: Error, Equatable, CustomStringConvertible {
     var description: String
+    /// The exit status: 2 for a usage error.
+    var status: Int32
 
-    init(_ description: String) {
+    init(_ description: String, status: Int32 = 1) {
+        self.status = status
         self.description = description
     }
 }
@@ -30,9 +33,9 @@ final class ProgramContext {
     private var lingerMax = Duration.zero
     private var signals: SignalSource?
 
-    init(backend: IOBackend, log: LogConfig, sink: LogSink = StandardErrorSink()) throws(ProgramError) {
+    init(backend: IOBackend, log: LogConfig, format: LogFormat? = nil, sink: LogSink = StandardErrorSink()) throws(ProgramError) {
         let settings = LogSettings(
-            level: log.level, subsystems: log.subsystems, format: ProgramEnvironment.isTerminal(2) ? .human : .json)
+            level: log.level, subsystems: log.subsystems, format: format ?? (ProgramEnvironment.isTerminal(2) ? .human : .json))
         let logger = Logger(settings: settings, clock: { SystemClock.unixNanoseconds }, sink: sink)
         do {
             tunnels = TunnelContext(loop: try Loop(backend: BackendChoice(backend)), logger: logger)

@@ -1,4 +1,4 @@
-/* cassets: the files of the admin port's page, inside of the program.
+/* cassets: the files of the admin page and the inspector, inside of the program.
  *
  * Why in C: `#embed` takes a file in as it is when the program is compiled, and the compiler tells the build what it took, so
  * that a change of the file is seen. Why a byte at a time: nothing that reads them has to handle a pointer; each is read once in
@@ -17,7 +17,14 @@
 #define CASSETS_STYLE_CSS 3
 #define CASSETS_ICON_SVG 4
 #define CASSETS_HEALTH_JS 5
-#define CASSETS_COUNT 6
+#define CASSETS_INSPECTOR_HTML 6
+#define CASSETS_INSPECTOR_CSS 7
+#define CASSETS_INSPECTOR_APP_JS 8
+#define CASSETS_INSPECTOR_LIST_JS 9
+#define CASSETS_INSPECTOR_DETAIL_JS 10
+#define CASSETS_INSPECTOR_DECODE_JS 11
+#define CASSETS_INSPECTOR_CONVERT_JS 12
+#define CASSETS_COUNT 13
 
 /* The length of a file; 0 when there is none of this number. */
 size_t cassets_length(int file);

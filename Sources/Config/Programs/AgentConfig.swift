@@ -68,6 +68,11 @@ public struct AgentConfig: Configuration {
     /// The time that they have on what a reload or an upgrade took out of use; zero means no limit.
     public var drainTimeout = Duration.zero
     public var ioBackend = IOBackend.auto
+    public var inspect = InspectConfig()
+    public var output = AgentOutput.auto
+    public var showsQRCode = false
+    /// Set if a basic_auth key names an unset variable.
+    var emptyPasswordMessage: String?
 
     public init() {}
 
@@ -76,44 +81,43 @@ public struct AgentConfig: Configuration {
             Setting(
                 "connect.url", \.connect.url,
                 """
-                The server's upstream port. A path is put in front of the protocol's own, for servers behind a proxy.
+                The URL of the server's upstream port. Include a path prefix if the server is behind a reverse proxy.
                 """),
             Setting(
                 "connect.urls", list: \.connect.urls, placeholder: "URL", check: Rule.serverURL,
                 """
-                Several servers, in place of connect.url: nodes of one cluster. A listener that loses its server, or does not reach it, \
-                goes on to the next; each begins at one of them at random.
+                Several nodes of one cluster, instead of connect.url. Each listener starts with a random node and tries the next one \
+                if the connection fails.
                 """),
             Setting(
                 "connect.redundancy", \.connect.redundancy, check: Rule.within(1...8),
                 """
-                How many of the servers of connect.urls each listener is connected to at once. With 2, a node that dies takes no \
-                listener off the network, not even for a moment.
+                How many servers from connect.urls each listener stays connected to. With 2, a listener stays reachable when one \
+                node fails.
                 """),
             Setting(
                 "connect.timeout", \.connect.timeout, check: Rule.positive,
                 """
-                How long one attempt to connect to the server may take. The agent tries again for ever. Of several servers, each has 5s first, \
-                so that one that doesn't answer holds nobody up.
+                The timeout for one attempt to connect. The agent retries forever. With several servers, the first attempt at each \
+                is limited to 5s.
                 """),
             Setting(
                 "connect.keep_alive", \.connect.keepAlive, check: Rule.keepAlive,
                 """
-                How often the agent asks on an idle connection whether the server is still there. Within a minute of a request it asks after a \
-                tenth of that time without a word. Longer saves battery and data; a lost connection is noticed later.
+                How often the agent pings the server on an idle connection. For a minute after a request, it pings after a tenth of \
+                this time. A longer interval saves battery and data, but detects a lost connection later.
                 """),
             Setting(
                 "connect.congestion_control", \.connect.congestionControl, placeholder: "NAME", check: Rule.congestionControl,
                 """
-                The TCP congestion control of connections to the server, for what the agent sends. bbr is many times faster where packets are \
-                lost. By default the system's.
+                The TCP congestion control for data sent to the server. bbr is much faster on links that lose packets. Defaults to \
+                the system's setting.
                 """),
             Setting(
                 "connect.transport", \.connect.transport,
                 """
-                How streams travel. direct opens a TCP connection for each beside the session, which costs both sides \
-                far less; mux sends all through the session, as every Piko server knows it. auto takes direct where the \
-                server does.
+                How traffic reaches the agent. direct uses a separate TCP connection for each stream and needs much less CPU. mux \
+                sends all streams over one connection and works with every Piko server. auto uses direct if the server supports it.
                 """),
         ]
             + Setting.group("connect", \.connect.token, TokenConfig.settings)
@@ -123,22 +127,22 @@ public struct AgentConfig: Configuration {
                 Setting("server.enabled", \.metrics.isEnabled, "Serve the agent's metrics over HTTP, at /metrics."),
                 Setting("server.bind_addr", \.metrics.bindAddress, "Where the agent serves its metrics."),
             ]
-            + Setting.group("log", \.log, LogConfig.settings)
+            + displaySettings
             + [
                 Setting(
                     "grace_period", \.gracePeriod, check: Rule.positive,
-                    "How long requests may go on after SIGTERM before they are cut."),
+                    "How long running requests may take to finish after SIGTERM."),
                 Setting(
                     "reload.drain_timeout", \.drainTimeout, check: Rule.notNegative,
                     """
-                    How long requests and connections may go on at a listener that a reload removed or changed, and in the old \
-                    process after an upgrade, before they are cut. 0 means for as long as it takes.
+                    How long requests and connections may take to finish after a reload changes or removes their listener, or after \
+                    an upgrade. 0 means no limit.
                     """),
                 Setting(
                     "reload.revert_after", \.revertAfter, check: Rule.notNegative,
                     """
-                    When no listener is connected for so long after a reload, though one was before it, the agent goes back to the \
-                    configuration that it had. For devices that nobody can walk to. 0 means never.
+                    Restore the previous configuration if it was connected and no listener connects within this time after a reload. \
+                    Useful for remote devices. 0 means never.
                     """),
                 Setting("io_backend", \.ioBackend, flag: "io-backend", IOBackend.help),
             ],
@@ -148,7 +152,21 @@ public struct AgentConfig: Configuration {
                 "The endpoints to listen on at the server, and the service behind each.")
         ])
 
+    private static let displaySettings: [Setting<AgentConfig>] =
+        Setting.group("inspect", \.inspect, InspectConfig.settings) + Setting.group("log", \.log, LogConfig.settings) + [
+            Setting(
+                "log.format", \.output,
+                """
+                live draws a screen that updates in place. plain prints the same facts line by line, for screen readers. text and json write \
+                log lines. auto uses live for agent http and agent tcp in the foreground of a terminal, otherwise text at a terminal and json \
+                elsewhere.
+                """),
+            Setting("qr", \.showsQRCode, "Show the public address as a QR code, to open it on a phone. Needs the live or plain format."),
+        ]
+
     public func validate() throws(ConfigError) {
+        if let emptyPasswordMessage { throw ConfigError(emptyPasswordMessage) }
+        try inspect.validate()
         try connect.validate()
         if revertAfter > .zero, revertAfter < connect.timeout {
             throw ConfigError(
@@ -206,6 +224,8 @@ public struct ListenerConfig: Equatable, Sendable {
     public var hostHeader = ""
 
     public var health = HealthConfig()
+    public var basicAuth = BasicAuthConfig()
+    public var isInspected = false
 
     /// The value of `hostHeader` that stands for the service's own address.
     public static let hostOfService = "rewrite"
@@ -226,23 +246,26 @@ public struct ListenerConfig: Equatable, Sendable {
             Setting(
                 "addr", \.address, isRequired: true,
                 """
-                The service: a port of this machine, host:port, a Unix socket (unix:/run/app.sock), or an http or https URL. A URL's path is \
-                put in front of each request's.
+                The service's address: a local port, host:port, a Unix socket (unix:/run/app.sock), or an http or https URL. A URL's \
+                path is prepended to each request's path.
                 """),
             Setting(
                 "protocol", \.protocol,
-                "What connections carry: http requests, which are logged and forwarded one by one, or the bytes of tcp."),
-        ] + optionSettings + tcpOnlySettings
+                "The service's protocol. http forwards and logs each request; tcp forwards raw bytes."),
+            Setting("inspect.enabled", \.isInspected, "Show this listener's requests in the inspector."),
+        ] + BasicAuthConfig.settings(asFlags: false) + sharedSettings + tcpOnlySettings
 
     /// The keys that are also flags of `agent http`.
-    static let optionSettings: [Setting<ListenerConfig>] =
+    static let optionSettings: [Setting<ListenerConfig>] = BasicAuthConfig.settings(asFlags: true) + sharedSettings
+
+    private static let sharedSettings: [Setting<ListenerConfig>] =
         Setting.group("access_log", \.accessLog, AccessLogConfig.settings)
         + [
             Setting(
                 "timeout", \.timeout, check: Rule.notNegative,
                 """
-                HTTP: how long the service may take to the head of its response before the client gets 504. TCP: how long \
-                connecting to the service may take. 0 means no limit.
+                HTTP: how long to wait for the service's response headers before answering 504. TCP: the timeout for connecting to \
+                the service. 0 means no limit.
                 """),
             Setting(
                 "http_client.keep_alive_timeout", \.httpClient.keepAliveTimeout, check: Rule.notNegative,
@@ -255,27 +278,26 @@ public struct ListenerConfig: Equatable, Sendable {
                 "How many idle connections to the service are kept. 0 keeps none, -1 sets no limit."),
             Setting(
                 "http_client.max_response_header_bytes", \.httpClient.responseHeadBytesMax, check: Rule.within(1024...16_777_216),
-                "The largest head of a response: its status line and headers, in bytes. Beyond it, the client gets 502."),
+                "The size limit for a response's status line and headers, in bytes. If it is exceeded, the client gets 502."),
             Setting(
                 "http_client.max_response_headers", \.httpClient.responseHeadersMax, check: Rule.within(16...10_000),
-                "The most header lines of a response. With more, the client gets 502."),
+                "The maximum number of response headers. If it is exceeded, the client gets 502."),
             Setting(
                 "http_client.address_timeout", \.httpClient.addressTime, check: Rule.notNegative,
                 """
-                How long requests may still go to an address that the service's name no longer has, when the service moves. 0 means for \
-                as long as the connections there are in use.
+                How long the agent may keep using an old IP address after the service's DNS record changes. 0 means until the \
+                connections close.
                 """),
             Setting(
                 "host_header", \.hostHeader, placeholder: "HOST", check: Rule.hostHeader,
                 """
-                The Host header that the service gets. By default the client's own. rewrite sends the service's address, which \
-                development servers expect; anything else is sent as it is. Redirects and cookies that name this host are changed back.
+                The Host header to send to the service. Defaults to the client's. rewrite sends the service's address, which \
+                development servers expect; any other value is sent as is. Redirects and cookies are rewritten to the client's host.
                 """),
             Setting(
                 "http_client.disable_compression", \.httpClient.isCompressionDisabled,
                 """
-                Accepted for the sake of existing files. The agent passes bodies on as they are and never asks for a \
-                compression that the client did not ask for.
+                Has no effect and is accepted for compatibility. The agent never requests compression or changes bodies.
                 """),
         ]
         + Setting.group("health", \.health, HealthConfig.settings)
@@ -290,9 +312,8 @@ public struct ListenerConfig: Equatable, Sendable {
         Setting(
             "proxy_protocol", \.proxyProtocol,
             """
-            TCP: whether each connection to the service begins with a header of the PROXY protocol, and of which version, that says \
-            who the client is. The service must expect it. A server that does not say who its clients are (one that is not of this \
-            version) makes it a header without addresses.
+            TCP only: send the client's address to the service in a PROXY protocol header of this version. The service must expect \
+            the header. If the server does not report client addresses, the header has none.
             """)
     ]
 
@@ -304,6 +325,9 @@ public struct ListenerConfig: Equatable, Sendable {
         }
         if self.protocol == .tcp && !health.path.isEmpty {
             throw ConfigError("\(path).health.path: is for http listeners; a tcp service is checked by a connection (health.enabled)")
+        }
+        if self.protocol == .tcp && (basicAuth.isEnabled || isInspected) {
+            throw ConfigError("\(path): basic_auth and inspect.enabled only work for http listeners; remove them or change the protocol")
         }
         try health.validate("\(path).health")
         if self.protocol == .tcp && address.isURL {

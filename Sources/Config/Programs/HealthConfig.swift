@@ -36,19 +36,19 @@ public struct HealthConfig: Equatable, Sendable {
         Setting(
             "enabled", \.isEnabled,
             """
-            Check now and then whether the service takes connections. While it does not, the server gives this agent no requests: other agents \
-            of the endpoint get them, or clients get 503.
+            Check regularly that the service accepts connections. While it is down, the server sends requests to the endpoint's \
+            other agents, or answers 503.
             """),
         pathSetting,
         Setting("interval", \.interval, check: Rule.positive, "The time between two checks."),
-        Setting("timeout", \.timeout, check: Rule.positive, "The longest that a check may take."),
-        Setting("fall", \.fall, check: Rule.within(1...100), "After so many failed checks in a row the service counts as down."),
-        Setting("rise", \.rise, check: Rule.within(1...100), "After so many good checks in a row it counts as up again."),
+        Setting("timeout", \.timeout, check: Rule.positive, "The timeout for one check."),
+        Setting("fall", \.fall, check: Rule.within(1...100), "How many checks in a row must fail to mark the service as down."),
+        Setting("rise", \.rise, check: Rule.within(1...100), "How many checks in a row must pass to mark the service as up again."),
     ]
 
     private static let pathSetting = Setting<HealthConfig>(
         "path", \.path, placeholder: "PATH", check: Rule.healthPath,
-        "Check an HTTP service by GET on this path (/healthz, say): a status of 200 to 399 is good. It switches checks on by itself.")
+        "Check an HTTP service with a GET request to this path, such as /healthz. Status 200 to 399 passes. Enables health checks.")
 
     /// Those of a TCP service, which has no path.
     static let tcpSettings = settings.filter { $0.path != "path" }

@@ -1,0 +1,49 @@
+// The endpoint name for `piko agent http ADDR`. Two agents with one name would share requests, so it derives from a private random seed.
+
+internal import Glibc
+internal import PikoCrypto
+internal import PikoReactor
+
+/// Generates endpoint names.
+enum GeneratedName {
+    private static let words: [Substring] = "ash birch cedar elm fern fir hazel iris ivy lily maple moss oak pine reed sage".split(
+        separator: " ")
+    private static let alphabet: [Character] = Array("abcdefghijkmnpqrstuvwxyz23456789")
+    private static let seedBytes: Int = 32
+
+    /// Five bits of each byte, as letters and digits that don't look alike.
+    static func letters(_ bytes: some Sequence<UInt8>) -> String { String(bytes.map { alphabet[Int($0 & 31)] }) }
+
+    /// A word and 65 random bits.
+    static func name(seed: [UInt8], service: String) -> String {
+        let code: [UInt8] = MessageAuthentication(key: seed).code(for: service.utf8Span.span)
+        return "\(words[Int(code[0]) % words.count])-\(letters(code[1...13]))"
+    }
+
+    /// Reads this user's seed, or creates it.
+    static func seed(environment: [String: String]) throws(ProgramError) -> [UInt8] {
+        let advice: String = "pass a name (piko agent http NAME ADDR), or set XDG_STATE_HOME to a writable folder"
+        let places: [String?] = [environment["XDG_STATE_HOME"], environment["HOME"].map { $0 + "/.local/state" }]
+        guard let state: String = places.compactMap({ $0 }).first(where: { $0.hasPrefix("/") }) else {
+            throw ProgramError("cannot generate an endpoint name without a home folder; \(advice)")
+        }
+        do throws(SystemError) {
+            var folder: String = ""
+            for part: Substring in "\(state)/piko".split(separator: "/") {
+                folder += "/\(part)"
+                if !FileContents.isDirectory(folder) { try FileContents.makePrivateDirectory(folder) }
+            }
+            // Agents that start together must agree on one seed.
+            let lock: OwnedDescriptor = try FileContents.open(folder)
+            defer { flock(lock.raw, LOCK_UN) }
+            flock(lock.raw, LOCK_EX)
+            let path: String = folder + "/name-seed"
+            if let seed: [UInt8] = try? FileContents.readFile(path, bytesMax: 2 * seedBytes), seed.count == seedBytes { return seed }
+            let seed: [UInt8] = Random.bytes(seedBytes)
+            try FileContents.replace(path, with: seed)
+            return seed
+        } catch {
+            throw ProgramError("cannot save the generated endpoint name: \(error); \(advice)")
+        }
+    }
+}

@@ -1,0 +1,73 @@
+// What the screen and the inspector know about one listener.
+
+internal import PikoConfig
+internal import PikoTransport
+internal import PikoTunnels
+internal import PikoWire
+
+/// A listener's state, and the observers of its requests.
+final class ListenerWatch {
+    let endpoint: String
+    /// The service's address.
+    let target: String
+    let isHTTP: Bool
+    let asksForInspector: Bool
+    var isConnected: () -> Bool = { false }
+    weak var service: HTTPService?
+    /// Nil unless the listener is inspected.
+    var store: CaptureStore?
+    var screen: LiveScreen?
+    private(set) var server: String = ""
+    private(set) var publicURL: String?
+    /// The latest tunnel failure, until the next connection.
+    private(set) var failure: String?
+
+    init(_ config: ListenerConfig) {
+        endpoint = config.endpointID
+        isHTTP = config.protocol == .http
+        asksForInspector = config.isInspected
+        target = (isHTTP && !config.address.isURL && config.address.unixSocket == nil ? "http://" : "") + config.address.settingText
+    }
+
+    var isServiceDown: Bool { service?.isUnreachable == true }
+
+    func note(_ event: TunnelEvent) {
+        switch event {
+        case .connecting(let server): if !isConnected() { self.server = server }
+        case .connected(let server, _, let url):
+            self.server = server
+            publicURL = isHTTP ? url.flatMap(Self.validURL) : nil
+            failure = nil
+        case .refused(let server, let error):
+            let hint: String? = UpgradeHints.hint(.upstream, status: error.status, message: error.description)
+            fail("Cannot connect to \(server): \(error); \(hint ?? "check that the server is running and that --connect.url points to it")")
+        case .lost(let server, let reason): fail("Lost the connection to \(server): \(reason); reconnecting")
+        case .draining: break
+        }
+    }
+
+    /// The server's text, if it is an http or https URL that is safe to show and to paste into a shell.
+    static func validURL(_ text: String) -> String? {
+        let isPlain: Bool = text.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || ":/.-_~%[]".contains($0)) }
+        return isPlain && (text.hasPrefix("http://") || text.hasPrefix("https://")) && (try? ServerURL(settingText: text)) != nil
+            ? text : nil
+    }
+
+    /// Retries that fail in the same way are listed once.
+    private func fail(_ text: String) {
+        if text != failure { store?.addFailure(text, listener: self) }
+        failure = text
+    }
+
+    /// Starts to capture the connection's request, if the listener is inspected.
+    func requestBegan(on connection: HTTPConnection) -> Capture? {
+        screen?.requestBegan()
+        guard let capture: Capture = store?.add(.request, listener: self) else { return nil }
+        capture.server = connection.clientHost
+        capture.request.declaredBytes = connection.head.contentLength ?? 0
+        capture.request.awaitsChunks = connection.head.isChunked
+        connection.withHeadBytes { capture.setHead($0, of: .request) }
+        connection.attach(capture)
+        return capture
+    }
+}

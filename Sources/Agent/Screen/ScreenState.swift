@@ -1,0 +1,89 @@
+// What the screen says: the listeners' state, current problems, and the latest requests with their statistics.
+
+internal import PikoBase
+internal import PikoConfig
+internal import PikoTelemetry
+
+/// The facts behind the live screen and its plain variant.
+struct ScreenState {
+    typealias Fact = ScreenLayout.Fact
+
+    private static let requestsMax: Int = 200
+    private static let listenersMax: Int = 4
+    private static let noticesMax: Int = 2
+
+    var listeners: [ListenerWatch] = []
+    var connect: AgentConfig.Connect = AgentConfig.Connect()
+    var inspectorURL: String?
+    /// Replaces the connection's state once the agent is stopping.
+    var ending: String?
+    var runningCount: Int = 0
+    /// Oldest first.
+    private(set) var requests: ArraySlice<RequestLine> = []
+    private(set) var latencies: LatencyHistogram = LatencyHistogram()
+    private(set) var finishedCount: Int = 0
+    private var failedCount: Int = 0
+    private var notices: [(message: String, text: String)] = []
+
+    mutating func add(_ request: RequestLine) {
+        runningCount -= 1
+        if request.status >= 500 { failedCount += 1 }
+        // The lifetime of a WebSocket is not a latency.
+        if request.status != 101, let duration: Duration = request.duration { latencies.add(duration) }
+        finishedCount += 1
+        requests.append(request)
+        if requests.count > Self.requestsMax { requests.removeFirst() }
+    }
+
+    /// Shows a warning or an error from the log, unless the screen already says the same in its own words.
+    mutating func add(log line: JSONValue) {
+        guard let message: String = line["msg"]?.string else { return }
+        let cure: [String: String] = ["service is healthy": "service is not healthy", "reloaded": "reload failed, nothing changed"]
+        notices.removeAll { $0.message == message || $0.message == cure[message] }
+        let isAboutTunnel: Bool = line["subsystem"]?.string == "client" && line["addr"] != nil
+        let isAboutService: Bool = line["subsystem"]?.string == "proxy.http" && message != "response refused"
+        guard ["warn", "error"].contains(line["level"]?.string), !isAboutTunnel, !isAboutService else { return }
+        let details: [String] = ["key", "addr", "err", "reason", "hint"].compactMap { line[$0]?.string }
+        notices = (notices + [(message, ([message] + details).joined(separator: ": "))]).suffix(Self.noticesMax)
+    }
+
+    var facts: [Fact] {
+        var facts: [Fact] = [status]
+        for listener in listeners.prefix(Self.listenersMax) { facts += [address(of: listener), Fact("Service", listener.target)] }
+        if listeners.count > Self.listenersMax {
+            facts.append(Fact("More", "\(listeners.count - Self.listenersMax) listeners are not shown"))
+        }
+        if let inspectorURL { facts.append(Fact("Inspector", inspectorURL)) }
+        if let failure: String = listeners.lazy.compactMap(\.failure).first { facts.append(Fact("Problem", failure, .bad)) }
+        if let down: ListenerWatch = listeners.first(where: \.isServiceDown) {
+            facts.append(Fact("Problem", "Cannot reach \(down.target). Start the service, or check its address.", .bad))
+        }
+        return facts + notices.map { Fact("Warning", $0.text, .warning) }
+    }
+
+    var statistics: Fact {
+        let times: [String] = [50, 99].map { "p\($0) \(TerminalText.duration(latencies.percentile(Double($0) / 100)))" }
+        let counts: [String] = ["\(finishedCount) done", "\(failedCount) failed", "\(runningCount) running"]
+        return Fact("Requests", (counts + (latencies.count > 0 ? times : [])).joined(separator: ", "))
+    }
+
+    private var status: Fact {
+        if let ending { return Fact("Status", ending, .warning) }
+        let waiting: ListenerWatch? = listeners.first { !$0.isConnected() }
+        if let waiting { return Fact("Status", "connecting to \(waiting.server.isEmpty ? "the server" : waiting.server)", .warning) }
+        return Fact("Status", "online at \(listeners.first?.server ?? "")", .good)
+    }
+
+    /// Without a public URL, a command that assumes the server's default proxy port.
+    private func address(of listener: ListenerWatch) -> Fact {
+        if let url: String = listener.publicURL { return Fact("Address", url, .strong) }
+        guard listener.isConnected(), let server: ServerURL = connect.servers.first else { return Fact("Endpoint", listener.endpoint) }
+        let url: String = ServerURL(host: server.host, port: 8000, isSecure: server.isSecure).settingText
+        let tenant: String = connect.token.tenantID
+        let command: String =
+            listener.isHTTP
+            ? "curl -H 'x-piko-endpoint: \(listener.endpoint)' \(url)" + (tenant.isEmpty ? "" : " -H 'x-piko-tenant-id: \(tenant)'")
+            : "piko forward 9000 \(listener.endpoint) --connect.url \(url)" + (tenant.isEmpty ? "" : " --connect.tenant-id \(tenant)")
+        return Fact("Try", command, .strong)
+    }
+}

@@ -1,0 +1,61 @@
+// HTTP basic authentication (RFC 7617).
+
+internal import PikoConfig
+internal import PikoCrypto
+internal import PikoMemory
+internal import PikoWire
+
+/// A secret that is compared in constant time.
+struct Secret {
+    let code: [UInt8]
+    private let key: MessageAuthentication
+
+    init(_ text: String, salt: String = "piko") {
+        key = MessageAuthentication(key: Array(salt.utf8))
+        code = key.code(for: text.utf8Span.span)
+    }
+
+    init(_ hash: PasswordHash) {
+        key = MessageAuthentication(key: Array(hash.salt.utf8))
+        code = hash.code
+    }
+
+    func matches(_ given: [UInt8]) -> Bool { !given.isEmpty && key.isValid(code.span, for: given.span) }
+}
+
+/// The contents of an Authorization header.
+struct BasicCredentials {
+    static let challenge: StaticString = "WWW-Authenticate: Basic realm=\"piko\", charset=\"UTF-8\"\r\n"
+
+    let user: String
+    let password: [UInt8]
+
+    init?(_ header: String) {
+        let words: [Substring] = header.split(separator: " ")
+        guard words.count == 2, words[0].lowercased() == "basic", let bytes: [UInt8] = [UInt8](base64: String(words[1])),
+            let colon: Int = bytes.firstIndex(of: UInt8(ascii: ":"))
+        else { return nil }
+        user = String(decoding: bytes[..<colon], as: UTF8.self)
+        password = Array(bytes[(colon + 1)...])
+    }
+}
+
+/// Decides which visitors reach a service.
+final class VisitorGate {
+    private var passwords: [String: Secret] = [:]
+
+    /// Fails if the listener is open to everybody. A user's last line in the file counts.
+    init?(_ config: BasicAuthConfig) {
+        guard config.isEnabled else { return nil }
+        for hash in config.hashes { passwords[hash.user] = Secret(hash) }
+        let parts: [Substring] = config.credentials.split(separator: ":", maxSplits: 1)
+        if parts.count == 2 { passwords[String(parts[0])] = Secret(String(parts[1])) }
+    }
+
+    func admits(_ head: Head, _ bytes: Span<UInt8>) -> Bool {
+        guard head.count(of: .authorization) == 1, let value: Range<Int> = head.firstValue(of: .authorization),
+            let given: BasicCredentials = BasicCredentials(String(decoding: [UInt8](copying: bytes.extracting(value)), as: UTF8.self))
+        else { return false }
+        return passwords[given.user]?.matches(given.password) == true
+    }
+}

@@ -1,0 +1,97 @@
+// The users who may visit an HTTP listener, and the format of the file with their password hashes.
+
+/// One line of a password file: `USER:hmac-sha256:SALT:HASH`, with the hash in hexadecimal.
+public struct PasswordHash: Equatable, Sendable {
+    public let user: String
+    public let salt: String
+    public let code: [UInt8]
+
+    private static let scheme: String = "hmac-sha256"
+
+    public init(user: String, salt: String, code: [UInt8]) {
+        self.user = user
+        self.salt = salt
+        self.code = code
+    }
+
+    public init?(line: String) {
+        let parts: [String] = line.split(separator: ":").map(String.init)
+        guard parts.count == 4, Self.isUser(parts[0]), parts[1] == Self.scheme, parts[3].utf8.count == 64 else { return nil }
+        let digits: [Int] = parts[3].compactMap(\.hexDigitValue)
+        guard digits.count == 64 else { return nil }
+        self.init(
+            user: parts[0], salt: parts[2], code: (0..<32).map { (index: Int) in UInt8(digits[2 * index] * 16 + digits[2 * index + 1]) })
+    }
+
+    public var line: String { "\(user):\(Self.scheme):\(salt):" + code.map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined() }
+
+    /// Whether the name can be written to a password file.
+    public static func isUser(_ name: String) -> Bool {
+        !name.isEmpty && !name.hasPrefix("#") && name.utf8.allSatisfy { $0 > 0x20 && $0 < 0x7f && $0 != UInt8(ascii: ":") }
+    }
+}
+
+/// HTTP basic authentication for a listener's visitors.
+public struct BasicAuthConfig: Equatable, Sendable {
+    /// "user:password", or empty.
+    public var credentials: String = ""
+    public var file: String = ""
+    /// The contents of `file`.
+    public var hashes: [PasswordHash] = []
+
+    public init() {}
+
+    public var isEnabled: Bool { !credentials.isEmpty || !file.isEmpty }
+
+    /// An empty flag is usually an unset variable, and starting anyway would expose the service. A file may say "" explicitly.
+    static func settings(asFlags: Bool) -> [Setting<ListenerConfig>] {
+        let ifEmpty: String? = asFlags ? "is empty; omit the flag if visitors need no password" : nil
+        return [
+            Setting(
+                "basic_auth", \.basicAuth.credentials, placeholder: "USER:PASSWORD",
+                check: { $0.isEmpty ? ifEmpty : !$0.hasPrefix(":") && $0.dropLast().contains(":") ? nil : "is not USER:PASSWORD" },
+                isSecret: true, isGuard: !asFlags,
+                "Ask visitors for this user name and password. Other users of this machine can see flags, so prefer basic_auth_file."),
+            Setting(
+                "basic_auth_file", \.basicAuth.file, placeholder: "FILE", check: { $0.isEmpty ? ifEmpty : nil }, isGuard: !asFlags,
+                "Ask visitors for a password, and check it against the hashes in this file. piko agent password writes its lines."),
+        ]
+    }
+
+    fileprivate mutating func parse(_ bytes: [UInt8]) throws(ConfigError) {
+        hashes = []
+        let lines: [ArraySlice<UInt8>] = ConfigFile(name: file, bytes: bytes).normalised.bytes.split(
+            separator: 10, omittingEmptySubsequences: false)
+        for (index, bytes) in lines.enumerated() {
+            let line: String = trimmed(String(decoding: bytes, as: UTF8.self))
+            if line.isEmpty || line.hasPrefix("#") { continue }
+            guard let hash: PasswordHash = PasswordHash(line: line) else {
+                throw ConfigError("\(file):\(index + 1): not a password hash; create each line with piko agent password USER")
+            }
+            hashes.append(hash)
+        }
+    }
+}
+
+extension AgentConfig {
+    /// Reads the password files. A file without users admits nobody.
+    public mutating func readFiles<Failure: Error>(_ read: (_ path: String, _ bytesMax: Int) throws(Failure) -> [UInt8]) throws(ConfigError)
+    {
+        for index in listeners.indices where !listeners[index].basicAuth.file.isEmpty {
+            let bytes: [UInt8]
+            do throws(Failure) {
+                bytes = try read(listeners[index].basicAuth.file, 65_536)
+            } catch {
+                throw ConfigError("listeners.\(index).basic_auth_file: \(error)")
+            }
+            try listeners[index].basicAuth.parse(bytes)
+        }
+    }
+
+    /// A password from an unset variable is never tolerated: `validate` refuses it.
+    public mutating func tolerate(_ errors: [ToleratedError]) {
+        for error in errors where error.isEmptyGuard && error.key.split(separator: ".").last?.hasPrefix("basic_auth") == true {
+            emptyPasswordMessage = error.message
+        }
+    }
+}
