@@ -50,6 +50,10 @@ public enum FailureCause: UInt8, CaseIterable, Sendable {
 
     case disconnected = 31
 
+    // The endpoint's agents again.
+
+    case noGRPC = 32
+
     /// How many causes there is room for in shared memory.
     public static let countMax = 36
 
@@ -88,6 +92,7 @@ public enum FailureCause: UInt8, CaseIterable, Sendable {
         case .tunnelLimit: "tunnel_limit"
         case .draining: "draining"
         case .disconnected: "disconnected"
+        case .noGRPC: "no_grpc"
         }
     }
 
@@ -126,11 +131,12 @@ public enum FailureCause: UInt8, CaseIterable, Sendable {
         case .tunnelLimit: "the limit of agents or endpoints is reached (max_tunnels, max_endpoints)"
         case .draining: "the node is draining"
         case .disconnected: "an operator ended the connection"
+        case .noGRPC: "no agent of this endpoint can carry gRPC; use an http listener of a newer agent"
         }
     }
 
     /// Whether the endpoint failed, rather than the client or its token.
-    public var isOfEndpoint: Bool { rawValue <= FailureCause.nodeUnreachable.rawValue }
+    public var isOfEndpoint: Bool { rawValue <= FailureCause.nodeUnreachable.rawValue || self == .noGRPC }
 
     /// Whether the service failed.
     public var isOfService: Bool { (FailureCause.serviceUnhealthy.rawValue...FailureCause.notHTTP.rawValue).contains(rawValue) }

@@ -53,8 +53,14 @@ struct ctls_session {
     char *name; /* client: the server's name; NULL: none */
     char *text; /* why it broke; NULL: it did not */
     bool is_established;
+    bool offers_http2;
     bool finish_waits; /* the alert of the end waits for room in the socket */
 };
+
+/* The protocols of ALPN, by preference. Without HTTP/2, the list begins ALPN_HTTP2_BYTES later. */
+#define ALPN_PROTOCOLS ((const unsigned char *)"\002h2\010http/1.1")
+#define ALPN_HTTP2_BYTES 3u
+#define ALPN_BYTES 12u
 
 /* The session that a client may resume with the host, or NULL. */
 SSL_SESSION *context_kept_session(const ctls_context *context, const char *name);

@@ -31,8 +31,6 @@
 /* As long as the three newest keys of tickets live. */
 #define SESSION_SECONDS (12 * 3600)
 
-static const unsigned char http_1_1[] = {8, 'h', 't', 't', 'p', '/', '1', '.', '1'};
-
 void ctls_wipe(void *bytes, size_t length) { OPENSSL_cleanse(bytes, length); }
 
 __attribute__((format(printf, 3, 4))) static void fault_set(struct ctls_fault *fault, enum ctls_part part,
@@ -145,10 +143,11 @@ static int certificate_choose(SSL *ssl, void *argument) {
 /* A client that names its protocols must name ours (RFC 7301 section 3.2). */
 static int protocol_choose(SSL *ssl, const unsigned char **chosen, unsigned char *chosen_length, const unsigned char *offered,
                            unsigned offered_length, void *argument) {
-    (void)ssl;
     (void)argument;
+    const ctls_session *session = SSL_get_app_data(ssl);
+    unsigned skipped = session->offers_http2 ? 0 : ALPN_HTTP2_BYTES;
     unsigned char *out = NULL;
-    if (SSL_select_next_proto(&out, chosen_length, http_1_1, sizeof http_1_1, offered, offered_length) !=
+    if (SSL_select_next_proto(&out, chosen_length, ALPN_PROTOCOLS + skipped, ALPN_BYTES - skipped, offered, offered_length) !=
         OPENSSL_NPN_NEGOTIATED) {
         return SSL_TLSEXT_ERR_ALERT_FATAL;
     }
@@ -258,7 +257,7 @@ static bool settings_apply(SSL_CTX *library, bool is_server) {
     SSL_CTX_set_session_cache_mode(library, SSL_SESS_CACHE_CLIENT | SSL_SESS_CACHE_NO_INTERNAL);
     SSL_CTX_sess_set_new_cb(library, session_keep);
     SSL_CTX_set_verify(library, SSL_VERIFY_PEER, NULL);
-    return SSL_CTX_set_alpn_protos(library, http_1_1, sizeof http_1_1) == 0;
+    return SSL_CTX_set_alpn_protos(library, ALPN_PROTOCOLS + ALPN_HTTP2_BYTES, ALPN_BYTES - ALPN_HTTP2_BYTES) == 0;
 }
 
 ctls_context *ctls_context_create(bool is_server, struct ctls_fault *fault) {

@@ -273,6 +273,12 @@ const char *ctls_session_version(const ctls_session *session) { return SSL_get_v
 
 const char *ctls_session_cipher(const ctls_session *session) { return SSL_get_cipher_name(session->ssl); }
 
+void ctls_session_offer_http2(ctls_session *session) {
+    session->offers_http2 = true;
+    /* If this fails, the client offers HTTP/1.1 alone. */
+    if (!session->context->is_server) (void)SSL_set_alpn_protos(session->ssl, ALPN_PROTOCOLS, ALPN_BYTES);
+}
+
 void ctls_session_protocol(const ctls_session *session, const uint8_t **name, unsigned *length) {
     SSL_get0_alpn_selected(session->ssl, name, length);
 }

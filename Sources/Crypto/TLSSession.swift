@@ -43,6 +43,9 @@ public final class TLSSession {
 
     deinit { unsafe ctls_session_free(core) }
 
+    /// Offers HTTP/2 before HTTP/1.1 (ALPN). Call it before the handshake.
+    public func offerHTTP2() { unsafe ctls_session_offer_http2(core) }
+
     /// Goes on with the handshake.
     public func handshake() -> TLSProgress { Self.progress(Int(unsafe ctls_session_handshake(core))) }
 

@@ -32,6 +32,8 @@ public struct AgentTraits: OptionSet, Equatable, Sendable {
     public static let pending = AgentTraits(rawValue: 4)
     /// It says that its service is not healthy.
     public static let unhealthy = AgentTraits(rawValue: 8)
+    /// It speaks HTTP/2 with gRPC services.
+    public static let carriesGRPC = AgentTraits(rawValue: 16)
 }
 
 /// What is known of an agent at one moment. Times are nanoseconds of the clock that all processes of the node share.

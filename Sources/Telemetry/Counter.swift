@@ -182,6 +182,7 @@ public enum Counter: Int, CaseIterable, Sendable {
     /// Handshakes that failed.
     case handshakesFailed = 114
 
+    // 53 … 63 and 104 … 111 are for HTTP/2 (HTTP2Counter.swift).
     // 120 … 191 are for failures by cause (Failures.swift).
 
     /// Whether the number is a state, which ends with its process.

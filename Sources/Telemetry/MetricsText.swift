@@ -20,6 +20,7 @@ public enum MetricsText {
         text.append("\n" as StaticString)
         fixedCounters(snapshot, &text)
         failures(snapshot, &text)
+        http2(snapshot, &text)
         sizes(.requestBytes, "piko_proxy_request_size_bytes", "Size of request bodies.", snapshot, &text)
         sizes(.responseBytes, "piko_proxy_response_size_bytes", "Size of response bodies.", snapshot, &text)
         durations(.timeToFirstByte, "piko_proxy_time_to_first_byte_seconds", "Time from a request's first byte to the first of its answer.", snapshot, &text)

@@ -19,6 +19,7 @@ extension HTTPSettings {
         bodyRateMin = http.bodyRateMin
         writeTimeout = http.writeTimeout
         allowsHalfClose = http.allowsHalfClose
+        carriesGRPC = !config.proxy.http2.isDisabled
         makesTraces = !config.proxy.isTraceDisabled
     }
 

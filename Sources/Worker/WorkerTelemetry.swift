@@ -104,6 +104,7 @@ final class WorkerTelemetry {
     func lookupRefused() { counters.add(.refusedByLimit) }
     func tunnelRefused() { counters.add(.refusedByLimit) }
     func refusedByQuota(_ counter: Counter) { counters.add(counter) }
+    func count(_ counter: HTTP2Counter) { counters.count(counter) }
     func tunnelBrokeProtocol() { counters.add(.tunnelProtocolErrors) }
 
     func dataConnectionOpened() { counters.add(.dataConnectionsOpen) }

@@ -182,7 +182,7 @@ backend service
     return proxy
 
 
-def nginx(service=None):
+def nginx(service=None, http2=False):
     proxy = Proxy("nginx", service)
     proxy.address = ("127.0.0.1", free_port())
     folders = "\n".join(f"{name}_temp_path {proxy.path(name)};" for name in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))
@@ -199,7 +199,7 @@ http {{
     client_body_timeout 2s;
     large_client_header_buffers 4 32k;
     server {{
-        listen 127.0.0.1:{proxy.address[1]};
+        listen 127.0.0.1:{proxy.address[1]}{" http2" * http2};
         location / {{
             proxy_pass http://127.0.0.1:{proxy.service.port};
             proxy_http_version 1.1;

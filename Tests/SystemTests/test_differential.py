@@ -13,6 +13,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "Differential"))
 
 import cases  # noqa: E402
 import grid  # noqa: E402
+import http2_grid  # noqa: E402
 import proxies  # noqa: E402
 import responses  # noqa: E402
 
@@ -57,6 +58,10 @@ def test_differential_sees_what_it_should(all_proxies):
     assert not grid.judge({"haproxy": passed, "nginx": passed, "piko": grid.Outcome()}, "GET /a HTTP/1.1")
     other = grid.Outcome(reached=[("request", "GET", "/a", b"x")])
     assert grid.judge({"haproxy": other, "nginx": passed, "piko": passed}, "GET /a HTTP/1.1")
+
+
+def test_differential_http2(backend):
+    assert http2_grid.findings("everyday", scaled(3_000, 200), backend=backend) == []
 
 
 def test_differential_responses(backend):

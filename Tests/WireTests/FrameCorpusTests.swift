@@ -4,7 +4,7 @@ import FoundationEssentials
 import Testing
 
 @Suite struct FrameCorpusTests {
-    @Test(arguments: ["websocket_frame", "yamux_frame", "direct", "connect_answer"])
+    @Test(arguments: ["websocket_frame", "yamux_frame", "direct", "connect_answer", "hpack", "http2"])
     func everyFileIsHandled(driver: String) throws {
         let tests = URL(filePath: #filePath).deletingLastPathComponent().deletingLastPathComponent()
         let folder = tests.appending(path: "Corpus").appending(path: driver)
@@ -17,6 +17,8 @@ import Testing
                 case "yamux_frame": YamuxFuzz.failure(of: input)
                 case "direct": DirectFuzz.failure(of: input)
                 case "connect_answer": ConnectFuzz.failure(of: input)
+                case "hpack": HPACKFuzz.failure(of: input)
+                case "http2": HTTP2Fuzz.failure(of: input)
                 default: WebSocketFuzz.failure(of: input)
                 }
             #expect(failure == nil, "\(driver)/\(name)")

@@ -6,6 +6,7 @@ nearly the same one, and dividing each by its own length takes out what is left 
 
 import hashlib
 import json
+import re
 import ssl
 import subprocess
 import threading
@@ -44,8 +45,7 @@ def figures(result, shares, bulk=False):
     else:
         found["rate"] = result["exchanges"] / seconds
         scale, suffix = 1e6 / found["rate"], "us"
-        for name in ("p50", "p99", "p999"):
-            found[name] = result[name]
+        found.update({name: result[name] for name in ("p50", "p99", "p999") if name in result})
     for role, share in shares.items():
         found[f"{role}_{suffix}"] = share * scale
     if "server" in shares:
@@ -126,6 +126,20 @@ def wrk(bench, system, path, connections, seconds, body_bytes):
     if not result["exchanges"] or not least <= result["bytes"] <= most:
         raise Failure(f"{system.name}: {result['bytes']} bytes for {result['exchanges']} responses of {body_bytes}")
     return result, after.shares_since(before)
+
+
+def h2load(system, path, streams, seconds, body_bytes):
+    """h2load on one connection, with prior knowledge: figures, without latencies."""
+    before = Sample(system)
+    process = start([find_program("h2load"), "-c1", f"-m{streams}", f"-D{max(1, round(seconds))}", "-H", f":authority: {HOST}",
+                     f"http://127.0.0.1:{system.port}{path}"])
+    output, _ = process.communicate(timeout=120)
+    after = Sample(system)
+    system.check_members()
+    counts = re.search(r"([1-9]\d*) succeeded, 0 failed.*\((\d+)\) data", output, re.S)
+    if not counts or not 0 <= int(counts[2]) - int(counts[1]) * body_bytes <= streams * body_bytes:
+        raise Failure(f"{system.name}: h2load says: {output[-800:]}")
+    return figures({"seconds": after.time - before.time, "exchanges": int(counts[1])}, after.shares_since(before))
 
 
 def body_digest(port, path, scheme="http"):

@@ -105,6 +105,16 @@ def http_small(options):
                     [variant(connections) for connections in (1, 64, 512)], HTTP_COLUMNS, ["cpu_us", "rate", "p99"])
 
 
+def http2(options):
+    def variant(label, path, streams, size):
+        def measure(bench, system):
+            return loads.h2load(system, path, streams, options.seconds, size)
+        return Variant(f"{label}, {streams} streams", measure, check=measure)
+    return Scenario("http2", "HTTP/2 from the client, HTTP/1.1 behind", [*(f"piko-{transport}" for transport in options.transports), "haproxy-http"],
+                    [variant("13 B", "/small", 100, loads.SMALL_BYTES), variant("1 MiB", "/bytes/1048576", 16, 1048576)],
+                    ["rate", "server_us", "agent_us", "cpu_us"], ["cpu_us", "rate"])
+
+
 def http_latency(options):
     """The rate is half of what the slowest proxy of the run carries at most, the same for every system."""
     rate = 0
@@ -159,4 +169,4 @@ def observed(options):
 
 
 ALL = {"tcp-bulk": tcp_bulk, "tcp-pingpong": tcp_pingpong, "http-small": http_small, "http-latency": http_latency, "http-body": http_body,
-       "http-connect": http_connect, "observed": observed, "scrape": footprint.scrape, "idle-tunnels": footprint.idle_tunnels, "registration": footprint.registration, "agent": footprint.agent}
+       "http2": http2, "http-connect": http_connect, "observed": observed, "scrape": footprint.scrape, "idle-tunnels": footprint.idle_tunnels, "registration": footprint.registration, "agent": footprint.agent}

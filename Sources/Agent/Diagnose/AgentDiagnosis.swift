@@ -347,7 +347,7 @@ final class AgentDiagnosis {
         guard let stream = connect(name, found) else { return skip(rest, "it can't be reached") }
         var channel: Channel = stream
         if let target = context.target(credentials, host: address.host) {
-            guard let secured = handshake("\(name) TLS", stream, target) else {
+            guard let secured = handshake("\(name) TLS", stream, isHTTP && listener.serviceVersion != .one ? target.withHTTP2 : target) else {
                 return skip(isHTTP ? ["\(name) HTTP"] : [], "there is no TLS connection")
             }
             channel = secured
@@ -355,10 +355,20 @@ final class AgentDiagnosis {
         guard isHTTP else { return probe.close(channel) }
         let path = address.pathPrefix + "/"
         add("\(name) HTTP") {
+            let isPlain = credentials == nil
+            if (channel as? TLSChannel)?.agreedOnHTTP2 ?? (listener.serviceVersion == .two) {
+                if probe.speaksHTTP2(channel) { return ((), .ok, "speaks HTTP/2", "") }
+                return ((), .fail, "does not speak HTTP/2", "use http_version auto and an http address")
+            }
             let (status, failure) = probe.head(channel, host: address.hostField, path: path)
+            if listener.serviceVersion == .two { return ((), .fail, "does not offer HTTP/2", "use http_version auto") }
+            if status == nil, isPlain, let again = probe.connect(found).1, probe.speaksHTTP2(again) {
+                if listener.serviceVersion == .one { return ((), .fail, "speaks HTTP/2 only", "remove http_version") }
+                return ((), .ok, "speaks HTTP/2 only: gRPC calls work, other requests need http_version 2", "")
+            }
             guard let status else { return ((), .fail, failure, "is this an HTTP service? For other protocols, use a tcp listener") }
             let isGood = status < 500
-            return ((), isGood ? .ok : .warn, "HEAD \(path): status \(status)", isGood ? "" : "the service itself reports an error; check its log")
+            return ((), isGood ? .ok : .warn, "HEAD \(path): status \(status), over HTTP/1.1", isGood ? "" : "the service itself reports an error; check its log")
         }
     }
 }

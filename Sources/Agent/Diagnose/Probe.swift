@@ -94,6 +94,7 @@ struct Probe {
             result.failure = failure
             isOver = true
         }
+        start.offersHTTP2 = target.offersHTTP2
         start.inspect = { session in
             result.version = session.version
             result.cipher = session.cipher
@@ -139,6 +140,16 @@ struct Probe {
         return (reader.status, reader.failure.isEmpty ? "no answer to HEAD \(path) in time: timed out" : reader.failure)
     }
 
+    /// Whether the peer answers the preface of HTTP/2 with its settings. Closes the channel.
+    func speaksHTTP2(_ channel: Channel) -> Bool {
+        let connection = HTTP2Greeting(HTTPContext(context.loop, settings: HTTPSettings()), over: channel, role: .client, limits: HTTP2Limits())
+        connection.start()
+        wait(limit) { connection.isAnswered || connection.isOver }
+        connection.close()
+        settle()
+        return connection.isAnswered
+    }
+
     func close(_ channel: Channel) {
         channel.delegate = nil
         channel.close()
@@ -152,6 +163,13 @@ struct Probe {
             context.loop.runTurn(until: min(deadline, SystemClock.now + .milliseconds(10)))
         }
     }
+}
+
+/// An HTTP/2 connection that carries no request.
+private final class HTTP2Greeting: HTTP2Connection {
+    private(set) var isAnswered = false
+
+    override func becameReady() { isAnswered = true }
 }
 
 /// One address that is tried.

@@ -5,6 +5,7 @@
 // the agent connects to. CONNECT, which would ask for that, is refused.
 
 internal import PikoBase
+internal import PikoConfig
 internal import PikoMemory
 internal import PikoReactor
 internal import PikoTelemetry
@@ -29,6 +30,7 @@ struct HTTPServiceSettings {
     /// The `Host` in place of a missing one.
     var missingHost = ""
     var responseHeadLimits = HeadLimits()
+    var version = HTTPVersionChoice.auto
     /// How long connections may go on to an address that the service's name no longer has; zero: for as long as they are used.
     var addressTime: Duration = .seconds(60)
     var accessLog = AccessLogSettings()
@@ -53,7 +55,13 @@ final class HTTPService: TunnelService {
     /// nil: the service has an address and no name, or may be talked to where it was.
     fileprivate private(set) var moves: MoveWatch?
 
+    /// Every request that waits in it keeps the service alive.
+    fileprivate private(set) lazy var http2 = HTTP2Pool(context.loop, settings, moves: moves) { [unowned self] completion in
+        _ = connect(tls: tls?.withHTTP2, completion: completion)
+    }
+
     override var saysUnreached: Bool { true }
+    override var carriesGRPC: Bool { true }
 
     init(
         endpoint: String, loop: Loop, dialer: Dialer, tls: TLSTarget? = nil, settings: HTTPServiceSettings, metrics: EndpointMetrics,
@@ -69,6 +77,7 @@ final class HTTPService: TunnelService {
         http.headLimits = Self.headLimits
         http.responseHeadLimits = settings.responseHeadLimits
         http.countsForwards = false
+        http.carriesGRPC = true
         http.responseTimeout = settings.timeout
         http.targetPrefix = Array(settings.pathPrefix.utf8)
         http.hostHeader = Array(settings.hostHeader.utf8)
@@ -100,6 +109,7 @@ final class HTTPService: TunnelService {
     /// Connections in use follow when they are idle.
     private func leaveOldAddresses() {
         pool.close { ($0 as? ServiceUpstream)?.isOutdated == true }
+        http2.leaveOldAddresses()
     }
 
     /// A server has judged the head. This is the most that one can be told to let through (`proxy.http.max_header_bytes` and
@@ -119,7 +129,10 @@ final class HTTPService: TunnelService {
 
     override func use(_ tls: TLSTarget?) { self.tls = tls }
 
-    override func close() { pool.close() }
+    override func close() {
+        pool.close()
+        http2.close()
+    }
 
     override func tryService() {
         trial = dial { [unowned self] result in
@@ -139,15 +152,19 @@ final class HTTPService: TunnelService {
 
     /// A new connection to the service.
     fileprivate func dial(completion: @escaping (Result<HTTPUpstream, DialError>) -> Void) -> ChannelDial {
+        connect(tls: tls) { [pool, moves] result in completion(result.map { ServiceUpstream($0, pool: pool, moves: moves) }) }
+    }
+
+    private func connect(tls: TLSTarget?, completion: @escaping (Result<Channel, DialError>) -> Void) -> ChannelDial {
         ChannelDial(
             dialer, tls: tls, timeout: settings.timeout,
             prepare: { [interval = settings.keepAliveInterval] stream in
                 stream.setNoDelay()
                 stream.limitUnsent()
                 if interval > .zero { stream.setKeepAlive(idle: interval, interval: interval, count: 3, userTimeout: .zero) }
-            }, completion: { [weak self, pool, moves] result in
+            }, completion: { [weak self] result in
                 if case .failure = result { self?.note(isUnreachable: true) } else { self?.note(isUnreachable: false) }
-                completion(result.map { ServiceUpstream($0, pool: pool, moves: moves) })
+                completion(result)
             })
     }
 }
@@ -184,6 +201,8 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
     private var capture: Capture?
     /// The request at hand was sent over a connection that had served others before.
     private var usedKeptConnection = false
+    /// How often an HTTP/2 service may refuse one request.
+    private static let refusalsMax = 8
 
     init(_ service: HTTPService, _ stream: consuming IncomingStream) {
         self.service = service
@@ -213,6 +232,29 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
             respondError(status: 405, "method not allowed")
             return
         }
+        sendToService()
+    }
+
+    private func sendToService() {
+        guard service.http2.suits(head, mayNegotiate: context.settings.isServiceSecure && service.pool.count == 0) else {
+            return sendOverHTTP1()
+        }
+        service.http2.open(for: self) { [self] outcome in
+            switch outcome {
+            case .stream(let stream): send(over: HTTPUpstream(stream, pool: nil, isReused: true))
+            case .http1(let channel?): send(over: ServiceUpstream(channel, pool: service.pool, moves: service.moves))
+            case .http1(nil): if isRouting { sendOverHTTP1() }
+            case .failed(let error): if isRouting { unreachable(error) }
+            }
+        }
+    }
+
+    private func send(over upstream: HTTPUpstream) {
+        usedKeptConnection = false
+        if isRouting { proceed(with: upstream) } else { upstream.closeIfIdle() }
+    }
+
+    private func sendOverHTTP1() {
         // A long body can't be sent again when a kept connection turns out to be dead.
         let isFresh = service.pool.next.map { context.loop.now - $0.idleSince < HTTPUpstream.doubtAfter } ?? false
         if head.method.isIdempotent || !hasLongBody || isFresh, let kept = service.pool.take() {
@@ -224,18 +266,11 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
     }
 
     private func proceedWithNewConnection() {
-        usedKeptConnection = false
         dial = service.dial { [self] result in
             dial = nil
-            guard isRouting else {
-                if case .success(let upstream) = result { upstream.closeIfIdle() }
-                return
-            }
             switch result {
-            case .success(let upstream):
-                proceed(with: upstream)
-            case .failure(let error):
-                unreachable(error)
+            case .success(let upstream): send(over: upstream)
+            case .failure(let error): if isRouting { unreachable(error) }
             }
         }
     }
@@ -256,8 +291,10 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
     /// A connection that was kept may have been closed by the service just when the request went out: worth one more, on a
     /// new connection.
     override func upstreamFailed(_ failure: UpstreamFailure) -> Bool {
-        guard case .broke(isRepeatable: true, _) = failure else { return false }
-        if usedKeptConnection {
+        guard case .broke(isRepeatable: true, let stale) = failure else { return false }
+        if let stream = stale?.channel as? HTTP2Channel, summary.attempts < (stream.wasRefused ? Self.refusalsMax : 2) {
+            sendToService()
+        } else if usedKeptConnection {
             proceedWithNewConnection()
         } else {
             // Another agent may have more luck.
@@ -311,6 +348,7 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
     }
 
     override func connectionClosed() {
+        service.http2.cancel(for: self)
         dial?.cancel()
         dial = nil
         owner.remove(self)

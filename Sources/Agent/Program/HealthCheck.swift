@@ -1,4 +1,5 @@
-// Checks now and then whether a listener's service is there: by a connection, or by a request that it answers with 200 to 399.
+// Checks now and then whether a listener's service is there: by a connection, by a request that it answers with 200 to 399, or by
+// gRPC's health check.
 
 internal import PikoBase
 internal import PikoConfig
@@ -6,6 +7,7 @@ internal import PikoMemory
 internal import PikoReactor
 internal import PikoTransport
 internal import PikoTunnels
+internal import PikoWire
 
 /// The checks of one service.
 final class HealthCheck {
@@ -13,6 +15,7 @@ final class HealthCheck {
     private let host: String
     private let dialer: Dialer
     private let tls: TLSTarget?
+    private let isHTTP2: Bool
     private var machine: HealthMachine
     private var timer: CallbackTimer?
     private var dial: ChannelDial?
@@ -23,12 +26,13 @@ final class HealthCheck {
 
     /// `host`: what a request's `Host` says.
     init(
-        _ config: HealthConfig, _ dialer: Dialer, tls: TLSTarget?, host: String,
+        _ config: HealthConfig, _ dialer: Dialer, tls: TLSTarget?, host: String, isHTTP2: Bool = false,
         changed: @escaping (_ isHealthy: Bool, _ isFirst: Bool, _ reason: String) -> Void
     ) {
         self.config = config
         self.dialer = dialer
-        self.tls = tls
+        self.isHTTP2 = isHTTP2 || config.isGRPC
+        self.tls = self.isHTTP2 ? tls?.withHTTP2 : tls
         self.host = host
         self.changed = changed
         machine = HealthMachine(fall: config.fall, rise: config.rise)
@@ -54,9 +58,19 @@ final class HealthCheck {
             case .failure(let error): finish(error.description)
             case .success(let channel):
                 self.channel = channel
-                if config.path.isEmpty { finish(nil) } else { ask(channel) }
+                if config.path.isEmpty, !config.isGRPC { return finish(nil) }
+                guard isHTTP2, let stream = HTTP2Connection.openSingle(dialer.loop, over: channel) else { return ask(channel) }
+                self.channel = stream
+                if config.isGRPC { call(stream) } else { ask(stream) }
             }
         }
+    }
+
+    private func call(_ stream: Channel) {
+        stream.delegate = GRPCHealthReader { [unowned self] in finish($0) }
+        let request = GRPCHealth.request(host: host, service: config.grpcService)
+        stream.write(request.span)
+        stream.resumeReading()
     }
 
     private func ask(_ channel: Channel) {

@@ -296,7 +296,8 @@ final class ListenerSet {
         let dialer = Dialer(loop: context.loop, resolver: context.resolver, to: listener.address)
         let settings = HTTPServiceSettings(listener)
         let host = settings.hostHeader.isEmpty ? listener.address.hostField : settings.hostHeader
-        return HealthCheck(listener.health, dialer, tls: tls, host: host) { [context, unowned entry] isHealthy, isFirst, reason in
+        return HealthCheck(listener.health, dialer, tls: tls, host: host, isHTTP2: settings.version == .two) {
+            [context, unowned entry] isHealthy, isFirst, reason in
             context.logger.log(isHealthy ? .info : .warn, .main, isHealthy ? "service is healthy" : "service is not healthy") {
                 $0.field("endpoint-id", listener.endpointID)
                 $0.field("addr", dialer.target)
@@ -447,6 +448,7 @@ extension HTTPServiceSettings {
         // A Unix socket has no name that a service could expect.
         missingHost = listener.address.unixSocket == nil ? "" : "localhost"
         gate = VisitorGate(listener.basicAuth)
+        version = listener.serviceVersion
         addressTime = listener.httpClient.addressTime
         accessLog = AccessLogSettings(listener.accessLog)
     }

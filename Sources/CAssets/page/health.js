@@ -6,7 +6,7 @@ const OFFLINE = 900;             // seconds for which an endpoint without agents
 const FEW = 0.01;                // a smaller share of errors is a warning
 
 /** Causes that are the endpoint's, and those for which clients are rejected. The others need nobody's help. */
-const isOfEndpoint = (cause) => /^(no_agent|agent_busy|service_|invalid_response|not_http|node_unreachable)/.test(cause);
+const isOfEndpoint = (cause) => /^(no_agent|agent_busy|service_|invalid_response|not_http|no_grpc|node_unreachable)/.test(cause);
 const isRejection = (cause) => /^(token_|address_|tenant_|unknown_|ambiguous_|request_limit|stream_limit)/.test(cause);
 
 export const endpointKey = (entry) => entry.tenant ? `${entry.tenant}/${entry.endpoint}` : entry.endpoint;

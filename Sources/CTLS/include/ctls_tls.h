@@ -91,6 +91,8 @@ ctls_session *ctls_session_create(ctls_context *context, int descriptor, const c
                                   size_t early_length);
 void ctls_session_free(ctls_session *session);
 
+/* Offers HTTP/2 before HTTP/1.1 (ALPN). Call it before the handshake. */
+void ctls_session_offer_http2(ctls_session *session);
 /* Goes on with the handshake: 0 when it is done, or enum ctls_result. */
 int ctls_session_handshake(ctls_session *session);
 /* Reads up to `length` bytes: how many (more than 0), or enum ctls_result. */

@@ -217,6 +217,7 @@ public struct ListenerConfig: Equatable, Sendable {
     /// HTTP: the time to the head of a response. TCP: the time to connect to the service. Zero means no limit.
     public var timeout = Duration.seconds(10)
     public var httpClient = HTTPClient()
+    public var httpVersion = HTTPVersionChoice.auto
     /// For a service with an https URL.
     public var tls = ClientTLS()
     public var proxyProtocol = ProxyProtocolChoice.off
@@ -267,6 +268,7 @@ public struct ListenerConfig: Equatable, Sendable {
                 HTTP: how long to wait for the service's response headers before answering 504. TCP: the timeout for connecting to \
                 the service. 0 means no limit.
                 """),
+            Setting("http_version", \.httpVersion, HTTPVersionChoice.help),
             Setting(
                 "http_client.keep_alive_timeout", \.httpClient.keepAliveTimeout, check: Rule.notNegative,
                 "The interval of TCP keep-alive probes on connections to the service. 0 means none."),
@@ -329,6 +331,7 @@ public struct ListenerConfig: Equatable, Sendable {
         if self.protocol == .tcp && (basicAuth.isEnabled || isInspected) {
             throw ConfigError("\(path): basic_auth and inspect.enabled only work for http listeners; remove them or change the protocol")
         }
+        try validateHTTP2(path)
         try health.validate("\(path).health")
         if self.protocol == .tcp && address.isURL {
             throw ConfigError("\(path).addr: a tcp listener takes a port, host:port or a Unix socket, not a URL")

@@ -6,11 +6,14 @@ public struct HealthConfig: Equatable, Sendable {
     private var choice: Bool?
     /// Whether the service is checked. A path is a wish for that by itself.
     public var isEnabled: Bool {
-        get { choice ?? !path.isEmpty }
+        get { choice ?? (!path.isEmpty || isGRPC) }
         set { choice = newValue }
     }
     /// What an HTTP service is asked for; empty: it is enough that it takes a connection.
     public var path = ""
+    /// Whether the check is a call of grpc.health.v1, and the service that it asks for.
+    public var isGRPC = false
+    public var grpcService = ""
     public var interval = Duration.seconds(10)
     public var timeout = Duration.seconds(3)
     /// How many checks in a row must fail, and how many must succeed after that.
@@ -23,11 +26,12 @@ public struct HealthConfig: Equatable, Sendable {
     public static func == (one: Self, other: Self) -> Bool {
         (one.isEnabled, one.path, one.interval, one.timeout, one.fall, one.rise)
             == (other.isEnabled, other.path, other.interval, other.timeout, other.fall, other.rise)
+            && (one.isGRPC, one.grpcService) == (other.isGRPC, other.grpcService)
     }
 
     /// Nobody sets a detail of checks and wants none.
     func validate(_ path: String) throws(ConfigError) {
-        if choice == nil, self.path.isEmpty, self != HealthConfig() {
+        if choice == nil, !isEnabled, self != HealthConfig() {
             throw ConfigError("\(path): the service is not checked without health.enabled or health.path")
         }
     }
@@ -40,6 +44,8 @@ public struct HealthConfig: Equatable, Sendable {
             other agents, or answers 503.
             """),
         pathSetting,
+        Setting("grpc", \.isGRPC, "Check the service with gRPC's health protocol (grpc.health.v1). This turns checks on."),
+        Setting("grpc_service", \.grpcService, placeholder: "NAME", "The gRPC service to check. By default, the server as a whole."),
         Setting("interval", \.interval, check: Rule.positive, "The time between two checks."),
         Setting("timeout", \.timeout, check: Rule.positive, "The timeout for one check."),
         Setting("fall", \.fall, check: Rule.within(1...100), "How many checks in a row must fail to mark the service as down."),
@@ -51,5 +57,5 @@ public struct HealthConfig: Equatable, Sendable {
         "Check an HTTP service with a GET request to this path, such as /healthz. Status 200 to 399 passes. Enables health checks.")
 
     /// Those of a TCP service, which has no path.
-    static let tcpSettings = settings.filter { $0.path != "path" }
+    static let tcpSettings = settings.filter { $0.path != "path" && !$0.path.hasPrefix("grpc") }
 }

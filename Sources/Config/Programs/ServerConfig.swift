@@ -16,6 +16,7 @@ public struct ServerConfig: Configuration {
         /// Whether requests go on without a `traceparent` and an `x-request-id` of ours.
         public var isTraceDisabled = false
         public var http = HTTP()
+        public var http2 = HTTP2Config()
         /// Requests that wait for an agent at one worker, and the bytes that they hold.
         public var waitingMax = 4_096
         public var waitingBytesMax = 33_554_432
@@ -392,6 +393,7 @@ extension ServerConfig.Proxy {
                 """),
         ]
         + Setting.group("access_log", \.accessLog, AccessLogConfig.settings)
+        + Setting.group("http2", \.http2, HTTP2Config.settings)
         + [
             Setting(
                 "trace.disable", \.isTraceDisabled,

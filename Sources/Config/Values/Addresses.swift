@@ -148,6 +148,8 @@ public struct ServiceAddress: SettingValue, Hashable {
     public var isURL: Bool
     /// Whether it is an https URL.
     public var isSecure: Bool
+    /// Whether it is an h2c URL: HTTP/2 without TLS.
+    public private(set) var isH2C = false
     /// The socket, which is connected to in place of `host` and `port`. These say what an HTTP service is called then: "localhost".
     public private(set) var unixSocket: UnixSocketPath?
 
@@ -169,6 +171,9 @@ public struct ServiceAddress: SettingValue, Hashable {
     public init(settingText text: String) throws(SettingError) {
         if let path = try UnixSocketPath(settingText: text) {
             self.init(path)
+        } else if text.lowercased().hasPrefix("h2c://") {
+            try self.init(settingText: "http" + text.dropFirst("h2c".count))
+            isH2C = true
         } else if text.contains("://") {
             let url = try ServerURL(settingText: Self.withHost(text))
             self.init(host: url.host, port: url.port, pathPrefix: url.pathPrefix, isURL: true, isSecure: url.isSecure)
@@ -195,7 +200,7 @@ public struct ServiceAddress: SettingValue, Hashable {
     /// What a client that talks to the service directly sends as `Host`: without the scheme's own port.
     public var hostField: String { port == (isSecure ? 443 : 80) ? AddressText.bracketed(host) : AddressText.join(host, port) }
 
-    public var settingText: String { isURL ? "\(isSecure ? "https" : "http")://\(authority)\(pathPrefix)" : authority }
+    public var settingText: String { isURL ? "\(isSecure ? "https" : isH2C ? "h2c" : "http")://\(authority)\(pathPrefix)" : authority }
 }
 
 /// The URL of a Piko server.

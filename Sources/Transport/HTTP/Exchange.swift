@@ -39,6 +39,8 @@ struct Exchange: ~Copyable {
     var staleUpstreams = 0
     /// Whether the process of ours that holds the body back was told that it may come.
     var saidContinue = false
+    /// The deadline of a gRPC call, which may be `never`; nil for other requests.
+    var callDeadline: Instant?
     /// Whether the response ends with the upstream's connection.
     var isFramedByClose = false
     /// How long the client may still send its last request, after a response that did not say that the connection ends.

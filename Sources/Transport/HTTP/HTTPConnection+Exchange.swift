@@ -53,7 +53,8 @@ extension HTTPConnection {
     /// What becomes of the request's body.
     private func retention(_ upstream: HTTPUpstream) -> Exchange.Retention {
         if exchange.request.isDone { return .none }
-        if hasLongBody { return exchange.mayBeDeclined ? .held : .none }
+        // An HTTP/2 service may refuse any stream, so the start of a long body is kept for it too.
+        if hasLongBody, !(upstream.channel is HTTP2Channel) { return exchange.mayBeDeclined ? .held : .none }
         // A connection that was kept may be closed just as the request goes out.
         return (exchange.mayBeDeclined || upstream.mayBeStale) && !exchange.bodyWasSent ? .kept : .none
     }
@@ -289,7 +290,7 @@ extension HTTPConnection {
 
     /// What the response says when it is none: that the request may go elsewhere.
     private func refusal(_ head: borrowing Head, _ bytes: Span<UInt8>) -> UpstreamFailure? {
-        guard exchange.mayBeDeclined, (502...504).contains(head.status), let field = head.firstValue(of: .xPikoNode) else { return nil }
+        guard exchange.mayBeDeclined, (501...504).contains(head.status), let field = head.firstValue(of: .xPikoNode) else { return nil }
         if equalsIgnoringCase(bytes, field, Self.unreachedWord) { return .unreached(status: head.status) }
         if case .node = exchange.passage { return .declined }
         return nil
@@ -612,6 +613,7 @@ extension HTTPConnection {
 
     /// Watches that the bodies move, from the response's head on.
     private func scheduleProgress() {
+        if let deadline = exchange.callDeadline { return awaitCall(deadline) }
         lastProgress = context.loop.now
         takenThen = nil
         let step = progressStep
@@ -620,6 +622,7 @@ extension HTTPConnection {
 
     /// Until the response's head is due, or a body that still comes is to be judged, which is sooner.
     private func awaitHead() {
+        if let deadline = exchange.callDeadline { return awaitCall(deadline) }
         let settings = context.settings
         let judged = exchange.request.isDone || settings.readTimeout == .zero ? nil : context.loop.now + settings.readTimeout
         let due = settings.responseTimeout == .zero ? nil : lastProgress + settings.responseTimeout
@@ -637,7 +640,18 @@ extension HTTPConnection {
         return min(settings.readTimeout, settings.writeTimeout)
     }
 
+    /// A gRPC call may be silent in both directions until its deadline.
+    private func awaitCall(_ deadline: Instant) {
+        if deadline == .never { setTimer(after: .zero) } else { setTimer(at: deadline) }
+    }
+
+    private func callTimer(_ deadline: Instant) {
+        guard context.loop.now >= deadline else { return upstream?.isUnanswered == true ? upstreamLost() : awaitCall(deadline) }
+        _ = revoke(HTTPError(status: 504, reason: "upstream timeout", cause: .serviceTimeout))
+    }
+
     final func exchangeTimer() {
+        if let deadline = exchange.callDeadline { return callTimer(deadline) }
         let now = context.loop.now
         if exchange.request.isPumped, let stream = channel as? Stream { lastProgress = max(lastProgress, stream.lastPumped) }
         let settings = context.settings

@@ -13,6 +13,7 @@ extension HTTPConnection {
     ) {
         if summary.outcome == .completed { summary.outcome = outcome }
         summary.cause = cause
+        willRefuse(HTTPError(status: status, reason: message, cause: cause))
         var body = ByteBuffer()
         ErrorBody.write(message, into: &body)
         respond(
@@ -45,6 +46,7 @@ extension HTTPConnection {
 
     /// Answers a request that could not be understood, and closes.
     final func refuse(_ error: HTTPError) {
+        willRefuse(error)
         var body = ByteBuffer()
         ErrorBody.write(error.reason, into: &body)
         keepsAlive = false

@@ -146,6 +146,12 @@ open class HTTPConnection: ChannelDelegate {
     /// `takeOver` or `drop`.
     open func requestArrived() {}
 
+    /// The client speaks HTTP/2. True: the subclass has called `takeOver`. False: the client gets an error.
+    open func prefaceArrived() -> Bool { false }
+
+    /// We are about to answer with an error of our own.
+    open func willRefuse(_ error: HTTPError) {}
+
     /// What the request was sent to did not serve it, and has answered nothing. True means that the subclass routes it again, as in
     /// `requestArrived`. False: it is answered with 502.
     open func upstreamFailed(_ failure: UpstreamFailure) -> Bool { false }
@@ -207,7 +213,7 @@ open class HTTPConnection: ChannelDelegate {
 
     /// Lets go of the channel: the caller owns it, and what was read behind the head, which is appended to `leftover`.
     public final func takeOver(leftover: inout ByteBuffer) -> Channel {
-        precondition(state == .routing, "takeOver outside of routing")
+        precondition(state == .routing || state == .readingHead, "takeOver within an exchange")
         leftover.append(input.span.extracting(inputOffset..<input.count))
         channel.delegate = nil
         die()
@@ -400,12 +406,18 @@ open class HTTPConnection: ChannelDelegate {
                     return
                 }
             } catch {
-                refuse(error)
+                if !(beginsWithPreface && prefaceArrived()) { refuse(error) }
                 return
             }
             inputOffset = head.length
             beginRequest()
         }
+    }
+
+    /// Whether the connection's first bytes are those of HTTP/2.
+    private var beginsWithPreface: Bool {
+        guard summary.started.nanoseconds == 0 else { return false }
+        return input.withSpan(0..<input.count) { HTTP2Session.isPrefaceStart($0) }
     }
 
     private func block() {
@@ -428,6 +440,9 @@ open class HTTPConnection: ChannelDelegate {
         lastProgress = context.loop.now
         keepsAlive = keepsAlive && head.isPersistent
         exchange = Exchange(framing: BodyFraming.request(head), wantsUpgrade: head.upgradePresent, at: context.loop.now)
+        if head.isGRPC, context.settings.carriesGRPC {
+            exchange.callDeadline = GRPC.timeout(head, input.span).map { context.loop.now + $0 } ?? .never
+        }
         state = .routing
         timer?.cancel()
         if input.count - head.length > context.settings.pipelineBytesMax, !isReadPaused {

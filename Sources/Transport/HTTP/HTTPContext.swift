@@ -25,6 +25,8 @@ public struct HTTPSettings: Sendable {
     public var writeTimeout: Duration = .seconds(60)
     /// Whether a client that has closed its sending side is served for as long as its response takes.
     public var allowsHalfClose = true
+    /// Whether a gRPC call has its own deadline in place of the time limits above.
+    public var carriesGRPC = false
     /// The most of a request's body that is read and dropped to keep a connection after an early answer.
     public var drainBytesMax = 262_144
     /// The most that is kept of what comes behind a head that is not yet served (body, pipelined requests).

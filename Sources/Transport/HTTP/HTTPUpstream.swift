@@ -89,6 +89,7 @@ open class HTTPUpstream: ChannelDelegate {
     /// Whether the peer's kernel has acknowledged nothing of the request: then nobody has read any of it. So it is when the peer closed a
     /// kept connection just as the request went out.
     final var hasTakenNothing: Bool {
+        if let stream = channel as? HTTP2Channel { return stream.wasRefused }
         guard let acknowledged = (channel as? Stream)?.acknowledgedBytes else { return false }
         return acknowledged <= sentBefore
     }

@@ -103,7 +103,13 @@ public final class TLSChannel: Channel, SocketWatchUser {
         }
     }
 
+    /// Offers HTTP/2 in the handshake. Call it right after `init`.
+    public func offerHTTP2() { session?.offerHTTP2() }
+
     // MARK: Facts
+
+    /// Whether both sides chose HTTP/2 (ALPN).
+    public var agreedOnHTTP2: Bool { session?.agreedProtocol == "h2" }
 
     /// Whether the handshake is done and the channel lives.
     public var isSecured: Bool { phase == .open && !isClosing }

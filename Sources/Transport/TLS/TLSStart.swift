@@ -15,6 +15,8 @@ public final class TLSStart: ChannelDelegate {
     private var completion: ((_ channel: TLSChannel?, _ failure: String) -> Void)?
     /// Called once with the session, whatever came of the handshake: for people who look for a fault.
     public var inspect: ((TLSSession) -> Void)?
+    /// Whether the handshake offers HTTP/2.
+    public var offersHTTP2 = false
 
     /// Takes over the stream, on which nothing was sent or received. `name`: the server's host name or address. `completion` runs
     /// once, later, unless it is cancelled: with the channel, whose handshake is done, or nil and why there is none.
@@ -50,6 +52,7 @@ public final class TLSStart: ChannelDelegate {
             self.channel = channel
             channel.delegate = self
             channel.inspect = inspect
+            if offersHTTP2 { channel.offerHTTP2() }
             channel.secured = { [self] in
                 channel.delegate = nil
                 finish(channel, "")

@@ -12,6 +12,11 @@ public struct TLSTarget {
     package let context: TLSContext
     /// Whom the server must prove to be: the host as configured.
     package let name: String
+    /// Whether the handshake offers HTTP/2.
+    package var offersHTTP2 = false
+
+    /// The same target, with HTTP/2 on offer.
+    package var withHTTP2: TLSTarget { TLSTarget(engine: engine, context: context, name: name, offersHTTP2: true) }
 }
 
 /// One attempt to get a channel. Keeps itself alive until it is over.
@@ -101,6 +106,7 @@ package final class ChannelDial {
             start = nil
             if let channel { finish(.success(channel)) } else { finish(.failure(.insecure(failure))) }
         }
+        start?.offersHTTP2 = tls.offersHTTP2
     }
 
     private func finish(_ result: Result<Channel, DialError>) {

@@ -24,9 +24,12 @@ package enum DialError: Error, CustomStringConvertible {
     case insecure(String)
     /// There is no way through the proxy: which one, and why.
     case proxy(String)
+    /// The target does not speak the protocol: why.
+    case refused(String)
 
     package var description: String {
         switch self {
+        case .refused(let reason): reason
         case .unresolved(let text): text
         case .failed(let error): error.description
         case .timedOut: "connect: timed out"

@@ -348,9 +348,10 @@ package final class TunnelListener {
 
     private func connect() {
         var target = ConnectTarget("/piko/v1/upstream/\(endpoint)")
-        let offers =
+        var offers =
             (pool != nil ? ["\(Direct.transport)"] : []) + (service.needsClients ? ["\(Direct.preambles)"] : [])
             + (service.saysUnreached ? ["\(Direct.unreached)"] : []) + ["\(Direct.health)"] + (isHealthy ? [] : ["\(Direct.unhealthy)"])
+        if service.carriesGRPC { offers.append("\(GRPC.offer)") }
         target.fields = ["x-piko-transport: \(offers.joined(separator: ", "))"]
         // The session before was lost: the server is to use its data connections no more.
         if current == nil || hasLostWay, let credential = pool?.credential { target.fields.append("x-piko-credential: \(credential)") }

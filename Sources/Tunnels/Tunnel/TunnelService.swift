@@ -39,6 +39,8 @@ open class TunnelService {
     var needsClients: Bool { false }
     /// Whether it tells the server when it could not reach what is behind it.
     open var saysUnreached: Bool { false }
+    /// Whether it speaks HTTP/2 with gRPC services.
+    open var carriesGRPC: Bool { false }
 
     /// Whether the last connection to what is behind it could not be made.
     package private(set) final var isUnreachable = false

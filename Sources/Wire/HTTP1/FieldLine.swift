@@ -76,3 +76,15 @@ struct ListElements {
         return nil
     }
 }
+
+extension FieldLine {
+    /// Calls `body` with each field of `lines`, which were checked before and end with CRLF.
+    static func forEach(in lines: Span<UInt8>, _ body: (FieldLine) -> Void) {
+        var start: Int = 0
+        while start < lines.count {
+            let end: Int = firstIndex(of: 0x0d, in: lines, range: start..<lines.count)
+            if let field = try? FieldLine(lines, start..<end, isTolerant: true) { body(field) }
+            start = end + 2
+        }
+    }
+}

@@ -82,6 +82,8 @@ public struct Head: Sendable {
     var hasDoubtfulFraming = false
 
     // Of both.
+    /// The content type is gRPC's.
+    public internal(set) var isGRPC = false
     public internal(set) var connectionClose = false
     public internal(set) var connectionKeepAlive = false
     public internal(set) var connectionUpgrade = false
@@ -157,6 +159,7 @@ public struct Head: Sendable {
         reason = 0..<0
         isLoose = false
         hasDoubtfulFraming = false
+        isGRPC = false
         connectionClose = false
         connectionKeepAlive = false
         connectionUpgrade = false

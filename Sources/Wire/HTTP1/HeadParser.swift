@@ -206,6 +206,8 @@ public struct HeadParser: Sendable {
             head.isChunked = true
         case .connection:
             try noteConnection(bytes, field.value, into: &head)
+        case .contentType:
+            head.isGRPC = GRPC.isContentType(bytes, field.value)
         case .te:
             var elements = ListElements(field.value)
             while let element = elements.next(bytes) {

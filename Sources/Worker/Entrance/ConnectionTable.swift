@@ -49,6 +49,8 @@ final class ConnectionTable {
     /// By the place of their kind.
     var ports: [any Port] = []
     private(set) var all: [any TrackedConnection] = []
+    /// Connections that speak HTTP/2. `all` has their streams.
+    private(set) var http2: [ObjectIdentifier: HTTP2Client] = [:]
     /// Connections that became byte streams and are still open.
     private(set) var relayCount = 0
     private var shedWarning = WarningLimit()
@@ -121,15 +123,30 @@ final class ConnectionTable {
     /// Serves a connection that is counted, and whose client is known.
     private func serve(_ channel: Channel, _ arrival: Arrival, input: consuming ByteBuffer) {
         let connection = ports[arrival.listener.place].connection(arrival, over: channel, input: input)
-        connection.trackedIndex = all.count
-        all.append(connection)
+        track(connection)
         connection.start(isKept: arrival.sibling != nil)
         // The admin port answers to the end: that the node drains is read there.
         if admission.isDraining, arrival.listener != .admin { connection.finishSoon(quiet: Drain.quiet) }
         if !admission.isDraining, succession.next() != nil, !connection.isRelayed || !tunnels.keepsSessions { connection.moveSoon() }
     }
 
+    func track(_ connection: any TrackedConnection) {
+        connection.trackedIndex = all.count
+        all.append(connection)
+    }
+
+    func track(_ client: HTTP2Client) {
+        http2[ObjectIdentifier(client)] = client
+        if admission.isDraining || succession.next() != nil { client.goAway() }
+    }
+
     // MARK: Ends
+
+    func untrack(_ client: HTTP2Client) {
+        http2[ObjectIdentifier(client)] = nil
+        telemetry.connectionClosed(.proxy)
+        fell()
+    }
 
     /// The connection left its loop between two requests: it goes to a worker of the newest generation.
     func moveOn(
@@ -147,7 +164,7 @@ final class ConnectionTable {
         adopt(descriptor, Arrival(listener: listener, peer: peer, moves: moves), input: kept)
     }
 
-    /// The connection is over, moved, or, with `isOpen`, became a tunnel, which is still counted as a connection.
+    /// The connection is over, moved, or, with `isOpen`, leaves a socket that is still counted: that of a tunnel, or of HTTP/2.
     func untrack(_ connection: any TrackedConnection, isOpen: Bool = false) {
         let index = connection.trackedIndex
         guard index >= 0 else { return }

@@ -83,6 +83,7 @@ final class Retirement {
         guard !admission.isDraining, succession.next() != nil else { return }
         let keepsRelays = tunnels.keepsSessions
         for connection in connections.all where !(connection.isRelayed && keepsRelays) { connection.moveSoon() }
+        for client in connections.http2.values { client.goAway() }
         data.giveAll()
         moveSessions()
         check()
@@ -180,7 +181,7 @@ final class Retirement {
     /// Whether nothing is left that a worker has to stay for.
     private var isEmpty: Bool {
         connections.all.isEmpty && connections.relayCount == 0 && tunnels.count == 0 && tunnels.bridgeCount == 0
-            && tunnels.bridgesOut.count == 0 && data.count == 0 && entrances.isIdle && handovers.isEmpty
+            && tunnels.bridgesOut.count == 0 && data.count == 0 && entrances.isIdle && handovers.isEmpty && connections.http2.isEmpty
     }
 
     /// Whether connections that were closed have sent what was queued.

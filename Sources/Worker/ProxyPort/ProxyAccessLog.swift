@@ -39,6 +39,9 @@ struct AccessEntry {
     var duration: Duration
     /// Of the trace, or any: it decides whether the line is written.
     var number: UInt64
+    var isHTTP2 = false
+    /// Of a gRPC call.
+    var grpcStatus: Int?
 
     /// Of a TCP connection that is over: what it carried, with `early` bytes of the client before.
     mutating func end(_ outcome: RelayOutcome, early: Int, duration: Duration) {
@@ -96,7 +99,7 @@ final class ProxyAccessLog {
             settings.wants(status: summary.status, isCompleted: summary.outcome == .completed, number: entry.number)
         else { return }
         let status = summary.status == 0 ? AccessLogSettings.statusOfNone : summary.status
-        let proto: StaticString = head.minorVersion == 0 ? "HTTP/1.0" : "HTTP/1.1"
+        let proto: StaticString = entry.isHTTP2 ? "HTTP/2.0" : head.minorVersion == 0 ? "HTTP/1.0" : "HTTP/1.1"
         if settings.isCombined {
             let line = CombinedEntry(client: entry.client.ip, proto: proto, status: status, bytes: summary.responseBodyBytes)
             log.combined(
@@ -176,6 +179,7 @@ final class ProxyAccessLog {
         line.field("outcome", summary.outcome.name)
         if let reason = summary.reason { line.field("reason", reason) }
         if let cause = summary.failure { line.field("cause", cause.name) }
+        if let status = entry.grpcStatus { line.field("grpc_status", status) }
         let trace = entry.trace.id
         if !requestID.isEmpty {
             line.field("request_id", requestID)

@@ -17,7 +17,8 @@ extension ProxyConnection {
         return AccessEntry(
             client: clientAddress, endpoint: request.endpoint, token: request.permission?.identity, way: request.way, trace: trace,
             summary: summary,
-            duration: context.loop.now - summary.started, number: trace.isKnown ? trace.low : context.traceNumbers.next())
+            duration: context.loop.now - summary.started, number: trace.isKnown ? trace.low : context.traceNumbers.next(),
+            isHTTP2: http2 != nil, grpcStatus: http2?.stream.grpcStatus)
     }
 
     /// The identifier that the request brought; empty: none.

@@ -29,6 +29,8 @@ final class ProxyConnection: HTTPConnection, TrackedConnection {
     let isRelayed: Bool
     /// The sibling that it came from.
     let sibling: UInt32?
+    /// The HTTP/2 connection whose streams it serves; nil: the client speaks HTTP/1.
+    var http2: (client: HTTP2Client, stream: HTTP2Channel)?
     /// The request at hand, or the last one.
     var request = ProxyRequest()
     /// Whether a request was served here, or by a relay.
@@ -55,6 +57,17 @@ final class ProxyConnection: HTTPConnection, TrackedConnection {
             port.context, channel: channel, clientHost: arrival.peer.hostText,
             isFromOurs: isRelayed || !port.nodes.isEmpty && port.nodes.isMember(arrival.peer), input: input)
         isSecure = channel is TLSChannel || RelayMark.isSecure(moves)
+    }
+
+    override func prefaceArrived() -> Bool {
+        // Over TLS, only ALPN starts HTTP/2 (RFC 9113 section 3.3).
+        guard !isRelayed, (channel as? TLSChannel)?.agreedOnHTTP2 ?? !port.config.http2.isDisabled else { return false }
+        var early = ByteBuffer()
+        let client = HTTP2Client(port, over: takeOver(leftover: &early), peer: peer)
+        port.connections.track(client)
+        port.connections.untrack(self, isOpen: true)
+        client.start(early: early.span)
+        return true
     }
 
     // MARK: The way of a request
@@ -108,13 +121,19 @@ final class ProxyConnection: HTTPConnection, TrackedConnection {
         facts.canMove = isMovable && moves < RelayMark.movesMax && summary.attempts == 0
         facts.isUnplaced = isMovable && moves == 0 && !hasServed
         facts.becomesStream = request.isTCP || head.upgradePresent
+        let needsGRPC = head.isGRPC && withHeadBytes { Direct.names(head, $0, .xPikoTransport, GRPC.offer) }
+        let unfit = needsGRPC ? port.agents.withoutGRPC(endpoint) : []
         // Who moved here, or is relayed, came for an agent of this worker.
         request.agent = port.agents.choose(
-            endpoint, tried: request.tried, isLocal: isRelayed || moves > 0 && !hasServed && request.tried.isEmpty, affinity: affinity, isLinked: port.siblings.isLinked)
+            endpoint, tried: unfit.isEmpty ? request.tried : request.tried + unfit,
+            isLocal: isRelayed || moves > 0 && !hasServed && request.tried.isEmpty, affinity: affinity, isLinked: port.siblings.isLinked)
         if let agent = request.agent { facts.agent = agent.worker.map { .at(worker: $0, isDirect: agent.traits.contains(.direct)) } ?? .here }
         if request.agent == nil, port.agents.areUnhealthy(endpoint) {
             facts.areUnhealthy = true
             request.unreachedStatus = 503
+        } else if request.agent == nil, !unfit.isEmpty {
+            facts.areUnhealthy = true
+            if unfit.count == port.agents.agents(of: endpoint).count { request.unreachedStatus = 501 }
         }
         return facts
     }
@@ -165,8 +184,13 @@ final class ProxyConnection: HTTPConnection, TrackedConnection {
             respondError(status: 504, "upstream timeout", cause: waitsForNode ? .nodeUnreachable : .agentBusy)
         case .unreached:
             let status = request.unreachedStatus
-            let text: StaticString = status == 503 ? "no healthy upstream" : status == 504 ? "upstream timeout" : "upstream unreachable"
-            let cause: FailureCause = status == 503 ? .serviceUnhealthy : status == 504 ? .serviceTimeout : .serviceUnreachable
+            let (text, cause): (StaticString, FailureCause) =
+                switch status {
+                case 501: (FailureCause.noGRPC.text, .noGRPC)
+                case 503: ("no healthy upstream", .serviceUnhealthy)
+                case 504: ("upstream timeout", .serviceTimeout)
+                default: ("upstream unreachable", .serviceUnreachable)
+                }
             // Whoever sent the request may know others.
             if comesFromOurs {
                 respondUnreached(status: status, text, cause: cause)
@@ -324,6 +348,10 @@ final class ProxyConnection: HTTPConnection, TrackedConnection {
         responseBytes.append(bytes)
     }
 
+    override func willRefuse(_ error: HTTPError) {
+        http2?.stream.endCall(GRPCFailure(httpStatus: error.status, reason: error.reason, cause: error.cause))
+    }
+
     override func happened(_ event: HTTPEvent) {
         switch event {
         case .headRefused: if !isRelayed { port.telemetry.headRefused() }
@@ -336,6 +364,7 @@ final class ProxyConnection: HTTPConnection, TrackedConnection {
     var countedEndpoint: Endpoint? { request.isFromNode ? nil : request.endpoint }
 
     override func exchangeFinished() {
+        if summary.wasCut, let cause = summary.failure { http2?.stream.endCall(GRPCFailure(cause)) }
         stopWaiting()
         endService()
         giveBackDrawn()
@@ -363,6 +392,6 @@ final class ProxyConnection: HTTPConnection, TrackedConnection {
         stopWaiting()
         forgetNodes()
         closeRelays()
-        port.connections.untrack(self)
+        port.connections.untrack(self, isOpen: http2 != nil)
     }
 }

@@ -28,6 +28,7 @@ final class ProxyPort: Port {
     let connections: ConnectionTable
     private let supervisor: SupervisorLink
     private var clockWarning = WarningLimit()
+    var http2Warning = WarningLimit()
 
     init(
         _ context: HTTPContext, _ config: ServerConfig.Proxy, telemetry: WorkerTelemetry, admission: Admission, entrances: Entrances,
@@ -54,7 +55,8 @@ final class ProxyPort: Port {
     }
 
     func connection(_ arrival: Arrival, over channel: Channel, input: consuming ByteBuffer) -> any TrackedConnection {
-        ProxyConnection(self, arrival, channel: channel, input: input)
+        if !config.http2.isDisabled { (channel as? TLSChannel)?.offerHTTP2() }
+        return ProxyConnection(self, arrival, channel: channel, input: input)
     }
 
     /// Asks the supervisor who has tunnels of the endpoint; the connection's `goOn` follows. False: too many questions.

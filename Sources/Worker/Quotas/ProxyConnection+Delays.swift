@@ -27,7 +27,8 @@ extension ProxyConnection {
     /// Refuses the client's request.
     func refuseClient(_ error: HTTPError) {
         let now = context.loop.now
-        refusalsPaidUntil = max(refusalsPaidUntil, now) + Self.refusalTime
+        refusalsPaidUntil = max(http2?.client.refusalsPaidUntil ?? refusalsPaidUntil, now) + Self.refusalTime
+        http2?.client.refusalsPaidUntil = refusalsPaidUntil
         let pause = refusalsPaidUntil - now - Self.refusalTime * Self.promptRefusals
         // A load balancer's connection is many clients'.
         guard pause > .zero, !comesFromOurs, forwarding != .extend else { return respondError(error) }

@@ -100,6 +100,11 @@ final class AgentTable {
         return !agents.isEmpty && agents.allSatisfy { region.load($0)?.traits.contains(.unhealthy) ?? false }
     }
 
+    /// The agents that can't carry gRPC.
+    func withoutGRPC(_ endpoint: Endpoint) -> [AgentPlace] {
+        agents(of: endpoint).filter { region.load($0)?.traits.contains(.carriesGRPC) == false }
+    }
+
     /// An agent of this worker said whether its service is healthy.
     func setHealth(_ place: AgentPlace, _ endpoint: Endpoint, isGood: Bool) {
         region.setHealth(place, isGood: isGood)

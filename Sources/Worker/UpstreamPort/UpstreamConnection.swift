@@ -94,6 +94,7 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
             var traits: AgentTraits = []
             if Direct.names(head, bytes, .xPikoTransport, Direct.unreached) { traits.insert(.saysUnreached) }
             if Direct.names(head, bytes, .xPikoTransport, Direct.unhealthy) { traits.insert(.unhealthy) }
+            if Direct.names(head, bytes, .xPikoTransport, GRPC.offer) { traits.insert(.carriesGRPC) }
             return traits
         }
     }

@@ -1,0 +1,193 @@
+// An HTTP/2 stream as a channel that speaks HTTP/1.1, so that routing, retries, limits and logs are written once for both versions.
+//
+// Towards a service, a channel carries one request. From a client, it carries one stream after another, like a kept HTTP/1.1
+// connection: its user and buffers serve whichever stream takes the same slot next.
+//
+//     idle ──begin──► open ──both messages are over──► idle (from a client only)
+//                      └──close, abort, reset──► dead
+
+internal import PikoBase
+internal import PikoMemory
+public import PikoReactor
+public import PikoWire
+
+/// One slot of an HTTP/2 connection.
+public final class HTTP2Channel: Channel {
+    private enum State { case idle, open, dead }
+
+    /// Content that may wait for a window before the writer is stopped.
+    private static let waitingBytesMax: Int = 16_384
+
+    private let connection: HTTP2Connection
+    private let session: HTTP2Session
+    let slot: Int
+    private var state: State = .idle
+    private var incoming: IncomingMessage = IncomingMessage()
+    private var outgoing: OutgoingMessage
+    private var isPaused: Bool = true
+    /// Whether the user has seen `isWritable` false and waits for `channelDrained`.
+    private var owesDrained: Bool = false
+    /// Whether the user wrote something that HTTP/2 can't carry.
+    private var isBroken: Bool = false
+    /// Whether a status of ours has ended the response, so that the user's remaining bytes are dropped.
+    private var isEnded: Bool = false
+    private var lastProgress: Instant = Instant(nanoseconds: 0)
+    var isQueued: Bool = false
+    /// Whether the service has said that it didn't process the request, which may then be sent again.
+    public private(set) var wasRefused: Bool = false
+
+    init(_ connection: HTTP2Connection, slot: Int) {
+        self.connection = connection
+        self.slot = slot
+        session = connection.session
+        outgoing = OutgoingMessage(session, slot: slot, isSecure: connection.isSecure)
+    }
+
+    /// The `grpc-status` of the response to a gRPC call, once it is written.
+    public var grpcStatus: Int? { outgoing.grpcStatus }
+
+    /// Ends the response to a gRPC call with a status of ours. Does nothing to other requests.
+    public func endCall(_ failure: @autoclosure () -> GRPCFailure) {
+        guard state == .open, session.role == .server, outgoing.request.isGRPC, !outgoing.isWhole else { return }
+        outgoing.end(with: failure())
+        isEnded = true
+        connection.enqueue(self)
+    }
+
+    // MARK: Channel
+
+    private var hasRoom: Bool { !session.isCongested && outgoing.waitingBytes <= Self.waitingBytesMax }
+
+    public override var isWritable: Bool {
+        if hasRoom { return true }
+        owesDrained = true
+        return false
+    }
+
+    /// The connection itself watches a peer that doesn't read its socket.
+    public override var sendingMark: UInt64? { outgoing.waitingBytes > 0 && !session.isCongested ? outgoing.sentBytes : nil }
+
+    public override func write(_ bytes: Span<UInt8>) {
+        guard state == .open, !isBroken, !isEnded else { return }
+        do { try outgoing.write(bytes) } catch { isBroken = true }
+        lastProgress = connection.loop.now
+        connection.enqueue(self)
+        connection.flushIfFull()
+    }
+
+    public override func pauseReading() { isPaused = true }
+
+    public override func resumeReading() {
+        guard isPaused, state != .dead else { return }
+        isPaused = false
+        connection.enqueue(self)
+    }
+
+    public override func close() {
+        guard state == .open, session.role == .server, outgoing.isWhole else { return abort() }
+        // The rest of the response still goes out.
+        delegate = nil
+        connection.enqueue(self)
+    }
+
+    public override func abort() { die(session.role == .server ? .internalError : .cancel) }
+
+    // MARK: From the connection
+
+    /// A stream has taken the slot.
+    func begin() {
+        state = .open
+        isEnded = false
+        incoming.reset()
+    }
+
+    func receiveFields(isEnd: Bool) throws(HTTP2Fault) {
+        let isHead: Bool = !incoming.hasBegun
+        try incoming.receiveFields(of: session, isEnd: isEnd, answering: session.role == .client ? outgoing.request : nil)
+        if isHead, let request = incoming.request { outgoing.reset(answering: request) }
+    }
+
+    func receiveData(_ bytes: Span<UInt8>, isEnd: Bool) throws(HTTP2Fault) { try incoming.receiveData(bytes, isEnd: isEnd) }
+
+    /// Answers a request whose head is too large. The user never sees it.
+    func refuseLargeHead() {
+        outgoing.reset(answering: RequestFacts(method: .get, isGRPC: false))
+        let answer: String = "HTTP/1.1 431 \r\nContent-Length: 0\r\n\r\n"
+        write(answer.utf8Span.span)
+        fail(.protocolViolation, .noError)
+    }
+
+    /// The peer has reset the stream.
+    func receiveReset(_ code: HTTP2ErrorCode) {
+        guard session.role == .client else { return fail(.reset) }
+        wasRefused = !incoming.hasBegun && (code == .refusedStream || code == .http11Required)
+        // A whole response counts, whatever becomes of the request (RFC 9113 section 8.1).
+        guard incoming.isWhole || !wasRefused && outgoing.request.isGRPC && incoming.end(with: GRPCFailure(reset: code)) else {
+            return fail(.reset)
+        }
+        connection.enqueue(self)
+    }
+
+    /// The connection is over. A service's whole response is still delivered.
+    func connectionEnded() { if session.role == .server || !incoming.isWhole { fail(.carrierLost) } }
+
+    /// Whether it waits for a window or for the socket.
+    var isBlocked: Bool { outgoing.waitingBytes > 0 || owesDrained }
+
+    /// Sends and delivers what it can. Never runs within a call of the user.
+    func work(scratch: inout ByteBuffer) {
+        guard state == .open else { return }
+        if outgoing.waitingBytes > 0 {
+            let before: UInt64 = outgoing.sentBytes
+            outgoing.flush()
+            if outgoing.sentBytes != before { lastProgress = connection.loop.now }
+            connection.flushIfFull()
+        }
+        if owesDrained, hasRoom {
+            owesDrained = false
+            delegate?.channelDrained(self)
+        }
+        deliver(&scratch)
+        guard state == .open else { return }
+        if isBroken { return fail(.protocolViolation, .internalError) }
+        guard session.role == .server, outgoing.isSent else { return }
+        guard incoming.isTaken, delegate != nil else { return fail(.reset, .noError) }
+        state = .idle
+        connection.release(slot, .noError)
+    }
+
+    private func deliver(_ scratch: inout ByteBuffer) {
+        while state == .open, !isPaused, !incoming.isTaken, let delegate {
+            scratch.removeAll()
+            let content: Int = incoming.take(into: &scratch)
+            if scratch.isEmpty { return }
+            var bytes: MutableSpan<UInt8> = scratch.mutableSpan
+            delegate.channel(self, received: &bytes)
+            if state == .open { session.consumed(slot, count: content, keepsUp: !isPaused) }
+        }
+    }
+
+    /// Ends a channel that has been idle for `idleTime`, or whose finished response the client has not read for `writeTime`.
+    func sweep(idleTime: Duration, writeTime: Duration) {
+        let quiet: Duration = connection.loop.now - lastProgress
+        if state == .idle, quiet >= idleTime { return fail(.carrierLost) }
+        guard writeTime > .zero, quiet >= writeTime, outgoing.isWhole, sendingMark != nil, !outgoing.request.isGRPC else { return }
+        session.faulted(.beyond(.time, "the response was not read in time"))
+        fail(.reset)
+    }
+
+    /// Ends the channel and tells the user.
+    func fail(_ error: ChannelError, _ code: HTTP2ErrorCode = .cancel) {
+        let user: ChannelDelegate? = delegate
+        die(code)
+        user?.channelFailed(self, error: error)
+    }
+
+    private func die(_ code: HTTP2ErrorCode) {
+        guard state != .dead else { return }
+        if state == .open { connection.release(slot, code) }
+        state = .dead
+        delegate = nil
+        connection.remove(self)
+    }
+}

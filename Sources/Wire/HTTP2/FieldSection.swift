@@ -1,0 +1,148 @@
+// Checks an HTTP/2 field section (RFC 9113 sections 8.2 and 8.3) and writes it as HTTP/1.1 lines.
+//
+// These checks guarantee that each field becomes exactly one line, and that no line frames the message. The HTTP/1.1 parser then
+// applies the same rules as to any other message.
+
+internal import PikoBase
+internal import PikoMemory
+
+/// The facts of one header or trailer section.
+struct FieldSection {
+    enum Kind { case request, response, trailers }
+
+    private let kind: Kind
+    private var method: Range<Int>?
+    private var scheme: Range<Int>?
+    private var authority: Range<Int>?
+    private var path: Range<Int>?
+    private var statusText: Range<Int>?
+    private(set) var requestMethod: Method = .other
+    private(set) var status: Int = 0
+    private(set) var contentLength: UInt64?
+    private(set) var isGRPC: Bool = false
+    private(set) var announcesTrailers: Bool = false
+
+    /// Writes the start line and the fields, without Content-Length and without the empty line.
+    init(_ list: borrowing FieldList, _ kind: Kind, into text: inout ByteBuffer) throws(HTTP2Fault) {
+        self.kind = kind
+        guard !list.isTooLarge else { throw .beyond(.headerList, "header list too large") }
+        let bytes: Span<UInt8> = list.bytes.span
+        var first: Int = 0
+        for (name, value) in list.fields {
+            guard !name.isEmpty, bytes[name.lowerBound] == UInt8(ascii: ":") else { break }
+            try notePseudo(bytes, name, value)
+            first += 1
+        }
+        if kind == .request { try writeRequestLine(bytes, into: &text) }
+        if kind == .response { try writeStatusLine(bytes, into: &text) }
+        var hasCookies: Bool = false
+        for (name, value) in list.fields[first...] {
+            try check(bytes, name, value)
+            let known: KnownHeader = KnownHeader(bytes, name)
+            if known == .cookie {
+                hasCookies = true
+            } else if try keeps(known, bytes, value) {
+                text.append(bytes.extracting(name))
+                text.append(": ")
+                text.append(bytes.extracting(value))
+                text.append("\r\n")
+            }
+        }
+        if hasCookies { Self.writeCookies(list, into: &text) }
+    }
+
+    private mutating func notePseudo(_ bytes: Span<UInt8>, _ name: Range<Int>, _ value: Range<Int>) throws(HTTP2Fault) {
+        func set(_ place: inout Range<Int>?) throws(HTTP2Fault) {
+            guard place == nil, !value.isEmpty else { throw .invalid("repeated or empty pseudo-header") }
+            place = value
+        }
+        for index in value where bytes[index] <= 0x20 { throw .invalid("invalid character in a pseudo-header") }
+        switch kind {
+        case .request where equals(bytes, name, ":method"): try set(&method)
+        case .request where equals(bytes, name, ":scheme"): try set(&scheme)
+        case .request where equals(bytes, name, ":authority"): try set(&authority)
+        case .request where equals(bytes, name, ":path"): try set(&path)
+        case .response where equals(bytes, name, ":status"): try set(&statusText)
+        case .request, .response, .trailers: throw .invalid("unknown pseudo-header")
+        }
+    }
+
+    private mutating func writeRequestLine(_ bytes: Span<UInt8>, into text: inout ByteBuffer) throws(HTTP2Fault) {
+        guard let method, CharacterClass.isToken(bytes, method) else { throw .invalid("missing or invalid :method") }
+        requestMethod = Method(bytes, method)
+        text.append(bytes.extracting(method))
+        text.append(" ")
+        text.append(bytes.extracting(try target(bytes)))
+        text.append(" HTTP/1.1\r\n")
+        guard let authority else { return }
+        text.append("Host: ")
+        text.append(bytes.extracting(authority))
+        text.append("\r\n")
+    }
+
+    private func target(_ bytes: Span<UInt8>) throws(HTTP2Fault) -> Range<Int> {
+        if requestMethod == .connect {
+            guard let authority, scheme == nil, path == nil else { throw .invalid("wrong pseudo-headers for CONNECT") }
+            return authority
+        }
+        guard let scheme, equalsIgnoringCase(bytes, scheme, "http") || equalsIgnoringCase(bytes, scheme, "https") else {
+            throw .invalid("missing or invalid :scheme")
+        }
+        guard let path, bytes[path.lowerBound] == UInt8(ascii: "/") || equals(bytes, path, "*") else {
+            throw .invalid("missing or invalid :path")
+        }
+        return path
+    }
+
+    private mutating func writeStatusLine(_ bytes: Span<UInt8>, into text: inout ByteBuffer) throws(HTTP2Fault) {
+        guard let statusText, statusText.count == 3, let number = try? BodyFraming.parseLength(bytes, statusText), number >= 100,
+            number != 101
+        else { throw .invalid("missing or invalid :status") }
+        status = Int(number)
+        text.append("HTTP/1.1 ")
+        text.appendDecimal(number)
+        text.append(" ")
+        text.append(HeadWriter.reasonPhrase(status))
+        text.append("\r\n")
+    }
+
+    private func check(_ bytes: Span<UInt8>, _ name: Range<Int>, _ value: Range<Int>) throws(HTTP2Fault) {
+        guard CharacterClass.isToken(bytes, name) else { throw .invalid("invalid field name") }
+        for index in name where (0x41...0x5a).contains(bytes[index]) { throw .invalid("field name in upper case") }
+        guard firstControl(in: bytes, range: value) == value.upperBound else { throw .invalid("control character in a field value") }
+        // Services do send such values, for example in grpc-message.
+        if kind == .request, CharacterClass.trim(bytes, value) != value { throw .invalid("white space around a field value") }
+    }
+
+    /// Notes what a field says, and decides whether it becomes a line.
+    private mutating func keeps(_ known: KnownHeader, _ bytes: Span<UInt8>, _ value: Range<Int>) throws(HTTP2Fault) -> Bool {
+        switch known {
+        case .connection, .keepAlive, .proxyConnection, .transferEncoding, .upgrade: throw .invalid("connection-specific field")
+        case .te: guard equalsIgnoringCase(bytes, value, "trailers") else { throw .invalid("TE other than trailers") }
+        case .contentLength:
+            guard contentLength == nil, let length = try? BodyFraming.parseLength(bytes, value) else {
+                throw .invalid("invalid content-length")
+            }
+            contentLength = length
+            return false
+        // A host that differs from :authority makes a second Host line, which gets 400.
+        case .host: if let authority, equalIgnoringCase(bytes, authority, value) { return false }
+        case .contentType: isGRPC = GRPC.isContentType(bytes, value)
+        case .trailer: announcesTrailers = true
+        default: break
+        }
+        return true
+    }
+
+    /// HTTP/1.1 has one Cookie line (RFC 9113 section 8.2.3).
+    private static func writeCookies(_ list: borrowing FieldList, into text: inout ByteBuffer) {
+        let bytes: Span<UInt8> = list.bytes.span
+        var separator: StaticString = "cookie: "
+        for (name, value) in list.fields where equals(bytes, name, "cookie") {
+            text.append(separator)
+            text.append(bytes.extracting(value))
+            separator = "; "
+        }
+        text.append("\r\n")
+    }
+}
