@@ -379,3 +379,15 @@ def test_servers_that_do_not_know_of_health(python_server, real_agent, endpoint)
     with holder:
         agent = real_agent(python_server().upstream_address, "http", endpoint, f"127.0.0.1:{port}", "--health.enabled")
         agent.wait_log("the server does not know of health checks")
+
+
+@pytest.mark.parametrize("flags", [[], ["--health.enabled"]], ids=["unreachable", "unhealthy"])
+def test_an_agent_that_comes_later_at_another_node_takes_over(clusters, peers, real_agent, service, endpoint, host, flags):
+    near, far = clusters.start(2)
+    down, up = service(), service()
+    peers.call(down.stop())
+    real_agent(near.upstream, "http", endpoint, down.port, *flags)
+    with http1.Connection(near.proxy) as client:
+        assert client.request(host=host).status in (502, 503)
+        real_agent(far.upstream, "http", endpoint, up.port)
+        wait_until(lambda: client.request(host=host).status == 200, 20 * SLOW, "the other node's agent", every=0.1)

@@ -294,6 +294,7 @@ import Testing
                 $0.isDirect = chance(50)
                 if agentsLeft > 0 { $0.agent = chance(50) ? .here : .at(worker: 2, isDirect: $0.isDirect) }
                 $0.areUnhealthy = agentsLeft == 0 && chance(5)
+                $0.isInCluster = true
             }
         }
 

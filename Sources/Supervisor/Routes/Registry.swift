@@ -108,8 +108,8 @@ final class Registry {
         let remote = routes.remote.lookup(endpoint)
         let isServed = !remote.isEmpty || entries.contains { $0.tunnels > 0 }
         let lost = isServed ? nil : routes.lostFor(endpoint, now: loop.now)
-        // With a session here, what other nodes have does not matter; of an endpoint that nobody has nothing is kept.
-        if entries.allSatisfy({ $0.tunnels == 0 }), !entries.isEmpty || !remote.isEmpty || lost != nil {
+        // Other nodes matter even with a session here: they take what its agent can't serve. Unknown endpoints are not cached.
+        if !entries.isEmpty || !remote.isEmpty || lost != nil {
             routes.remote.noteAsked(endpoint)
         }
         let milliseconds = lost.map { UInt32(clamping: $0.clampedNanoseconds / 1_000_000) }

@@ -113,8 +113,9 @@ final class ProxyConnection: HTTPConnection, TrackedConnection {
         var facts = port.routes.facts(endpoint)
         facts.now = context.loop.now
         facts.reconnectWait = port.config.reconnectWait
+        facts.isInCluster = !port.nodes.isEmpty
         // When this node ends, the agent comes back at another, if there is one.
-        facts.isStaying = !port.admission.isDraining || !port.nodes.isEmpty
+        facts.isStaying = !port.admission.isDraining || facts.isInCluster
         facts.hasBody = hasBodyToSend
         // A sibling that gets the client itself would search for the endpoint's name as well, and an older one would not find it.
         let isMovable = canMove && !request.naming.isRenamed
@@ -148,8 +149,8 @@ final class ProxyConnection: HTTPConnection, TrackedConnection {
         switch decision {
         case .stay: break
         case .serveHere:
-            // Where else it is served must be known before it can be shared out.
-            if !hasServed, moves == 0, endpoint.route == nil { port.ask(endpoint, for: nil) }
+            // Where else it is served must be known before it can be shared out, or fail over to another node.
+            if endpoint.route == nil, !hasServed && moves == 0 || !port.nodes.isEmpty { port.ask(endpoint, for: nil) }
             serveHere(endpoint)
         case .ask:
             limitRouting()

@@ -93,8 +93,10 @@ struct RouteFacts: Sendable {
     var now = Instant(nanoseconds: 0)
     /// The agent that the request is for; nil: there are no several to choose from, or it was at all of them.
     var agent: AgentSite?
-    /// Whether there are agents, and all of them say that their service is not healthy.
+    /// Whether there are agents, and none can serve the request: their service is not healthy, or they can't carry gRPC.
     var areUnhealthy = false
+    /// Whether the cluster has other nodes.
+    var isInCluster = false
     /// Agents' sessions at this worker, and those whose agents open no data connections.
     var tunnels = 0
     var plainTunnels = 0
@@ -303,6 +305,7 @@ struct RouteMachine: Sendable {
         let isServed = !avoidsOwn && stoppedAt == nil && (facts.tunnels > 0 || facts.hasIdleData)
         let isLastResort = facts.isServedHere && stoppedAt == nil
         if facts.areUnhealthy {
+            if facts.isInCluster, facts.workers == nil, !isAnswered { return .ask }
             wasUnreached = true
             return afterUnreached(facts)
         }

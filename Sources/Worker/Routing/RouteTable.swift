@@ -305,7 +305,10 @@ final class RouteTable {
     func changed(_ name: String) {
         if hasSearched { for question in NameSearch.questions(about: name) { known(question)?.route = nil } }
         guard let endpoint = known(name) else { return }
+        // Requests that are served here don't wait for the next answer, and may need these nodes meanwhile.
+        let remote = endpoint.tunnels.isEmpty ? [] : endpoint.remote
         endpoint.route = nil
+        endpoint.remote = remote
         endpoint.agentMayBeBack()
     }
 
