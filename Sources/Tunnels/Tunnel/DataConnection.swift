@@ -61,8 +61,11 @@ final class DataConnection: ChannelDelegate, StreamOwner {
     /// Ends at once.
     func abort() {
         guard case .over = state else {
-            over()
+            // Tell the stream's user, as a session does. Otherwise its connection to the service would stay open.
+            let user: ChannelDelegate? = channel.delegate
             channel.abort()
+            user?.channelFailed(channel, error: .reset)
+            over()
             return
         }
     }
