@@ -50,11 +50,14 @@ func gossipLibrary(_ name: String, _ dependencies: [String], path: String? = nil
 /// with the runtime's shared libraries. `script/build-edge` asks for a program that has everything in it, OpenSSL and libc as well.
 let releaseLinking = Context.environment["PIKO_STATIC"] == "1" ? "-static-executable" : "-static-stdlib"
 
+/// Keeps the agent small, because it also runs on small devices.
+let agentLinking: [String] = ["-Xlinker", "--version-script=\(Context.packageDirectory)/Sources/agent-symbols.map"]
+
 /// A program: its target is imported by its tests with `@testable`.
-func program(_ name: String, _ dependencies: [String]) -> Target {
+func program(_ name: String, _ dependencies: [String], linking: [String] = []) -> Target {
     .executableTarget(
         name: name, dependencies: modules(dependencies), swiftSettings: swiftSettings,
-        linkerSettings: [.unsafeFlags([releaseLinking], .when(configuration: .release))])
+        linkerSettings: [.unsafeFlags([releaseLinking] + linking, .when(configuration: .release))])
 }
 
 /// The tests of one module.
@@ -65,6 +68,7 @@ func tests(_ name: String, _ dependencies: [String], exclude: [String] = []) -> 
 let package = Package(
     name: "piko",
     products: [
+        .library(name: "Piko", targets: ["Piko"]),
         .executable(name: "piko", targets: ["CLI"]),
         .executable(name: "piko-supervisor", targets: ["Supervisor"]),
         .executable(name: "piko-worker", targets: ["Worker"]),
@@ -113,10 +117,11 @@ let package = Package(
         library("Transport", ["Reactor", "Wire", "Crypto", "Telemetry", "Base", "Memory"]),
         library("Tunnels", ["Transport", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"]),
 
-        // Layer 4: programs.
+        // Layer 4: the library for applications, and the programs.
+        library("Piko", ["Tunnels", "Transport", "Reactor", "Config", "Telemetry", "Memory", "Base"]),
         program("Supervisor", ["Reactor", "Gossip", "Authentication", "Crypto", "Control", "Config", "Telemetry", "Memory", "Base"]),
         program("Worker", ["CAssets", "Transport", "Reactor", "Wire", "Control", "Authentication", "Crypto", "Config", "Telemetry", "Memory", "Base"]),
-        program("Agent", ["CAssets", "Tunnels", "Transport", "Authentication", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"]),
+        program("Agent", ["CAssets", "Tunnels", "Transport", "Authentication", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"], linking: agentLinking),
         program("CLI", ["Transport", "Authentication", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"]),
         program("DemoService", ["Reactor", "Wire", "Memory", "Base"]),
 
@@ -145,6 +150,8 @@ let package = Package(
             "WorkerTests",
             ["Worker", "Transport", "Reactor", "Wire", "Control", "Authentication", "Crypto", "Config", "Telemetry", "TestKit", "Memory", "Base"]),
         tests("AgentTests", ["Agent", "Tunnels", "Transport", "Reactor", "Wire", "Config", "Telemetry", "TestKit", "Memory", "Base"]),
+        .systemLibrary(name: "CMalloc", path: "Tests/CMalloc"),
+        .executableTarget(name: "PikoLibraryDriver", dependencies: ["Piko", "CMalloc"], path: "Tests/LibraryDriver", swiftSettings: testSettings),
         tests("DemoServiceTests", ["DemoService", "Reactor", "Memory", "Base"]),
         tests("TidyTests", []),
     ],

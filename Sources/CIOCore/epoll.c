@@ -163,7 +163,8 @@ static void stream_receive(cio_loop *loop, struct slot *slot) {
             return;
         }
         size_t room;
-        uint8_t *bytes = receive_area_room(&loop->area, RECEIVE_LEAST, RECEIVE_MOST, &room);
+        size_t most = loop->receive_buffer_bytes > RECEIVE_MOST ? loop->receive_buffer_bytes : RECEIVE_MOST;
+        uint8_t *bytes = receive_area_room(&loop->area, RECEIVE_LEAST, most, &room);
         if (bytes == NULL) return;
         ssize_t length;
         do length = recv(slot->descriptor, bytes, room, MSG_DONTWAIT);

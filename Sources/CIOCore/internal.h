@@ -280,6 +280,7 @@ struct cio_loop {
     uint32_t descriptors_used;
     uint64_t output_bytes_max;
 
+    size_t receive_buffer_bytes;
     int wake_descriptor; /* eventfd */
     struct resolver *resolver;
     struct resolve_result *results; /* given to the caller in the last turn */

@@ -10,6 +10,7 @@
 #include <fcntl.h>
 #include <linux/close_range.h>
 #include <linux/sched.h>
+#include <pthread.h>
 #include <signal.h>
 #include <string.h>
 #include <sys/prctl.h>
@@ -241,7 +242,28 @@ bool cio_process_has_terminal(void) {
     return terminal >= 0;
 }
 
+static _Thread_local bool is_guest_thread;
+
+int cio_guest_thread_start(void *(*run)(void *), void *argument) {
+    static const int faults[] = {SIGSEGV, SIGBUS, SIGILL, SIGFPE, SIGTRAP, SIGSYS, SIGABRT};
+    sigset_t blocked, before;
+    sigfillset(&blocked);
+    for (size_t index = 0; index < sizeof faults / sizeof *faults; index++) sigdelset(&blocked, faults[index]);
+    pthread_sigmask(SIG_SETMASK, &blocked, &before);
+    pthread_t thread;
+    int error = pthread_create(&thread, NULL, run, argument);
+    pthread_sigmask(SIG_SETMASK, &before, NULL);
+    if (error == 0) pthread_detach(thread);
+    return -error;
+}
+
+void cio_guest_thread_enter(void) {
+    is_guest_thread = true;
+    (void)pthread_setname_np(pthread_self(), "piko-loop");
+}
+
 void cio_signal_ignore_pipe(void) {
+    if (is_guest_thread) return;
     struct sigaction ignore = {.sa_handler = SIG_IGN};
     (void)sigaction(SIGPIPE, &ignore, NULL);
 }

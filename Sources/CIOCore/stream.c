@@ -97,6 +97,17 @@ ssize_t cio_stream_write(cio_loop *loop, cio_handle handle, const void *bytes, s
     return output_append(loop, slot, bytes, length);
 }
 
+ssize_t cio_stream_send(cio_loop *loop, cio_handle handle, const void *bytes, size_t length) {
+    const uint32_t busy = SLOT_FINISHING | SLOT_DETACHING | SLOT_WRITE_BROKEN | SLOT_FAILED | SLOT_CONNECTING;
+    struct slot *slot = slot_find(loop, handle, SLOT_STREAM);
+    if (slot == NULL || (slot->flags & busy) != 0 || slot->output.pending > 0 || slot->output.pump_to != 0) return 0;
+    ssize_t sent = send(slot->descriptor, bytes, length, MSG_NOSIGNAL | MSG_DONTWAIT);
+    loop->counters.system_calls++;
+    if (sent < 0) return errno == EAGAIN || errno == EINTR ? 0 : -errno;
+    slot->output.totals.sent += (size_t)sent;
+    return sent;
+}
+
 size_t cio_stream_pending(const cio_loop *loop, cio_handle handle) {
     const struct slot *slot = slot_find(loop, handle, SLOT_STREAM);
     return slot == NULL ? 0 : slot->output.pending + pump_underway(loop, slot);

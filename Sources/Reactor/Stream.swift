@@ -133,6 +133,13 @@ public final class Stream: Channel {
 
     // MARK: - Sockets only
 
+    /// Sends without copying if nothing is queued, and returns how many bytes the kernel took. nil means that the connection is
+    /// broken, even if `channelEnded` follows.
+    package func sendNow(_ bytes: Span<UInt8>) -> Int? {
+        let sent: Int = unsafe bytes.withUnsafeBufferPointer { unsafe cio_stream_send(loop.core, handle, $0.baseAddress, $0.count) }
+        return sent < 0 ? nil : sent
+    }
+
     /// Whether the stream is neither closed, failed nor detached.
     public var isAlive: Bool { handle != 0 }
 

@@ -46,10 +46,13 @@ package final class TunnelContext {
         }
     }
 
+    /// Whether closed connections are still sending, or waiting for their peers to close.
+    package var isLingering: Bool { loop.counters.handlesLingering > 0 || secure.counters.closing > 0 }
+
     /// Runs the stopped loop until closed connections have sent their queued bytes, for `limit` at most.
     package func sendRest(within limit: Duration) {
         let deadline: Instant = SystemClock.now + limit
-        while loop.counters.handlesLingering > 0 || secure.counters.closing > 0, SystemClock.now < deadline {
+        while isLingering, SystemClock.now < deadline {
             loop.runTurn(until: min(deadline, SystemClock.now + .milliseconds(10)))
         }
     }

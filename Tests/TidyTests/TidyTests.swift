@@ -57,6 +57,7 @@ enum Tree {
         "Authentication": ["Crypto", "Telemetry", "Memory", "Base"],
         "Transport": ["Reactor", "Wire", "Crypto", "Telemetry", "Base", "Memory"],
         "Tunnels": ["Transport", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"],
+        "Piko": ["Tunnels", "Transport", "Reactor", "Config", "Telemetry", "Memory", "Base"],
         "Supervisor": ["Reactor", "Gossip", "Authentication", "Crypto", "Control", "Config", "Telemetry", "Memory", "Base"],
         "Worker": ["CAssets", "Transport", "Reactor", "Wire", "Control", "Authentication", "Crypto", "Config", "Telemetry", "Memory", "Base"],
         "Agent": ["CAssets", "Tunnels", "Transport", "Authentication", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"],
@@ -69,12 +70,14 @@ enum Tree {
     static let systemImports: [String: Set<String>] = [
         "Memory": ["Synchronization"],
         "Reactor": ["Glibc", "Synchronization"],
-        "Tunnels": ["Glibc"],
+        "Tunnels": ["Glibc"], "Piko": ["Glibc", "Synchronization"],
         "Supervisor": ["Glibc"], "Worker": ["Glibc"], "Agent": ["Glibc"], "CLI": ["Glibc"], "DemoService": ["Glibc"],
     ]
 
     /// Modules in which unsafe constructs may be marked and used.
     static let unsafeModules: Set<String> = ["Memory", "Reactor", "Crypto"]
+    /// Swift's executor protocols can't be implemented without them.
+    static let executor: String = "Sources/Piko/Loop/LoopExecutor.swift"
 
     @Test(arguments: Tree.swift.filter { $0.path.hasPrefix("Sources/") })
     func importsPointOneWay(_ file: SourceFile) throws {
@@ -92,7 +95,7 @@ enum Tree {
         }
     }
 
-    @Test(arguments: Tree.swift.filter { $0.path.hasPrefix("Sources/") && !unsafeModules.contains($0.module) })
+    @Test(arguments: Tree.swift.filter { $0.path.hasPrefix("Sources/") && !unsafeModules.contains($0.module) && $0.path != executor })
     func unsafeCodeStaysWhereItBelongs(_ file: SourceFile) {
         for (index, line) in file.lines.enumerated() where !line.drop(while: \.isWhitespace).hasPrefix("//") {
             for word in ["unsafe ", "@unsafe", "@safe", "UnsafeMutable", "UnsafePointer", "UnsafeRaw", "UnsafeBuffer", "nonisolated(unsafe)"]

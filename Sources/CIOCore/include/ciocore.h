@@ -138,6 +138,10 @@ int cio_stream_connect(cio_loop *loop, const struct sockaddr *address, socklen_t
 /* Switches reading on or off. Bytes that the kernel had already delivered when it was switched off still come as DATA. */
 void cio_stream_read(cio_loop *loop, cio_handle handle, bool on);
 
+/* Sends at once, without the queue's copy, if nothing is queued. Returns the bytes that the kernel took, which may be 0, or
+ * -errno. The kernel reports an error only once, so an END after it is not an orderly end. */
+ssize_t cio_stream_send(cio_loop *loop, cio_handle handle, const void *bytes, size_t length);
+
 /* Queues a copy of the bytes; they are sent at the end of the turn, gathered. Returns the bytes now pending, or -EPIPE
  * after finish, -EBADF for a dead handle, -ENOBUFS at output_bytes_max (nothing queued then). */
 ssize_t cio_stream_write(cio_loop *loop, cio_handle handle, const void *bytes, size_t length);
@@ -342,7 +346,11 @@ int cio_signal_read_from(int descriptor, pid_t *sender, bool *from_kernel);
 bool cio_signal_ignores_hangup(void);
 /* Whether this process has a controlling terminal. */
 bool cio_process_has_terminal(void);
-/* Ignores SIGPIPE. */
+/* Starts a detached thread for a loop inside another application. It blocks every signal except faults. 0 or -errno. */
+int cio_guest_thread_start(void *(*run)(void *), void *argument);
+/* The first call of such a thread. */
+void cio_guest_thread_enter(void);
+/* Ignores SIGPIPE in the whole process. Does nothing on a guest thread, which blocks the signal instead. */
 void cio_signal_ignore_pipe(void);
 /* A sealed-size memfd of `size` zero bytes (size 0: growable); CLOEXEC. */
 int cio_memory_create(const char *name, size_t size);

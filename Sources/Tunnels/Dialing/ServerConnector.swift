@@ -26,7 +26,7 @@ package struct ConnectTarget {
     /// Whether the server is shown the token.
     var showsToken = true
     /// The time for the attempt, if it is to have less than the connector gives it.
-    var timeMax: Duration?
+    package var timeMax: Duration?
 
     package init(_ path: String) { self.path = path }
 
@@ -41,6 +41,8 @@ package struct ConnectTarget {
 /// A connection to the server after the upgrade.
 package struct ServerConnection {
     package let upgraded: Upgraded
+    /// The TCP or TLS connection below the carrier.
+    package let socket: Channel
     /// The other end as the socket has it: the server or the proxy.
     package let peer: SocketAddress?
     /// The address that it came from.
@@ -259,15 +261,15 @@ package final class ConnectAttempt {
             upgrade = UpgradeClient(
                 connector.loop, over: channel, isConnected: true, early: early, request: request,
                 timeout: deadline - connector.loop.now
-            ) { [self] result in upgraded(result, peer: peer, local: local) }
+            ) { [self] result in upgraded(result, over: channel, peer: peer, local: local) }
         }
     }
 
-    private func upgraded(_ result: Result<Upgraded, UpgradeFailure>, peer: SocketAddress?, local: SocketAddress?) {
+    private func upgraded(_ result: Result<Upgraded, UpgradeFailure>, over socket: Channel, peer: SocketAddress?, local: SocketAddress?) {
         upgrade = nil
         switch result {
         case .success(let upgraded):
-            finish(.success(ServerConnection(upgraded: upgraded, peer: peer, local: local, proxy: proxy)))
+            finish(.success(ServerConnection(upgraded: upgraded, socket: socket, peer: peer, local: local, proxy: proxy)))
         case .failure(let failure):
             // A server or a load balancer may just have ended it for having waited too long; some say so by 408.
             if isReady, failure.status == nil || failure.status == 408, connector.loop.now < deadline { return startAnew() }

@@ -13,3 +13,10 @@ package enum TunnelEvent {
     /// The connection ended, and the tunnel will reconnect.
     case lost(server: String, reason: String)
 }
+
+extension ConnectError {
+    var failure: ListenerMachine.ConnectFailure { status.map { .refused(status: $0) } ?? .unreachable }
+
+    /// Whether another attempt may succeed without a change of configuration.
+    package var isTransient: Bool { failure.isTransient }
+}

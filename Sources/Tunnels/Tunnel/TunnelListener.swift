@@ -71,7 +71,7 @@ package final class TunnelListener {
     /// Attempts since the last session.
     private var attempts = 0
     /// How long each of several servers has to answer before the next one is asked.
-    private static let firstTimeMax = Duration.seconds(5)
+    package static let firstTimeMax = Duration.seconds(5)
     /// Whether an attempt to connect has come to an end, good or bad.
     package private(set) var hasTried = false
 
@@ -278,7 +278,7 @@ package final class TunnelListener {
     private func connectFailed(_ error: ConnectError) {
         attempt = nil
         gauge.metrics?.tried(succeeded: false)
-        let failure: ListenerMachine.ConnectFailure = error.status.map { .refused(status: $0) } ?? .unreachable
+        let failure: ListenerMachine.ConnectFailure = error.failure
         if !failure.isTransient { refusals += 1 }
         // The long wait after a refusal is for when all have refused.
         let waitsLong = failure.isTransient || refusals % serverCount == 0
@@ -395,7 +395,7 @@ package final class TunnelListener {
         finished()
     }
 
-    private static func text(_ error: ChannelError?) -> String {
+    package static func text(_ error: ChannelError?) -> String {
         switch error {
         case nil: "closed"
         case .system(let code): SystemError(code: code, call: "receive").description

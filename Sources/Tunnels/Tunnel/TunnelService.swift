@@ -36,7 +36,7 @@ open class TunnelService {
     package init() {}
 
     /// Whether every stream is to begin with who its client is, and whether the server asks for the service.
-    var needsClients: Bool { false }
+    open var needsClients: Bool { false }
     /// Whether it tells the server when it could not reach what is behind it.
     open var saysUnreached: Bool { false }
     /// Whether it speaks HTTP/2 with gRPC services.
