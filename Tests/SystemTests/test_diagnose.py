@@ -70,7 +70,7 @@ def guarded(certificates):  # noqa: F811
 
 # ---- The agent ----
 
-@pytest.mark.parametrize("transport, found", [("auto", "direct: at most"), ("mux", "mux: connect.transport")])
+@pytest.mark.parametrize("transport, found", [("auto", "direct: at most"), ("mux", "mux: set by connect.transport")])
 def test_agent_and_all_is_well(plain, service, endpoint, transport, found):
     recorder = agents.Recorder()
     result = agent(plain, endpoint, service(recorder).port, "--connect.transport", transport)

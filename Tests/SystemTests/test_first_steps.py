@@ -23,7 +23,7 @@ def test_open_ports_are_named(new_node):
     assert not new_node().logged("ports are open")
 
 
-def test_two_services_with_one_name(program, tmp_path, node, endpoint):
+def test_two_services_with_one_name(node, program, tmp_path, endpoint):
     path = tmp_path / "agent.yaml"
     path.write_text(f"connect: {{url: '{node.upstream_url}'}}\nlisteners:\n- {{endpoint_id: {endpoint}, addr: 1}}\n- {{endpoint_id: {endpoint}, addr: 2}}\n"
                     f"- {{endpoint_id: {endpoint}-other, addr: 1}}\n")
