@@ -123,7 +123,7 @@ public enum Hints {
         Row(words: ["status 400"], hint: "this may be the port for clients (8000) instead of the upstream port (8001), or a TLS port: try https://"),
         Row(words: ["status 502"], hint: "this may be the port for clients (8000) instead of the upstream port (8001), or a load balancer can't reach any server"),
         Row(words: ["status 429"], hint: "a limit of the token (piko.limits) or of the server is reached; the agent tries again"),
-        Row(words: ["status 503"], hint: "the server is draining or has reached upstream.limits.max_tunnels; the agent tries again"),
+        Row(words: ["status 503"], hint: "the server accepts no agents while it drains or is at upstream.limits.max_tunnels; the agent tries again"),
         Row(
             words: ["not that of a WebSocket"],
             hint: "a proxy blocks the upgrade; it must forward the Connection and Upgrade headers for /piko/v1/"),

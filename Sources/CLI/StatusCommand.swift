@@ -106,7 +106,7 @@ enum StatusCommand {
         }
         let isNew = [ClusterEndpoints.path, ClusterFailures.path, "/status/usage"].contains(path)
         let orOld = isNew ? ", or its version is too old for this command" : ""
-        return CommandFailure("status 404: no node \"\(node)\" in this cluster\(orOld); list them: piko server status cluster nodes")
+        return CommandFailure("status 404: no such node \"\(node)\" in this cluster\(orOld); list them: piko server status cluster nodes")
     }
 
     static func get(_ path: String, _ config: StatusConfig) throws(CommandFailure) -> JSONValue {

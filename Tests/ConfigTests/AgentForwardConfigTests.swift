@@ -103,7 +103,7 @@ import Testing
         ("agent start", "listeners:\n  - endpoint_id: a\n", "file.yaml:2:5: listeners.0.addr is missing"),
         ("agent start", "listeners:\n  -\n", "file.yaml:2:4: listeners.0.endpoint_id is missing"),
         ("agent start", "listeners:\n  - endpoint_id:\n    addr: 1\n", "file.yaml:2:17: listeners.0.endpoint_id: a value is missing"),
-        ("agent start", "listeners:\n  - a\n", "file.yaml:2:5: listeners.0 holds keys (\"key: value\"), not \"a\""),
+        ("agent start", "listeners:\n  - a\n", "file.yaml:2:5: listeners.0 must contain keys (\"key: value\"), not \"a\""),
         ("agent start", "listeners: a\n", "file.yaml:1:12: listeners: expected a list (\"- key: value\"), not \"a\""),
         (
             "agent start", "listeners:\n  - {endpoint_id: a, addr: 1, timout: 1s}\n",
@@ -215,6 +215,6 @@ import Testing
         #expect(answer("a\n# ${A\n}") == "config: file.yaml:2: \"${\" is not closed by \"}\" on its line; a \"$\" itself is written \"$$\"")
         #expect(answer("${}") == "config: file.yaml:1: \"${}\" names no environment variable; a \"$\" itself is written \"$$\"")
         #expect(answer("${1A}").hasPrefix("config: file.yaml:1: \"${1A}\" names no environment variable"))
-        #expect(answer("${LINES}") == "config: file.yaml:1: the environment variable LINES holds a line break, which can't be put in")
+        #expect(answer("${LINES}") == "config: file.yaml:1: the environment variable LINES contains a line break, which is not allowed")
     }
 }

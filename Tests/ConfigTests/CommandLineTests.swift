@@ -97,7 +97,7 @@ private func outcome(_ words: String, of root: CommandSpec = Commands.piko) -> S
         #expect(help.hasPrefix("Runs a Piko server: agents connect"))
         #expect(help.contains("\nUsage:\n  piko server [flags]\n  piko server COMMAND\n"))
         #expect(help.contains("\n  check       Check a configuration and show what would run.\n"))
-        #expect(help.contains("\n  --proxy.bind-addr ADDRESS\n      Where clients' requests arrive."))
+        #expect(help.contains("\n  --proxy.bind-addr ADDRESS\n      The address to listen on for clients."))
         #expect(help.contains("(default :8000)\n"))
         #expect(help.contains("\n  --io-backend auto|io_uring|epoll\n"))
         #expect(help.contains("\n  # Read a file, but log more:\n  piko server --config.path server.yaml --log.level debug\n"))

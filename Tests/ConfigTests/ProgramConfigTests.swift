@@ -71,6 +71,7 @@ func refusal<Value: Configuration>(
               advertise_addr: 10.0.0.1
               timeout: 1m30s
               reconnect_wait: 9s
+              public_url: https://*.piko.example.com
               affinity: cookie
               access_log:
                 level: warn
@@ -185,6 +186,7 @@ func refusal<Value: Configuration>(
         expected.proxy.entrance = entrance(1)
         expected.upstream.entrance = entrance(2)
         expected.admin.entrance = entrance(3)
+        expected.proxy.publicURL = "https://*.piko.example.com"
         expected.proxy.waitingMax = 18
         expected.proxy.waitingBytesMax = 19
         expected.proxy.strangerRateMax = 25
@@ -432,9 +434,9 @@ func refusal<Value: Configuration>(
             "upstream: {rebalance: {threshold: 1e3}}\n",
             "file.yaml:1:35: upstream.rebalance.threshold: \"1e3\" is not a number with at most four digits after the point (for example 0.25)"
         ),
-        ("proxy: [a]\n", "file.yaml:1:8: proxy holds keys (\"key: value\"), not a list"),
-        ("proxy: 5\n", "file.yaml:1:8: proxy holds keys (\"key: value\"), not \"5\""),
-        ("- a\n", "file.yaml:1:1: a configuration holds keys (\"key: value\"), not a list"),
+        ("proxy: [a]\n", "file.yaml:1:8: proxy must contain keys (\"key: value\"), not a list"),
+        ("proxy: 5\n", "file.yaml:1:8: proxy must contain keys (\"key: value\"), not \"5\""),
+        ("- a\n", "file.yaml:1:1: a configuration must contain keys (\"key: value\"), not a list"),
         ("server:\n  user: a b\n", "file.yaml:2:9: server.user: \"a b\" is not of the form USER or USER:GROUP"),
         ("server:\n  user: 'a:b:c'\n", "file.yaml:2:9: server.user: \"a:b:c\" is not of the form USER or USER:GROUP"),
         ("server:\n  workers: two\n", "file.yaml:2:12: server.workers: \"two\" is not a whole number"),
@@ -484,7 +486,7 @@ func refusal<Value: Configuration>(
     @Test func refusesWhatWorkersCannotBeTold() throws {
         var config = ServerConfig()
         config.proxy.accessLog.requestHeaders.allowList = (0..<1_500).map { "x-\($0)-" + String(repeating: "a", count: 80) }
-        #expect(throws: ConfigError("it holds too much: 2,000 values and 120,000 bytes are the most beside the tenants, keys in files included")) {
+        #expect(throws: ConfigError("the configuration is too large: the limit is 2,000 values and 120,000 bytes, including key files but not tenants")) {
             try config.validate()
         }
         config = ServerConfig()
@@ -493,7 +495,7 @@ func refusal<Value: Configuration>(
         tenant.auth.hmacSecretKey = "x"
         tenant.domains = (0..<600).map { "\($0)." + String(repeating: "a", count: 60) + "." + String(repeating: "b", count: 60) + "." + String(repeating: "c", count: 60) + ".d" }
         config.upstream.tenants = [tenant]
-        #expect(throws: ConfigError("upstream.tenants.0: holds too much: 120000 bytes are the most, keys in files included")) { try config.validate() }
+        #expect(throws: ConfigError("upstream.tenants.0: is too large: the limit is 120000 bytes, including key files")) { try config.validate() }
     }
 
     @Test func takesTheLongestNamesAndAddresses() throws {

@@ -157,7 +157,7 @@ import Testing
             let found = try ProxyEnvironment(["HTTP_PROXY": value]).proxy(for: Self.plain)
             Issue.record("\(value) is \(String(describing: found))")
         } catch {
-            #expect(error.message.hasPrefix("HTTP_PROXY of the environment: the value ") && !error.message.contains("s3cret"), "\(error)")
+            #expect(error.message.hasPrefix("environment variable HTTP_PROXY: the value ") && !error.message.contains("s3cret"), "\(error)")
         }
     }
 

@@ -87,7 +87,7 @@ private func read(_ text: String, limits: YAMLLimits = YAMLLimits()) -> String {
         // Anchors.
         ("a: *b\n", "1:4: no value above"), ("a: &b *b\n", "1:7: an alias"), ("a: &b [*b]\n", "1:8: no value above"), ("a: & b\n", "1:4: \"&\""),
         ("a: &b &c d\n", "1:7: a value has one"), ("- &a b: c\n", "1:6: start an anchored"), ("a: &b c\n*b : d\n", "2:1: an alias"),
-        ("a: &b c\n<<: *b\n", "2:1: \"<<\" takes"), ("<<: a\n", "1:1: \"<<\" takes"), ("a: &b {}\n<<: *b\n<<: *b\n", "3:1: the key \"<<\""),
+        ("a: &b c\n<<: *b\n", "2:1: \"<<\" merges"), ("<<: a\n", "1:1: \"<<\" merges"), ("a: &b {}\n<<: *b\n<<: *b\n", "3:1: the key \"<<\""),
         // Copied from pages.
         ("a:\u{A0}b\n", "1:3: a no-break space"), ("```yaml\na: b\n", "1:1: \"```\" is not a part"),
         // Tabs.

@@ -89,7 +89,7 @@ import Testing
         version[8] = 2
         #expect(throws: StateError("the state is of version 2, this program knows 1")) { try TakenState(reading: version.span) }
         version[0] = 0
-        #expect(throws: StateError("this is no state of a node")) { try TakenState(reading: version.span) }
+        #expect(throws: StateError("this is not a node's saved state")) { try TakenState(reading: version.span) }
     }
 
     /// What a newer program adds is passed over, and what it leaves out has a default: each reads the other's.

@@ -63,7 +63,7 @@ def test_under_load(node, agent_file, service, peers, endpoint, host):  # noqa: 
     """Three upgrades in a row while clients ask: no request fails, the long ones are answered by whom they came to."""
     held = Held()
     slow = f"{endpoint}-slow"
-    agent = agent_file(node.upstream, listeners((endpoint, service(agents.Recorder(mirror)).port), (slow, service(agents.Recorder(held)).port)))
+    agent = agent_file(node.upstream, listeners((endpoint, service(agents.Recorder(mirror)).port), (slow, service(agents.Recorder(held)).port, "timeout: 2m")))
     for name in (endpoint, slow):
         agent.wait_log("^connected$", **{"endpoint-id": name})
     old, asked = [], []

@@ -102,8 +102,8 @@ def test_service_errors(node, tunnel, endpoint, host):
 @pytest.mark.parametrize("headers, cause, text", [
     ([], "token_missing", "missing authorization"), (bearer("x"), "token_malformed", "invalid token"),
     (bearer(token("another secret that nobody here knows about")), "token_signature", "invalid token"),
-    (bearer(token(seconds=-60, aud="here")), "token_expired", "expired token"), (bearer(token(aud="other")), "token_audience", "invalid token"),
-    (bearer(token(aud="here", endpoints=["other"])), "token_endpoint", "endpoint not permitted"),
+    (bearer(token(seconds=-60, aud="here")), "token_expired", "expired token"), (bearer(token(seconds=None, aud="other")), "token_audience", "invalid token"),
+    (bearer(token(seconds=None, aud="here", endpoints=["other"])), "token_endpoint", "endpoint not permitted"),
 ], ids=lambda value: value if isinstance(value, str) and "_" in value else "")
 def test_tokens(new_node, endpoint, host, headers, cause, text):
     """The server's sources name the rule; the client gets no more than before. An agent's rejection is a warning with endpoint and address."""

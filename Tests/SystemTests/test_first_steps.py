@@ -11,7 +11,7 @@ import pytest
 from clusters import status_command, wait_all_active
 from peer import agent as agents
 from peer.http1 import request, wait_until
-from programs import BIN, SLOW, Program
+from programs import BIN, SLOW
 from test_moved_service import with_hosts
 
 
@@ -80,7 +80,7 @@ def test_at_a_terminal(node, service, endpoint):
         agent.end()
 
 
-def test_status_of_the_whole_cluster(clusters, tunnel, endpoint, host):
+def test_status_of_the_whole_cluster(clusters, tunnel, real_agent, endpoint, host):
     """One command, asked of any node: failing endpoints first, nothing counted twice, endpoints without agents still there."""
     first = clusters.node()
     second = clusters.node(join=[first])
@@ -89,8 +89,7 @@ def test_status_of_the_whole_cluster(clusters, tunnel, endpoint, host):
     def endpoints(node, *words):
         return status_command(node, "endpoints", *words)[0]
     tunnel(second, name="a-good-one")
-    agent = Program([BIN / "piko", "agent", "http", endpoint, "1", "--connect.url", second.upstream_url], name="agent")
-    agent.wait_log("connected")
+    agent = real_agent(second.upstream, "http", endpoint, 1)
     wait_until(lambda: request(first.proxy, host=host).get("x-piko-cause") == "service_unreachable", 20 * SLOW, "the agent through the other node")
     for node in (first, second):
         wait_until(lambda: [(one["endpoint"], one["state"], one["agents"], one["nodes"]) for one in endpoints(node)]
@@ -100,7 +99,7 @@ def test_status_of_the_whole_cluster(clusters, tunnel, endpoint, host):
     wait_until(lambda: endpoints(first)[0]["state"] == "offline" and endpoints(first)[0]["offline_since"], 10 * SLOW, lambda: endpoints(first))
     assert endpoints(first, "--forward", second.id)[0]["endpoint"] == endpoint
     done = subprocess.run([BIN / "piko", "server", "status", "cluster", "node", "foo", "--server.url", f"http://{first.admin[0]}:{first.admin[1]}"], capture_output=True, text=True)
-    assert done.returncode == 1 and 'no node "foo" in this cluster' in done.stderr
+    assert done.returncode == 1 and 'no such node "foo" in this cluster' in done.stderr
 
 
 def test_a_name_under_localhost(node, tunnel, endpoint):

@@ -54,8 +54,9 @@ def test_bytes_of_a_tenant_a_second(new_node, agent, endpoint, host, way):  # no
                 assert answer.status == 200 and len(answer.body) == (0 if way == "upload" else size)
     # Nobody waits for the last piece, which is a large one on a busy machine.
     assert 1 < seconds(lambda: work("acme")) < 3 * SLOW
-    assert seconds(lambda: work("beta")) < 1.2 * SLOW
-    assert counter(node, "piko_delayed_total", reason="bytes") > 0
+    delayed = counter(node, "piko_delayed_total", reason="bytes")
+    work("beta")
+    assert counter(node, "piko_delayed_total", reason="bytes") == delayed > 0
 
 
 @pytest.mark.parametrize("transport", ["direct"])

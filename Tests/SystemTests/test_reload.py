@@ -275,7 +275,7 @@ def test_number_of_workers_changes(new_node, real_agent, service, endpoint, host
         (folder / "own.yaml").write_text("server: {workers: 900}\n")
         own.expected_errors.append("not reloaded")
         status, text = command(own, "reload")
-        assert status == 1 and "generation" in text, text
+        assert status == 1 and "no room for a generation of 900 workers" in text, text
         assert request(address_of(ready["proxy_addr"]), host=host).status == 200
         wait_until(lambda: len(generations(own)) == 1, 20 * SLOW, what="the workers of before alone")
     finally:

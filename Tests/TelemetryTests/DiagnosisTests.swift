@@ -6,7 +6,7 @@ import Testing
     @Test func isATableOrJSON() {
         var diagnosis = Diagnosis()
         diagnosis.add("kernel", .ok, "Linux 6.1")
-        #expect(diagnosis.text(.table) == "ok       kernel  Linux 6.1\n\n0 failed, 0 to be looked at, 1 in order\n")
+        #expect(diagnosis.text(.table) == "ok       kernel  Linux 6.1\n\n0 failed, 0 with warnings, 1 ok\n")
         diagnosis.add("TCP", .fail, "[::1]:1: connect: Connection refused\n\u{1b}x", time: .microseconds(1_250))
         let table = diagnosis.text(.table).split(separator: "\n").map(String.init)
         #expect(table[0] == "ok                   kernel  Linux 6.1")

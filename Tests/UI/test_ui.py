@@ -203,6 +203,7 @@ def narrow(page):
         page.execute_cdp_cmd("Emulation.clearDeviceMetricsOverride", {})
 
 
+@pytest.mark.timeout(400)
 def test_screenshots(page, cluster, pytestconfig):
     folder = pytestconfig.getoption("--screenshots")
     if not folder:

@@ -44,10 +44,10 @@ enum TokenReport {
             return .init("token", .fail, "\(text): expired \(Diagnosis.span(now - expiry)) ago", hint: "get a new token, or set the clock of this machine")
         }
         if let start = claims.notBefore, start > now {
-            return .init("token", .fail, "\(text): not valid for another \(Diagnosis.span(start - now))", hint: "check this machine's clock, or wait")
+            return .init("token", .fail, "\(text): good only in \(Diagnosis.span(start - now))", hint: "check this machine's clock, or wait")
         }
         if let issued = claims.issuedAt, issued > now {
-            return .init("token", .warn, "\(text): issued \(Diagnosis.span(issued - now)) in the future", hint: "this machine's clock is behind, or the issuer's clock is ahead")
+            return .init("token", .warn, "\(text): made \(Diagnosis.span(issued - now)) in the future", hint: "this machine's clock is behind, or the issuer's clock is ahead")
         }
         guard let expiry = claims.expiry else { return .init("token", .ok, "\(text): it never expires") }
         return .init("token", .ok, "\(text): good for \(Diagnosis.span(expiry - now))")

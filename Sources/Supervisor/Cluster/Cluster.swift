@@ -178,7 +178,7 @@ final class Cluster {
     func start() {
         let config = owner.setup.config
         if config.cluster.gossip.secretKeys.isEmpty, !port.address.isLoopback {
-            log.warn(.gossip, "the gossip port has no key: anyone who reaches it can join this cluster and receive its requests") {
+            log.warn(.gossip, "no cluster.gossip.secret_keys: anyone who reaches the gossip port can join this cluster and receive its requests") {
                 $0.field("gossip_addr", port.address.description)
                 $0.field("hint", "set cluster.gossip.secret_keys; for a single server, set cluster.gossip.bind_addr to 127.0.0.1:8003")
             }

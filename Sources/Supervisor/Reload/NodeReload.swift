@@ -5,6 +5,7 @@
 import PikoBase
 import PikoConfig
 import PikoControl
+import PikoMemory
 import PikoReactor
 import PikoTelemetry
 
@@ -164,6 +165,10 @@ extension Node {
             guard machine.mayReload else { throw StartError("the node is shutting down") }
             let setup = try GenerationSetup(reading: config, after: self.setup)
             if let problem = setup.tokenKeys.problem { throw StartError(problem) }
+            // Otherwise more than a hundred workers would start, and slow down the running ones, before the reload fails.
+            guard setup.workers < memory.region.slabCount else {
+                throw StartError("server.workers: no room for a generation of \(setup.workers) workers; restart the node to run that many")
+            }
             try begin(setup, workers, try plans.get(), outcome, done)
         } catch {
             let reason = (error as? StartError)?.description ?? (error as? BindError)?.description ?? "\(error)"
