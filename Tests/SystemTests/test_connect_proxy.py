@@ -179,7 +179,7 @@ def test_credentials_and_their_file(node, connect_proxy, real_agent, service, en
     line = failure_with(f"{proxy.url()}\n")("asks for credentials: status 407; write them into connect.proxy_url_file")
     assert line["level"] == "warn" and line["err"].startswith(f"proxy 127.0.0.1:{proxy.port} (connect.proxy_url_file)") and "backoff" in line
     failure_with(proxy.url("us%20er:wr%6Fng"))("does not take the credentials: status 407; correct them in connect.proxy_url_file")
-    failure_with(proxy.url(URL_CREDENTIALS).replace("http:", "socks5:"))(f"connect.proxy_url_file: {path}: the URL is a SOCKS proxy's")
+    failure_with(proxy.url(URL_CREDENTIALS).replace("http:", "socks5:"))(f"connect.proxy_url_file: {path}: the URL is a SOCKS proxy")
     path.write_text(f" {proxy.url(URL_CREDENTIALS)}\n")
     agent.wait_log("^connected$", timeout=60)
     assert request(node.proxy, host=host).status == 200
