@@ -12,7 +12,8 @@ extension Diagnosis {
         let control = chosen.isEmpty ? system : chosen
         var hints: [String] = []
         if restart != "0" {
-            hints.append("transfers start slowly after a pause (two round trips for 100 kB): sysctl -w net.ipv4.tcp_slow_start_after_idle=0")
+            hints.append(
+                "transfers start slowly after a pause (two round trips for 100 kB): sysctl -w net.ipv4.tcp_slow_start_after_idle=0")
         }
         if control != "bbr" {
             hints.append(

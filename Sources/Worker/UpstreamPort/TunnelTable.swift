@@ -199,7 +199,9 @@ final class TunnelTable {
         if let text {
             telemetry.log.info(.upstream, text) {
                 $0.field("endpoint-id", tunnel.endpoint.name)
-                if !tunnel.origin.isOurs { $0.field("hint", "agents of Piko v0.9.0 exit when this happens; restart the agent with a new token") }
+                if !tunnel.origin.isOurs {
+                    $0.field("hint", "agents of Piko v0.9.0 exit when this happens; restart the agent with a new token")
+                }
             }
         }
         if let agent = tunnel.agent { data.agentLeft(tunnel.endpoint.name, agent, tellsSiblings: true) }
