@@ -131,7 +131,7 @@ public enum FailureCause: UInt8, CaseIterable, Sendable {
         case .tunnelLimit: "the limit of agents or endpoints is reached (max_tunnels, max_endpoints)"
         case .draining: "the node is draining"
         case .disconnected: "an operator ended the connection"
-        case .noGRPC: "no agent of this endpoint can carry gRPC; use an http listener of a newer agent"
+        case .noGRPC: "no agent of this endpoint can carry gRPC; upgrade or restart the agent, and use an http listener"
         }
     }
 

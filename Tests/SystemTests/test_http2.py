@@ -6,14 +6,15 @@ import signal
 import socket
 import struct
 import subprocess
+import time
 
 import pytest
 
 from peer import agent as agents
 from peer import http1
 from peer.http1 import wait_until
-from peer.http2 import (ACK, CALM, DATA, END_STREAM, GOAWAY, GRPC, HTTP_1_1, INTERNAL, LARGEST, NO_ERROR, PING, PREFACE, REFUSED, RESET, Peer,
-                        frame, head, headers, settings)
+from peer.http2 import (ACK, CALM, DATA, END_STREAM, GOAWAY, GRPC, HTTP_1_1, INTERNAL, LARGEST, NO_ERROR, PING, PREFACE, REFUSED, RESET,
+                        WINDOW, Peer, frame, head, headers, settings)
 from programs import BIN, HEAVY, SLOW, Program, descriptors, metric, resident_bytes, scaled
 from test_reload import changed, demo, wait_for_generations  # noqa: F401
 from test_tls import SecureConnection, certificates, client_context, port_tls  # noqa: F401
@@ -187,6 +188,7 @@ def test_what_a_service_does_wrong_becomes_a_status(node, scripted, host):
         (lambda stream: frame(RESET, 0, stream, CALM), "8"),
         (lambda stream: headers(stream, OK + GRPC[:1], end=False) + frame(RESET, 0, stream, INTERNAL), "13"),
         (lambda stream: headers(stream, [(":status", "404")]), "12"),
+        (lambda stream: headers(stream, OK + GRPC[:1], end=False) + headers(stream, [("grpc-status", "0"), ("a", "x" * 20_000)]), "8"),
         (lambda stream: headers(stream, OK + [("a", "b\r\nc: d")]), "14"),
     ]
     with Peer(node.proxy) as client:
@@ -201,6 +203,61 @@ def test_what_a_service_does_wrong_becomes_a_status(node, scripted, host):
             service.send(frame(RESET, 0, number, HTTP_1_1))
             with scripted() as plain:
                 assert plain.recv(5) == b"POST "
+
+
+def test_a_large_refused_upload_is_sent_again(node, scripted, host):
+    body = os.urandom(200_000)
+    with http1.Connection(node.proxy) as client:
+        client.send(f"POST / HTTP/1.1\r\nHost: {host}\r\nContent-Type: application/grpc\r\nContent-Length: 200000\r\n\r\n".encode() + body)
+        with Peer(accepted=scripted(), greeting=settings((4, 1 << 20)) + frame(WINDOW, payload=1 << 20)) as service:
+            service.outcome(1)
+            service.send(frame(RESET, 0, 1, REFUSED))
+            assert service.outcome(3).body == body
+
+
+@pytest.mark.parametrize("value", ["x" * 9_000, "ä"], ids=["long", "not ASCII"])
+def test_odd_requests_share_no_connection(node, scripted, host, value):
+    with Peer(node.proxy) as client:
+        ordinary = client.begin(head(host, method="POST", fields=GRPC), b"x")
+        with Peer(accepted=scripted()) as shared:
+            odd = client.begin(head(host, method="POST", fields=[*GRPC, ("a", value)]), b"x")
+            with Peer(accepted=scripted()) as own:
+                assert own.outcome(1).get("a") == value
+            assert client.outcome(odd).get("grpc-status") == "14" and shared.outcome(1).ended
+            shared.send(headers(1, [*OK, GRPC[0], ("grpc-status", "0")]))
+            assert client.outcome(ordinary).get("grpc-status") == "0"
+
+
+def test_a_silent_connection_is_given_up(node, scripted, host):
+    with Peer(node.proxy) as client:
+        number = client.begin(head(host, method="POST", fields=[*GRPC, ("grpc-timeout", "2S")]), b"x")
+        with Peer(accepted=scripted()) as service:
+            assert client.outcome(number).get("grpc-status") == "4"
+            service.until(lambda: service.closed)
+
+
+def test_the_content_type_alone_lifts_no_limit(new_node, real_agent, demo, endpoint, host):  # noqa: F811
+    node = new_node(arguments=["--proxy.http.read-timeout", "1s", "--proxy.http2.max-streams", "1"])
+    real_agent(node.upstream, "http", endpoint, demo[0])
+    with http1.Connection(node.proxy) as client:
+        client.send(f"POST / HTTP/1.1\r\nHost: {host}\r\nContent-Type: application/grpc\r\nContent-Length: 9\r\n\r\nx")
+        assert client.read_response().status == 408
+    with Peer(node.proxy) as peer:
+        # An endless response that is not gRPC must free its slot.
+        assert [peer.request(head(host, "/events", "POST", GRPC)).get("grpc-status") for _ in range(2)] == ["2", "2"]
+
+
+@pytest.mark.parametrize("transport", ["direct"])
+def test_a_slow_reader_gets_the_end_after_goaway(new_node, real_agent, demo, endpoint, host):  # noqa: F811
+    node = new_node()
+    real_agent(node.upstream, "http", endpoint, demo[0])
+    with Peer(node.proxy, greeting=PREFACE + settings((4, 1 << 20)) + frame(WINDOW, payload=1 << 20)) as peer:
+        stream = peer.streams[peer.begin(head(host, "/bytes/400000"))]
+        peer.until(lambda: stream.status)
+        changed(node, "new workers")
+        # Slower than a closed socket lingers.
+        peer.until(lambda: stream.ended or time.sleep(0.35) or peer.send(frame(WINDOW, payload=1)))
+        assert len(stream.body) == 400_000
 
 
 def test_a_service_without_http2(node, real_agent, service, endpoint, host):

@@ -77,7 +77,6 @@ final class HTTPService: TunnelService {
         http.headLimits = Self.headLimits
         http.responseHeadLimits = settings.responseHeadLimits
         http.countsForwards = false
-        http.carriesGRPC = true
         http.responseTimeout = settings.timeout
         http.targetPrefix = Array(settings.pathPrefix.utf8)
         http.hostHeader = Array(settings.hostHeader.utf8)
@@ -235,11 +234,12 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
         sendToService()
     }
 
-    private func sendToService() {
+    private func sendToService(alone: Bool = false) {
         guard service.http2.suits(head, mayNegotiate: context.settings.isServiceSecure && service.pool.count == 0) else {
             return sendOverHTTP1()
         }
-        service.http2.open(for: self) { [self] outcome in
+        let isShared = !alone && withHeadBytes { service.http2.mayShare(head, $0) }
+        service.http2.open(for: self, isShared: isShared) { [self] outcome in
             switch outcome {
             case .stream(let stream): send(over: HTTPUpstream(stream, pool: nil, isReused: true))
             case .http1(let channel?): send(over: ServiceUpstream(channel, pool: service.pool, moves: service.moves))
@@ -293,7 +293,7 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
     override func upstreamFailed(_ failure: UpstreamFailure) -> Bool {
         guard case .broke(isRepeatable: true, let stale) = failure else { return false }
         if let stream = stale?.channel as? HTTP2Channel, summary.attempts < (stream.wasRefused ? Self.refusalsMax : 2) {
-            sendToService()
+            sendToService(alone: !stream.wasRefused)
         } else if usedKeptConnection {
             proceedWithNewConnection()
         } else {

@@ -27,6 +27,7 @@ extension HTTPConnection {
         exchange.passage = passage
         exchange.mayBeDeclined = mayBeDeclined || passage.isOurs
         exchange.retention = retention(upstream)
+        if head.isGRPC { exchange.callDeadline = callDeadline(upstream) }
         summary.attempts += 1
         summary.outcome = .completed
         summary.firstByte = nil
@@ -143,7 +144,8 @@ extension HTTPConnection {
     }
 
     private func boundKeptBody() {
-        if inputOffset - head.length > context.settings.replayBytesMax { forgetBody() }
+        let bytesMax = upstream?.channel is HTTP2Channel ? HTTPSettings.streamReplayBytesMax : context.settings.replayBytesMax
+        if inputOffset - head.length > bytesMax { forgetBody() }
     }
 
     /// The body can't be sent again.
@@ -351,6 +353,7 @@ extension HTTPConnection {
         }
         exchange.response = BodyFlow(framing, isTolerant: true, sendsChunks: sendsChunks)
         exchange.response.attach(exchange.tap, as: .response)
+        if !upstream.head.isGRPC { exchange.callDeadline = nil }
         exchange.isFramedByClose = framing == .untilClose
         exchange.stage = exchange.response.isDone ? .complete : .body
         decideOnConnection()
@@ -638,6 +641,14 @@ extension HTTPConnection {
         if settings.readTimeout == .zero { return settings.writeTimeout }
         if settings.writeTimeout == .zero { return settings.readTimeout }
         return min(settings.readTimeout, settings.writeTimeout)
+    }
+
+    /// The deadline of a request with gRPC's content type; nil if it is no real call and keeps the usual limits. A sibling or node
+    /// that sent it applies those limits itself.
+    private func callDeadline(_ upstream: HTTPUpstream) -> Instant? {
+        let isCall = upstream.channel is HTTP2Channel || context.settings.carriesGRPC && (channel is HTTP2Channel || comesFromOurs)
+        guard isCall, head.method == .post else { return nil }
+        return withHeadBytes { GRPC.timeout(head, $0) }.map { summary.started + $0 } ?? .never
     }
 
     /// A gRPC call may be silent in both directions until its deadline.

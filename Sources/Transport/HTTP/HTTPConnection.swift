@@ -440,9 +440,6 @@ open class HTTPConnection: ChannelDelegate {
         lastProgress = context.loop.now
         keepsAlive = keepsAlive && head.isPersistent
         exchange = Exchange(framing: BodyFraming.request(head), wantsUpgrade: head.upgradePresent, at: context.loop.now)
-        if head.isGRPC, context.settings.carriesGRPC {
-            exchange.callDeadline = GRPC.timeout(head, input.span).map { context.loop.now + $0 } ?? .never
-        }
         state = .routing
         timer?.cancel()
         if input.count - head.length > context.settings.pipelineBytesMax, !isReadPaused {

@@ -25,7 +25,7 @@ public struct HTTPSettings: Sendable {
     public var writeTimeout: Duration = .seconds(60)
     /// Whether a client that has closed its sending side is served for as long as its response takes.
     public var allowsHalfClose = true
-    /// Whether a gRPC call has its own deadline in place of the time limits above.
+    /// Whether a gRPC call from an HTTP/2 client, a sibling or a node has its own deadline in place of the time limits above.
     public var carriesGRPC = false
     /// The most of a request's body that is read and dropped to keep a connection after an early answer.
     public var drainBytesMax = 262_144
@@ -44,6 +44,8 @@ public struct HTTPSettings: Sendable {
     public var pumpBytesMin: UInt64 = 65_536
     /// The most of a request's body that is kept while another process or node of ours may still say that it does not serve it.
     public var replayBytesMax = 65_536
+    /// The same while an HTTP/2 service may still refuse the stream: its first window, and what arrives until that stops us.
+    static let streamReplayBytesMax = 524_288
     /// Whether requests that do not say what they are known by get a `traceparent` and an `x-request-id`.
     public var makesTraces = false
     /// The `Host` of every forwarded request; empty: as it came.

@@ -90,7 +90,10 @@ public final class HTTP2Channel: Channel {
         connection.enqueue(self)
     }
 
-    public override func abort() { die(session.role == .server ? .internalError : .cancel) }
+    public override func abort() {
+        if state == .open, session.role == .client, !incoming.hasBegun { connection.retireIfSilent(since: lastProgress) }
+        die(session.role == .server ? .internalError : .cancel)
+    }
 
     // MARK: From the connection
 
@@ -150,6 +153,7 @@ public final class HTTP2Channel: Channel {
         deliver(&scratch)
         guard state == .open else { return }
         if isBroken { return fail(.protocolViolation, .internalError) }
+        if outgoing.isReplaced, !outgoing.isWhole { return fail(.reset, .noError) }
         guard session.role == .server, outgoing.isSent else { return }
         guard incoming.isTaken, delegate != nil else { return fail(.reset, .noError) }
         state = .idle

@@ -14,6 +14,7 @@ open class HTTP2Connection: ChannelDelegate {
     private static let tick: Duration = .seconds(2)
     /// How long a channel waits for another stream.
     private static let channelIdleTime: Duration = .seconds(10)
+    private static let doubtTime: Duration = .milliseconds(250)
     private static let flushBytes: Int = 32_768
 
     final let loop: Loop
@@ -36,6 +37,9 @@ open class HTTP2Connection: ChannelDelegate {
     /// Whether the timer waits for the idle limit instead of ticking.
     private final var isResting: Bool = false
     private final var lastBusy: Instant
+    private final var lastReceived: Instant
+    /// Whether we have ended our side of the carrier.
+    private final var isFinished: Bool = false
     /// How far the socket had sent when it was last seen to move.
     private final var sending: (mark: UInt64?, since: Instant)
     public private(set) final var isOver: Bool = false
@@ -47,6 +51,7 @@ open class HTTP2Connection: ChannelDelegate {
         loop = context.loop
         isSecure = carrier is TLSChannel
         session = HTTP2Session(role: role, limits: limits, now: loop.now)
+        lastReceived = loop.now
         lastBusy = loop.now
         sending = (nil, loop.now)
         super.init()
@@ -74,6 +79,9 @@ open class HTTP2Connection: ChannelDelegate {
     /// A client has opened a stream.
     open func streamOpened() {}
 
+    /// The last stream has ended.
+    open func becameIdle() {}
+
     /// The service has refused a request because it wants HTTP/1.1.
     open func http1Required() {}
 
@@ -82,6 +90,9 @@ open class HTTP2Connection: ChannelDelegate {
 
     /// The connection is over. Called once.
     open func ended() {}
+
+    /// Whether it has no stream.
+    public final var isIdle: Bool { session.streamCount == 0 }
 
     /// A channel for one request to the service; nil if the connection is full or ending.
     public final func open() -> HTTP2Channel? {
@@ -129,6 +140,7 @@ open class HTTP2Connection: ChannelDelegate {
     public override final func channelFailed(_ channel: Channel, error: ChannelError) { end() }
 
     private func receive(_ bytes: Span<UInt8>) {
+        lastReceived = loop.now
         wake()
         // Frees the slots of finished streams, which the peer may already count as closed.
         runQueue()
@@ -213,6 +225,12 @@ open class HTTP2Connection: ChannelDelegate {
         session.release(slot, code)
         lastBusy = loop.now
         workSoon()
+        if isIdle { becameIdle() }
+    }
+
+    /// A request was given up without an answer. If nothing else came either, the connection may be dead and gets no new requests.
+    final func retireIfSilent(since sent: Instant) {
+        if loop.now - max(sent, lastReceived) >= Self.doubtTime { goAway() }
     }
 
     final func remove(_ channel: HTTP2Channel) { channels[channel.slot] = nil }
@@ -247,12 +265,17 @@ open class HTTP2Connection: ChannelDelegate {
     private func work() {
         runQueue()
         flush()
-        if session.phase == .closing, session.streamCount == 0 { close() }
+        guard session.phase == .closing, isIdle, !isFinished else { return }
+        guard session.role == .server else { return close() }
+        // A client sends window updates until it has read everything. A closed socket would answer them with a reset.
+        isFinished = true
+        carrier.finish()
+        wake()
     }
 
     private func flush() {
         guard !session.output.isEmpty else { return }
-        if !isOver {
+        if !isOver, !isFinished {
             session.output.withSpan(0..<session.output.count) { carrier.write($0) }
             if !carrier.isWritable { session.isCongested = true }
         }
@@ -282,11 +305,12 @@ open class HTTP2Connection: ChannelDelegate {
         if mark == nil || mark != sending.mark { sending = (mark, loop.now) }
         if isPast(settings.writeTimeout, sending.since) { return fail(.beyond(.time, "the connection was not read in time")) }
         if let since = session.incompleteSince, isPast(settings.headTimeout, since) { return fail(.beyond(.time, "headers took too long")) }
+        if isFinished, isPast(settings.writeTimeout, lastBusy) || isPast(Self.tick, lastReceived) && !carrier.awaitsPeer { return close() }
         if session.phase == .announced { session.confirmGoAway() }
         for channel in channels { channel?.sweep(idleTime: Self.channelIdleTime, writeTime: settings.writeTimeout) }
         workSoon()
-        if session.streamCount == 0, session.incompleteSince == nil, isPast(settings.idleTimeout, lastBusy) { return goAway() }
-        isResting = mark == nil && session.incompleteSince == nil && channels.allSatisfy { $0 == nil }
+        if session.phase == .open, isIdle, session.incompleteSince == nil, isPast(settings.idleTimeout, lastBusy) { return goAway() }
+        isResting = session.phase == .open && mark == nil && session.incompleteSince == nil && channels.allSatisfy { $0 == nil }
         guard isResting else {
             timer?.schedule(after: Self.tick)
             return

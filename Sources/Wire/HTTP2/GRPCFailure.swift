@@ -10,6 +10,8 @@ public struct GRPCFailure: Equatable, Sendable {
         case unimplemented = 12, internalError = 13, unavailable = 14, unauthenticated = 16
     }
 
+    static let largeTrailers: GRPCFailure = GRPCFailure(.resourceExhausted, "the service's trailing metadata is too large")
+
     let status: Status
     /// Our own words: printable ASCII without `%`, so it needs no encoding.
     let message: String

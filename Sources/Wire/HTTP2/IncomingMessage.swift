@@ -53,6 +53,11 @@ public struct IncomingMessage: ~Copyable {
         guard state.stage == .head else {
             guard isEnd else { throw .invalid("trailers without END_STREAM") }
             _ = try FieldSection(session.list, .trailers, into: &trailers)
+            let limits: ChunkLimits = ChunkLimits()
+            if request?.isGRPC == true, trailers.count > limits.trailerBytesMax || session.list.fields.count > limits.trailersMax {
+                trailers.removeAll()
+                GRPCFailure.largeTrailers.writeLines(into: &trailers)
+            }
             return try end()
         }
         let section: FieldSection = try FieldSection(session.list, request == nil ? .request : .response, into: &heads)

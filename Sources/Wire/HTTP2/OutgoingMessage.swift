@@ -30,6 +30,8 @@ public struct OutgoingMessage: ~Copyable {
     public private(set) var request: RequestFacts = RequestFacts(method: .get, isGRPC: false)
     /// The `grpc-status` of a response, once it is written.
     public private(set) var grpcStatus: Int?
+    /// Whether a gRPC status went out in place of the response, whose body nobody needs.
+    public private(set) var isReplaced: Bool = false
     /// Bytes of content that went out.
     public private(set) var sentBytes: UInt64 = 0
 
@@ -52,6 +54,7 @@ public struct OutgoingMessage: ~Copyable {
         self.request = request
         stage = .head
         grpcStatus = nil
+        isReplaced = false
         waiting.releaseIfEmpty()
         trailers.removeAll()
     }
@@ -145,6 +148,7 @@ public struct OutgoingMessage: ~Copyable {
     /// Sends a "Trailers-Only" response. It ends the stream, so the session drops whatever follows.
     private mutating func sendHead(of failure: GRPCFailure) {
         grpcStatus = failure.status.rawValue
+        isReplaced = true
         session.sendFields(slot, isEnd: true) { block in
             var lines: ByteBuffer = ByteBuffer()
             lines.append(GRPC.contentTypeField)
