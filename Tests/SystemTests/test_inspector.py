@@ -12,10 +12,15 @@ import threading
 
 import pytest
 
+from agent_life import agent_file, listeners  # noqa: F401
 from inspected import INSPECT, REQUESTS, Inspector
 from peer import agent as agents
 from peer.http1 import Connection, chunk, read_message, request, response, wait_until
+from peer import http2
 from programs import BIN, SLOW
+from test_auth import token as signed_token
+from test_grpc import call, tool  # noqa: F401
+from test_tenants import KEYS, TENANTS
 
 
 def body_of(message):
@@ -227,3 +232,30 @@ def test_public_address_and_tunnel_failures(new_node, program):
     assert inspector.finished(1)["kind"] == "tunnel"
     assert inspector.get(REQUESTS)["requests"] == []
     assert inspector.call("POST", REQUESTS, {"id": 1}).status == 409
+
+
+def test_tenants_get_their_own_public_address(new_node, program):
+    config = TENANTS.replace("public: true", "public: true\n      public_url: https://*.acme.test", 1)
+    node = new_node(workers=1, config=config, arguments=["--proxy.public-url", "https://*.example.com"])
+    for tenant, name, url in (("acme", "shop", "https://shop.acme.test"), ("acme", "two.labels", ""), ("beta", "shop", "")):
+        agent = program("agent", "http", name, 1, "--connect.url", node.upstream_url, "--connect.tenant-id", tenant, "--connect.token", signed_token(KEYS[tenant]), *INSPECT)
+        agent.wait_log("connected")
+        assert Inspector(agent).get("/api/tunnels")["tunnels"][0]["public_url"] == url
+
+
+def test_inspector_returns_after_an_upgrade(node, agent_file, endpoint):  # noqa: F811
+    agent = agent_file(node.upstream, listeners((endpoint, 1)), *INSPECT)
+    agent.wait_log("^connected$")
+    mark = agent.mark()
+    agent.wait_gone(agent.upgrade())
+    agent.wait_line("inspector listening", after=mark)
+    assert Inspector(agent, after=mark).get("/api/status")["status"] == "online"
+
+
+def test_grpc_call_is_captured_and_replayed(start, node, host, tool):  # noqa: F811
+    inspector = start(address=tool("serve", "grpclib").port)
+    with http2.Peer(node.proxy) as peer:
+        peer.request(call(host), http2.message(b"hello"))
+    for entry in (inspector.finished(1), inspector.replay(1)):
+        assert body_of(entry["request"]) == body_of(entry["response"]) == http2.message(b"hello")
+        assert ["grpc-status", "0"] in entry["response"]["trailers"]

@@ -51,23 +51,26 @@ async function attempt(action, output = $('problems')) {
   }
 }
 
-async function showDetail() {
+/** Loads an entry, and the request that it replayed if the agent still has that. */
+const loadPair = (id, originalID, reveal) => Promise.all([load(id, reveal), rows.has(originalID) && load(originalID, reveal).catch(() => null)]);
+
+async function showDetail(loaded) {
   const turn = ++detailTurn;
-  const entry = rows.has(list.selectedID) ? await load(list.selectedID) : null;
-  const canCompare = rows.has(entry?.replay_of);
-  const node = await renderDetail(entry, canCompare && view.diff ? await load(entry.replay_of) : null, view.raw);
+  const row = rows.get(list.selectedID);
+  const [entry, original] = loaded ?? (row ? await loadPair(row.id, row.replay_of, view.reveal) : []);
+  const node = await renderDetail(entry, view.diff && original, view.raw);
   if (turn !== detailTurn) return;
   shown = entry;
   $('detail').replaceChildren(node);
   $('actions').hidden = !entry?.request;
-  $('diff').hidden = !canCompare;
+  $('diff').hidden = !original;
   for (const name in view) $(name).ariaPressed = view[name];
 }
 
-function select(id) {
+function select(id, loaded) {
   view.reveal = false;
   list.mark(id);
-  return showDetail();
+  return showDetail(loaded);
 }
 
 function showList() {
@@ -141,8 +144,8 @@ async function poll() {
 async function replay(edits) {
   const { id } = await api('/api/replays', 'POST', edits);
   $('editor').close();
-  await sync();
-  await select(id);
+  const [loaded] = await Promise.all([loadPair(id, edits.id, false), sync()]);
+  await select(id, loaded);
   // Most replays end within a moment, long before the next poll.
   if (shown?.duration === null) await sync();
 }

@@ -62,7 +62,13 @@ export class RequestList {
     this.draw();
   }
 
+  /** Redraws once before the next frame, however often it is called. */
   draw() {
+    this.frame ??= requestAnimationFrame(() => this.drawNow());
+  }
+
+  drawNow() {
+    this.frame = null;
     const first = Math.max(0, Math.floor(this.viewport.scrollTop / ROW_HEIGHT) - 4);
     const visible = this.rows.slice(first, first + Math.ceil(this.viewport.clientHeight / ROW_HEIGHT) + 8);
     this.viewport.firstChild.replaceChildren(...visible.map((row, index) => this.render(row, first + index)));
