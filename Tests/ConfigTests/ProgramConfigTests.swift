@@ -71,6 +71,7 @@ func refusal<Value: Configuration>(
               advertise_addr: 10.0.0.1
               timeout: 1m30s
               reconnect_wait: 9s
+              http2: {disable: true, max_streams: 7, max_header_bytes: 2048}
               public_url: https://*.piko.example.com
               affinity: cookie
               access_log:
@@ -187,6 +188,9 @@ func refusal<Value: Configuration>(
         expected.upstream.entrance = entrance(2)
         expected.admin.entrance = entrance(3)
         expected.proxy.publicURL = "https://*.piko.example.com"
+        expected.proxy.http2.isDisabled = true
+        expected.proxy.http2.streamsMax = 7
+        expected.proxy.http2.headerBytesMax = 2048
         expected.proxy.waitingMax = 18
         expected.proxy.waitingBytesMax = 19
         expected.proxy.strangerRateMax = 25
