@@ -92,7 +92,7 @@ def test_endpoints_are_shown_sorted_and_searched(page):
     assert {one["Transport"] for one in tunnels} == {"direct"} and all(one["Agent's address"].startswith("127.0.0.1") for one in tunnels)
 
 
-def test_names_are_text(browser, new_node, peers):
+def test_names_are_text(new_node, browser, peers):
     """Endpoints and programs are called as their agents like; on the page that is text. An endpoint's name has no space in it."""
     endpoint, program = "<plaintext><img>&lt;b", "<img src=x onerror=document.title='owned'>"
     node = new_node()
@@ -250,7 +250,7 @@ def test_reload(page, cluster, pytestconfig):
     page.wait(lambda: page.text("#state") == HEALTHY and page.text("#problems") == "", "all well")
 
 
-def test_both_generations(browser, new_node, peers, pytestconfig):
+def test_both_generations(new_node, browser, peers, pytestconfig):
     """A request that runs holds the old generation; the page shows both, and says so."""
     release = threading.Event()
 
@@ -280,7 +280,7 @@ def test_both_generations(browser, new_node, peers, pytestconfig):
     peers.call(tunnel.close())
 
 
-def test_many_endpoints(browser, new_node, peers):
+def test_many_endpoints(new_node, browser, peers):
     """A table shows 200 rows and says how many more there are; a search finds the others."""
     node = new_node()
     tunnels = [peers.call(agents.Agent.connect(node.upstream, f"device-{index}", agents.Recorder())) for index in range(230)]
@@ -293,7 +293,7 @@ def test_many_endpoints(browser, new_node, peers):
         peers.call(tunnel.close())
 
 
-def test_node_that_dies(browser, new_node):
+def test_node_that_dies(new_node, browser):
     """What does not answer is named; the others are still shown, and a node that is back is shown again."""
     first = new_node(arguments=["--cluster.node-id", "a"])
     second = new_node(arguments=["--cluster.node-id", "b", "--cluster.join", f"{first.gossip[0]}:{first.gossip[1]}"])
@@ -307,7 +307,7 @@ def test_node_that_dies(browser, new_node):
     assert row["Status"] in ("no answer", "unreachable") and row["Requests/s"] == "–"
 
 
-def test_page_whose_node_dies(browser, new_node):
+def test_page_whose_node_dies(new_node, browser):
     node = new_node(arguments=["--cluster.node-id", "a"])
     browser.expected = ["ERR_CONNECTION", "ERR_EMPTY", "ERR_SOCKET"]
     browser.get(page_of(node))
@@ -317,14 +317,14 @@ def test_page_whose_node_dies(browser, new_node):
     assert "is unreachable: no connection" in browser.text("#problems")
 
 
-def test_node_alone(browser, new_node):
+def test_node_alone(new_node, browser):
     node = new_node()
     browser.get(page_of(node))
     browser.wait(lambda: browser.text("#state") == "No agents yet, 1 node", "the node")
     assert len(browser.rows("nodes")) == 1 and browser.text("#endpoints tbody") == "No agent has connected."
 
 
-def test_token(browser, new_node):
+def test_token(new_node, browser):
     """With tokens on the admin port the page asks for one, says when it is refused, and sends it with every question."""
     node = new_node(arguments=["--admin.auth.hmac-secret-key", SECRET, "--cluster.node-id", "a"])
     new_node(arguments=["--admin.auth.hmac-secret-key", SECRET, "--cluster.node-id", "b", "--cluster.join", f"{node.gossip[0]}:{node.gossip[1]}"])
@@ -354,7 +354,7 @@ def problems(page):
         "return [...document.querySelectorAll('#problems .problem')].map((one) => [one.children[0].textContent, one.classList[1], one.children[1].textContent])")}
 
 
-def test_each_cause_is_shown(browser, new_node):
+def test_each_cause_is_shown(new_node, browser):
     """A wrong token of a client and of an agent, a slow service, a limit, and a service that is down at one of two agents."""
     auth = f"auth: {{hmac_secret_key: \"{SECRET}\"}}"
     node = new_node(config=f"proxy: {{timeout: 2s, {auth}}}\nupstream: {{{auth}}}\n")
@@ -403,7 +403,7 @@ def test_outage(page, cluster, pytestconfig):
     lost = Program([BIN / "piko", *agent, "payments", "127.0.0.1:9", "--connect.url", cluster[1].upstream_url, "--access-log.disable"], name="agent")
     lost.wait_log("connected")
     lost.stop()
-    traffic = Traffic(cluster, [*ENDPOINTS * 5, "legacy-crm", "payments", "chekout"], 7)
+    traffic = Traffic(cluster, [*ENDPOINTS, "legacy-crm", "payments", "chekout"], 7)
     try:
         expected = {"legacy-crm": ("bad", "the agent can't connect to its service"), "payments": ("bad", "no agent serves this endpoint"),
                     "chekout": ("warning", "clients ask for this endpoint, but no agent has served it. Did they mean checkout?")}

@@ -8,6 +8,7 @@ import { Chart, Table, age, bytes, element, latency, number, percent, rate, setT
 const EVERY = 2000;              // between two rounds
 const PATIENCE = 6000;           // for an answer
 const TOLD_EVERY = 10_000;       // for what changes seldom and is long: tunnels
+const FADING = 0.85;             // per reading: an error share covers about the last 15 seconds
 const NODES_MAX = 64;            // nodes that are asked
 const TUNNELS_MAX = 5000;        // tunnels of a node that are read
 const $ = (id) => document.getElementById(id);
@@ -105,12 +106,15 @@ async function askEndpoints(name) {
 function readEndpoints(node, entries) {
   const [now, before, time] = [new Map(entries.map((entry) => [endpointKey(entry), entry])), node.traffic, performance.now()];
   const seconds = (time - node.trafficTime) / 1000;
+  const earlier = node.trafficRates;
   node.trafficRates = new Map();
   for (const [key, entry] of now) {
     // One that was not there a reading ago began at nothing.
     const old = before?.get(key) ?? (before ? { requests: 0, errors: 0, seconds: 0, bytes_in: 0, bytes_out: 0 } : entry);
     const per = (name) => perSecond(entry[name], old[name], seconds);
+    const lately = (name, kept) => per(name) + (earlier.get(key)?.[kept] ?? 0) * FADING;
     node.trafficRates.set(key, {
+      recentRequests: lately("requests", "recentRequests"), recentErrors: lately("errors", "recentErrors"),
       requests: per("requests"), errors: per("errors"), bytesIn: per("bytes_in"), bytesOut: per("bytes_out"),
       count: Math.max(0, entry.requests - old.requests), seconds: Math.max(0, entry.seconds - old.seconds), total: entry.requests, entry,
     });
@@ -343,11 +347,11 @@ function endpointRows(all, failures) {
   for (const node of all) {
     for (const [key, traffic] of node.trafficRates) {
       if (!rows.has(key)) {
-        rows.set(key, { key, agents: 0, impaired: [], requests: 0, errors: 0, bytesIn: 0, bytesOut: 0, count: 0, seconds: 0, total: 0, nodes: [], offlineAgo: null, lastFailure: null });
+        rows.set(key, { key, agents: 0, impaired: [], recentRequests: 0, recentErrors: 0, requests: 0, errors: 0, bytesIn: 0, bytesOut: 0, count: 0, seconds: 0, total: 0, nodes: [], offlineAgo: null, lastFailure: null });
       }
       const row = rows.get(key);
       const entry = traffic.entry;
-      for (const name of ["requests", "errors", "bytesIn", "bytesOut", "count", "seconds", "total"]) row[name] += traffic[name];
+      for (const name of ["recentRequests", "recentErrors", "requests", "errors", "bytesIn", "bytesOut", "count", "seconds", "total"]) row[name] += traffic[name];
       row.agents += entry.agents ?? 0;
       if (entry.agents) row.nodes.push(node.id);
       if (entry.last_failure && !(row.lastFailure?.time > entry.last_failure.time)) row.lastFailure = entry.last_failure;
@@ -382,7 +386,7 @@ function drawHistory(all, time) {
   const minutes = new Map();
   for (const node of all) {
     for (const sample of node.history ?? []) {
-      const minute = Math.round((Date.parse(node.now.now) - Date.parse(sample.end)) / 60_000);
+      const minute = Math.floor((Date.parse(node.now.now) - Date.parse(sample.end)) / 60_000);
       const sum = minutes.get(minute) ?? { requests: 0, errors: 0, bytesIn: 0, bytesOut: 0, latencies: sample.latency_counts.map(() => 0) };
       for (const [name, of] of [["requests", "requests"], ["errors", "errors"], ["bytesIn", "bytes_in"], ["bytesOut", "bytes_out"]]) sum[name] += sample[of] / sample.seconds;
       sample.latency_counts.forEach((count, index) => { sum.latencies[index] += count; });

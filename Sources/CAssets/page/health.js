@@ -32,8 +32,8 @@ export function mergeFailures(lists) {
 /** How an endpoint is: a word, a mark, and the cause. */
 export function judgeEndpoint(row, failures) {
   const failure = failures.find((one) => one.port === "proxy" && one.key === row.key && isOfEndpoint(one.cause) && one.ago < RECENT);
-  // A page that was just opened has no rates yet, and a quiet endpoint has none either.
-  const share = row.requests ? Math.min(1, row.errors / row.requests) : failure ? null : 0;
+  // The share is unknown (null) until the page has seen a request.
+  const share = !failure && !row.errors ? 0 : row.recentRequests ? Math.min(1, row.recentErrors / row.recentRequests) : null;
   const text = failure?.text ?? row.lastFailure?.text ?? "";
   const since = failure?.sinceAgo ?? null;
   if (!row.agents && row.offlineAgo !== null) {

@@ -201,6 +201,9 @@ export class Chart {
 
   /** Adds what was measured: a number a line, null where there is none. `texts`: the values as text, where they are to be other. */
   add(time, values, texts = []) {
+    // The first reading has no rates yet. It must not leave a gap after the history.
+    if (!this.hasBegun) this.points = this.points.filter((point) => point.values.some((value) => value !== null));
+    this.hasBegun ||= values.some((value) => value !== null);
     this.points.push({ time, values });
     while (this.points[0].time < time - SPAN_MOST) this.points.shift();
     this.texts = texts;
