@@ -36,7 +36,7 @@ final class EventHub: Sendable {
 
     private static let unreadMax: Int = 256
 
-    private let subscribers: Mutex<[Int: Subscriber]> = Mutex([:])
+    private let subscribers: Locked<[Int: Subscriber]> = Locked([:])
     private let lastNumber: Atomic<Int> = Atomic(0)
 
     deinit { for subscriber in subscribers.withLock({ $0 }).values { subscriber.finish() } }

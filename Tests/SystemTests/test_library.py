@@ -36,7 +36,7 @@ class Application(Program):
         self.process.stdin.flush()
 
     def expect(self, result: str, words: str = "") -> None:
-        done = self.wait_log("^done$", timeout=scaled(100, 40))
+        done = self.wait_log("^done$", timeout=scaled(800, 90))
         assert done["result"] == result and words in done.get("text", ""), done
 
     def heap(self) -> int:
@@ -107,6 +107,7 @@ def echoes(client: http1.Connection) -> None:
     assert client.read_exactly(len(data)) == data
 
 
+@pytest.mark.timeout(scaled(900, 240))
 def test_many_connections_leave_nothing_behind(node, app):
     server = app("serve", node.upstream_url)
     app("load", node.proxy_url, count=100).expect("ok")

@@ -76,8 +76,8 @@ enum Tree {
 
     /// Modules in which unsafe constructs may be marked and used.
     static let unsafeModules: Set<String> = ["Memory", "Reactor", "Crypto"]
-    /// Swift's executor protocols can't be implemented without them.
-    static let executor: String = "Sources/Piko/Loop/LoopExecutor.swift"
+    /// The library's executor and its lock need them too.
+    static let unsafeFiles: Set<String> = ["Sources/Piko/Loop/LoopExecutor.swift", "Sources/Piko/Locked.swift"]
 
     @Test(arguments: Tree.swift.filter { $0.path.hasPrefix("Sources/") })
     func importsPointOneWay(_ file: SourceFile) throws {
@@ -95,7 +95,7 @@ enum Tree {
         }
     }
 
-    @Test(arguments: Tree.swift.filter { $0.path.hasPrefix("Sources/") && !unsafeModules.contains($0.module) && $0.path != executor })
+    @Test(arguments: Tree.swift.filter { $0.path.hasPrefix("Sources/") && !unsafeModules.contains($0.module) && !unsafeFiles.contains($0.path) })
     func unsafeCodeStaysWhereItBelongs(_ file: SourceFile) {
         for (index, line) in file.lines.enumerated() where !line.drop(while: \.isWhitespace).hasPrefix("//") {
             for word in ["unsafe ", "@unsafe", "@safe", "UnsafeMutable", "UnsafePointer", "UnsafeRaw", "UnsafeBuffer", "nonisolated(unsafe)"]

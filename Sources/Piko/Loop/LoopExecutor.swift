@@ -6,7 +6,6 @@
 
 internal import PikoBase
 internal import PikoReactor
-internal import Synchronization
 
 /// Isolates code to the event loop's thread. Call `LoopExecutor.shared.start()` before the first use.
 @globalActor
@@ -35,7 +34,7 @@ final class LoopExecutor: SerialExecutor, TaskExecutor {
     /// Jobs queue further jobs. After this many rounds the sockets get their turn.
     private static let roundsMax: Int = 16
 
-    private let state: Mutex<State> = Mutex(State())
+    private let state: Locked<State> = Locked(State())
 
     /// Starts the thread unless it is running. After a failure, the next call tries again.
     func start() async throws(PikoError) -> Runtime {
