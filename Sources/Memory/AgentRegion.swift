@@ -34,6 +34,8 @@ public struct AgentTraits: OptionSet, Equatable, Sendable {
     public static let unhealthy = AgentTraits(rawValue: 8)
     /// It speaks HTTP/2 with gRPC services.
     public static let carriesGRPC = AgentTraits(rawValue: 16)
+    /// Its session owes an answer, and may be dead.
+    public static let silent = AgentTraits(rawValue: 32)
 }
 
 /// What is known of an agent at one moment. Times are nanoseconds of the clock that all processes of the node share.
@@ -267,6 +269,9 @@ public final class AgentRegion {
         unsafe words[Word.pausedUntil].store((now &+ Self.pauseMax) & ~Self.trial, ordering: .relaxed)
         return unsafe words[Word.failures].exchange(1, ordering: .relaxed) == 0
     }
+
+    /// Notes whether the agent's session owes an answer.
+    public func setSilent(_ place: AgentPlace, _ isSilent: Bool) { set(.silent, of: place, to: isSilent) }
 
     /// In the end of a pause: one request tries the agent meanwhile.
     private static let trial: UInt64 = 1

@@ -50,3 +50,16 @@ def test_requests_that_wait_for_it_are_sent_again(pair):
     os.kill(agent.pid, signal.SIGSTOP)
     with ThreadPoolExecutor(8) as pool:
         assert [one.result() for one in [pool.submit(ask) for _ in range(8)]] == [b"two"] * 8
+
+
+def test_requests_go_to_another_node(clusters, real_agent, service, endpoint, host):
+    nodes = clusters.start(2)
+    near, _ = [real_agent(node.upstream, "http", endpoint, service(agents.Recorder(body=node.id.encode())).port) for node in nodes]
+    assert request(nodes[0].proxy, host=host).body == b"n1"
+    near.send_signal(signal.SIGSTOP)
+    try:
+        nodes[0].wait_log("does not answer")
+        assert request(nodes[0].proxy, "POST", host=host, timeout=5 * SLOW).body == b"n2"
+    finally:
+        near.send_signal(signal.SIGCONT)
+    wait_until(lambda: request(nodes[0].proxy, host=host).body == b"n1", 20 * SLOW, "the near agent again")

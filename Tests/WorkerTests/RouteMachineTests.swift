@@ -295,6 +295,7 @@ import Testing
                 if agentsLeft > 0 { $0.agent = chance(50) ? .here : .at(worker: 2, isDirect: $0.isDirect) }
                 $0.areUnhealthy = agentsLeft == 0 && chance(5)
                 $0.isInCluster = true
+                $0.areSilent = chance(5)
             }
         }
 

@@ -129,7 +129,8 @@ final class ProxyConnection: HTTPConnection, TrackedConnection {
             endpoint, tried: unfit.isEmpty ? request.tried : request.tried + unfit,
             isLocal: isRelayed || moves > 0 && !hasServed && request.tried.isEmpty, affinity: affinity, isLinked: port.siblings.isLinked)
         if let agent = request.agent { facts.agent = agent.worker.map { .at(worker: $0, isDirect: agent.traits.contains(.direct)) } ?? .here }
-        if request.agent == nil, port.agents.areUnhealthy(endpoint) {
+        facts.areSilent = facts.isInCluster && port.agents.areAll(.silent, endpoint)
+        if request.agent == nil, port.agents.areAll(.unhealthy, endpoint) {
             facts.areUnhealthy = true
             request.unreachedStatus = 503
         } else if request.agent == nil, !unfit.isEmpty {

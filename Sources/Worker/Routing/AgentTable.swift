@@ -94,10 +94,10 @@ final class AgentTable {
         }
     }
 
-    /// Whether there are agents, and all of them say that their service is not healthy.
-    func areUnhealthy(_ endpoint: Endpoint) -> Bool {
+    /// Whether there are agents, and all of them have the trait.
+    func areAll(_ trait: AgentTraits, _ endpoint: Endpoint) -> Bool {
         let agents = agents(of: endpoint)
-        return !agents.isEmpty && agents.allSatisfy { region.load($0)?.traits.contains(.unhealthy) ?? false }
+        return !agents.isEmpty && agents.allSatisfy { region.load($0)?.traits.contains(trait) ?? false }
     }
 
     /// The agents that can't carry gRPC.
@@ -142,6 +142,7 @@ final class AgentTable {
 
     /// The agent owes an answer, and its machine or the way to it may be gone.
     func fellSilent(_ place: AgentPlace, _ endpoint: Endpoint) {
+        region.setSilent(place, true)
         guard region.fellSilent(place, now: now) else { return }
         log.warn(.upstream, "an agent does not answer; others get its requests") {
             $0.field("endpoint-id", endpoint.name)
@@ -151,6 +152,7 @@ final class AgentTable {
 
     /// It does again.
     func wasHeard(_ place: AgentPlace, _ endpoint: Endpoint) {
+        region.setSilent(place, false)
         guard region.answered(place) else { return }
         log.info(.upstream, "an agent answers again") {
             $0.field("endpoint-id", endpoint.name)

@@ -95,6 +95,8 @@ struct RouteFacts: Sendable {
     var agent: AgentSite?
     /// Whether there are agents, and none can serve the request: their service is not healthy, or they can't carry gRPC.
     var areUnhealthy = false
+    /// Whether there are agents, and none of them answers. They are the last resort.
+    var areSilent = false
     /// Whether the cluster has other nodes.
     var isInCluster = false
     /// Agents' sessions at this worker, and those whose agents open no data connections.
@@ -304,8 +306,9 @@ struct RouteMachine: Sendable {
         let avoidsOwn = ownAttempts > 0 && ownAttempts >= max(facts.tunnels, facts.hasIdleData ? 2 : 0)
         let isServed = !avoidsOwn && stoppedAt == nil && (facts.tunnels > 0 || facts.hasIdleData)
         let isLastResort = facts.isServedHere && stoppedAt == nil
+        if facts.areUnhealthy || facts.areSilent, facts.isInCluster, facts.workers == nil, !isAnswered { return .ask }
+        if facts.areSilent, afterUnreached(facts) == .sendToNode { return .sendToNode }
         if facts.areUnhealthy {
-            if facts.isInCluster, facts.workers == nil, !isAnswered { return .ask }
             wasUnreached = true
             return afterUnreached(facts)
         }

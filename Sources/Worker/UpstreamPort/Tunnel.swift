@@ -101,7 +101,7 @@ final class Tunnel: MuxSessionDelegate {
     /// Takes a place among the endpoint's agents. Another worker, from which the session comes, has said what the agent can do.
     func claimPlace(_ agents: AgentTable, _ offered: AgentTraits? = nil) {
         let before = offered == nil ? agents.place(of: number, endpoint).flatMap(agents.load) : nil
-        var traits = offered ?? before?.traits.subtracting(.pending) ?? []
+        var traits = offered ?? before?.traits.subtracting([.pending, .silent]) ?? []
         if agent != nil { traits.insert(.direct) }
         place = agents.claim(endpoint, number: number, traits)
         endpoint.agents = nil
