@@ -50,9 +50,10 @@ public enum FailureCause: UInt8, CaseIterable, Sendable {
 
     case disconnected = 31
 
-    // The endpoint's agents again.
+    // Of any kind.
 
     case noGRPC = 32
+    case byteLimit = 33
 
     /// How many causes there is room for in shared memory.
     public static let countMax = 36
@@ -93,6 +94,7 @@ public enum FailureCause: UInt8, CaseIterable, Sendable {
         case .draining: "draining"
         case .disconnected: "disconnected"
         case .noGRPC: "no_grpc"
+        case .byteLimit: "byte_limit"
         }
     }
 
@@ -131,6 +133,7 @@ public enum FailureCause: UInt8, CaseIterable, Sendable {
         case .tunnelLimit: "the limit of agents or endpoints is reached (max_tunnels, max_endpoints)"
         case .draining: "the node is draining"
         case .disconnected: "an operator ended the connection"
+        case .byteLimit: "the limit of bytes per second is reached"
         case .noGRPC: "no agent of this endpoint can carry gRPC; upgrade or restart the agent, and use an http listener"
         }
     }

@@ -6,14 +6,20 @@ enum ClusterNodes {
     /// What one node answered.
     typealias Answer = (node: String, value: JSONValue)
 
-    /// The nodes that have not left the cluster, or only the one that `--forward` names.
-    static func list(_ config: StatusConfig) throws(CommandFailure) -> [(name: String, isReachable: Bool)] {
+    /// The nodes that have not left the cluster, or only the one that `--forward` names. `left` is told of the others.
+    static func list(_ config: StatusConfig, left: (String) -> Void = { _ in }) throws(CommandFailure) -> [(
+        name: String, isReachable: Bool
+    )] {
         if !config.forward.isEmpty { return [(config.forward, true)] }
         guard let nodes: [JSONValue] = StatusCommand.select(try StatusCommand.get("/status/cluster/nodes", config), config).array else {
             throw CommandFailure("the response is not a list of nodes")
         }
         return nodes.compactMap { node in
-            guard let name: String = node["id"]?.string, node["status"]?.string != "left" else { return nil }
+            guard let name: String = node["id"]?.string else { return nil }
+            guard node["status"]?.string != "left" else {
+                left(name)
+                return nil
+            }
             return (name, node["status"]?.string != "unreachable")
         }
     }

@@ -7,10 +7,13 @@ enum ClusterUsage {
 
     /// Adds up the totals of every node, or returns those of the node that `--forward` names. A node that doesn't answer is an error: nobody should
     /// bill incomplete totals.
-    static func ask(_ config: StatusConfig) throws(CommandFailure) -> JSONValue {
+    static func ask(_ config: StatusConfig, warnings: inout String) throws(CommandFailure) -> JSONValue {
         if !config.forward.isEmpty { return try StatusCommand.get("/status/usage", config) }
         var answers: [JSONValue] = []
-        for (name, _) in try ClusterNodes.list(config) {
+        let nodes: [(name: String, isReachable: Bool)] = try ClusterNodes.list(config) {
+            warnings += "warning: node \(Diagnosis.plain($0)) has stopped; its usage is missing unless it restarted with its state_dir\n"
+        }
+        for (name, _) in nodes {
             do throws(CommandFailure) {
                 answers.append(try ClusterNodes.get("/status/usage", from: name, config))
             } catch {

@@ -28,7 +28,7 @@ enum StatusCommand {
     /// What the command prints. `warnings`: lines for standard error.
     static func answer(_ command: Command, _ path: String, _ config: StatusConfig, warnings: inout String) throws(CommandFailure) -> JSONValue {
         if command == .serverStatusClusterSummary { return try ClusterSummary.ask(config) }
-        if command == .serverUsage { return try ClusterUsage.ask(config) }
+        if command == .serverUsage { return try ClusterUsage.ask(config, warnings: &warnings) }
         if command == .serverStatusEndpoints { return try ClusterEndpoints.ask(config, warnings: &warnings) }
         if command == .serverStatusFailures { return .array(ClusterFailures.merge(try ClusterNodes.ask(path, config, warnings: &warnings))) }
         return select(try get(path, config), config)

@@ -250,3 +250,26 @@ def test_orders_are_forgotten(clusters, endpoint, transport):
         return [entry for entry in status(node, "gossip/nodes/local")["Entries"] if entry["key"].startswith("order") and entry["value"]]
     assert len(orders()) == 1
     wait_until(lambda: not orders(), 60 * SLOW, "the end of the order")
+
+
+@pytest.mark.parametrize("change", ["reload", "new workers", "upgrade"])
+def test_a_revocation_just_before_a_change(new_node, peers, endpoint, tmp_path, change):
+    tmp_path.chmod(0o755)
+    write(path := tmp_path / "revoked.yaml", "[]")
+    node = new_node(arguments=[*ALL, "--server.revoked-tokens-file", path])
+    agent = peers.call(agents.Agent.connect(node.upstream, endpoint, echo, headers=bearer(token())))
+    for name in ("first", "second"):
+        with open_tcp(node, endpoint, bearer(token(jti=name))) as client:
+            write(path, f"- jti: {name}\n")
+            changed(node, change)
+            assert client.ends(within=10 * SLOW)
+    peers.call(agent.close())
+
+
+def test_disconnects_in_a_row(clusters, peers):
+    near, far = clusters.start(2)
+    connected = [peers.call(agents.Agent.connect(far.upstream, f"e{number}")) for number in range(5)]
+    assert [command(near, "disconnect", "--endpoint", agent.endpoint)[0] for agent in connected] == [0] * 5
+    for agent in connected:
+        wait_until(lambda: agent.socket.ended, 10 * SLOW, "the end of the session")
+        peers.call(agent.close())

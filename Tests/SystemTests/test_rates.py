@@ -10,6 +10,7 @@ from peer import agent as agents
 from peer.http1 import Connection, request
 from programs import SLOW
 from test_auth import SECRET, bearer, token
+from test_reload import changed, configure
 from test_tenants import KEYS, agent, of  # noqa: F401 (agent is a fixture)
 
 RATE = 400_000
@@ -96,3 +97,14 @@ def test_who_floods_waits(new_node, tunnel, host):
         assert counter(node, "piko_delayed_total", reason="refusals") > 0
         assert seconds(lambda: client.request(headers=bearer(token()), host=host)) < 0.5 * SLOW
         assert seconds(lambda: request(node.proxy, host=host)) < 0.5 * SLOW
+
+
+def test_a_large_debt_is_refused_and_ends_with_the_rate(new_node, agent, host):  # noqa: F811
+    node = new_node(config=limited(10))
+    agent(node, "acme", agents.Recorder(body=b"x" * 1_000))
+    assert request(node.proxy, headers=of("acme"), host=host).status == 200
+    refused = request(node.proxy, headers=of("acme"), host=host)
+    assert (refused.status, refused.get("x-piko-cause")) == (429, "byte_limit")
+    configure(node, limited())
+    changed(node, "reload")
+    assert request(node.proxy, headers=of("acme"), host=host).status == 200

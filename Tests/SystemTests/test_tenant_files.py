@@ -249,3 +249,47 @@ def test_a_key_that_comes_late(new_node, folder, endpoint, peers, transport):
     (folder.path.parent / "acme.pem.txt").write_text(KEYS["acme"])
     node.wait_log("^tenants updated$", after=mark)
     assert connect(node, peers, endpoint, of("acme") + bearer(token(KEYS["acme"]))) is None
+
+
+def test_a_changed_tenant_keeps_its_domain(new_node, agent, folder, endpoint):  # noqa: F811
+    claim = "domains: [beta.example.com]\n"
+    folder.write("acme")
+    folder.write("beta", claim)
+    node = new_node(config=f"upstream: {{tenants_dir: {folder.path}}}\n")
+    node.expected_errors.append("has the domain")
+    for tenant in ("acme", "beta"):
+        agent(node, tenant)
+    folder.write("acme", claim)
+    node.wait_log("rejected", **{"tenant-id": "acme"})
+    folder.write("beta", claim + "limits: {max_streams: 5}\n")
+    node.wait_log("^tenants updated$", changed=["beta"])
+    assert served_by(node, [], host=f"{endpoint}.beta.example.com") == "beta"
+
+
+def test_a_replaced_key_stays_replaced_when_its_file_is_lost(new_node, agent, folder, tmp_path, host):  # noqa: F811
+    (key := tmp_path / "key").write_text("the first key, which was stolen later")
+    (folder.path / "acme.yaml").write_text(f"auth: {{hmac_secret_key_file: {key}}}\npublic: true\n")
+    node = new_node(config=f"upstream: {{tenants_dir: {folder.path}}}\n")
+    node.expected_errors.append(str(key))
+    key.write_text(KEYS["acme"])
+    node.wait_log("keys for tokens have changed")
+    key.unlink()
+    node.wait_log("keeping the previous keys")
+    folder.write("beta")
+    node.wait_log("^tenants updated$", changed=["beta"])
+    changed(node, "reload")
+    code, text = command(node, "upgrade")
+    assert code == 1 and str(key) in text, text
+    agent(node, "acme")
+    assert served_by(node, of("acme"), host=host) == "acme"
+
+
+def test_a_broken_yml_file_outlives_an_upgrade(new_node, agent, folder, host):  # noqa: F811
+    folder.write("acme")
+    path = (folder.path / "acme.yaml").rename(folder.path / "acme.yml")
+    node = new_node(config=f"upstream: {{tenants_dir: {folder.path}}}\n")
+    node.expected_errors.append("rejected")
+    path.write_text("auth: [\n")
+    changed(node, "upgrade")
+    agent(node, "acme")
+    assert served_by(node, of("acme"), host=host) == "acme"

@@ -132,3 +132,10 @@ def test_totals_of_a_cluster(clusters, agent, endpoint, host):  # noqa: F811
     wait_until(lambda: of_acme(second)["requests"] == before + 3, 10 * SLOW, lambda: (before, of_acme(second)))
     alone = usage(first, "--forward", second.id)["acme"]["requests"]
     assert alone == 1
+
+
+def test_a_stopped_node_is_named(clusters):
+    first, second = clusters.start(2, config=TENANTS)
+    assert second.stop() == 0
+    words = [BIN / "piko", "server", "usage", "--server.url", f"http://{first.admin[0]}:{first.admin[1]}"]
+    wait_until(lambda: "node n2 has stopped" in subprocess.run(words, capture_output=True, text=True).stderr, 15 * SLOW, every=0.2)

@@ -88,6 +88,14 @@ public struct TenantSet {
         for tenant in config.upstream.tenants { for domain in tenant.domains { domains[domain.lowercased()] = tenant.id } }
     }
 
+    /// Keeps others from taking the domains that a changed tenant had and still claims.
+    public mutating func reserveDomains(of last: TenantConfig, keptBy tenant: TenantConfig) {
+        let claimed: Set<String> = Set(tenant.domains.map { $0.lowercased() })
+        for domain in claimed.intersection(last.domains.map { $0.lowercased() }) where domains[domain] == nil {
+            domains[domain] = tenant.id
+        }
+    }
+
     /// Adds a tenant that `ServerConfig.check` accepts. Returns why it contradicts the others, or nil.
     public mutating func add(_ tenant: TenantConfig, _ path: @autoclosure () -> String) -> ConfigError? {
         guard config.upstream.tenants.count < TenantConfig.countMax else {
@@ -95,7 +103,7 @@ public struct TenantSet {
         }
         if ids.contains(tenant.id) { return ConfigError("\(path()): another tenant has the name \"\(tenant.id)\"") }
         for domain in tenant.domains {
-            guard let other = domains[domain.lowercased()] else { continue }
+            guard let other = domains[domain.lowercased()], other != tenant.id else { continue }
             return ConfigError("\(path()): domains: tenant \"\(other)\" has the domain \"\(domain)\"")
         }
         // The main file may have changed since the tenant was checked.

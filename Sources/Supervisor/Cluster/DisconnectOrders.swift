@@ -11,32 +11,39 @@ import PikoTelemetry
 
 /// The last orders of this node, for the others.
 final class DisconnectOrders {
-    private let loop: Loop
     private let tell: (GossipAttribute, String) -> Void
     private var next = 0
-    private var last = Instant(nanoseconds: 0)
+    private var queue: [DisconnectOrder] = []
+    private var pausing: CallbackTimer?
     private var forgetting: CallbackTimer?
 
     /// Between two orders: the others have heard one long before its place is taken again.
     private static let pause = Duration.milliseconds(500)
+    private static let queueMax = 100
     /// How long an order stands. Nodes that come later don't carry it out.
     private static let life = Duration.seconds(30)
 
     /// `tell` says something of this node to the others.
     init(_ loop: Loop, tell: @escaping (GossipAttribute, String) -> Void) {
-        self.loop = loop
         self.tell = tell
+        pausing = CallbackTimer(loop) { [unowned self] in publishNext() }
         forgetting = CallbackTimer(loop) { for place in GossipAttribute.orders { tell(place, "") } }
         // Those that the program before an upgrade has told.
         forgetting?.schedule(after: Self.life)
     }
 
-    /// Whether the others can hear another one now.
-    var hasRoom: Bool { loop.now - last >= Self.pause }
+    /// Whether another order may wait for its turn.
+    var hasRoom: Bool { queue.count < Self.queueMax }
 
     func publish(_ order: DisconnectOrder) {
-        last = loop.now
-        tell(GossipAttribute.orders[next], order.text)
+        queue.append(order)
+        if pausing?.isScheduled == false { publishNext() }
+    }
+
+    private func publishNext() {
+        guard !queue.isEmpty else { return }
+        pausing?.schedule(after: Self.pause)
+        tell(GossipAttribute.orders[next], queue.removeFirst().text)
         next = (next + 1) % GossipAttribute.orders.count
         forgetting?.schedule(after: Self.life)
     }
@@ -75,7 +82,7 @@ extension Node {
         }
         guard machine.isServing, !handover.isFrozen else { return fail("the node is \(machine.stateName)") }
         guard cluster?.orders.hasRoom ?? true else {
-            return fail("another disconnect has just been sent to the other nodes; try again in a second")
+            return fail("too many disconnects are waiting to reach the other nodes; try again in a second")
         }
         cluster?.orders.publish(order)
         let others = cluster?.activeNodes ?? []

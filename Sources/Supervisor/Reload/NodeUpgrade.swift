@@ -164,6 +164,8 @@ extension Node {
         }
         // The new program would read the file and know nothing of the last good list.
         if let problem = revocations.problem { return sayNotUpgraded("server.revoked_tokens_file: \(problem)", reply) }
+        refreshTokenKeys()
+        if let problem = setup.tokenKeys.problemOfKeptKeys { return sayNotUpgraded(problem, reply) }
         parts.services.status("upgrading")
         log.info(.server, "upgrading") { $0.field("version", BuildInfo.version) }
         do throws(SystemError) {

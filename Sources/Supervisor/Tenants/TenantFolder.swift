@@ -64,7 +64,10 @@ struct TenantFolder {
         folderProblem = nil
         let known = Set(names)
         for name in entries.keys where !known.contains(name) {
-            entries[name] = nil
+            let gone = entries.removeValue(forKey: name)
+            // The same tenant with the other ending keeps its last good version.
+            let id = TenantFile.tenant(of: name) ?? ""
+            if let other = ["\(id).yaml", "\(id).yml"].first(where: known.contains), entries[other] == nil { entries[other] = gone }
             hasChanged = true
         }
         for name in names {
@@ -112,6 +115,9 @@ struct TenantFolder {
                 conflicts.append(Problem(tenant: tenant.id, text: error.message))
                 entries[name]?.accepted = nil
             }
+        }
+        for entry in entries.values {
+            if let tenant = entry.tenant, let last = entry.accepted, tenant != last { whole.reserveDomains(of: last, keptBy: tenant) }
         }
         for name in names {
             guard let entry = entries[name], let tenant = entry.tenant, tenant != entry.accepted else { continue }

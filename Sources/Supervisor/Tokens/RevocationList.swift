@@ -13,6 +13,8 @@ struct RevocationList {
     private var path: String
     private var tokens: [RevokedToken]
     private var stamp: FileStamp?
+    /// Whether running workers may have another list: those that an upgrade took over, or all after a reload read the file first.
+    fileprivate var isUntold = true
     /// What was wrong with the file when it was read last; nil: nothing.
     private(set) var problem: String?
 
@@ -47,7 +49,10 @@ struct RevocationList {
 
     /// Takes the list that was read with a configuration, if it is of the same file.
     mutating func take(_ config: ServerConfig) {
-        if isOf(config), !config.revocations.isEmpty { tokens = config.revocations.map(RevokedToken.init) }
+        let fresh = config.revocations.map(RevokedToken.init)
+        guard isOf(config), !fresh.isEmpty, fresh != tokens else { return }
+        tokens = fresh
+        isUntold = true
     }
 
     /// Reads the file if it has changed. Returns whether the list has.
@@ -98,7 +103,7 @@ extension Node {
     func watchRevocations() {
         guard revocations.isUsed else { return revocationTimer = nil }
         let timer = CallbackTimer(loop) { [unowned self] in
-            if !handover.isFrozen, revocations.refresh(log) { tellRevocations() }
+            if !handover.isFrozen, revocations.refresh(log) || revocations.isUntold { tellRevocations() }
             revocationTimer?.schedule(after: RevocationList.refreshEvery)
         }
         timer.schedule(after: RevocationList.refreshEvery)
@@ -114,6 +119,7 @@ extension Node {
     }
 
     private func tellRevocations() {
+        revocations.isUntold = false
         var unheard = 0
         for process in processes.workers where process.link.hasGreeted {
             guard process.takesSettings else {

@@ -58,7 +58,9 @@ final class TokenKeyring {
         let before = Dictionary((known?.ports ?? []).map { ($0.port, $0) }) { first, _ in first }
         var fresh: [Port] = []
         ports = config.tokenPorts.map { port, auth in
-            if let same = before[port], same.auth == auth, same.problem == nil, isKnown(port) { return Port(copying: same) }
+            if let same = before[port], same.auth == auth, same.problem == nil || !same.sources.isEmpty, isKnown(port) {
+                return Port(copying: same)
+            }
             fresh.append(Port(port, auth))
             return fresh[fresh.count - 1]
         }
@@ -76,6 +78,9 @@ final class TokenKeyring {
 
     /// The same for the ports only. Missing keys of a tenant don't stop the server; nobody can use that tenant until they appear.
     var problemOfPorts: String? { ports.lazy.filter(\.port.tenant.isEmpty).compactMap(\.problem).first }
+
+    /// What is wrong with the key file of a tenant whose last good keys exist only here, so that an upgrade would lose them.
+    var problemOfKeptKeys: String? { ports.lazy.filter { !$0.port.tenant.isEmpty && !$0.sources.isEmpty }.compactMap(\.problem).first }
 
     /// Problems with the keys of tenants.
     var problemsOfTenants: [(tenant: String, text: String)] {

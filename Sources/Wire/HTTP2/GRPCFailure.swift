@@ -21,7 +21,7 @@ public struct GRPCFailure: Equatable, Sendable {
         switch cause {
         case .serviceTimeout, .clientTimeout: status = .deadlineExceeded
         case .clientLeft: status = .cancelled
-        case .requestLimit, .streamLimit: status = .resourceExhausted
+        case .requestLimit, .streamLimit, .byteLimit: status = .resourceExhausted
         case .tenantSuspended, .addressDenied, .tokenEndpoint: status = .permissionDenied
         case .invalidRequest: status = .internalError
         default: status = cause.isPublic ? .unavailable : .unauthenticated

@@ -39,7 +39,10 @@ final class Tenant {
         upstream = PortAuthentication(.upstream, tenant: config.id, config.auth, subjectKey: subjectKey)
         let subjects = TokenSubject(key: subjectKey)
         let subject = subjects.tenant(Array(config.id.utf8))
-        byteRate = config.limits.byteRateMax.value.map { ByteRate(subject: subjects.bytes(ofTenant: Array(config.id.utf8)), perSecond: $0) }
+        // Debt is kept as time, so each rate has an account of its own.
+        byteRate = config.limits.byteRateMax.value.map {
+            ByteRate(subject: subjects.bytes(ofTenant: Array("\(config.id)/\($0)".utf8)), perSecond: $0)
+        }
         func quotas(_ limits: QuotaLimits) -> [Quota] { limits.isNone ? [] : [Quota(subject: subject, limits: limits)] }
         let limits = config.limits
         tunnelQuotas = quotas(QuotaLimits(tunnels: limits.tunnelsMax.value, endpoints: limits.endpointsMax.value))

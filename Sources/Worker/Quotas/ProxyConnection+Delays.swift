@@ -50,7 +50,7 @@ extension ProxyConnection {
         }
     }
 
-    /// Sets the pace for what the request carries. True: it waits first, since its tenant is ahead of its limit.
+    /// Sets the pace for what the request carries. True: it waits first or is refused, since its tenant is ahead of its limit.
     func waitsForPace() -> Bool {
         guard !comesFromOurs, let rate = request.tenant?.byteRate else {
             pace = nil
@@ -61,6 +61,10 @@ extension ProxyConnection {
         self.pace = pace
         let pause = pace.pause
         guard pause > .zero else { return false }
+        guard pause <= TenantPace.pauseMax else {
+            refuseClient(HTTPError(status: 429, reason: "too many bytes", cause: .byteLimit))
+            return true
+        }
         port.telemetry.transferSlowed()
         delay(pause, .goOn)
         return true

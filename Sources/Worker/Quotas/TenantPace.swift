@@ -22,7 +22,7 @@ final class TenantPace: TransferPace {
     private var goOn: (() -> Void)?
 
     /// How long a new request waits at most for what others of its tenant have carried.
-    private static let pauseMax = Duration.seconds(10)
+    static let pauseMax = Duration.seconds(10)
 
     init(_ rate: ByteRate, _ quotas: QuotaAccount, _ loop: Loop, _ telemetry: WorkerTelemetry) {
         self.rate = rate
@@ -34,7 +34,7 @@ final class TenantPace: TransferPace {
     deinit { timer?.cancel() }
 
     /// How long a new request has to wait.
-    var pause: Duration { min(charge(0), Self.pauseMax) }
+    var pause: Duration { charge(0) }
 
     private func charge(_ bytes: Int) -> Duration {
         let ahead = quotas.charge(UInt64(bytes), perSecond: rate.perSecond, to: rate.subject, now: loop.now.nanoseconds)
