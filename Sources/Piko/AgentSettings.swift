@@ -18,10 +18,13 @@ enum AgentSettings {
     ]
 
     /// Rewrites one of the agent's messages with the library's names.
-    static func renamed(_ message: String) -> String { names.reduce(message) { $0.replacing($1.key, with: $1.value) } }
+    static func renamed(_ message: String) -> String {
+        String(names.reduce(" " + message) { $0.replacing(" " + $1.key, with: " " + $1.value) }.dropFirst())
+    }
 
     static func config(_ given: PikoConfiguration) throws(ConfigError) -> AgentConfig {
         if given.urls.isEmpty { throw ConfigError("urls: is empty; name at least one server") }
+        if given.token?.text == "" || given.token?.path == "" { throw ConfigError("token: is empty; pass nil if the server needs none") }
         if given.maxConnections < 1 { throw ConfigError("maxConnections: must be at least 1") }
         let durations: KeyValuePairs<String, Duration> = [
             "timeout": given.timeout, "startTimeout": given.startTimeout ?? .zero, "grace": given.grace, "keepAlive": given.keepAlive,

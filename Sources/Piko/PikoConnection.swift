@@ -11,14 +11,14 @@ public final class PikoConnection: Sendable {
         self.clientAddress = clientAddress
     }
 
-    deinit { Task { @LoopActor [end] in await end.close() } }
+    deinit { Task { @LoopActor [end] in await end.dropped() } }
 
     /// The received bytes, in chunks of any size. The sender is held back while nobody reads.
     public var inbound: Inbound { Inbound(connection: self) }
 
     /// Queues the bytes, waiting for room if the peer reads slowly. Concurrent writes don't interleave.
     ///
-    /// If this throws, some of the bytes may have been sent.
+    /// If this throws, some of the bytes may have been sent. The connection is then reset.
     public func write(_ bytes: [UInt8]) async throws(PikoError) { try await end.write(bytes) }
 
     /// Writes other bytes, such as `Data` or a string's `utf8`.
@@ -43,12 +43,14 @@ public final class PikoConnection: Sendable {
     public func detach() async throws(PikoError) -> Int32 { try await end.detach() }
 
     /// Runs `body`, then closes the connection. Resets it if `body` throws.
-    nonisolated(nonsending) func use<Value>(
+    ///
+    /// - Throws: The error of `body`, or a ``PikoError`` if the server does not acknowledge the last bytes.
+    public nonisolated(nonsending) func use<Value>(
         _ body: nonisolated(nonsending) (PikoConnection) async throws -> Value
     ) async throws -> Value {
         do {
             let value: Value = try await body(self)
-            await end.close()
+            if let error: PikoError = await end.close() { throw error }
             return value
         } catch {
             await end.abort()

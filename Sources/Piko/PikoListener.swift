@@ -2,7 +2,7 @@
 
 /// The incoming connections of an endpoint. The sequence ends when the task is cancelled or the listener has stopped.
 ///
-/// Close each connection when you are done with it. A connection that is dropped closes itself.
+/// Close each connection when you are done with it, or call ``PikoConnection/use(_:)``. A dropped connection is reset, unless you finished it.
 public struct PikoListener: AsyncSequence, AsyncIteratorProtocol, Sendable {
     let queue: AcceptQueue
 

@@ -55,7 +55,9 @@ enum Driver {
         case "listen":
             try await piko.withListener(on: endpoint) { listener in
                 await withDiscardingTaskGroup { group in
-                    for await connection in listener { group.addTask { try? await handle(connection) } }
+                    for await connection in listener {
+                        group.addTask { if options["drop"] == nil { try? await connection.use { try await handle($0) } } }
+                    }
                 }
             }
         case "never-accept": try await piko.withListener(on: endpoint) { _ in try await Task.sleep(for: .seconds(600)) }

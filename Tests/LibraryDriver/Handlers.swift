@@ -33,6 +33,15 @@ private func obey(_ connection: PikoConnection) async throws {
         try await withThrowingDiscardingTaskGroup { group in
             for byte: UInt8 in 0..<4 { group.addTask { try await connection.write([UInt8](repeating: byte, count: 1 << 20)) } }
         }
+    case "interrupt":
+        try await withThrowingTaskGroup { group in
+            group.addTask { try await connection.write([UInt8](repeating: 0, count: 64 << 20)) }
+            _ = try await connection.inbound.next()
+            group.cancelAll()
+        }
+    case "aborted":
+        await connection.abort()
+        _ = try await connection.inbound.next()
     case "late":
         await connection.finish()
         try await connection.write("late".utf8)

@@ -368,3 +368,25 @@ def test_the_manual_quotes_the_examples():
     examples = [words(path.read_text()) for path in (ROOT / "docs/examples/swift/Sources").glob("*/*.swift")]
     blocks = re.findall(r"```swift\n(.*?)```", (ROOT / "docs/sdk.md").read_text(), re.S)
     assert blocks and all(any(words(block) in example for example in examples) for block in blocks)
+
+
+def test_an_interrupted_write_is_no_clean_end(node, app, dial):
+    server = app("serve", node.upstream_url, handler="commands")
+    client = dial(server, "interrupt")
+    client.read_exactly(1)
+    client.send(b"stop")
+    server.wait_log("handled")
+    with pytest.raises(ConnectionResetError):
+        client.read_to_end()
+    dial(server, "aborted")
+    server.wait_log("handlerFailed")
+
+
+def test_a_dropped_connection_is_no_clean_end(node, app, dial):
+    app("listen", node.upstream_url, drop=1)
+    with pytest.raises(ConnectionResetError):
+        dial().read_to_end()
+
+
+def test_an_empty_token_is_refused(node, start):
+    start("serve", node.upstream_url, token="").expect("invalidConfiguration", "token: is empty")

@@ -65,7 +65,7 @@ final class ChannelEnd: ChannelDelegate, DrainableConnection, @unchecked Sendabl
     func read() async throws(PikoError) -> [UInt8]? {
         while true {
             if Task.isCancelled { throw .cancelled }
-            if isDetaching { throw .closed }
+            if isDetaching || isClosing || channel == nil && failure == .closed { throw .closed }
             if !unread.isEmpty {
                 unreadBytes -= unread[0].count
                 return unread.removeFirst()
@@ -84,14 +84,17 @@ final class ChannelEnd: ChannelDelegate, DrainableConnection, @unchecked Sendabl
             if Task.isCancelled { throw .cancelled }
         }
         isWriting = true
+        var offset: Int = 0
         defer {
+            // The peer must not take half a message for a whole one.
+            if offset > 0, offset < bytes.count, !isBroken { abort() }
             isWriting = false
             writable.signal()
         }
-        var offset: Int = 0
         repeat {
             let channel: Channel = try openChannel()
             if hasFinished { throw .closed }
+            if isBroken { throw .connectionLost(reason: TunnelListener.text(.reset)) }
             if channel.isWritable {
                 offset += send(bytes.span.extracting(offset..<bytes.count), to: channel)
             } else {
@@ -120,28 +123,41 @@ final class ChannelEnd: ChannelDelegate, DrainableConnection, @unchecked Sendabl
     // MARK: Ending
 
     @LoopActor
-    func finish() {
+    func finish() async {
+        while isWriting, !Task.isCancelled { await writable.wait { !isWriting } }
+        if isWriting { return abort() }
         guard !hasFinished, !isDetaching else { return }
         hasFinished = true
         channel?.finish()
         writable.signal()
     }
 
-    /// Waits until the server has the written bytes, because the application may exit right afterwards.
-    @LoopActor
-    func close() async {
-        guard channel != nil, !isDetaching else { return }
+    /// Waits until the server has the written bytes, because the application may exit right afterwards. Returns why it doesn't.
+    @LoopActor @discardableResult
+    func close() async -> PikoError? {
+        guard channel != nil, !isDetaching else { return nil }
+        if isWriting {
+            abort()
+            return nil
+        }
         isClosing = true
         unread = []
         if socket?.awaitsPeer == true {
-            finish()
+            await finish()
             // Keep reading and discarding: the peer may not read until it has finished writing.
             channel?.resumeReading()
             await readable.poll(deadline: loop.now + flushTime) { socket?.awaitsPeer != true }
         }
-        channel?.close()
+        guard let channel else { return peerHasFinished || failure == .closed ? nil : failure }
+        let isLate: Bool = socket?.awaitsPeer == true && !Task.isCancelled
+        channel.close()
         end(.closed)
+        return isLate ? .connectionLost(reason: "the server did not acknowledge the last bytes in time") : nil
     }
+
+    /// The application has dropped the connection. Unless it had finished, its message may be incomplete.
+    @LoopActor
+    func dropped() async { if hasFinished { await close() } else { abort() } }
 
     @LoopActor
     func abort() {
@@ -169,7 +185,7 @@ final class ChannelEnd: ChannelDelegate, DrainableConnection, @unchecked Sendabl
     @LoopActor
     func detach() async throws(PikoError) -> Int32 {
         let stream: Stream? = try openChannel() as? Stream
-        if hasFinished { throw .closed }
+        if hasFinished || isWriting { throw .closed }
         isDetaching = true
         do throws(SystemError) {
             if let stream, unread.isEmpty {
@@ -237,7 +253,7 @@ final class ChannelEnd: ChannelDelegate, DrainableConnection, @unchecked Sendabl
 
     override func channelFailed(_ channel: Channel, error: ChannelError) {
         // The original server ends a connection by dropping the WebSocket without a Close frame.
-        if error == .carrierLost { peerHasFinished = true }
+        if error == .carrierLost, (channel as? WebSocketChannel)?.wasCut != true { peerHasFinished = true }
         end(.connectionLost(reason: TunnelListener.text(error)))
     }
 

@@ -22,6 +22,8 @@ public final class WebSocketChannel: Channel {
     private let inner: Channel
     private let isClient: Bool
     private var decoder: WebSocketDecoder
+    /// After `.carrierLost`: whether the carrier broke, or ended within a message. Otherwise the peer just hung up.
+    public private(set) var wasCut = false
     private var masks = MaskSource()
     /// Frame headers and, on the client's side, masked payloads are put together here. Empty between calls.
     private var scratch = ByteBuffer()
@@ -324,10 +326,12 @@ public final class WebSocketChannel: Channel {
     fileprivate func innerEnded() {
         guard !isDead, !closeReceived else { return }
         closeInner()
+        wasCut = !decoder.isBetweenMessages
         fail(.carrierLost)
     }
 
     fileprivate func innerFailed(_ error: ChannelError) {
+        wasCut = error != .truncated || !decoder.isBetweenMessages
         fail(closeReceived || error == .reset ? error : .carrierLost)
     }
 

@@ -77,6 +77,9 @@ public struct WebSocketDecoder {
     /// Whether the peer's Close frame has come.
     public var isClosed: Bool { if case .closed = state { true } else { false } }
 
+    /// Whether no part of a frame or message is missing.
+    public var isBetweenMessages: Bool { if case .header = state { headerCount == 0 && !isInMessage } else { false } }
+
     /// Takes bytes from `offset` on, up to the next event, and unmasks payload in place. The error ends the connection; its
     /// code goes into our Close frame.
     public mutating func next(
