@@ -430,6 +430,8 @@ extension Node: WorkerPoolOwner, ClusterOwner {
 
     func link(_ link: WorkerLink, received message: ControlMessage) {
         guard let process = processes[link.worker] else { return }
+        // Any message shows that the worker runs. In a burst, our ping may wait behind thousands of others.
+        process.ponged = process.pinged
         switch message {
         case .workerReady: becameReady(process)
         case .register(let tunnel, let endpoint, let kind, let quotas):
@@ -444,7 +446,7 @@ extension Node: WorkerPoolOwner, ClusterOwner {
         case .inquiryPage(let request, let bytes, let last): inquiries.page(from: process.worker, request, bytes, isLast: last)
         case .drained:
             if handover.isFrozen { process.hasDrained = true } else { handle(.workerDrained(process.worker)) }
-        case .pong(let number): process.ponged = number
+        case .pong: break
         case .applied(let generation): if case .adapting(let task) = change, generation == process.generation { task.settled(process.worker) }
         case .keyMissing(let port):
             if !handover.isFrozen, let url = setup.tokenKeys.fetchedURL(port) { keySets.keyIsMissing(url) }
