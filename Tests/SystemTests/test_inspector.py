@@ -19,6 +19,7 @@ from peer.http1 import Connection, chunk, read_message, request, response, wait_
 from peer import http2
 from programs import BIN, SLOW
 from test_auth import token as signed_token
+from test_diagnose import closed_port
 from test_grpc import call, tool  # noqa: F401
 from test_tenants import KEYS, TENANTS
 
@@ -201,6 +202,7 @@ def test_visitors_need_the_password(start, node, host, echo):
 @pytest.mark.parametrize("words, listener, message", [
     ("http e 1 --basic-auth=", "", "is empty"), ("http e 1 --basic-auth-file=", "", "is empty"), ("http e 1 --basic-auth ann", "", "USER:PASSWORD"),
     ("http e 1 --basic-auth-file agent.yaml", "", "agent.yaml:1: not a password hash"), ("start", "basic_auth: ${PIKO_UNSET}", "basic_auth"),
+    ("start", "basic_auth:", "a value is missing"), ("start", "basic_auth_file:", "a value is missing"),
     ("start", "protocol: tcp\n  basic_auth: a:b", "only work for http"), ("check --inspect --inspect.bind-addr :0", "", "inspect.password"),
 ])
 def test_unsafe_settings_are_refused(tmp_path, words, listener, message):
@@ -259,3 +261,36 @@ def test_grpc_call_is_captured_and_replayed(start, node, host, tool):  # noqa: F
     for entry in (inspector.finished(1), inspector.replay(1)):
         assert body_of(entry["request"]) == body_of(entry["response"]) == http2.message(b"hello")
         assert ["grpc-status", "0"] in entry["response"]["trailers"]
+
+
+def test_a_new_password_applies_before_the_new_tunnel_connects(node, program, service, endpoint, host, tmp_path):
+    path = tmp_path / "agent.yaml"
+    listener = f"listeners:\n- endpoint_id: {endpoint}\n  addr: {service().port}\n"
+    path.write_text(f"connect: {{url: '{node.upstream_url}'}}\n{listener}")
+    agent = program("agent", "start", "--config.path", path)
+    agent.wait_log("^connected$")
+    path.write_text(f"connect: {{url: '{node.upstream_url}/nowhere'}}\n{listener}  basic_auth: a:b\n")
+    agent.send_signal(signal.SIGHUP)
+    agent.wait_log("^reloaded$")
+    assert [request(node.proxy, host=host, headers=given.items()).status for given in ({}, basic("a:b"))] == [401, 200]
+
+
+def test_usual_credentials_are_masked_and_edited_paths_encoded(start, node, host, echo):
+    inspector = start()
+    names = ["X-Auth-Key", "Ocp-Apim-Subscription-Key", "Cf-Access-Jwt-Assertion", "api_key", "X-Auth", "X-Session-Id"]
+    request(node.proxy, host=host, headers=[(name, "hidden") for name in names] + [("Idempotency-Key", "shown")])
+    text = json.dumps(inspector.finished(1))
+    assert "hidden" not in text and "shown" in text
+    inspector.replay(1, uri="/é")
+    assert echo.requests[1].target == "/%C3%A9"
+
+
+def test_a_late_body_is_captured_while_the_service_is_down(start, node, host):
+    holder, port = closed_port()
+    inspector = start(address=port)
+    with holder, Connection(node.proxy) as client:
+        client.send(f"POST /hook HTTP/1.1\r\nHost: {host}\r\nContent-Length: 5\r\n\r\n")
+        assert client.silent(0.05)
+        client.send("hello")
+        assert client.read_response().status == 502
+    assert body_of(inspector.finished(1)["request"]) == b"hello"

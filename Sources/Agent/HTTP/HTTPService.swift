@@ -126,6 +126,9 @@ final class HTTPService: TunnelService {
 
     override func change(_ accessLog: AccessLogSettings) { settings.accessLog = accessLog }
 
+    /// Asks visitors for the passwords of the listener that replaces this one.
+    func takeGate(of successor: HTTPService) { settings.gate = successor.settings.gate }
+
     override func use(_ tls: TLSTarget?) { self.tls = tls }
 
     override func close() {
@@ -162,7 +165,10 @@ final class HTTPService: TunnelService {
                 stream.limitUnsent()
                 if interval > .zero { stream.setKeepAlive(idle: interval, interval: interval, count: 3, userTimeout: .zero) }
             }, completion: { [weak self] result in
-                if case .failure = result { self?.note(isUnreachable: true) } else { self?.note(isUnreachable: false) }
+                switch result {
+                case .failure(let error): self?.note(isUnreachable: true, reason: error.description)
+                case .success: self?.note(isUnreachable: false)
+                }
                 completion(result)
             })
     }
@@ -198,6 +204,8 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
     private var dial: ChannelDial?
     private var log: AccessLogRecord
     private var capture: Capture?
+    /// Why the service is unreachable, while the answer waits for the rest of an inspected body.
+    private var delayedError: DialError?
     /// The request at hand was sent over a connection that had served others before.
     private var usedKeptConnection = false
     /// How often an HTTP/2 service may refuse one request.
@@ -275,7 +283,19 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
         }
     }
 
+    /// A webhook that finds its service down can only be replayed if its body was captured.
+    private var awaitsBodyToCapture: Bool {
+        guard capture != nil, !comesFromOurs, !hasLongBody, context.loop.now - summary.started < .seconds(1) else { return false }
+        return hasBodyToSend && keptBytes < head.length + Int(head.contentLength ?? 0)
+    }
+
+    override func routingTimedOut() { if let error = delayedError.take() { unreachable(error) } }
+
     private func unreachable(_ error: DialError) {
+        if awaitsBodyToCapture {
+            delayedError = error
+            return limitRouting(until: context.loop.now + .milliseconds(20))
+        }
         service.logger.warn(.proxyHTTP, "service unreachable") {
             $0.field("endpoint-id", service.endpoint)
             $0.field("addr", service.target)

@@ -114,7 +114,10 @@ final class InspectorAPI {
             "name": .string(listener.endpoint), "public_url": .string(listener.publicURL ?? ""),
             "proto": .string(listener.isHTTP ? scheme : "tcp"), "connected": .bool(listener.isConnected()),
             "server": .string(listener.server),
-            "config": .of(["addr": .string(listener.target), "inspect": .bool(listener.store != nil)]),
+            "config": .of([
+                "addr": .string(listener.target), "inspect": .bool(listener.store != nil),
+                "host_header": .string(listener.service?.settings.hostHeader ?? ""),
+            ]),
         ])
     }
 }

@@ -4,8 +4,10 @@
 struct HeaderLine: Equatable {
     static let mask: String = "***"
     private static let secretEndings: [String] = [
-        "authorization", "cookie", "api-key", "apikey", "token", "secret", "password", "credential",
+        "authorization", "cookie", "-key", "_key", "apikey", "token", "secret", "password", "credential", "auth", "jwt", "assertion",
+        "session", "session-id",
     ]
+    private static let publicNames: [String] = ["idempotency-key", "sec-websocket-key"]
 
     var name: String
     var value: String
@@ -24,7 +26,9 @@ struct HeaderLine: Equatable {
     var key: String { name.lowercased() }
 
     /// The line with a credential replaced by the mask.
-    var masked: HeaderLine { Self.secretEndings.contains(where: key.hasSuffix) ? HeaderLine(name, Self.mask) : self }
+    var masked: HeaderLine {
+        Self.secretEndings.contains(where: key.hasSuffix) && !Self.publicNames.contains(key) ? HeaderLine(name, Self.mask) : self
+    }
 
     static func parse(lines bytes: ArraySlice<UInt8>) -> [HeaderLine] { bytes.split(whereSeparator: isLineEnd).compactMap(HeaderLine.init) }
 

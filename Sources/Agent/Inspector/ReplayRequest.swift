@@ -13,7 +13,9 @@ enum ReplayRequest {
         let hadLength: Bool = text["content-length"] != nil
         let body: [UInt8] = try body(of: original, edits)
         text.words[0] = try string(edits, "method") ?? text.words[0]
-        text.words[1] = try string(edits, "uri") ?? text.words[1]
+        if let uri: String = try string(edits, "uri"), uri != text.words[1] {
+            text.words[1] = uri.utf8.map { $0 < 0x80 ? String(Unicode.Scalar($0)) : "%" + String($0, radix: 16, uppercase: true) }.joined()
+        }
         if let list: [HeaderLine] = try headers(edits, "header_list") { text.headers = unmask(list, from: text.headers) }
         for header in try headers(edits, "set_headers") ?? [] { text.set(header) }
         text.set(HeaderLine("x-piko-expect", ""))

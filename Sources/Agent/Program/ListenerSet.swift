@@ -37,7 +37,7 @@ final class ListenerSet {
             self.config = config
             self.service = service
             watch = ListenerWatch(config)
-            watch.service = service as? HTTPService
+            watch.anyService = service
             self.group = group
         }
 
@@ -303,7 +303,7 @@ final class ListenerSet {
                 $0.field("addr", dialer.target)
                 if !isHealthy { $0.field("err", reason) }
             }
-            entry.service.note(isUnreachable: !isHealthy)
+            entry.service.note(isUnreachable: !isHealthy, reason: reason)
             for tunnel in entry.tunnels { tunnel.isHealthy = isHealthy }
             if isFirst { entry.connect() }
         }
@@ -337,6 +337,7 @@ final class ListenerSet {
         // Those that waited for this one wait for its successor, if it has one.
         let waiting = entry.predecessors.filter(\.isHeld)
         entry.predecessors = []
+        if let next = successor?.watch.service { for old in waiting.map(\.entry) + [entry] { old.watch.service?.takeGate(of: next) } }
         if let successor { successor.predecessors += waiting } else { for one in waiting { drain(one) } }
         let one = addLeaving(entry, isHeld: successor != nil && entry.isConnected)
         guard one.isHeld, let successor else { return drain(one) }

@@ -13,7 +13,8 @@ final class ListenerWatch {
     let isHTTP: Bool
     let asksForInspector: Bool
     var isConnected: () -> Bool = { false }
-    weak var service: HTTPService?
+    weak var anyService: TunnelService?
+    var service: HTTPService? { anyService as? HTTPService }
     /// Nil unless the listener is inspected.
     var store: CaptureStore?
     var screen: LiveScreen?
@@ -29,7 +30,13 @@ final class ListenerWatch {
         target = (isHTTP && !config.address.isURL && config.address.unixSocket == nil ? "http://" : "") + config.address.settingText
     }
 
-    var isServiceDown: Bool { service?.isUnreachable == true }
+    /// Why the service is unreachable; nil if it is not.
+    var serviceProblem: String? {
+        guard let anyService, anyService.isUnreachable else { return nil }
+        let reason: String = anyService.unreachableReason
+        let isDown: Bool = reason.isEmpty || reason.hasSuffix("refused")
+        return "Cannot reach \(target)" + (isDown ? ". Start the service, or check its address." : ": \(reason)")
+    }
 
     func note(_ event: TunnelEvent) {
         switch event {

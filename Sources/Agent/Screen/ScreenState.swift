@@ -41,7 +41,8 @@ struct ScreenState {
         let cure: [String: String] = ["service is healthy": "service is not healthy", "reloaded": "reload failed, nothing changed"]
         notices.removeAll { $0.message == message || $0.message == cure[message] }
         let isAboutTunnel: Bool = line["subsystem"]?.string == "client" && line["addr"] != nil
-        let isAboutService: Bool = line["subsystem"]?.string == "proxy.http" && message != "response refused"
+        let isAboutService: Bool =
+            line["subsystem"]?.string == "proxy.http" && message != "response refused" || message == "service unreachable"
         guard ["warn", "error"].contains(line["level"]?.string), !isAboutTunnel, !isAboutService else { return }
         let details: [String] = ["key", "addr", "err", "reason", "hint"].compactMap { line[$0]?.string }
         notices = (notices + [(message, ([message] + details).joined(separator: ": "))]).suffix(Self.noticesMax)
@@ -55,9 +56,7 @@ struct ScreenState {
         }
         if let inspectorURL { facts.append(Fact("Inspector", inspectorURL)) }
         if let failure: String = listeners.lazy.compactMap(\.failure).first { facts.append(Fact("Problem", failure, .bad)) }
-        if let down: ListenerWatch = listeners.first(where: \.isServiceDown) {
-            facts.append(Fact("Problem", "Cannot reach \(down.target). Start the service, or check its address.", .bad))
-        }
+        if let problem: String = listeners.lazy.compactMap(\.serviceProblem).first { facts.append(Fact("Problem", problem, .bad)) }
         return facts + notices.map { Fact("Warning", $0.text, .warning) }
     }
 

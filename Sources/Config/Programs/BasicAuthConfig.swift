@@ -46,7 +46,7 @@ public struct BasicAuthConfig: Equatable, Sendable {
     /// An empty flag is usually an unset variable, and starting anyway would expose the service. A file may say "" explicitly.
     static func settings(asFlags: Bool) -> [Setting<ListenerConfig>] {
         let ifEmpty: String? = asFlags ? "is empty; omit the flag if visitors need no password" : nil
-        return [
+        var settings: [Setting<ListenerConfig>] = [
             Setting(
                 "basic_auth", \.basicAuth.credentials, placeholder: "USER:PASSWORD",
                 check: { $0.isEmpty ? ifEmpty : !$0.hasPrefix(":") && $0.dropLast().contains(":") ? nil : "is not USER:PASSWORD" },
@@ -56,6 +56,8 @@ public struct BasicAuthConfig: Equatable, Sendable {
                 "basic_auth_file", \.basicAuth.file, placeholder: "FILE", check: { $0.isEmpty ? ifEmpty : nil }, isGuard: !asFlags,
                 "Ask visitors for a password, and check it against the hashes in this file. piko agent password writes its lines."),
         ]
+        for index in settings.indices { settings[index].refusesNull = true }
+        return settings
     }
 
     fileprivate mutating func parse(_ bytes: [UInt8]) throws(ConfigError) {

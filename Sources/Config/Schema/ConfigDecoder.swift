@@ -68,7 +68,7 @@ struct ConfigDecoder<Root> {
             return setting.makeEmpty(&root)
         }
         if node.isNull {
-            if setting.isRequired { throw failure(at: node.position, "\(setting.path): a value is missing") }
+            if setting.isRequired || setting.refusesNull { throw failure(at: node.position, "\(setting.path): a value is missing") }
             setting.clear(&root)
             return
         }

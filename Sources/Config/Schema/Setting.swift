@@ -30,6 +30,8 @@ public struct Setting<Root>: Sendable {
     public let help: String
     /// Whether a list's element must have the key.
     public let isRequired: Bool
+    /// Whether a file that has the key must give it a value.
+    var refusesNull = false
     /// Whether the value is for nobody's eyes: it is never printed.
     public let isSecret: Bool
     /// Whether the key decides who may do something, so that nothing in its place would open what it guards.

@@ -44,11 +44,14 @@ open class TunnelService {
 
     /// Whether the last connection to what is behind it could not be made.
     package private(set) final var isUnreachable = false
+    /// Why, if that is known.
+    package private(set) final var unreachableReason = ""
     /// Told when that changes.
     package final var reachabilityChanged: () -> Void = {}
 
     /// Takes note of how a connection to the service ended.
-    package final func note(isUnreachable: Bool) {
+    package final func note(isUnreachable: Bool, reason: String = "") {
+        unreachableReason = reason
         guard isUnreachable != self.isUnreachable else { return }
         self.isUnreachable = isUnreachable
         reachabilityChanged()

@@ -185,7 +185,7 @@ async function copyCurl() {
   if (request.truncated) throw new Error('the body is truncated, so the command would send a different request');
   const tunnel = tunnels.find((one) => one.name === name);
   if (!tunnel) throw new Error(`the agent no longer serves ${name}`);
-  const command = curl(request, tunnel.config.addr);
+  const command = curl(request, tunnel.config.addr, tunnel.config.host_header);
   try {
     await navigator.clipboard.writeText(command);
   } catch {

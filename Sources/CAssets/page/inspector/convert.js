@@ -14,13 +14,16 @@ const printf = (text) => `printf '${text.replace(/[^ -~]|['%\\]|^-/g, (byte) => 
 const quote = (text) => (isPlain(text) ? `'${text.replaceAll("'", "'\\''")}'` : `"$(${printf(text)})"`);
 
 /** A shell command that sends the request straight to the service. */
-export function curl(request, service) {
+export function curl(request, service, host) {
   const data = toLatin1(body(request));
   const isSocket = service.startsWith('unix:');
   const method = request.method === 'HEAD' ? '--head' : `-X ${quote(request.method)}`;
   const words = [`curl --globoff --path-as-is ${method} ${quote(url(request, isSocket ? 'http://localhost' : service))}`];
   if (isSocket) words.push(`--unix-socket ${quote(service.slice(5))}`);
-  for (const [name, value] of request.header_list) {
+  // Without this, curl adds headers that the request did not have.
+  for (const name of ['accept', 'user-agent', 'content-type']) if (!header(request, name)) words.push(`-H '${name}:'`);
+  for (const [name, sent] of request.header_list) {
+    const value = (/^host$/i.test(name) && host) || sent;
     if (!/^(content-length|transfer-encoding|connection|x-piko-.*)$/i.test(name)) words.push(`-H ${quote(value ? `${name}: ${value}` : `${name};`)}`);
   }
   if (data) words.push(isPlain(data) ? `--data-raw ${quote(data)}` : '--data-binary @-');
