@@ -378,7 +378,7 @@ def test_each_cause_is_shown(new_node, browser):
         browser.wait(lambda: ask("slow", sub="a", piko={"limits": {"max_request_rate": 1}}) == 429, "the limit")
         browser.get(page_of(node))
         for text in ("slowthe service didn't answer in time", "shoprequests are rejected: the token has expired", "tillan agent at 127.0.0.1:",
-                     "is rejected: the token has expired", "max_request_rate", "half1 of 2 agents can't reach the service (127.0.0.1:"):
+                     "is rejected: the token has expired", "max_request_rate", "half1 of 2 agents can't reach the service (agent 127.0.0.1:"):
             browser.wait(lambda: text in browser.text("#problems"), text)
         browser.get("about:blank")
 
@@ -406,7 +406,7 @@ def test_outage(page, cluster, pytestconfig):
     traffic = Traffic(cluster, [*ENDPOINTS, "legacy-crm", "payments", "chekout"], 7)
     try:
         expected = {"legacy-crm": ("bad", "the agent can't connect to its service"), "payments": ("bad", "no agent serves this endpoint"),
-                    "chekout": ("warning", "clients ask for this endpoint, but no agent has served it. Did they mean checkout?")}
+                    "chekout": ("warning", "clients ask for this endpoint, but no agent has served it. An agent serves the similar name checkout")}
         page.wait(lambda: problems(page) == expected, lambda: problems(page))
         assert page.text("#state") == "2 problems" and page.find_element(By.ID, "mark").get_attribute("class") == "mark bad"
         # The failing ones come first, with their share of errors.

@@ -424,7 +424,7 @@ function draw() {
 
   tile("Nodes", `${answering.length} / ${all.length}`, "responding", answering.length < all.length ? "bad" : "");
   tile("Endpoints", number(known), "with an agent");
-  tile("Tunnels", number(tunnels), `${number(sum(answering, (node) => node.now.connections.proxy))} clients connected`);
+  tile("Tunnels", number(tunnels), `client connections: ${number(sum(answering, (node) => node.now.connections.proxy))}`);
   tile("Requests", rate(requests), `per second, ${number(sum(answering, (node) => node.now.requests.in_flight))} in flight`);
   tile("Errors", rate(errors), `per second, ${percent(requests ? errors / requests : requests)} of requests`, errors ? "bad" : "");
   tile("Latency", p99.text, `p99; p50 ${p50.text}, mean ${latency(count ? total("latencySum") / count : null)}`);

@@ -43,7 +43,7 @@ export function judgeEndpoint(row, failures) {
   if (failure || row.errors) return { state: "failing", mark: share === null || share >= FEW ? "bad" : "warning", share, text, since };
   if (row.impaired.length) {
     const which = row.agents === 1 ? "the agent" : `${row.impaired.length} of ${row.agents} agents`;
-    return { state: "impaired", mark: "warning", share, text: `${which} can't reach the service (${row.impaired[0]}${row.impaired.length > 1 ? ", …" : ""})`, since: null };
+    return { state: "impaired", mark: "warning", share, text: `${which} can't reach the service (agent ${row.impaired[0]}${row.impaired.length > 1 ? ", …" : ""})`, since: null };
   }
   return { state: row.agents ? "serving" : "no agent", mark: row.agents ? "good" : "", share, text: "", since: null };
 }
@@ -84,7 +84,7 @@ export function findProblems(rows, failures, nodes) {
       found.push({ mark: "warning", subject: one.key || "clients", text: `requests are rejected: ${one.text}`, since: one.sinceAgo });
     } else if (one.cause === "no_agent" && !known.has(one.key)) {
       const meant = similar(one.key, rows);
-      found.push({ mark: "warning", subject: one.key, text: `clients ask for this endpoint, but no agent has served it${meant ? `. Did they mean ${meant}?` : ""}`, since: one.sinceAgo });
+      found.push({ mark: "warning", subject: one.key, text: `clients ask for this endpoint, but no agent has served it${meant ? `. An agent serves the similar name ${meant}` : ""}`, since: one.sinceAgo });
     } else if (isOfEndpoint(one.cause) && !known.has(one.key)) {
       found.push({ mark: "bad", subject: one.key, text: one.text, since: one.sinceAgo });
     }
