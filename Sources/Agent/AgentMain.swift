@@ -32,11 +32,11 @@ enum AgentMain {
         case .show(let text):
             write(text, to: 1)
         case .run(let invocation):
-            do {
+            do throws(ProgramError) {
                 exit(try run(invocation))
             } catch {
                 write(Hints.lines("\(error)"), to: 2)
-                exit(1)
+                exit(error.status)
             }
         }
     }
@@ -44,7 +44,13 @@ enum AgentMain {
     private static func run(_ invocation: Invocation) throws(ProgramError) -> Int32 {
         switch invocation.command {
         case .agentStart, .agentHTTP, .agentTCP:
-            try runAgent(invocation)
+            try runAgent(named(invocation))
+        case .agentRequests:
+            try InspectorCommand(invocation).list()
+        case .agentReplay:
+            try InspectorCommand(invocation).replay()
+        case .agentPassword:
+            try PasswordCommand.run(user: invocation.arguments[0])
         case .agentDiagnose, .agentDiagnoseHTTP, .agentDiagnoseTCP:
             try diagnose(invocation)
         case .agentCheck, .forwardCheck:
@@ -81,6 +87,15 @@ enum AgentMain {
         } catch {
             throw ProgramError("\(error)")
         }
+    }
+
+    /// Adds a generated endpoint name to `agent http ADDR`.
+    private static func named(_ invocation: Invocation) throws(ProgramError) -> Invocation {
+        guard invocation.arguments.count == 1 else { return invocation }
+        var named: Invocation = invocation
+        let seed: [UInt8] = try GeneratedName.seed(environment: ProgramEnvironment.variables)
+        named.arguments.insert(GeneratedName.name(seed: seed, service: invocation.arguments[0]), at: 0)
+        return named
     }
 
     private static func runAgent(_ invocation: Invocation) throws(ProgramError) -> Int32 {

@@ -36,7 +36,8 @@ enum CLIMain {
             switch invocation.command {
             case .serverRun:
                 text = try become("piko-supervisor", words: invocation.words)
-            case .agentCheck, .forwardCheck, .agentStart, .agentHTTP, .agentTCP, .agentDiagnose, .agentDiagnoseHTTP, .agentDiagnoseTCP, .forwardStart, .forwardTCP, .benchHTTP:
+            case .agentCheck, .forwardCheck, .agentStart, .agentHTTP, .agentTCP, .agentDiagnose, .agentDiagnoseHTTP, .agentDiagnoseTCP, .forwardStart, .forwardTCP, .benchHTTP,
+                .agentRequests, .agentReplay, .agentPassword:
                 text = try become("piko-agent", words: invocation.path.dropFirst() + invocation.words)
             case .serverCheck:
                 text = try ServerCheck.run(invocation)

@@ -26,7 +26,7 @@ import Testing
         ("server --proxy.access-log.disable ", "check diagnose info workers reload upgrade drain disconnect usage status"),
         ("server --proxy.access-log.disable=", "--proxy.access-log.disable=true --proxy.access-log.disable=false"),
         ("server drain --o", "--off"), ("server status cluster nodes --status ", "active draining unreachable left"),
-        ("server status workers --output ", "yaml json table csv original"), ("agent --config.path f ", "start http tcp check diagnose"),
+        ("server status workers --output ", "yaml json table csv original"), ("agent --config.path f ", "start http tcp check diagnose requests replay password"),
         ("agent --config.path ", "a path"), ("agent -", "--help --version"), ("agent http e ", ""), ("agent http e 3000 ", ""),
         ("forward ", "start tcp check"), ("forward 3000 ", ""), ("forward 3000 t", ""), ("forward -- s", "start"), ("agent http -- --", ""),
         ("server --nothing-like-it=", ""), ("server --nothing-like-it che", "check"), ("server - ", ""), ("server che", "check"),
@@ -46,7 +46,7 @@ import Testing
         #expect(Completion.answer(["complete-words", "server", "--config.path", ""], in: Commands.piko) == "files\n")
         #expect(Completion.answer(["complete-words", "xyz"], in: Commands.piko) == "words\n")
         #expect(
-            Completion.answer(["complete-words", "agent", "h"], in: Commands.piko) == "words\nhttp\tListen on one endpoint for an HTTP service\n")
+            Completion.answer(["complete-words", "agent", "h"], in: Commands.piko) == "words\nhttp\tExpose one HTTP service\n")
         // A description is one sentence, and short.
         #expect(
             Completion(of: ["server", "--proxy.http.idle"], in: Commands.piko).candidates

@@ -239,7 +239,7 @@ private struct Words {
             let names = command.subcommands.map(\.name)
             throw failure("\(path.joined(separator: " ")) needs a command: \(names.joined(separator: ", "))")
         }
-        if arguments.count < command.arguments.count {
+        if arguments.count < command.arguments.count, !command.omitsEndpoint(arguments) {
             if let first = arguments.first, let near = NearestName.find(first, among: command.subcommands.map(\.name)) {
                 throw failure("unknown command \"\(first)\"; did you mean \"\(near)\"?")
             }

@@ -54,6 +54,12 @@ public enum Command: Equatable, Sendable {
     case agentTCP
     /// `piko agent check`
     case agentCheck
+    /// `piko agent requests`
+    case agentRequests
+    /// `piko agent replay ID`
+    case agentReplay
+    /// `piko agent password USER`
+    case agentPassword
     /// `piko agent diagnose`
     case agentDiagnose
     /// `piko agent diagnose http ENDPOINT ADDR`
@@ -174,5 +180,10 @@ public struct CommandSpec: Equatable, Sendable {
         self.needsOneOf = needsOneOf
         self.examples = examples
         self.subcommands = subcommands
+    }
+
+    /// Whether the arguments are those of `piko agent http ADDR`, for which the agent chooses the endpoint's name.
+    func omitsEndpoint(_ given: [String]) -> Bool {
+        command == .agentHTTP && given.count == 1 && (try? ServiceAddress(settingText: given[0])) != nil
     }
 }

@@ -4,7 +4,7 @@
 /// Flags that are not settings.
 enum CommonFlags {
     static let configPath = FlagSpec(
-        name: "config.path", placeholder: "FILE", help: "The YAML file to read. Flags win over what it says.")
+        name: "config.path", placeholder: "FILE", help: "The YAML configuration file. Flags take precedence over it.")
 
     static let expandEnvironment = FlagSpec(
         name: "config.expand-env", placeholder: "BOOL", isTruth: true,
@@ -19,8 +19,8 @@ enum CommonFlags {
     static let lastGoodPath = FlagSpec(
         name: "config.last-good-path", placeholder: "FILE",
         help: """
-            Keep a copy of the file there once a listener has connected with it, and start from the copy when the file can't be \
-            read or is wrong. Written only when the file has changed. Without it the agent writes nothing.
+            Save a copy of the configuration here once a listener has connected with it. The agent starts from the copy if the \
+            configuration is unreadable or invalid.
             """)
 
     /// Of `piko server upgrade` and `piko server drain`.
@@ -30,10 +30,10 @@ enum CommonFlags {
     static let newWorkers = "new-workers"
     /// Of the commands that diagnose.
     static let output = FlagSpec(
-        name: "output", placeholder: "table|json", defaultText: "table", help: "How what was found is printed.")
+        name: "output", placeholder: "table|json", defaultText: "table", help: "The output format.")
     static let noRegister = FlagSpec(
         name: "no-register", placeholder: "BOOL", isTruth: true,
-        help: "Do not ask the server for a tunnel: end with the TLS handshake, or the TCP connection, and go on with the service.")
+        help: "Skip opening a tunnel. Check only the connection to the server, and the service.")
 }
 
 /// The trees of commands.
@@ -43,15 +43,15 @@ public enum Commands {
 
     /// Everything: what `piko` understands.
     public static let piko = CommandSpec(
-        name: "piko", summary: "Reach services that can only connect outwards.",
+        name: "piko", summary: "Expose services behind NAT or firewalls.",
         details: """
-            Piko makes services reachable that can only connect outwards. An agent beside a service connects to the server \
-            and listens there on an endpoint; clients reach the service by sending requests for that endpoint to the server.
+            Piko exposes services behind NAT or firewalls. An agent next to the service connects to the server and registers an \
+            endpoint. The server forwards requests for that endpoint to the agent.
             """,
         examples: [
             ExampleSpec("piko server", "Run a server:"),
             ExampleSpec("piko agent http my-endpoint 3000", "Make the HTTP service on port 3000 reachable through it:"),
-            ExampleSpec("curl -H 'x-piko-endpoint: my-endpoint' http://localhost:8000", "Ask for it:"),
+            ExampleSpec("curl -H 'x-piko-endpoint: my-endpoint' http://localhost:8000", "Send a request:"),
         ],
         subcommands: [server, agent, forward, token, bench, test, completion, manual])
 
@@ -130,21 +130,21 @@ public enum Commands {
         ])
 
     private static let serverUpgrade = CommandSpec(
-        name: "upgrade", summary: "Let a server on this machine go over to another version of its program.",
+        name: "upgrade", summary: "Upgrade a server on this machine without downtime.",
         details: """
-            Tells a running server to go over to the program that is installed now, as SIGUSR2 does, and waits for the outcome. \
-            The new program first tries the take-over beside the old one; then it takes its place, under the same process number \
-            and without closing anything. When anything fails, the server goes on as before, and the exit status is 1.
+            Upgrades a running server to the installed version, as SIGUSR2 does, and waits for the result. The new program first \
+            runs a trial. Then it replaces the old one, keeping the process ID and all connections. If anything fails, the old \
+            version keeps running and the exit status is 1.
             """,
         command: .serverUpgrade,
         flags: controlFlags + [
             FlagSpec(
                 name: CommonFlags.binary, placeholder: "PATH",
-                help: "The new program: the path of piko, beside which the others stand. By default the path that the server runs from.")
+                help: "The path of the new piko binary. The other binaries must be in the same folder. Defaults to the running server's path.")
         ],
         examples: [
-            ExampleSpec("piko server upgrade", "Go over to the version that was installed meanwhile:"),
-            ExampleSpec("piko server upgrade --binary /opt/piko-0.2/piko", "Go over to another one:"),
+            ExampleSpec("piko server upgrade", "Upgrade to the installed version:"),
+            ExampleSpec("piko server upgrade --binary /opt/piko-0.2/piko", "Upgrade to another binary:"),
         ])
 
     private static let serverDrain = CommandSpec(
@@ -167,15 +167,14 @@ public enum Commands {
     static let agent = CommandSpec(
         name: "agent", summary: "Make services reachable through a server.",
         details: """
-            Runs beside services and makes them reachable: it connects to a server, listens there on endpoints, and forwards \
-            what arrives to the service behind each. It only connects outwards, and connects again whenever the connection \
-            is lost.
+            Exposes local services through a server. The agent registers endpoints at the server and forwards their traffic to the \
+            services. It only makes outbound connections, and reconnects automatically.
             """,
-        subcommands: [agentStart, agentHTTP, agentTCP, agentCheck, agentDiagnose])
+        subcommands: [agentStart, agentHTTP, agentTCP, agentCheck, agentDiagnose, agentRequests, agentReplay, agentPassword])
 
     private static let agentStart = CommandSpec(
-        name: "start", summary: "Listen on the endpoints of a file.",
-        details: "Listens on all endpoints that a configuration file names under listeners.",
+        name: "start", summary: "Expose the services in a configuration file.",
+        details: "Starts every listener in the configuration file.",
         command: .agentStart, flags: CommonFlags.all + [CommonFlags.lastGoodPath] + AgentConfig.keys.map(FlagSpec.init),
         commonFlags: CommandSpec.commonAgentFlags,
         examples: [ExampleSpec("piko agent start --config.path agent.yaml", "Serve the listeners of a file:")])
@@ -183,8 +182,8 @@ public enum Commands {
     private static let agentCheck = CommandSpec(
         name: "check", summary: "Check a configuration and show what would run.",
         details: """
-            Reads the configuration and the files that it names as piko agent start would, with the same flags, and prints every setting \
-            as it would be used. Nothing is connected to. The exit status is 1 when something is wrong.
+            Loads the configuration as piko agent start would, and prints the resulting settings. It makes no connections. The exit \
+            status is 1 if the configuration is invalid.
             """,
         command: .agentCheck, flags: CommonFlags.all + AgentConfig.keys.map(FlagSpec.init),
         examples: [ExampleSpec("piko agent check --config.path agent.yaml", "Check a file before it is used:")])
@@ -195,15 +194,16 @@ public enum Commands {
     ]
 
     private static let agentHTTP = CommandSpec(
-        name: "http", summary: "Listen on one endpoint for an HTTP service.",
+        name: "http", summary: "Expose one HTTP service.",
         details: """
-            Listens on an endpoint and forwards each HTTP request to the service at ADDR. Listeners in a configuration file \
-            are not used.
+            Forwards the endpoint's HTTP requests to the service at ADDR. If you omit ENDPOINT, the agent generates a name that \
+            stays the same for this user, machine and ADDR. Listeners in a configuration file are ignored.
             """,
         command: .agentHTTP, arguments: endpointArguments,
         flags: CommonFlags.all + ListenerConfig.keys(ListenerConfig.optionSettings) + AgentConfig.keys.map(FlagSpec.init),
-        commonFlags: CommandSpec.commonAgentFlags,
+        commonFlags: CommandSpec.commonAgentFlags + ["inspect", "host-header", "basic-auth", "qr", "log.format"],
         examples: [
+            ExampleSpec("piko agent http 3000 --inspect", "Expose port 3000 under a generated name, and inspect its requests:"),
             ExampleSpec("piko agent http my-endpoint 3000", "Forward requests to port 3000 of this machine:"),
             ExampleSpec(
                 "piko agent http my-endpoint http://10.0.0.7:3000/api --connect.url http://piko.example.com:8001",
@@ -211,10 +211,10 @@ public enum Commands {
         ])
 
     private static let agentTCP = CommandSpec(
-        name: "tcp", summary: "Listen on one endpoint for a TCP service.",
+        name: "tcp", summary: "Expose one TCP service.",
         details: """
-            Listens on an endpoint and forwards each connection's bytes to the service at ADDR. Listeners in a configuration \
-            file are not used. Clients connect with piko forward.
+            Forwards the endpoint's TCP connections to the service at ADDR. Clients connect with piko forward. Listeners in a \
+            configuration file are ignored.
             """,
         command: .agentTCP, arguments: endpointArguments,
         flags: CommonFlags.all + ListenerConfig.keys(ListenerConfig.tcpOptionSettings) + AgentConfig.keys.map(FlagSpec.init),
