@@ -116,6 +116,7 @@ public struct Setting<Root>: Sendable {
         isRequired = setting.isRequired
         isSecret = setting.isSecret
         isGuard = setting.isGuard
+        refusesNull = setting.refusesNull
         isWord = setting.isWord
         amend = setting.amend
         assign = { (root: inout Root, text: String) throws(SettingError) in
