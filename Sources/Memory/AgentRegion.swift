@@ -36,6 +36,8 @@ public struct AgentTraits: OptionSet, Equatable, Sendable {
     public static let carriesGRPC = AgentTraits(rawValue: 16)
     /// Its session owes an answer, and may be dead.
     public static let silent = AgentTraits(rawValue: 32)
+    /// It is a TCP listener, which passes HTTP on without reading it.
+    public static let tcp = AgentTraits(rawValue: 64)
 }
 
 /// What is known of an agent at one moment. Times are nanoseconds of the clock that all processes of the node share.

@@ -391,3 +391,12 @@ def test_an_agent_that_comes_later_at_another_node_takes_over(clusters, peers, r
         assert client.request(host=host).status in (502, 503)
         real_agent(far.upstream, "http", endpoint, up.port)
         wait_until(lambda: client.request(host=host).status == 200, 20 * SLOW, "the other node's agent", every=0.1)
+
+
+def test_long_uploads_through_several_tcp_listeners(node, real_agent, service, endpoint, host):
+    target = service()
+    for _ in range(2):
+        real_agent(node.upstream, "tcp", endpoint, target.port)
+    for _ in range(4):
+        assert request(node.proxy, "POST", headers=[("Connection", "close")], body=bytes(200_000), host=host).status == 200
+    assert [len(one.body) for one in target.handler.requests] == [200_000] * 4

@@ -62,10 +62,8 @@ final class Servers: @unchecked Sendable {
     func forwarder(on endpoint: String, to address: PikoAddress) throws(PikoError) -> Registration {
         let listener: ListenerConfig = try AgentSettings.listener(endpoint, address: address)
         let dialer: Dialer = Dialer(loop: runtime.loop, resolver: runtime.context.resolver, to: listener.address)
-        var settings: TCPServiceSettings = TCPServiceSettings()
-        settings.saysUnreached = false
         let service: TCPService = TCPService(
-            endpoint: endpoint, loop: runtime.loop, dialer: dialer, settings: settings, logger: runtime.context.logger)
+            endpoint: endpoint, loop: runtime.loop, dialer: dialer, settings: TCPServiceSettings(), logger: runtime.context.logger)
         service.reachabilityChanged = { [events, unowned service] in
             if service.isUnreachable { events.publish(.serviceUnreachable(address), endpoint: endpoint) }
         }

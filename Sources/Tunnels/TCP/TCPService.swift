@@ -16,9 +16,6 @@ package struct TCPServiceSettings {
     /// The header that the service gets in front of a connection's bytes; nil: none.
     package var proxyProtocol: ProxyVersion?
     package var accessLog = AccessLogSettings()
-    /// Whether to offer `unreached/1`. Turn it off if the streams may carry HTTP: the server would hold back long request bodies
-    /// until it gets a 100 (Continue), which only an HTTP listener sends.
-    package var saysUnreached: Bool = true
 
     package init() {}
 }
@@ -40,7 +37,7 @@ package final class TCPService: TunnelService {
     }
 
     package override var needsClients: Bool { true }
-    package override var saysUnreached: Bool { settings.saysUnreached }
+    package override var saysUnreached: Bool { true }
 
     package override func change(_ accessLog: AccessLogSettings) { settings.accessLog = accessLog }
 

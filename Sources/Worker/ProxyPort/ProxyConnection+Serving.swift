@@ -73,7 +73,9 @@ extension ProxyConnection {
     /// Whether the agent says when its service got nothing, and somebody else could get the request then.
     private func mayBeDeclined(_ endpoint: Endpoint, _ agent: AgentPlace?) -> Bool {
         guard port.agents.agents(of: endpoint).count > 1 || !endpoint.remote.isEmpty || comesFromOurs else { return false }
-        return agent.flatMap(port.agents.load)?.traits.contains(.saysUnreached) ?? false
+        guard let traits = agent.flatMap(port.agents.load)?.traits else { return false }
+        // A TCP listener would never ask for a body that is held back.
+        return traits.contains(.saysUnreached) && (request.isTCP || !traits.contains(.tcp))
     }
 
     /// No tunnel opened a stream. An agent that has not yet accepted as many as may wait for that will: so does the request.

@@ -95,6 +95,7 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
             if Direct.names(head, bytes, .xPikoTransport, Direct.unreached) { traits.insert(.saysUnreached) }
             if Direct.names(head, bytes, .xPikoTransport, Direct.unhealthy) { traits.insert(.unhealthy) }
             if Direct.names(head, bytes, .xPikoTransport, GRPC.offer) { traits.insert(.carriesGRPC) }
+            if Direct.names(head, bytes, .xPikoTransport, Direct.preambles) { traits.insert(.tcp) }
             return traits
         }
     }
