@@ -302,7 +302,7 @@ def test_a_terminal_that_hangs_up_ends_it(service, endpoint):
     os.close(other)
     try:
         seen = b""
-        while b"connect failed" not in seen:
+        while b"Cannot connect" not in seen:
             seen += os.read(main, 65536)
         os.close(main)
         assert agent.wait(20 * SLOW) == 0
