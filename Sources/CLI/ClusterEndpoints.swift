@@ -53,6 +53,7 @@ enum ClusterEndpoints {
         private var errors: Int64 = 0
         private var isFailing: Bool = false
         private var offlineSince: String = ""
+        private var lostNode: String = ""
         private var lastFailure: JSONValue = .null
         /// The tunnels whose agent can't reach its service.
         private var impaired: [JSONValue] = []
@@ -65,6 +66,7 @@ enum ClusterEndpoints {
             requests &+= entry["requests"]?.integer ?? 0
             errors &+= entry["errors"]?.integer ?? 0
             offlineSince = max(offlineSince, entry.text("offline_since"))
+            lostNode = max(lostNode, entry.text("lost_node"))
             if entry.text("state") == "failing" { isFailing = true }
             if let last: JSONValue = entry["last_failure"], last.text("time") > lastFailure.text("time") { lastFailure = last }
         }
@@ -92,6 +94,8 @@ enum ClusterEndpoints {
                 let cause: FailureCause = impaired[0].text("service") == "unhealthy" ? .serviceUnhealthy : .serviceUnreachable
                 return ("\(cause.name)", "\(impaired.count) of \(agents) agents (\(impaired[0].text("agent_addr"))): \(cause.text)")
             case .failing: failure = lastFailure
+            case .offline where !lostNode.isEmpty && rejection == nil:
+                return ("\(FailureCause.nodeUnreachable.name)", "its last agent was on node \(lostNode), which became unreachable")
             // A rejected agent explains why there is none.
             case .offline, .unknown, .rejecting: failure = rejection ?? ongoing.first { $0.text("cause") == "node_unreachable" }
             }

@@ -245,3 +245,15 @@ def test_a_client_that_leaves_does_not_lower_the_sum(clusters, tunnel, endpoint,
     wait_until(lambda: status_command(first, "cluster", "summary")[0]["in_flight"] == 0, 20 * SLOW, "the end of the request")
     assert status_command(first, "cluster", "summary")[0]["requests"] == 0
     assert (count(first, "client_left"), count(second, "client_left")) == (1, 0)
+
+
+@pytest.mark.soak
+@pytest.mark.timeout(300)
+def test_an_offline_endpoint_names_its_forgotten_node(clusters, real_agent, service, endpoint):
+    near, far = clusters.start(2)
+    real_agent(far.upstream, "http", endpoint, service().port)
+    wait_until(lambda: endpoint in status(near, "cluster/nodes/n2")["endpoints"], 15 * SLOW)
+    far.kill()
+    wait_until(lambda: status(near, "cluster/nodes/n2") is None, 120, "the node is forgotten", every=1)
+    words = [BIN / "piko", "server", "status", "endpoints", "--server.url", f"http://{near.admin[0]}:{near.admin[1]}"]
+    assert "node n2, which became unreachable" in subprocess.run(words, capture_output=True, text=True).stdout

@@ -355,6 +355,7 @@ function endpointRows(all, failures) {
       row.agents += entry.agents ?? 0;
       if (entry.agents) row.nodes.push(node.id);
       if (entry.last_failure && !(row.lastFailure?.time > entry.last_failure.time)) row.lastFailure = entry.last_failure;
+      if (entry.lost_node) row.lostNode = entry.lost_node;
       if (entry.offline_since) row.offlineAgo = Math.min(row.offlineAgo ?? Infinity, Math.max(0, (Date.parse(node.now.now) - Date.parse(entry.offline_since)) / 1000));
     }
   }

@@ -38,7 +38,9 @@ export function judgeEndpoint(row, failures) {
   const since = failure?.sinceAgo ?? null;
   if (!row.agents && row.offlineAgo !== null) {
     const mark = failure ? "bad" : row.offlineAgo < OFFLINE ? "warning" : "";
-    return { state: "offline", mark, share, text: "no agent serves this endpoint", since: row.offlineAgo };
+    const rejected = failures.find((one) => one.port === "upstream" && one.key === row.key && one.ago < RECENT);
+    const why = rejected ? `: ${rejected.text}` : row.lostNode ? `: its last agent was on node ${row.lostNode}, which became unreachable` : "";
+    return { state: "offline", mark, share, text: `no agent serves this endpoint${why}`, since: row.offlineAgo };
   }
   if (failure || row.errors) return { state: "failing", mark: share === null || share >= FEW ? "bad" : "warning", share, text, since };
   if (row.impaired.length) {

@@ -21,6 +21,7 @@ extension Node {
         var endpoints: [ExactName: EndpointState] = [:]
         for entry in registry.routes.endpoints { endpoints[entry.name, default: EndpointState()].agents = entry.value }
         for (name, at) in registry.routes.offline(at: loop.now) {
+            endpoints[name, default: EndpointState()].lostNode = registry.routes.lostNodes[name]
             endpoints[name, default: EndpointState()].offlineSince =
                 SystemClock.unixNanoseconds - min(at.clampedNanoseconds, SystemClock.unixNanoseconds)
         }
@@ -45,6 +46,8 @@ private struct EndpointState {
     var agents: UInt64 = 0
     /// In nanoseconds since 1970; nil: somebody serves it, or nobody has for more than a day.
     var offlineSince: UInt64?
+    /// The unreachable node that had its last agent.
+    var lostNode: String?
     var traffic: TrafficEntry?
 
     /// For so many seconds after a failure the endpoint is called failing.
@@ -69,6 +72,7 @@ private struct EndpointState {
             JSONMember("bytes_out", .integer(Int64(clamping: number(.bytesOut)))),
         ]
         if let offlineSince { members.append(JSONMember("offline_since", .string(Timestamp.text(unixNanoseconds: offlineSince)))) }
+        if let lostNode { members.append(JSONMember("lost_node", .string(lostNode))) }
         if failure > 0, let cause = FailureCause(rawValue: UInt8(truncatingIfNeeded: failure)) {
             members.append(
                 JSONMember(

@@ -136,10 +136,11 @@ final class Registry {
 
     /// A node left, or has been gone for so long that it is forgotten. What it had goes with it.
     func removeNode(_ id: String) {
+        let lostNode = routes.remote.node(id)?.status == .unreachable ? id : nil
         guard let changed = routes.remote.removeNode(id) else { return }
         nodesChanged(routes.remote.nodes)
         for process in linked { process.link.send(.nodeGone(id: id)) }
-        for (endpoint, isLeft) in changed { remoteChanged(endpoint, isLost: !isLeft) }
+        for (endpoint, isLeft) in changed { remoteChanged(endpoint, isLost: !isLeft, with: lostNode) }
     }
 
     /// So many agents listen on the endpoint at that node; 0: none any more.
@@ -154,8 +155,8 @@ final class Registry {
         }
     }
 
-    private func remoteChanged(_ endpoint: String, isLost: Bool) {
-        if isLost { routes.noteRemoteLoss(endpoint, now: loop.now) }
+    private func remoteChanged(_ endpoint: String, isLost: Bool, with node: String? = nil) {
+        if isLost { routes.noteRemoteLoss(endpoint, now: loop.now, with: node) }
         let version = routes.noteRemoteChange()
         // In a large cluster most endpoints are of no interest here; a worker that has not asked for one has nothing to forget.
         guard routes.remote.mustTell(endpoint) else { return }

@@ -82,6 +82,8 @@ struct RoutingTable {
     /// Endpoints that lost their last tunnel a moment ago, and those that lost it within a day.
     private var lost = LossList()
     private var offline = LossList()
+    /// Of offline endpoints: the unreachable node that had their last agent. Gossip forgets that node much sooner.
+    private(set) var lostNodes: [ExactName: String] = [:]
 
     /// How many agents' sessions there are.
     private(set) var tunnelCount = 0
@@ -118,6 +120,7 @@ struct RoutingTable {
         if kind != .dataConnections {
             lost.remove(endpoint)
             offline.remove(endpoint)
+            lostNodes[endpoint] = nil
         }
         return .added(version: version)
     }
@@ -176,8 +179,8 @@ struct RoutingTable {
     }
 
     /// Notes that no other node has the endpoint any more. It is lost when this one has no session of it either.
-    mutating func noteRemoteLoss(_ endpoint: String, now: Instant) {
-        if routes[endpoint]?.entries.allSatisfy({ $0.tunnels == 0 }) ?? true { noteLoss(endpoint, now) }
+    mutating func noteRemoteLoss(_ endpoint: String, now: Instant, with node: String? = nil) {
+        if routes[endpoint]?.entries.allSatisfy({ $0.tunnels == 0 }) ?? true { noteLoss(endpoint, now, with: node) }
     }
 
     /// Counts a change of what other nodes have; the version of the route now.
@@ -206,10 +209,11 @@ struct RoutingTable {
     /// How many agents' sessions the worker has.
     func sessions(of worker: UInt32) -> Int { (registered[worker] ?? [:]).values.count { $0.kind != .dataConnections } }
 
-    private mutating func noteLoss(_ endpoint: String, _ now: Instant) {
+    private mutating func noteLoss(_ endpoint: String, _ now: Instant, with node: String? = nil) {
         similar.insert(endpoint)
         for forgotten in lost.add(endpoint, at: now, countMax: limits.lossesMax, time: limits.lossTime) { forgetName(forgotten) }
-        _ = offline.add(endpoint, at: now, countMax: limits.offlineMax, time: limits.offlineTime)
+        lostNodes[endpoint] = node
+        for forgotten in offline.add(endpoint, at: now, countMax: limits.offlineMax, time: limits.offlineTime) { lostNodes[forgotten] = nil }
     }
 
     /// The endpoints that nobody serves, and for how long.
