@@ -255,5 +255,4 @@ def test_an_offline_endpoint_names_its_forgotten_node(clusters, real_agent, serv
     wait_until(lambda: endpoint in status(near, "cluster/nodes/n2")["endpoints"], 15 * SLOW)
     far.kill()
     wait_until(lambda: status(near, "cluster/nodes/n2") is None, 120, "the node is forgotten", every=1)
-    words = [BIN / "piko", "server", "status", "endpoints", "--server.url", f"http://{near.admin[0]}:{near.admin[1]}"]
-    assert "node n2, which became unreachable" in subprocess.run(words, capture_output=True, text=True).stdout
+    assert "node n2, which became unreachable" in row(near, endpoint)["text"]

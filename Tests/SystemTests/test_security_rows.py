@@ -84,8 +84,12 @@ def test_row_28_slow_clients_are_cut_and_hurt_nobody(new_node, tunnel, host, kin
     tunnel(node, agents.Recorder(respond))
     assert request(node.proxy, host=host).status == 200
     before = node.descriptor_counts()
-    open_before = metric(node, "piko_connections_open")
     memory = sum(resident_bytes(pid) for pid in node.workers())
+
+    def connections():
+        """Without data connections: the agent opens another for each one that a request takes, as many as timing has it."""
+        return metric(node, "piko_connections_open") - metric(node, "piko_direct_connections")
+    open_before = connections()
 
     def served(seconds):
         end = time.monotonic() + seconds
@@ -109,15 +113,14 @@ def test_row_28_slow_clients_are_cut_and_hurt_nobody(new_node, tunnel, host, kin
     try:
         served(2)  # How fast: script/slow-clients.
         # A head from its first byte, a body or a reader from its last progress: 2 s, looked at now and then; and 10 s on the other ports.
-        # An agent may have opened some data connections meanwhile.
-        wait_until(lambda: metric(node, "piko_connections_open") <= open_before + 10, 25 * SLOW, what=lambda: f"{metric(node, 'piko_connections_open')} connections open")
+        wait_until(lambda: connections() <= open_before + 2, 25 * SLOW, what=lambda: f"{connections()} connections open")
     finally:
         stop.set()
         thread.join()
         for client in clients:
             client.close()
     # Their agent's streams stay with its session.
-    node.assert_descriptors_return_to(before, more=12)
+    node.assert_descriptors_return_to(before, more=12 + metric(node, "piko_direct_connections"))
     assert sum(resident_bytes(pid) for pid in node.workers()) < memory + 60_000_000
 
 

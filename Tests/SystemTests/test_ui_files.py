@@ -39,8 +39,9 @@ def test_files_name_nothing_elsewhere():
     """No script, style or handler in the HTML, which the policy would refuse; nothing that writes HTML; no other host."""
     html = (PAGE / "index.html").read_text()
     assert not re.search(r"<style|\bstyle=|\bon[a-z]+=|<script(?![^>]*\bsrc=\"app\.js\")", html)
-    for file in PAGE.iterdir():
-        text = file.read_text()
+    for file in PAGE.rglob("*.*"):
+        # The inspector writes this address into curl commands.
+        text = file.read_text().replace("'http://localhost'", "")
         assert re.findall(r"https?://[^\"' ]+", text) in ([], ["http://www.w3.org/2000/svg"]), file
         assert not re.search(r"innerHTML|outerHTML|insertAdjacentHTML|document\.write|\beval\(|new Function", text), file
 
