@@ -8,7 +8,7 @@ internal import PikoMemory
 
 /// The facts of one header or trailer section.
 struct FieldSection {
-    enum Kind { case request, response, trailers }
+    enum Kind { case request, response, requestTrailers, responseTrailers }
 
     private let kind: Kind
     private var method: Range<Int>?
@@ -63,7 +63,7 @@ struct FieldSection {
         case .request where equals(bytes, name, ":authority"): try set(&authority)
         case .request where equals(bytes, name, ":path"): try set(&path)
         case .response where equals(bytes, name, ":status"): try set(&statusText)
-        case .request, .response, .trailers: throw .invalid("unknown pseudo-header")
+        case .request, .response, .requestTrailers, .responseTrailers: throw .invalid("unknown pseudo-header")
         }
     }
 
@@ -111,13 +111,17 @@ struct FieldSection {
         for index in name where (0x41...0x5a).contains(bytes[index]) { throw .invalid("field name in upper case") }
         guard firstControl(in: bytes, range: value) == value.upperBound else { throw .invalid("control character in a field value") }
         // Services do send such values, for example in grpc-message.
-        if kind == .request, CharacterClass.trim(bytes, value) != value { throw .invalid("white space around a field value") }
+        if kind == .request || kind == .requestTrailers, CharacterClass.trim(bytes, value) != value {
+            throw .invalid("white space around a field value")
+        }
     }
 
     /// Notes what a field says, and decides whether it becomes a line.
     private mutating func keeps(_ known: KnownHeader, _ bytes: Span<UInt8>, _ value: Range<Int>) throws(HTTP2Fault) -> Bool {
         switch known {
         case .connection, .keepAlive, .proxyConnection, .transferEncoding, .upgrade: throw .invalid("connection-specific field")
+        case .host where kind == .requestTrailers, .contentLength where kind == .requestTrailers:
+            throw .invalid("host or content-length in trailers")
         case .te: guard equalsIgnoringCase(bytes, value, "trailers") else { throw .invalid("TE other than trailers") }
         case .contentLength:
             guard contentLength == nil, let length = try? BodyFraming.parseLength(bytes, value) else {

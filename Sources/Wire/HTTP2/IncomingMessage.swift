@@ -52,7 +52,7 @@ public struct IncomingMessage: ~Copyable {
     public mutating func receiveFields(of session: HTTP2Session, isEnd: Bool, answering request: RequestFacts?) throws(HTTP2Fault) {
         guard state.stage == .head else {
             guard isEnd else { throw .invalid("trailers without END_STREAM") }
-            _ = try FieldSection(session.list, .trailers, into: &trailers)
+            _ = try FieldSection(session.list, request == nil ? .requestTrailers : .responseTrailers, into: &trailers)
             let limits: ChunkLimits = ChunkLimits()
             if request?.isGRPC == true, trailers.count > limits.trailerBytesMax || session.list.fields.count > limits.trailersMax {
                 trailers.removeAll()
