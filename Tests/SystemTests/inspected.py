@@ -61,8 +61,8 @@ class Window:
     def text(self, *options):
         return self.tmux("capture-pane", "-p", *options)
 
-    def wait(self, pattern):
-        return wait_until(lambda: re.search(pattern, self.text(), re.M), 20 * SLOW, lambda: f"{pattern!r} in:\n{self.text()}", every=0.1)
+    def wait(self, pattern, *options):
+        return wait_until(lambda: re.search(pattern, self.text(*options), re.M), 20 * SLOW, lambda: f"{pattern!r} in:\n{self.text()}", every=0.1)
 
     def __enter__(self):
         return self

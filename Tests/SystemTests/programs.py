@@ -152,8 +152,9 @@ class Program:
 
     @property
     def output(self):
-        self.stdout_file.seek(0)
-        return self.stdout_file.read().decode("utf-8", "replace")
+        # The program shares the file's offset: a seek would make it overwrite its own output.
+        number = self.stdout_file.fileno()
+        return os.pread(number, os.fstat(number).st_size, 0).decode("utf-8", "replace")
 
     def logged(self, msg=None, after=0, **fields):
         """The parsed log lines whose `msg` matches the pattern and whose fields are as given."""

@@ -51,7 +51,7 @@ def test_other_formats(window, public, host, variable, arguments, status):
     with window(*arguments, variables=[variable], size=(200, 60)) as screen:
         screen.wait(status)
         request(public.proxy, target="/seen", host=host)
-        screen.wait("/seen")
+        screen.wait("/seen", "-J")  # Long log lines wrap anywhere.
         assert "\x1b" not in screen.text("-e") and len(re.findall(status, screen.text())) == 1
         screen.tmux("send-keys", "C-c")
         wait_until(lambda: not is_alive(screen.pid), 20 * SLOW, "the end after Ctrl+C")
