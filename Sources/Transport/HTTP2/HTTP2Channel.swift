@@ -24,6 +24,8 @@ public final class HTTP2Channel: Channel {
     private var state: State = .idle
     private var incoming: IncomingMessage = IncomingMessage()
     private var outgoing: OutgoingMessage
+    /// A client's channel gets its user only when a request has survived the read that brought it.
+    private var hasUser: Bool = false
     private var isPaused: Bool = true
     /// Whether the user has seen `isWritable` false and waits for `channelDrained`.
     private var owesDrained: Bool = false
@@ -140,6 +142,7 @@ public final class HTTP2Channel: Channel {
     /// Sends and delivers what it can. Never runs within a call of the user.
     func work(scratch: inout ByteBuffer) {
         guard state == .open else { return }
+        if session.role == .server, !exchange(&hasUser, with: true) { connection.serve(self) }
         if outgoing.waitingBytes > 0 {
             let before: UInt64 = outgoing.sentBytes
             outgoing.flush()

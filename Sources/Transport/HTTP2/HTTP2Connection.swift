@@ -186,10 +186,9 @@ open class HTTP2Connection: ChannelDelegate {
     }
 
     private func accept(_ slot: Int) {
-        let isNew: Bool = slot >= channels.count || channels[slot] == nil
         let channel: HTTP2Channel = begin(slot)
         streamOpened()
-        if session.fieldsAreTooLarge { channel.refuseLargeHead() } else if isNew { serve(channel) }
+        if session.fieldsAreTooLarge { channel.refuseLargeHead() }
     }
 
     private func begin(_ slot: Int) -> HTTP2Channel {
