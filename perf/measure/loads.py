@@ -7,6 +7,7 @@ nearly the same one, and dividing each by its own length takes out what is left 
 import hashlib
 import json
 import re
+import socket
 import ssl
 import subprocess
 import threading
@@ -14,6 +15,7 @@ import time
 import urllib.request
 from pathlib import Path
 
+from .peer_tls import CIPHER
 from .processes import LIBC, PR_SET_PDEATHSIG, Failure, cpu_seconds
 from .systems import find_program
 
@@ -150,6 +152,15 @@ def body_digest(port, path, scheme="http"):
     handlers = [urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=trusting)]
     with urllib.request.build_opener(*handlers).open(request, timeout=20) as response:
         return hashlib.sha256(response.read()).hexdigest()
+
+
+def check_cipher(system):
+    """Systems with different ciphers can't be compared."""
+    context = ssl.create_default_context()
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    with socket.create_connection(("127.0.0.1", system.port), 10) as plain, context.wrap_socket(plain) as secure:
+        if secure.cipher()[0] != CIPHER:
+            raise Failure(f"{system.name}: chose {secure.cipher()[0]} instead of {CIPHER}")
 
 
 def check_bodies(bench, system, path):

@@ -8,8 +8,10 @@ reported as failed there; the others go on.
 from . import footprint, loads
 from .processes import Failure
 
-TCP_PEERS = ["haproxy-tcp", "nginx-stream"]
-HTTP_PEERS = ["haproxy-http", "haproxy-tcp", "nginx-http", "nginx-stream"]
+PEERS = ["direct", "haproxy", "nginx", "envoy"]
+TCP_PEERS = ["direct", "haproxy-tcp", "nginx-stream"]
+HTTP_PEERS = ["direct", "haproxy-http", "nginx-http", "envoy-http"]
+HTTPS_PEERS = ["haproxy-https", "nginx-https", "envoy-https"]
 
 
 class Variant:
@@ -49,6 +51,10 @@ class Scenario:
                 system.end()
 
 
+def chosen(options, peers):
+    return [name for name in peers if name.partition("-")[0] in options.peers]
+
+
 def both_ways(options):
     """Our systems for raw TCP: through the proxy port, and through forward."""
     return [name for transport in options.transports for name in (f"piko-{transport}", f"piko-{transport}-forward")]
@@ -64,7 +70,7 @@ def tcp_bulk(options):
             loads.load(bench, system, direction, 0.5, connections=streams)
         return Variant(f"{direction}, {streams} stream{'s' * (streams > 1)}", measure, check=warm)
     ours = both_ways(options)
-    return Scenario("tcp-bulk", "raw bytes in one direction", ["direct", *ours, *TCP_PEERS],
+    return Scenario("tcp-bulk", "raw bytes in one direction", [*ours, *chosen(options, TCP_PEERS)],
                     [variant(direction, streams) for streams in (1, 16) for direction in ("up", "down")],
                     ["gb_s", "server_s_gb", "agent_s_gb", "cpu_s_gb", "forward_s_gb"], ["cpu_s_gb", "gb_s"])
 
@@ -79,13 +85,13 @@ def tcp_pingpong(options):
             loads.load(bench, system, "echo", 0.5, connections=connections, bytes=size)
         return Variant(f"{size} B, {connections} connection{'s' * (connections > 1)}", measure, check=warm)
     ours = both_ways(options)
-    return Scenario("tcp-pingpong", "a message there and back, again and again", ["direct", *ours, *TCP_PEERS],
+    return Scenario("tcp-pingpong", "a message there and back, again and again", [*ours, *chosen(options, TCP_PEERS)],
                     [variant(size, connections) for size in (64, 1024) for connections in (1, 64, 512)],
                     ["rate", "server_us", "agent_us", "cpu_us", "forward_us", "p50", "p99", "p999"], ["cpu_us", "rate", "p99"])
 
 
 def http_systems(options):
-    return ["direct", *(f"piko-{transport}" for transport in options.transports), *HTTP_PEERS]
+    return [*(f"piko-{transport}" for transport in options.transports), *chosen(options, HTTP_PEERS)]
 
 
 HTTP_COLUMNS = ["rate", "server_us", "agent_us", "cpu_us", "p50", "p99", "p999"]
@@ -145,6 +151,28 @@ def http_body(options):
                     [variant(65536, "64 KiB"), variant(1048576, "1 MiB")], HTTP_COLUMNS, ["cpu_us", "rate", "p99"])
 
 
+def https(options):
+    def variant(label, path, size, connections):
+        def measure(bench, system):
+            return loads.figures(*loads.wrk(bench, system, path, connections, options.seconds, size))
+
+        def check(bench, system):
+            loads.check_bodies(bench, system, path)
+            loads.check_cipher(system)
+        return Variant(f"{label}, {connections} connections", measure, check)
+    return Scenario("https", "TLS from the client and between the hops, connections kept",
+                    [*(f"piko-{transport}-tls" for transport in options.transports), *chosen(options, HTTPS_PEERS)],
+                    [variant("13 B", "/small", loads.SMALL_BYTES, 64), variant("64 KiB", "/bytes/65536", 65536, 16),
+                     variant("1 MiB", "/bytes/1048576", 1048576, 16)], HTTP_COLUMNS, ["cpu_us", "rate", "p99"])
+
+
+def scaling(options):
+    def measure(bench, system):
+        return loads.figures(*loads.wrk(bench, system, "/small", 256, options.seconds, loads.SMALL_BYTES))
+    return Scenario("scaling", "the same load on one worker and on two", ["piko-direct-1-workers", "piko-direct-2-workers"],
+                    [Variant("256 connections", measure, check=measure)], HTTP_COLUMNS, ["server_us", "rate"])
+
+
 def http_connect(options):
     def measure(bench, system):
         result, shares = loads.load(bench, system, "close", options.seconds, connections=16, bytes=loads.SMALL_BYTES, path="/small")
@@ -169,4 +197,4 @@ def observed(options):
 
 
 ALL = {"tcp-bulk": tcp_bulk, "tcp-pingpong": tcp_pingpong, "http-small": http_small, "http-latency": http_latency, "http-body": http_body,
-       "http2": http2, "http-connect": http_connect, "observed": observed, "scrape": footprint.scrape, "idle-tunnels": footprint.idle_tunnels, "registration": footprint.registration, "agent": footprint.agent}
+       "https": https, "scaling": scaling, "http2": http2, "http-connect": http_connect, "observed": observed, "scrape": footprint.scrape, "idle-tunnels": footprint.idle_tunnels, "registration": footprint.registration, "agent": footprint.agent}

@@ -7,9 +7,11 @@ is a third process that the load of raw TCP goes through where a user would run 
 
 from pathlib import Path
 
+from . import peer_tls
 from .processes import Failure, Program, family, free_port
 
 PEERS = Path(__file__).resolve().parents[1] / "peers"
+ENVOY = PEERS.parents[1] / ".build" / "envoy"    # a virtual environment
 
 
 class System:
@@ -61,19 +63,24 @@ class Bench:
         server.ports = ports
         return server, ports["proxy"], ports["upstream"]
 
-    def start_agent(self, kind, endpoint, upstream_port, transport="mux"):
+    def start_agent(self, kind, endpoint, upstream_port, transport="mux", certificate=None):
         # Without a wait: who measures start-up has its own.
         # As many connections to the service as the peers keep.
         flags = ["--access-log.disable", "--http-client.max-idle-conns", "1024"] if kind == "http" else []
+        flags += ["--connect.tls.root-cas", certificate] if certificate else []
         return self.start("piko-agent", [
             self.binaries / "piko-agent", "agent", kind, endpoint, f"127.0.0.1:{self.service_port}",
-            "--connect.url", f"http://127.0.0.1:{upstream_port}", "--connect.transport", transport, "--grace-period", "1s", *flags])
+            "--connect.url", f"{'https' if certificate else 'http'}://127.0.0.1:{upstream_port}", "--connect.transport", transport, "--grace-period", "1s", *flags])
 
     def piko(self, transport, kind=""):
-        """`kind`: "forward" for raw TCP through it; "logged" with the full access log; "scraped", which scenarios do. Else plain."""
+        """`kind`: "forward" for raw TCP through it; "logged" with the full access log; "scraped", which scenarios do; "tls" for
+        clients and the agent; "N-workers". Else plain."""
         forward = kind == "forward"
-        server, proxy_port, upstream_port = self.start_server(logs=kind == "logged")
-        agent = self.start_agent("tcp" if forward else "http", "perf", upstream_port, transport)
+        certificate = peer_tls.make_certificate(self.folder) if kind == "tls" else None
+        flags = [f"--{port}.tls.{part}={certificate}" for port in ("proxy", "upstream") for part in ("cert", "key") if certificate]
+        workers = int(kind.partition("-")[0]) if kind.endswith("-workers") else None
+        server, proxy_port, upstream_port = self.start_server(workers, flags, logs=kind == "logged")
+        agent = self.start_agent("tcp" if forward else "http", "perf", upstream_port, transport, certificate)
         agent.wait_for('"connected"')
         roles, port = {"server": server, "agent": agent}, proxy_port
         if forward:
@@ -82,17 +89,18 @@ class Bench:
                 self.binaries / "piko-agent", "forward", f"127.0.0.1:{port}", "perf", "--connect.url", f"http://127.0.0.1:{proxy_port}",
                 "--connect.transport", transport])
             roles["forward"].wait_for('"listening"')
-        return System(f"piko-{transport}-{kind}" if kind else f"piko-{transport}", port, roles)
+        return System(f"piko-{transport}-{kind}" if kind else f"piko-{transport}", port, roles, "https" if certificate else "http")
 
     # ---- Peers ----
 
     def peer_hop(self, name, role, target, threads, **values):
         """One hop from the configuration in peers/. A port can be lost between its choice and its use: then another."""
-        program = "haproxy" if name.startswith("haproxy") else "nginx"
+        program = name.partition("-")[0]
+        values = {"accept_tls": "", "connect_tls": "", "scheme": "http", **values}
         template = next(PEERS.glob(f"{name}.*"))
         for attempt in range(3):
             port = free_port()
-            folder = self.folder / f"{name}-{role}-{attempt}"
+            folder = self.folder / f"{name}-{role}-{self.started}"
             folder.mkdir(exist_ok=True, mode=0o777)
             folder.chmod(0o777)    # nginx's workers may run as somebody else
             text = template.read_text()
@@ -100,7 +108,8 @@ class Bench:
                 text = text.replace("{%s}" % key, str(value))
             path = folder / template.name
             path.write_text(text)
-            command = [find_program("haproxy"), "-db", "-f", path] if program == "haproxy" else [find_program("nginx"), "-e", "stderr", "-c", path]
+            command = [find_program(program), *{"haproxy": ["-db", "-f"], "nginx": ["-e", "stderr", "-c"],
+                                                "envoy": ["--disable-hot-restart", "--concurrency", threads, "-l", "error", "-c"]}[program], path]
             hop = self.start(f"{name}-{role}", command)
             try:
                 hop.wait_port(port)
@@ -117,7 +126,18 @@ class Bench:
         server, server_port = self.peer_hop(name, "server", agent_port, self.threads)
         return System(name, server_port, {"server": server, "agent": agent})
 
+    def secure_peer(self, program):
+        """TLS from the client to the first hop, and between the hops."""
+        certificate, name = peer_tls.make_certificate(self.folder), f"{program}-http"
+        accept = peer_tls.accepting(program, certificate)
+        agent, agent_port = self.peer_hop(name, "agent", self.service_port, 1, accept_tls=accept)
+        server, server_port = self.peer_hop(name, "server", agent_port, self.threads, accept_tls=accept, scheme="https",
+                                            connect_tls=peer_tls.connecting(program, certificate))
+        return System(f"{program}-https", server_port, {"server": server, "agent": agent}, "https")
+
     def system(self, name):
+        if name.endswith("-https"):
+            return self.secure_peer(name.removesuffix("-https"))
         if name == "direct":
             return System(name, self.service_port, {})
         if name.startswith("piko-"):
@@ -128,7 +148,7 @@ class Bench:
 
 def find_program(name):
     """Debian puts daemons where a user's PATH may not look."""
-    for folder in ("/usr/sbin", "/usr/local/sbin", "/usr/bin", "/usr/local/bin", "/sbin", "/bin"):
+    for folder in ("/usr/sbin", "/usr/local/sbin", "/usr/bin", "/usr/local/bin", "/sbin", "/bin", ENVOY / "bin"):
         if (path := Path(folder) / name).exists():
             return str(path)
     raise Failure(f"{name} is not installed")
