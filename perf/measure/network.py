@@ -1,12 +1,13 @@
 """A long path between two machines, on one: two network namespaces and a wire with delay and loss between them.
 
-The kernel's own emulator (netem) is missing from many kernels, so frames go through Debian's vde-wirefilter. It drops some in bursts: compare systems on
-the same wire, and ignore differences under 30 %. Both sides begin with the kernel's usual settings, not with this machine's.
+Many kernels lack netem, so perf/wire.c delays the packets. It has no rate limit, and packets are lost only on request.
+Both sides begin with the kernel's usual settings, not with this machine's.
 """
 
+import itertools
 import os
+import shutil
 import subprocess
-import time
 from pathlib import Path
 
 from .processes import Failure, Program
@@ -16,8 +17,8 @@ SETTINGS = {
     "net.ipv4.tcp_wmem": "4096 16384 4194304",
     "net.ipv4.tcp_slow_start_after_idle": "1",
     "net.ipv6.conf.all.disable_ipv6": "1",
-    "net.unix.max_dgram_qlen": "20000",  # or the emulator loses bursts
 }
+NUMBERS = itertools.count()
 
 
 def succeed(*command: object) -> None:
@@ -27,11 +28,17 @@ def succeed(*command: object) -> None:
         raise Failure(f"{' '.join(words)}: {done.stderr.strip()}")
 
 
+def build_wire(folder: Path) -> Path:
+    source = Path(__file__).resolve().parents[1] / "wire.c"
+    succeed(shutil.which("clang") or "cc", "-O2", "-std=gnu11", "-D_GNU_SOURCE", "-Wall", "-Wextra", "-Werror", "-o", folder / "wire", source)
+    return folder / "wire"
+
+
 class Side:
     """One of the two machines."""
 
     def __init__(self, name: str, address: str) -> None:
-        self.name, self.address = f"piko-wan-{os.getpid()}-{name}", address
+        self.name, self.address = f"piko-wan-{os.getpid()}-{next(NUMBERS)}-{name}", address
         succeed("ip", "netns", "add", self.name)
 
     def words(self, *command: object) -> list[str]:
@@ -42,7 +49,7 @@ class Side:
         succeed(*self.words(*command))
 
     def set_up(self) -> None:
-        """What a machine has at its start. Without ARP over the long path: real machines have a router nearby."""
+        """What a machine has at its start."""
         self.run("sysctl", "-qw", *(f"{name}={value}" for name, value in SETTINGS.items()))
         # Where the machine itself has another default, only reno may be chosen here.
         if not self.controls("cubic"):
@@ -54,12 +61,8 @@ class Side:
 
     def connect(self) -> None:
         """Its end of the wire, once that is there."""
-        self.run("ip", "link", "set", "wan0", "address", hardware_address(self.address))
-        self.run("ip", "link", "set", "wan0", "txqueuelen", "10000", "up")
+        self.run("ip", "link", "set", "wan0", "txqueuelen", "30000", "up")
         self.run("ip", "address", "add", f"{self.address}/24", "dev", "wan0")
-
-    def know(self, address: str, owner: str) -> None:
-        self.run("ip", "neighbour", "replace", address, "lladdr", hardware_address(owner), "dev", "wan0", "nud", "permanent")
 
     def move(self, address: str) -> None:
         """Another address instead of the one that it has."""
@@ -84,7 +87,7 @@ class LongPath:
 
     OTHER = "10.77.0.3"
 
-    def __init__(self, folder: Path, round_trip: float, settings: list[str]) -> None:
+    def __init__(self, folder: Path, wire: Path, round_trip: float, settings: list[str]) -> None:
         self.round_trip = round_trip
         self.sides: list[Side] = []
         self.programs: list[Program] = []
@@ -95,17 +98,10 @@ class LongPath:
                 if settings:
                     self.sides[-1].run("sysctl", "-qw", *settings)
             self.server, self.agent = self.sides
-            sock = folder / "switch"
-            self.programs.append(Program(folder, "switch", self.server.words("vde_switch", "--hub", "--tap", "wan0", "--sock", sock)))
-            self.await_link(self.server)
-            delay = round(round_trip * 500)
-            self.programs.append(Program(folder, "wire", self.agent.words("wirefilter", "-v", f"{sock}:tap://wan0", "-d", delay)))
-            self.await_link(self.agent)
+            self.programs.append(Program(folder, "wire", [wire, round(round_trip * 500_000), *(f"/run/netns/{side.name}" for side in self.sides)]))
+            self.programs[-1].wait_for("ready")
             for side in self.sides:
                 side.connect()
-            self.server.know(self.agent.address, self.agent.address)
-            self.server.know(self.OTHER, self.agent.address)
-            self.agent.know(self.server.address, self.server.address)
         except BaseException:
             self.end()
             raise
@@ -113,13 +109,6 @@ class LongPath:
     def congestion_control(self) -> str:
         words = self.server.words("sysctl", "-n", "net.ipv4.tcp_congestion_control")
         return subprocess.run(words, capture_output=True, text=True).stdout.strip()
-
-    def await_link(self, side: Side) -> None:
-        deadline = time.monotonic() + 10
-        while subprocess.run(side.words("ip", "link", "show", "wan0"), capture_output=True).returncode != 0:
-            if time.monotonic() > deadline or not self.programs[-1].is_running():
-                raise Failure(f"the wire between the network namespaces could not be made:\n{self.programs[-1].tail()}")
-            time.sleep(0.01)
 
     def lose(self, permille: int) -> None:
         """Loses so many of a thousand frames in each direction. A thousand: the wire is cut, and nobody is told."""
@@ -131,7 +120,3 @@ class LongPath:
             program.end()
         for side in self.sides:
             subprocess.run(["ip", "netns", "del", side.name], capture_output=True)
-
-
-def hardware_address(address: str) -> str:
-    return f"02:00:00:00:00:{int(address.rpartition('.')[2]):02x}"
