@@ -3,6 +3,7 @@
     wan_peers.py agent HOST PORT       an agent that speaks the original protocol, with its default windows
     wan_peers.py service PORT          a TCP service that sends a greeting
     wan_peers.py client PORT TEXT      sends the text, if any, and prints the seconds until the first byte arrives
+    wan_peers.py requests PORT COUNT   sends one request to each of the endpoints wan-0, wan-1, …
 """
 
 import asyncio
@@ -10,6 +11,9 @@ import importlib
 import socket
 import sys
 import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from http.client import HTTPConnection
 from pathlib import Path
 from typing import Any
 
@@ -43,6 +47,17 @@ def run_client(port: int, text: str) -> None:
         print(time.monotonic() - begun)
 
 
+def run_requests(port: int, count: int) -> None:
+    def ask(number: int) -> int:
+        with closing(HTTPConnection("127.0.0.1", port, timeout=60)) as connection:
+            connection.request("GET", "/bytes/0", headers={"x-piko-endpoint": f"wan-{number}"})
+            return connection.getresponse().status
+
+    with ThreadPoolExecutor(48) as pool:
+        if failed := [status for status in pool.map(ask, range(count)) if status != 200]:
+            sys.exit(f"{len(failed)} requests failed, the first with status {failed[0]}")
+
+
 if __name__ == "__main__":
     match sys.argv[1:]:
         case ["agent", host, port]:
@@ -51,5 +66,7 @@ if __name__ == "__main__":
             run_service(int(port))
         case ["client", port, text]:
             run_client(int(port), text)
+        case ["requests", port, count]:
+            run_requests(int(port), int(count))
         case _:
             sys.exit(__doc__)
