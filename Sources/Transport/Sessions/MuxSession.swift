@@ -131,6 +131,9 @@ public final class MuxSession: ChannelDelegate {
     public func noteUse() {
         guard !isOver, !isFrozen else { return }
         yamux.noteUse(now: loop.now)
+        // A request now waits for the agent. If the agent has been quiet, a ping travels with the request.
+        if yamux.role == .server { yamux.ask(now: loop.now) }
+        if !yamux.output.isEmpty { runAtTurnEnd() }
         schedule()
     }
 

@@ -88,7 +88,10 @@ public final class YamuxChannel: Channel {
         while offset < bytes.count, !session.isFrozen {
             let window = session.yamux.sendWindow(id)
             if window == 0 { break }
-            let end = min(bytes.count, offset + min(window, Self.frameBytesMax))
+            // The reference implementation returns its window once half of it is used. A frame across that mark would leave less than
+            // half for the second update, and halve the speed on a long path.
+            let half: Int = YamuxLimits.initialWindowBytes / 2
+            let end = min(bytes.count, offset + min(window > half ? window - half : window, Self.frameBytesMax))
             session.send(id, bytes.extracting(offset..<end))
             offset = end
         }
