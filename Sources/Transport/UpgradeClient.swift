@@ -46,6 +46,8 @@ public struct UpgradeRequest {
     public var host: String
     /// Further fields, each `Name: value`.
     public var fields: [String] = []
+    /// Further elements of Connection.
+    public var connectionOptions: [StaticString] = []
     /// A protocol whose bytes are not framed, offered beside WebSocket.
     public var raw: StaticString?
     /// Whether WebSocket is offered.
@@ -75,6 +77,8 @@ public struct Upgraded {
     public var sendsPreambles = false
     /// Whether the server goes by what the agent says of its service's health.
     public var heedsHealth = false
+    /// Whether later raw connections may send data before their 101.
+    public var permitsEarlyData: Bool = false
     /// The credential for data connections.
     public var credential: String?
     /// The URL at which clients reach the endpoint, if the server names one. Printable ASCII only.
@@ -133,7 +137,9 @@ public final class UpgradeClient: ChannelDelegate {
     }
 
     private func writeRequest() {
-        request.append("GET \(wanted.target) HTTP/1.1\r\nHost: \(wanted.host)\r\nUser-Agent: piko/\(BuildInfo.version)\r\nConnection: Upgrade\r\nUpgrade: ")
+        request.append("GET \(wanted.target) HTTP/1.1\r\nHost: \(wanted.host)\r\nUser-Agent: piko/\(BuildInfo.version)\r\nConnection: Upgrade")
+        for option in wanted.connectionOptions { request.append(", \(option)") }
+        request.append("\r\nUpgrade: ")
         if wanted.webSocket { request.append("websocket") }
         if let raw = wanted.raw {
             if wanted.webSocket { request.append(", ") }
@@ -240,6 +246,7 @@ public final class UpgradeClient: ChannelDelegate {
             if !text.isEmpty, text.allSatisfy({ $0 > 0x20 && $0 < 0x7f }) { result.publicURL = String(decoding: text, as: UTF8.self) }
         }
         result.sendsPreambles = Direct.names(head, bytes, .xPikoTransport, Direct.preambles)
+        result.permitsEarlyData = Direct.names(head, bytes, .xPikoTransport, Direct.earlyData)
         result.heedsHealth = Direct.names(head, bytes, .xPikoTransport, Direct.health)
         if Direct.names(head, bytes, .xPikoTransport, Direct.transport), let value = head.firstValue(of: .xPikoPool) {
             result.pool = DirectPoolLimits(bytes, value)

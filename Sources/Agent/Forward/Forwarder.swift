@@ -1,6 +1,6 @@
 // `piko forward`: a local TCP port or Unix socket whose connections come out at an endpoint's TCP service.
 //
-// A local connection is not read until the server has answered 101: its bytes wait in the kernel, and when the server
+// Except for early data, a local connection's bytes wait in the kernel until the server has answered 101. When the server
 // refuses, the local connection is reset, so that the client sees a failure and not an empty answer.
 
 internal import PikoBase
@@ -79,6 +79,9 @@ private final class ForwardedConnection: ChannelDelegate {
     private let stream: Stream
     private let started: Instant
     private var state = State.over
+    private var earlyData: EarlyData?
+    /// Whether the client finished sending before the 101.
+    private var hasEnded: Bool = false
 
     init(_ forwarder: Forwarder, stream: Stream) {
         self.forwarder = forwarder
@@ -91,7 +94,9 @@ private final class ForwardedConnection: ChannelDelegate {
         stream.setNoDelay()
         stream.limitUnsent()
         stream.setKeepAlive(idle: .seconds(30), interval: .seconds(30), count: 3, userTimeout: .zero)
-        let target = ConnectTarget(endpoint: forwarder.endpoint, transport: forwarder.transport)
+        earlyData = EarlyData { [stream] in stream.resumeReading() }
+        var target = ConnectTarget(endpoint: forwarder.endpoint, transport: forwarder.transport)
+        target.earlyData = earlyData
         state = .connecting(
             forwarder.connector.connect(target) { [self] result in
                 switch result {
@@ -113,16 +118,30 @@ private final class ForwardedConnection: ChannelDelegate {
     private func join(_ channel: Channel, early: Int) {
         state = .relaying(channel)
         forwarder.logger.debug(.forwarder, "connection opened") { $0.field("endpoint-id", forwarder.endpoint) }
-        Relay(stream, channel) { [self] outcome in
+        let readEarly: UInt64 = UInt64(earlyData?.count ?? 0)
+        let unsent: [UInt8] = earlyData?.unsent ?? []
+        earlyData = nil
+        channel.write(unsent.span)
+        let relay: Relay = Relay(stream, channel) { [self] outcome in
             over()
             forwarder.logger.debug(.forwarder, "connection closed") {
                 $0.field("endpoint-id", forwarder.endpoint)
                 $0.field("duration", forwarder.loop.now - started)
-                $0.field("sent_bytes", outcome.leftBytes)
+                $0.field("sent_bytes", outcome.leftBytes + readEarly)
                 $0.field("received_bytes", outcome.rightBytes + UInt64(early))
             }
-        }.start()
+        }
+        relay.start()
+        if hasEnded { relay.channelEnded(stream) }
     }
+
+    override func channel(_ channel: Channel, received bytes: inout MutableSpan<UInt8>) {
+        guard let earlyData else { return }
+        earlyData.append(bytes.span)
+        if earlyData.isFull { stream.pauseReading() }
+    }
+
+    override func channelEnded(_ channel: Channel) { hasEnded = true }
 
     private func refused(_ error: ConnectError) {
         over()

@@ -34,6 +34,9 @@ final class ReadyConnection: ChannelDelegate {
         make()
     }
 
+    /// How long the connection has waited.
+    var age: Duration { loop.now - madeAt }
+
     /// The connection, if there is one. Another takes its place.
     func take() -> Channel? {
         usedAt = loop.now

@@ -27,6 +27,8 @@ package struct ConnectTarget {
     var showsToken = true
     /// The time for the attempt, if it is to have less than the connector gives it.
     package var timeMax: Duration?
+    /// The client's first bytes, for a raw connection; nil: the client always waits for the 101.
+    package var earlyData: EarlyData?
 
     package init(_ path: String) { self.path = path }
 
@@ -100,6 +102,9 @@ package final class ServerConnector {
     /// One that waits for the next request; nil: none is kept.
     fileprivate private(set) var ready: ReadyConnection?
 
+    /// Whether the last upgrade succeeded, permitted early data, and was slow enough for early data to help.
+    fileprivate var sendsEarlyData: Bool = false
+
     /// From now on a connection is kept ready for whoever comes next.
     package func keepReady() {
         ready = ReadyConnection(loop) { [unowned self] completion in
@@ -172,6 +177,11 @@ package final class ConnectAttempt {
     private var timer: CallbackTimer?
     /// Whether the connection was there before. It may be dead, and nobody has noticed.
     private var isReady = false
+    /// False on a retry, and on a ready connection that the server may be about to close.
+    private var maySendEarly: Bool = true
+    /// Whether the current request lets early data follow.
+    private var isEarly: Bool = false
+    private var requestedAt: Instant = .never
 
     fileprivate init(
         connector: ServerConnector, target: ConnectTarget,
@@ -191,11 +201,12 @@ package final class ConnectAttempt {
 
     /// Takes the connection that waits, if there is one.
     private func useReady() {
-        guard let channel = connector.ready?.take() else { return start() }
+        guard let age = connector.ready?.age, let channel = connector.ready?.take() else { return start() }
         isReady = true
+        maySendEarly = age < Direct.earlyDataWait - Self.patience * 2
         // Whoever is at the other end of a connection that lives, takes the request long before an agent answers it.
         run(after: Self.patience) { [self] in
-            guard let upgrade, channel.awaitsPeer else { return }
+            guard let upgrade, channel.awaitsPeer, !hasSentEarly else { return }
             upgrade.cancel()
             self.upgrade = nil
             startAnew()
@@ -205,7 +216,14 @@ package final class ConnectAttempt {
 
     private static let patience = Duration.seconds(1)
 
+    /// With a nearer server, early data saves too little to give up retries for.
+    private static let earlyRoundTripMin: Duration = .milliseconds(20)
+
+    private var hasSentEarly: Bool { target.earlyData?.hasSent ?? false }
+
     private func startAnew() {
+        target.earlyData?.rewind()
+        maySendEarly = false
         isReady = false
         timer = nil
         start()
@@ -258,10 +276,35 @@ package final class ConnectAttempt {
                 webSocket: target.offersWebSocket)
             request.fields = target.fields
             request.fields += authorization
+            prepareEarlyData(&request)
             upgrade = UpgradeClient(
                 connector.loop, over: channel, isConnected: true, early: early, request: request,
                 timeout: deadline - connector.loop.now
             ) { [self] result in upgraded(result, over: channel, peer: peer, local: local) }
+            if isEarly { target.earlyData?.begin(over: channel) }
+        }
+    }
+
+    private func prepareEarlyData(_ request: inout UpgradeRequest) {
+        requestedAt = connector.loop.now
+        guard target.earlyData != nil, target.raw != nil else { return }
+        request.connectionOptions = [Direct.earlyDataOption]
+        isEarly = maySendEarly && connector.sendsEarlyData
+        guard isEarly else { return }
+        // The server must never read the client's bytes as WebSocket frames, or as another request after a refusal.
+        request.webSocket = false
+        request.connectionOptions.append("close")
+    }
+
+    /// Whether to retry on a new connection. The service must never receive early data twice.
+    private func mayRetry(after failure: UpgradeFailure) -> Bool {
+        switch failure.status {
+        // A server or a load balancer may just have closed the ready connection for waiting too long.
+        case nil: isReady && !hasSentEarly
+        case 408: isReady
+        // The server may have been replaced by one that only speaks WebSocket.
+        case 400, 426: isEarly
+        default: false
         }
     }
 
@@ -269,10 +312,11 @@ package final class ConnectAttempt {
         upgrade = nil
         switch result {
         case .success(let upgraded):
+            connector.sendsEarlyData = upgraded.permitsEarlyData && connector.loop.now - requestedAt >= Self.earlyRoundTripMin
             finish(.success(ServerConnection(upgraded: upgraded, socket: socket, peer: peer, local: local, proxy: proxy)))
         case .failure(let failure):
-            // A server or a load balancer may just have ended it for having waited too long; some say so by 408.
-            if isReady, failure.status == nil || failure.status == 408, connector.loop.now < deadline { return startAnew() }
+            connector.sendsEarlyData = false
+            if mayRetry(after: failure), connector.loop.now < deadline { return startAnew() }
             finish(.failure(ConnectError(status: failure.status, description: failure.text)))
         }
     }

@@ -19,6 +19,12 @@ public enum Direct {
     public static let dataProtocol: StaticString = "piko-direct/1"
     /// In `Upgrade`, of a raw TCP connection through the proxy port.
     public static let rawProtocol: StaticString = "piko-raw/1"
+    /// In `Connection`, of a request for a raw connection: the client asks whether it may send early data in future.
+    public static let earlyDataOption: StaticString = "piko-early"
+    /// In `x-piko-transport`, of the 101 that permits it.
+    public static let earlyData: StaticString = "early/1"
+    /// A server that permits early data waits at least this long for a new connection's request.
+    public static let earlyDataWait: Duration = .seconds(10)
 
     /// Whether a field's value, a comma-separated list, has `name` as one of its elements, in any case of letters.
     public static func names(_ bytes: Span<UInt8>, _ value: Range<Int>, _ name: StaticString) -> Bool {

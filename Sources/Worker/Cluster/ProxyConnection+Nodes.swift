@@ -52,7 +52,7 @@ extension ProxyConnection {
         }
         port.telemetry.remoteRequest(node)
         request.way = .node(node.id)
-        proceed(with: upstream, as: .node(fields + nameField))
+        proceed(with: upstream, as: .node(fields + nameField + earlyDataField))
     }
 
     /// There is none.

@@ -190,6 +190,19 @@ extension ProxyConnection {
         if isRaw, hasEnded { relay.channelEnded(client) }
     }
 
+    /// The field that permits early data, or nothing. The client's worker decides, and passes the field to the worker that writes the 101.
+    var earlyDataField: [UInt8] {
+        guard request.isRaw else { return [] }
+        let wait: Duration = context.settings.headTimeout
+        let isPermitted: Bool = withHeadBytes { bytes in
+            if comesFromOurs { return Direct.names(head, bytes, .xPikoTransport, Direct.earlyData) }
+            // Some HTTP proxies drop bytes that precede the 101. A proxy removes the option or adds a forwarding header.
+            return Direct.names(head, bytes, .connection, Direct.earlyDataOption) && !head.contains(.xForwardedFor)
+                && !head.contains(.forwarded) && (wait == .zero || wait >= Direct.earlyDataWait)
+        }
+        return isPermitted ? Array("x-piko-transport: \(Direct.earlyData)\r\n".utf8) : []
+    }
+
     /// The 101 for a client that asked for a TCP connection.
     private var acceptance: [UInt8] {
         var answer = ByteBuffer()
@@ -200,6 +213,8 @@ extension ProxyConnection {
                 WebSocketUpgrade.writeAcceptance(head, bytes, into: &answer)
             }
         }
+        let permission: [UInt8] = earlyDataField
+        answer.append(permission.span)
         answer.append("\r\n")
         return [UInt8](copying: answer.span)
     }

@@ -30,7 +30,7 @@ extension ProxyConnection {
     func relay(to sibling: UInt32) {
         hasServed = true
         request.way = .sibling(sibling)
-        let passage = Passage.sibling(fields: HopProof.tenantField(request.endpoint?.tenant ?? []) + nameField)
+        let passage = Passage.sibling(fields: HopProof.tenantField(request.endpoint?.tenant ?? []) + nameField + earlyDataField)
         if let idle = relays[sibling], idle.isIdle {
             proceed(with: idle, as: passage)
             return
