@@ -1,6 +1,6 @@
 /* Memory for bytes on their way: chunks for output, and the area that one turn receives into.
  *
- * Chunks come from slabs of 256 KiB that are mapped directly, because a large malloc'd buffer lies 16 bytes off a page
+ * Chunks come from slabs of about 256 KiB that are mapped directly, because a large malloc'd buffer lies 16 bytes off a page
  * boundary, which makes the kernel's copies measurably slower. A few empty slabs are kept so that a steady load maps
  * nothing; the rest go back, so that a burst does not stay in the process for ever.
  *

@@ -122,7 +122,7 @@ static void stream_transmit(cio_loop *loop, struct slot *slot) {
     struct msghdr header = {.msg_iov = vectors};
     header.msg_iovlen = (size_t)output_gather(slot, vectors, IOVECS_PER_SEND, &total);
     ssize_t sent;
-    do sent = sendmsg(slot->descriptor, &header, MSG_NOSIGNAL | MSG_DONTWAIT);
+    do sent = sendmsg(slot->descriptor, &header, stream_send_flags(slot, total) | MSG_DONTWAIT);
     while (sent < 0 && errno == EINTR);
     loop->counters.system_calls++;
     if (sent < 0 && errno != EAGAIN) {
@@ -164,6 +164,7 @@ static void stream_receive(cio_loop *loop, struct slot *slot) {
         }
         size_t room;
         size_t most = loop->receive_buffer_bytes > RECEIVE_MOST ? loop->receive_buffer_bytes : RECEIVE_MOST;
+        if (slot->output.expects_body) most = HEAD_BYTES;
         uint8_t *bytes = receive_area_room(&loop->area, RECEIVE_LEAST, most, &room);
         if (bytes == NULL) return;
         ssize_t length;

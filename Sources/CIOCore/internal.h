@@ -34,6 +34,8 @@
 /* The most events that servicing one slot makes; a turn stops when less room is left. */
 #define EVENTS_PER_SLOT 8u
 #define IOVECS_PER_SEND 64
+/* Enough for most heads of HTTP. */
+#define HEAD_BYTES 4096u
 #define MARK_HIGH_DEFAULT 262144u
 #define MARK_LOW_DEFAULT 65536u
 #define LINGERING_SHARE 4u /* of the handles may linger: one in so many */
@@ -47,13 +49,14 @@
 
 /* ---- Output chunks (buffers.c) ------------------------------------------------------------------------------------ */
 
-#define CHUNK_SIZE 16384u
+/* Room for a whole TLS record. Not a multiple of 4 KiB, or all chunks would begin in the same few places of the cache. */
+#define CHUNK_SIZE (16384u + 320u)
 #define CHUNK_HEADER 64u
 #define CHUNK_BYTES (CHUNK_SIZE - CHUNK_HEADER)
 
 struct slab;
 
-/* 16 KiB of a slab: this header, then CHUNK_BYTES of data at a 64-byte boundary. Bytes [start, end) wait. */
+/* A piece of a slab: this header, then CHUNK_BYTES of data at a 64-byte boundary. Bytes [start, end) wait. */
 struct chunk {
     struct chunk *next;
     struct slab *slab;
@@ -129,7 +132,7 @@ enum slot_flags {
     SLOT_RECEIVE_STOPPED = 1 << 25,/* and its cancellation was asked for */
     SLOT_SENDING = 1 << 26,        /* a send, or a poll for output, is in flight */
     SLOT_SEND_STOPPED = 1 << 27,   /* and its cancellation was asked for */
-    SLOT_POLL_STALE = 1 << 28,     /* the armed poll has another mask than is wanted now */
+    SLOT_POLL_STALE = 1 << 28,     /* the armed poll or receive is not the one that is wanted now */
     SLOT_RETRY = 1 << 29,          /* on the list of message sockets that try again in a moment */
     SLOT_PAUSED = 1 << 30,         /* on the list of streams that are not read and so don't notice a reset */
 };
@@ -177,6 +180,7 @@ struct slot {
             struct cio_stream_totals totals;
             /* The pump that takes from this stream, and the one that gives to it: index + 1, 0 for none. */
             uint32_t pump_from, pump_to;
+            bool expects_body; /* the next receive takes HEAD_BYTES at most */
             uint8_t *unsent; /* given to the caller with DETACHED; freed with the slot */
         } output;
         struct { /* SLOT_MESSAGE */
@@ -348,6 +352,10 @@ static inline bool stream_wants_output(const struct slot *slot) {
     return slot->output.pending > 0 &&
            (slot->flags & (SLOT_CONNECTING | SLOT_WRITE_BROKEN | SLOT_FAILED | SLOT_ZOMBIE | SLOT_GONE)) == 0 &&
            (slot->pump_flags & STREAM_DETACH_UNSENT) == 0;
+}
+/* Flags for sending `length` bytes of the output. The last bytes wait for the FIN, so that both share a packet. */
+static inline int stream_send_flags(const struct slot *slot, size_t length) {
+    return MSG_NOSIGNAL | ((slot->flags & SLOT_FINISHING) != 0 && length == slot->output.pending ? MSG_MORE : 0);
 }
 /* Ends every stream whose time to linger is over, lets message sockets try again; the next deadline of that kind, or
  * UINT64_MAX. */

@@ -27,7 +27,7 @@
 /* A run of so many bytes, received in turns of RUN_TURN_BYTES at least, or a length of LENGTH_SPLICED: splice. */
 #define RUN_BYTES 131072u
 #define RUN_TURN_BYTES 16384u
-#define LENGTH_SPLICED 65536u
+#define LENGTH_SPLICED 32768u
 /* So many pieces one after the other below SMALL_BYTES: copy again. */
 #define SMALL_BYTES 8192u
 #define SMALL_PIECES 8u
@@ -171,6 +171,30 @@ static bool stream_takes(const struct slot *slot) {
     return (slot->flags & (SLOT_FINISHING | SLOT_DETACHING | SLOT_WRITE_BROKEN | SLOT_FAILED)) == 0;
 }
 
+/* Moves a head that waits at the target into the pipe, so that it leaves in one packet with the body. */
+static void head_join(cio_loop *loop, struct pump *pump, const struct slot *from, struct slot *to) {
+    const uint32_t busy = SLOT_SENDING | SLOT_CONNECTING | SLOT_BLOCKED | SLOT_ABOVE_HIGH | SLOT_FINISHING;
+    if (!stream_is_read(from) || (from->flags & SLOT_RECEIVE_ARMED) != 0 || (to->flags & busy) != 0) return;
+    if (to->output.pending == 0 || to->output.pending > 2 * HEAD_BYTES || (from->pump_flags & PUMP_HELD) != 0) return;
+    if (loop->pipes.free_count == 0 || !pipe_lease(loop, &pump->pipe)) return;
+    struct iovec vectors[2];
+    size_t total;
+    int count = output_gather(to, vectors, 2, &total);
+    ssize_t written = writev(pump->pipe.write, vectors, count);
+    loop->counters.system_calls++;
+    pump->in_pipe = written > 0 ? (uint32_t)written : 0;
+    if (pump->in_pipe == to->output.pending) output_drop(loop, to);
+    else pipe_return(loop, pump);
+}
+
+void cio_pump_expect(cio_loop *loop, cio_handle source) {
+    struct slot *from = slot_find(loop, source, SLOT_STREAM);
+    if (from == NULL || from->output.expects_body || loop->pipes.max == 0) return;
+    from->output.expects_body = true;
+    from->flags |= SLOT_POLL_STALE;
+    slot_touch(loop, from);
+}
+
 int cio_pump_start(cio_loop *loop, cio_handle source, cio_handle target, uint64_t length) {
     struct slot *from = slot_find(loop, source, SLOT_STREAM);
     struct slot *to = slot_find(loop, target, SLOT_STREAM);
@@ -185,7 +209,10 @@ int cio_pump_start(cio_loop *loop, cio_handle source, cio_handle target, uint64_
     from->output.pump_from = to->output.pump_to = (uint32_t)(pump - loop->pumps) + 1;
     loop->counters.pumps++;
     if (length != UINT64_MAX && length >= LENGTH_SPLICED && loop->pipes.max > 0) from->pump_flags |= PUMP_STOPPING;
+    /* The source goes first, so that it can take a head along that waits at the target. */
+    list_remove(loop, LIST_DIRTY, to);
     slot_touch(loop, from);
+    slot_touch(loop, to);
     return 0;
 }
 
@@ -299,6 +326,7 @@ size_t pump_underway(const cio_loop *loop, const struct slot *to) {
 /* Everything was handed over: PUMPED. */
 static void pump_complete(cio_loop *loop, struct pump *pump) {
     struct slot *from = source_of(loop, pump);
+    from->output.expects_body = (from->pump_flags & PUMP_SPLICING) != 0;
     pump_end(loop, pump);
     event_add(loop, from, CIO_EVENT_PUMPED, 0);
 }
@@ -451,7 +479,8 @@ void pump_advance(cio_loop *loop, struct slot *from) {
     struct pump *pump = pump_of(loop, from->output.pump_from);
     if (pump == NULL || pump->to == NONE) return;
     if (from->pump_flags & PUMP_STOPPING) {
-        const struct slot *to = target_of(loop, pump);
+        struct slot *to = target_of(loop, pump);
+        if (pump->left != UINT64_MAX) head_join(loop, pump, from, to);
         const uint32_t busy = SLOT_SENDING | SLOT_CONNECTING | SLOT_BLOCKED | SLOT_WRITE_BROKEN | SLOT_FAILED;
         if ((from->flags & (SLOT_RECEIVE_ARMED | SLOT_CONNECTING)) != 0 || to->output.pending > 0 || (to->flags & busy) != 0) return;
         from->pump_flags = (uint8_t)((from->pump_flags & ~PUMP_STOPPING) | PUMP_SPLICING);

@@ -214,6 +214,10 @@ void buffer_ring_destroy(struct buffer_ring *buffers) {
     *buffers = (struct buffer_ring){0};
 }
 
+void buffer_ring_release(struct buffer_ring *buffers, uint16_t buffer) {
+    if (buffers->bytes % (uint32_t)getpagesize() == 0) (void)madvise(buffer_ring_data(buffers, buffer), buffers->bytes, MADV_DONTNEED);
+}
+
 void buffer_ring_offer(struct buffer_ring *buffers, uint16_t buffer) {
     uint16_t place = (uint16_t)(buffers->tail & (buffers->count - 1));
     struct io_uring_buf *entry = &buffers->entries[place];

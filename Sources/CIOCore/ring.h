@@ -59,6 +59,8 @@ struct buffer_ring {
 
 int buffer_ring_create(struct ring *ring, struct buffer_ring *buffers, uint32_t count, uint32_t bytes);
 void buffer_ring_destroy(struct buffer_ring *buffers);
+/* Frees the pages of a buffer that is given out, unless it shares them with others. */
+void buffer_ring_release(struct buffer_ring *buffers, uint16_t buffer);
 /* Offers a buffer again; buffer_ring_publish makes the kernel see it. */
 void buffer_ring_offer(struct buffer_ring *buffers, uint16_t buffer);
 void buffer_ring_publish(struct buffer_ring *buffers);

@@ -360,6 +360,7 @@ bool stream_received(cio_loop *loop, struct slot *slot, uint8_t *data, size_t le
         slot->output.discarded += length;
         return false;
     }
+    slot->output.expects_body = false;
     if (slot->output.pump_from != 0) {
         size_t taken = pump_take(loop, slot, data, length);
         if (taken == length) return false;

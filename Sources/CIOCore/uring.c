@@ -23,6 +23,8 @@
 #include <unistd.h>
 
 #define MESSAGES_PER_TURN 32
+/* So many used buffers a second give their memory back. Pings alone would otherwise fill the whole ring with pages. */
+#define BUFFERS_RELEASED 16u
 
 /* ---- Submitting ----------------------------------------------------------------------------------------------------- */
 
@@ -48,7 +50,12 @@ static void receive_arm(cio_loop *loop, struct slot *slot) {
     if (submission == NULL) return;
     /* On a Unix socket, a multishot receive may miss the peer's end when it comes together with data (CVE-2026-23473, fixed in
      * Linux 6.12.86, 6.18.20 and 7.0). A receive that is made anew each time sees it. */
-    uring_receive(loop->uring, submission, slot->descriptor, (slot->flags & SLOT_UNIX) == 0);
+    uring_receive(loop->uring, submission, slot->descriptor, (slot->flags & SLOT_UNIX) == 0 && !slot->output.expects_body);
+    if (slot->output.expects_body) {
+        submission->ioprio = IORING_RECVSEND_POLL_FIRST;
+        submission->len = HEAD_BYTES;
+    }
+    slot->flags &= ~(uint32_t)SLOT_POLL_STALE;
     submission->user_data = user_data_of(loop, slot, OPERATION_RECEIVE);
     slot->flags |= SLOT_RECEIVE_ARMED;
     slot->in_flight++;
@@ -141,7 +148,7 @@ static void stream_transmit(cio_loop *loop, struct slot *slot) {
     size_t total;
     int count = output_gather(slot, vectors, IOVECS_PER_SEND, &total);
     submission->fd = slot->descriptor;
-    submission->msg_flags = MSG_NOSIGNAL;
+    submission->msg_flags = (uint32_t)stream_send_flags(slot, total);
     submission->user_data = user_data_of(loop, slot, OPERATION_SEND);
     if (count == 1) {
         submission->opcode = IORING_OP_SEND;
@@ -184,6 +191,7 @@ static void stream_service(cio_loop *loop, struct slot *slot) {
     if (stream_wants_splice(slot)) splice_await(loop, slot);
     else if (!stream_wants_input(slot)) input_stop(loop, slot);
     else if (!(slot->flags & SLOT_RECEIVE_ARMED)) receive_arm(loop, slot);
+    else if (slot->flags & SLOT_POLL_STALE) input_stop(loop, slot);
     stream_settle(loop, slot);
 }
 
@@ -427,7 +435,15 @@ static void completions_harvest(cio_loop *loop) {
 void uring_begin(cio_loop *loop) {
     struct uring_state *state = loop->uring;
     if (state->given_count == 0) return;
+    if (loop->now - state->released_since >= 1000000000ull) {
+        state->released_since = loop->now;
+        state->released = 0;
+    }
     for (uint32_t index = 0; index < state->given_count; index++) {
+        if (state->released < BUFFERS_RELEASED) {
+            state->released++;
+            buffer_ring_release(&state->buffers, state->given[index]);
+        }
         POISON(buffer_ring_data(&state->buffers, state->given[index]), state->buffers.bytes);
         buffer_ring_offer(&state->buffers, state->given[index]);
     }

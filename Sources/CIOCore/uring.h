@@ -28,6 +28,8 @@ struct uring_state {
     struct buffer_ring buffers;
     uint16_t *given; /* buffers that the caller sees in this turn, in the order in which they came */
     uint32_t given_count;
+    uint32_t released; /* buffers that gave their memory back since `released_since` */
+    uint64_t released_since;
     bool bundles;
     uint32_t receive_limit; /* bytes after which a multishot receive ends by itself; 0: the kernel has no such limit */
     bool wake_armed;

@@ -26,6 +26,9 @@ public enum ChannelError: Error, Equatable {
 /// A two-way byte stream.
 open class Channel {
     /// Who is told. Strong: a channel keeps its user alive until it is dead.
+    #if !DEBUG
+        @safe @exclusivity(unchecked)
+    #endif
     public final var delegate: ChannelDelegate?
 
     public init() {}
@@ -60,6 +63,9 @@ open class Channel {
     open func abort() {}
 
     // Of channels that are sockets; the others do nothing.
+
+    /// The stream that a pump may write to in place of this channel.
+    open var pumpTarget: Stream? { nil }
 
     /// Sends small writes at once (TCP_NODELAY).
     open func setNoDelay() {}

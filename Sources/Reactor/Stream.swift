@@ -80,6 +80,7 @@ public final class Stream: Channel {
     // What the kernel took moves in steps of its buffer; what a slow peer acknowledged moves with every packet.
     override public var sendingMark: UInt64? { pendingBytes == 0 ? nil : acknowledgedBytes ?? takenBytes }
 
+    override public var pumpTarget: Stream? { self }
     override public var acknowledgedMark: UInt64? { acknowledgedBytes }
     override public var awaitsPeer: Bool { pendingBytes > 0 || cio_socket_unacknowledged(descriptor) > 0 }
 
@@ -152,6 +153,9 @@ public final class Stream: Channel {
     public func pump(to target: Stream, length: UInt64 = .max) -> Bool {
         unsafe cio_pump_start(loop.core, handle, target.handle, length) == 0
     }
+
+    /// The next message probably has a long body. Its first receive then takes little more than a head, so the body can be spliced.
+    public func expectLongBody() { unsafe cio_pump_expect(loop.core, handle) }
 
     /// Ends the pump from this stream, if one runs. What it took and has not handed over yet is lost.
     public func stopPump() { unsafe cio_pump_stop(loop.core, handle) }

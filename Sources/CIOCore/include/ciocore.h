@@ -212,6 +212,10 @@ int cio_pump_start(cio_loop *loop, cio_handle from, cio_handle to, uint64_t leng
  * this is for the case that `to` is of no more use. */
 void cio_pump_stop(cio_loop *loop, cio_handle from);
 
+/* A long body is likely to come next: the stream's next receive takes little more than a head, and leaves the rest to be
+ * spliced. A pump of limited length does this by itself when it ends. */
+void cio_pump_expect(cio_loop *loop, cio_handle from);
+
 /* ---- Listeners, messages, foreign descriptors -------------------------------------------------------------------- */
 
 /* Takes a listening socket; ACCEPTED for each connection (multishot where the kernel has it). */
@@ -352,6 +356,8 @@ int cio_guest_thread_start(void *(*run)(void *), void *argument);
 void cio_guest_thread_enter(void);
 /* Ignores SIGPIPE in the whole process. Does nothing on a guest thread, which blocks the signal instead. */
 void cio_signal_ignore_pipe(void);
+/* Unmaps unchanged pages of read-only files: code and constants. They come back when they are used. */
+void cio_code_pages_release(void);
 /* A sealed-size memfd of `size` zero bytes (size 0: growable); CLOEXEC. */
 int cio_memory_create(const char *name, size_t size);
 /* Maps it shared, read-write; NULL and errno on failure. */

@@ -277,7 +277,7 @@ extension HTTPConnection {
                 guard self.upstream === upstream else { return bytes.count }
             } else if upstream.head.status < 200 {
                 forwardInterim(head, upstream)
-            } else if let refusal = refusal(upstream.head, head) {
+            } else if upstream.head.status > 500, let refusal = refusal(upstream.head, head) {
                 declined(refusal, keeping: upstream.head.contentLength == 0)
                 return bytes.count
             } else {
@@ -302,7 +302,7 @@ extension HTTPConnection {
 
     /// The cause that an error response names. Services can only blame themselves.
     private func statedCause(_ head: borrowing Head, _ bytes: Span<UInt8>) -> FailureCause? {
-        guard head.status >= 400, let field = head.firstValue(of: .xPikoCause) else { return nil }
+        guard let field = head.firstValue(of: .xPikoCause) else { return nil }
         let cause = FailureCause.allCases.first { equalsIgnoringCase(bytes, field, $0.name) }
         return exchange.passage.isOurs || head.status >= 500 && cause?.isOfService == true ? cause : nil
     }
@@ -328,8 +328,8 @@ extension HTTPConnection {
 
     /// For responses of a service that got another `Host` than the client sent.
     private var hostRestoration: HostRestoration? {
+        guard !context.settings.hostHeader.isEmpty, let host = head.hostRange else { return nil }
         let settings = context.settings
-        guard !settings.hostHeader.isEmpty, let host = head.hostRange else { return nil }
         return HostRestoration(
             service: settings.hostHeader, client: input.withSpan(host) { [UInt8](copying: $0) }, isSecure: settings.isServiceSecure)
     }
@@ -359,7 +359,7 @@ extension HTTPConnection {
         decideOnConnection()
         forgetBody()
         summary.status = upstream.head.status
-        summary.cause = statedCause(upstream.head, bytes)
+        summary.cause = summary.status < 400 ? nil : statedCause(upstream.head, bytes)
         willRespond(status: upstream.head.status, head: upstream.head, bytes: bytes)
         var rewrite = ResponseRewrite()
         rewrite.keepsCause = summary.cause != nil
@@ -542,6 +542,7 @@ extension HTTPConnection {
         let isWhole = exchange.request.isDone
         self.upstream = nil
         if isWhole && isReusable && upstream.head.isPersistent && upstream.input.isEmpty && !exchange.isFramedByClose {
+            expectAnotherLongBody(from: upstream)
             upstream.release()
         } else if isWhole {
             upstream.close()
@@ -667,7 +668,7 @@ extension HTTPConnection {
         if exchange.request.isPumped, let stream = channel as? Stream { lastProgress = max(lastProgress, stream.lastPumped) }
         let settings = context.settings
         // The client is not to blame while the upstream does not take what came.
-        if exchange.request.isPumped, let service = upstream?.channel as? Stream, service.pendingBytes > 0 { lastBlocked = now }
+        if exchange.request.isPumped, let service = upstream?.channel.pumpTarget, service.pendingBytes > 0 { lastBlocked = now }
         let stalled = !exchange.request.isDone && !exchange.holdsBody && !isReadPaused && settings.readTimeout != .zero
             && now - max(lastProgress, lastBlocked) >= settings.readTimeout
         let isSlow = bodyIsTooSlow(now)

@@ -4,11 +4,12 @@
 internal import PikoBase
 internal import PikoMemory
 internal import PikoReactor
+internal import PikoWire
 
 extension HTTPConnection {
     /// Leaves the rest of a body to a pump at the end of the turn when it is worth it and both ends are sockets.
     final func pumpSoon(_ isLong: Bool, _ upstream: HTTPUpstream) {
-        guard !pumpsSoon, isLong, pace == nil, channel is Stream, upstream.channel is Stream else { return }
+        guard !pumpsSoon, isLong, pace == nil, channel.pumpTarget != nil, upstream.channel.pumpTarget != nil else { return }
         pumpsSoon = true
         context.pumpSoon(self)
     }
@@ -16,20 +17,28 @@ extension HTTPConnection {
     /// The end of the turn in which a long body was seen.
     final func startPumps() {
         pumpsSoon = false
-        guard state == .exchanging, let upstream, let client = channel as? Stream, let service = upstream.channel as? Stream
+        guard state == .exchanging, let upstream, let client = channel.pumpTarget, let service = upstream.channel.pumpTarget
         else { return }
         let bytesMin = context.settings.pumpBytesMin
         if !exchange.request.isPumped, !exchange.holdsBody, inputOffset == input.count, exchange.request.isLong(bytesMin),
-            exchange.request.beginPump(from: client, to: service)
+            client === channel, exchange.request.beginPump(from: client, to: service)
         {
             forgetBody()
             resumeClient()
         }
         if !exchange.response.isPumped, exchange.stage == .body, upstream.input.isEmpty, exchange.response.isLong(bytesMin),
-            exchange.response.beginPump(from: service, to: client)
+            service === upstream.channel, exchange.response.beginPump(from: service, to: client)
         {
             service.resumeReading()
         }
+    }
+
+    /// A response has ended. If it was long, the connection's next one probably is too.
+    final func expectAnotherLongBody(from upstream: HTTPUpstream) {
+        guard summary.responseBodyBytes >= context.settings.pumpBytesMin + 4_096, upstream.head.contentLength != nil, pace == nil,
+            channel.pumpTarget != nil
+        else { return }
+        (upstream.channel as? Stream)?.expectLongBody()
     }
 
     /// The request's body went out whole.

@@ -41,7 +41,7 @@ public struct HTTPSettings: Sendable {
     public var keepsAuthorization = false
     public var keepsEndpoint = false
     /// The least of a body that is left to a pump between two sockets.
-    public var pumpBytesMin: UInt64 = 65_536
+    public var pumpBytesMin: UInt64 = 32_768
     /// The most of a request's body that is kept while another process or node of ours may still say that it does not serve it.
     public var replayBytesMax = 65_536
     /// The same while an HTTP/2 service may still refuse the stream: its first window, and what arrives until that stops us.
@@ -85,6 +85,9 @@ public enum Passage: Equatable, Sendable {
 /// Shared by the HTTP connections of one loop.
 public final class HTTPContext {
     public let loop: Loop
+    #if !DEBUG
+        @safe @exclusivity(unchecked)
+    #endif
     public var settings: HTTPSettings
     /// Whether each response is the last of its connection: clients should go elsewhere.
     public var endsConnections = false
