@@ -124,11 +124,11 @@ struct Questioner {
         var seen = 0
         while loop.now < deadline {
             loop.runTurn(until: deadline)
-            if let failure = answer.failure { throw failure }
             let bytes = answer.bytes
             if bytes.count > answerBytesMax { throw SystemError(code: Self.messageTooLong, call: "read") }
             if answer.hasEnded { return bytes }
             if bytes.count > seen && isWhole(bytes.span) { return bytes }
+            if let failure = answer.failure { throw failure }
             seen = bytes.count
         }
         throw SystemError(code: Self.timedOut, call: answer.isConnected ? "read" : "connect")

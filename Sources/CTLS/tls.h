@@ -52,6 +52,11 @@ struct ctls_session {
     ctls_context *context;
     char *name; /* client: the server's name; NULL: none */
     char *text; /* why it broke; NULL: it did not */
+    const uint8_t *input; /* what is left of the lent bytes */
+    size_t input_length;
+    bool input_ended;
+    ctls_sink sink;
+    void *sink_user;
     bool is_established;
     bool offers_http2;
     bool finish_waits; /* the alert of the end waits for room in the socket */
@@ -61,6 +66,9 @@ struct ctls_session {
 #define ALPN_PROTOCOLS ((const unsigned char *)"\002h2\010http/1.1")
 #define ALPN_HTTP2_BYTES 3u
 #define ALPN_BYTES 12u
+
+/* Lets the session read lent bytes (tls_wire.c). False: no memory. */
+bool wire_attach(ctls_session *session);
 
 /* The session that a client may resume with the host, or NULL. */
 SSL_SESSION *context_kept_session(const ctls_context *context, const char *name);

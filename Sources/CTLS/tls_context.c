@@ -238,7 +238,6 @@ static bool settings_apply(SSL_CTX *library, bool is_server) {
     /* The chain is what was given with the certificate, and not what may be found among the clients' authorities. */
     SSL_CTX_set_mode(library, SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER | SSL_MODE_RELEASE_BUFFERS |
                                   SSL_MODE_NO_AUTO_CHAIN);
-    SSL_CTX_set_read_ahead(library, 1);
     SSL_CTX_set_timeout(library, SESSION_SECONDS);
     if (SSL_CTX_set_min_proto_version(library, TLS1_2_VERSION) != 1) return false;
     if (SSL_CTX_set_cipher_list(library, CIPHERS_1_2) != 1 || SSL_CTX_set_ciphersuites(library, CIPHERS_1_3) != 1) return false;

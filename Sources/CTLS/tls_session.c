@@ -1,4 +1,4 @@
-/* One TLS connection: handshake, reading, writing and the end, each as far as the socket goes at the moment. */
+/* One TLS connection: handshake, reading, writing and the end, each as far as it can go at the moment. */
 #include "tls.h"
 
 #include <openssl/err.h>
@@ -45,73 +45,13 @@ static bool client_prepare(ctls_session *session, const char *name) {
     return true;
 }
 
-/* ---- Bytes that came before ----------------------------------------------------------------------------------------- */
-
-struct early {
-    size_t length, offset;
-    uint8_t bytes[];
-};
-
-static int early_read(BIO *bio, char *out, size_t size, size_t *got) {
-    struct early *early = BIO_get_data(bio);
-    BIO_clear_retry_flags(bio);
-    if (early->offset < early->length) {
-        size_t count = early->length - early->offset;
-        if (count > size) count = size;
-        memcpy(out, early->bytes + early->offset, count);
-        early->offset += count;
-        *got = count;
-        return 1;
-    }
-    int returned = BIO_read_ex(BIO_next(bio), out, size, got);
-    BIO_copy_next_retry(bio);
-    return returned;
-}
-
-static long early_control(BIO *bio, int command, long number, void *pointer) {
-    return BIO_next(bio) == NULL ? 0 : BIO_ctrl(BIO_next(bio), command, number, pointer);
-}
-
-static int early_destroy(BIO *bio) {
-    free(BIO_get_data(bio));
-    return 1;
-}
-
-/* Lets the session read the bytes, and the socket behind them. */
-static bool early_put(SSL *ssl, const uint8_t *bytes, size_t length) {
-    static BIO_METHOD *method;
-    if (method == NULL) {
-        method = BIO_meth_new(BIO_get_new_index() | BIO_TYPE_FILTER, "early bytes");
-        if (method == NULL) return false;
-        BIO_meth_set_read_ex(method, early_read);
-        BIO_meth_set_ctrl(method, early_control);
-        BIO_meth_set_destroy(method, early_destroy);
-    }
-    struct early *early = malloc(sizeof *early + length);
-    BIO *bio = early == NULL ? NULL : BIO_new(method);
-    if (bio == NULL) {
-        free(early);
-        return false;
-    }
-    *early = (struct early){.length = length};
-    memcpy(early->bytes, bytes, length);
-    BIO_set_data(bio, early);
-    BIO_set_init(bio, 1);
-    BIO *socket = SSL_get_rbio(ssl);
-    BIO_up_ref(socket);
-    SSL_set0_rbio(ssl, BIO_push(bio, socket));
-    return true;
-}
-
-ctls_session *ctls_session_create(ctls_context *context, int descriptor, const char *name, const uint8_t *early,
-                                  size_t early_length) {
+ctls_session *ctls_session_create(ctls_context *context, int descriptor, const char *name) {
     ERR_clear_error();
     ctls_session *session = calloc(1, sizeof *session);
     if (session == NULL) return NULL;
     session->context = context;
     session->ssl = SSL_new(context->library);
-    bool fits = session->ssl != NULL && SSL_set_fd(session->ssl, descriptor) == 1;
-    if (fits && early_length > 0) fits = early_put(session->ssl, early, early_length);
+    bool fits = session->ssl != NULL && SSL_set_wfd(session->ssl, descriptor) == 1 && wire_attach(session);
     if (fits) {
         SSL_set_app_data(session->ssl, session);
         if (context->is_server) SSL_set_accept_state(session->ssl);
@@ -230,9 +170,14 @@ static int outcome(ctls_session *session, int returned, int error) {
 
 /* ---- The connection ------------------------------------------------------------------------------------------------- */
 
-int ctls_session_handshake(ctls_session *session) {
-    ERR_clear_error();
+/* OpenSSL needs an empty error queue before each call. Looking is much cheaper than clearing. */
+static void errors_forget(void) {
+    if (ERR_peek_error() != 0) ERR_clear_error();
     errno = 0;
+}
+
+int ctls_session_handshake(ctls_session *session) {
+    errors_forget();
     int returned = SSL_do_handshake(session->ssl);
     if (returned == 1) session->is_established = true;
     return returned == 1 ? 0 : outcome(session, returned, errno);
@@ -240,16 +185,14 @@ int ctls_session_handshake(ctls_session *session) {
 
 long ctls_session_read(ctls_session *session, uint8_t *bytes, size_t length) {
     size_t got = 0;
-    ERR_clear_error();
-    errno = 0;
+    errors_forget();
     int returned = SSL_read_ex(session->ssl, bytes, length, &got);
     return returned == 1 ? (long)got : outcome(session, returned, errno);
 }
 
 long ctls_session_write(ctls_session *session, const uint8_t *bytes, size_t length) {
     size_t taken = 0;
-    ERR_clear_error();
-    errno = 0;
+    errors_forget();
     int returned = SSL_write_ex(session->ssl, bytes, length < RECORD_BYTES_MAX ? length : RECORD_BYTES_MAX, &taken);
     return returned == 1 ? (long)taken : outcome(session, returned, errno);
 }
@@ -257,15 +200,12 @@ long ctls_session_write(ctls_session *session, const uint8_t *bytes, size_t leng
 int ctls_session_finish(ctls_session *session) {
     /* Called again after the alert is out, SSL_shutdown would read, and drop what it reads. */
     if ((SSL_get_shutdown(session->ssl) & SSL_SENT_SHUTDOWN) != 0 && !session->finish_waits) return 0;
-    ERR_clear_error();
-    errno = 0;
+    errors_forget();
     int returned = SSL_shutdown(session->ssl);
     int result = returned >= 0 ? 0 : outcome(session, returned, errno);
     session->finish_waits = result == CTLS_WANTS_WRITE;
     return result;
 }
-
-bool ctls_session_has_waiting(const ctls_session *session) { return SSL_has_pending(session->ssl) == 1; }
 
 const char *ctls_session_text(const ctls_session *session) { return session->text == NULL ? "" : session->text; }
 

@@ -1,4 +1,4 @@
-// One TLS connection on a non-blocking socket that somebody else owns and watches.
+// One TLS connection on a non-blocking socket that somebody else owns and reads.
 
 internal import CTLS
 
@@ -6,7 +6,7 @@ internal import CTLS
 public enum TLSProgress: Equatable, Sendable {
     /// Done; of reading and writing so many bytes, at least one.
     case done(Int)
-    /// To be called again when the socket is readable, or writable (writing: with the same bytes in front).
+    /// To be called again with more input, or when the socket is writable (writing: with the same bytes in front).
     case wantsRead, wantsWrite
     /// The peer said that nothing more comes.
     case ended
@@ -25,18 +25,19 @@ public final class TLSSession {
     let core: OpaquePointer
     /// Outlives the session.
     private let context: TLSContext
+    private var sink: Sink?
 
-    /// A session over a connected socket, which must stay open until the session is gone. `name`: the server's host name or
-    /// address, for clients: the server must prove to have it. `early`: what was read from the socket before. Nil: there is no
-    /// memory.
-    public init?(_ context: TLSContext, descriptor: Int32, name: String? = nil, early: Span<UInt8> = Span()) {
+    private final class Sink {
+        let take: (Span<UInt8>) -> Void
+
+        init(_ take: @escaping (Span<UInt8>) -> Void) { self.take = take }
+    }
+
+    /// A session that writes to a connected socket until `leaveSocket`. `name`: the server's host name or address, for clients: the
+    /// server must prove to have it. Nil: there is no memory.
+    public init?(_ context: TLSContext, descriptor: Int32, name: String? = nil) {
         self.context = context
-        let made = unsafe early.withUnsafeBufferPointer { early in
-            guard let name else { return unsafe ctls_session_create(context.core, descriptor, nil, early.baseAddress, early.count) }
-            return unsafe name.withCString {
-                unsafe ctls_session_create(context.core, descriptor, $0, early.baseAddress, early.count)
-            }
-        }
+        let made = unsafe ctls_session_create(context.core, descriptor, name)
         guard let made = unsafe made else { return nil }
         unsafe core = made
     }
@@ -46,14 +47,39 @@ public final class TLSSession {
     /// Offers HTTP/2 before HTTP/1.1 (ALPN). Call it before the handshake.
     public func offerHTTP2() { unsafe ctls_session_offer_http2(core) }
 
-    /// Goes on with the handshake.
-    public func handshake() -> TLSProgress { Self.progress(Int(unsafe ctls_session_handshake(core))) }
-
-    /// Reads into the bytes, which are not empty.
-    public func read(into bytes: inout MutableSpan<UInt8>) -> TLSProgress {
-        unsafe bytes.withUnsafeMutableBufferPointer { buffer in
-            Self.progress(unsafe ctls_session_read(core, buffer.baseAddress, buffer.count))
+    /// From now on, records go to `take`, and the socket is not used again.
+    public func leaveSocket(for take: @escaping (Span<UInt8>) -> Void) {
+        let sink: Sink = Sink(take)
+        self.sink = sink
+        let callback: ctls_sink = { user, bytes, count in
+            let buffer = unsafe UnsafeBufferPointer(start: bytes, count: count)
+            unsafe Unmanaged<Sink>.fromOpaque(user!).takeUnretainedValue().take(Span(_unsafeElements: buffer))
         }
+        unsafe ctls_session_leave_socket(core, callback, Unmanaged.passUnretained(sink).toOpaque())
+    }
+
+    /// No more input will come.
+    public func endInput() { unsafe ctls_session_end_input(core) }
+
+    /// Goes on with the handshake. Moves `offset` past the input that it used.
+    public func handshake(_ input: Span<UInt8>, at offset: inout Int) -> TLSProgress {
+        lend(input, at: &offset) { Int(unsafe ctls_session_handshake(core)) }
+    }
+
+    /// Decrypts one record into the bytes, which must have room for it. Moves `offset` past the input that it used.
+    public func read(_ input: Span<UInt8>, at offset: inout Int, into bytes: inout MutableSpan<UInt8>) -> TLSProgress {
+        unsafe bytes.withUnsafeMutableBufferPointer { buffer in
+            lend(input, at: &offset) { unsafe ctls_session_read(core, buffer.baseAddress, buffer.count) }
+        }
+    }
+
+    private func lend(_ input: Span<UInt8>, at offset: inout Int, to call: () -> Int) -> TLSProgress {
+        let (result, unread): (Int, Int) = unsafe input.extracting(offset...).withUnsafeBufferPointer { buffer in
+            unsafe ctls_session_lend(core, buffer.baseAddress, buffer.count)
+            return (call(), unsafe ctls_session_lend(core, nil, 0))
+        }
+        offset = input.count - unread
+        return Self.progress(result)
     }
 
     /// Writes a part of the bytes, of which there is at least one.
@@ -65,9 +91,6 @@ public final class TLSSession {
 
     /// Tells the peer that nothing more comes. Reading goes on.
     public func finish() -> TLSProgress { Self.progress(Int(unsafe ctls_session_finish(core))) }
-
-    /// Whether bytes wait in here, of which the socket says nothing.
-    public var hasWaiting: Bool { unsafe ctls_session_has_waiting(core) }
 
     /// Why the session is broken, for people.
     public var failure: String { unsafe String(cString: ctls_session_text(core)) }

@@ -79,6 +79,9 @@ public final class Loop {
     /// `.ioUring` or `.epoll`.
     public let backend: BackendChoice
     /// The time, read once a turn.
+    #if !DEBUG
+        @safe @exclusivity(unchecked)
+    #endif
     public private(set) var now: Instant
 
     let core: OpaquePointer
@@ -211,7 +214,6 @@ public final class Loop {
         case HandlerKind.readiness:
             unsafe Unmanaged<ReadinessSource>.fromOpaque(object).takeUnretainedValue().handle(event)
         case HandlerKind.resolution: unsafe Unmanaged<Resolution>.fromOpaque(object).takeUnretainedValue().handle(event)
-        case HandlerKind.watch: unsafe Unmanaged<SocketWatch>.fromOpaque(object).takeUnretainedValue().handle(event)
         default: preconditionFailure("an event with a tag that no handle has")
         }
     }
@@ -237,7 +239,6 @@ enum HandlerKind {
     static let message: UInt = 2
     static let readiness: UInt = 3
     static let resolution: UInt = 4
-    static let watch: UInt = 5
     static let mask: UInt = 7
 }
 

@@ -84,8 +84,8 @@ static struct connection connection_make(ctls_context *client, ctls_context *ser
     CHECK(cio_socket_pair(SOCK_STREAM, made.pair) == 0);
     cio_socket_nonblocking(made.pair[0]);
     cio_socket_nonblocking(made.pair[1]);
-    made.client = ctls_session_create(client, made.pair[0], name, NULL, 0);
-    made.server = ctls_session_create(server, made.pair[1], NULL, NULL, 0);
+    made.client = ctls_session_create(client, made.pair[0], name);
+    made.server = ctls_session_create(server, made.pair[1], NULL);
     CHECK(made.client != NULL && made.server != NULL);
     return made;
 }
@@ -97,21 +97,34 @@ static void connection_free(struct connection *connection) {
     close(connection->pair[1]);
 }
 
+/* Lends the session what its socket has, for a read or (without `bytes`) a step of the handshake. */
+static long step(const struct connection *connection, ctls_session *session, uint8_t *bytes, size_t length) {
+    static uint8_t input[32768];
+    int descriptor = connection->pair[session == connection->server];
+    ssize_t got = recv(descriptor, input, sizeof input, MSG_PEEK);
+    size_t lent = got > 0 ? (size_t)got : 0;
+    ctls_session_lend(session, input, lent);
+    long result = bytes == NULL ? ctls_session_handshake(session) : ctls_session_read(session, bytes, length);
+    size_t used = lent - ctls_session_lend(session, NULL, 0);
+    CHECK(used == 0 || recv(descriptor, input, used, 0) == (ssize_t)used);
+    return result;
+}
+
 static bool waits(int result) { return result == CTLS_WANTS_READ || result == CTLS_WANTS_WRITE; }
 
 /* The handshake of both sides, in turns: 0, or what the client's ended with. */
 static int handshake(struct connection *connection) {
     int client = CTLS_WANTS_READ, server = CTLS_WANTS_READ;
     for (int round = 0; round < 20 && (waits(client) || waits(server)); round++) {
-        if (waits(client)) client = ctls_session_handshake(connection->client);
-        if (waits(server)) server = ctls_session_handshake(connection->server);
+        if (waits(client)) client = (int)step(connection, connection->client, NULL, 0);
+        if (waits(server)) server = (int)step(connection, connection->server, NULL, 0);
     }
     CHECK(!waits(client) || !waits(server));
     return client;
 }
 
 /* A body from one to the other, in records of whatever size fits. */
-static void body_carry(ctls_session *from, ctls_session *to) {
+static void body_carry(const struct connection *connection, ctls_session *from, ctls_session *to) {
     static uint8_t sent[BODY_BYTES], got[BODY_BYTES];
     CHECK(cio_random(sent, sizeof sent) == 0);
     size_t written = 0, received = 0;
@@ -121,7 +134,7 @@ static void body_carry(ctls_session *from, ctls_session *to) {
             CHECK(count > 0 || waits((int)count));
             if (count > 0) written += (size_t)count;
         }
-        long count = ctls_session_read(to, got + received, sizeof got - received);
+        long count = step(connection, to, got + received, sizeof got - received);
         CHECK(count > 0 || waits((int)count));
         if (count > 0) received += (size_t)count;
     }
@@ -138,11 +151,11 @@ static void test_session(ctls_context *client, ctls_context *server, const char 
     ctls_session_protocol(connection.client, &protocol, &length);
     CHECK(length == 8 && memcmp(protocol, "http/1.1", 8) == 0);
     CHECK(ctls_session_is_resumed(connection.client) == resumes && ctls_session_is_resumed(connection.server) == resumes);
-    body_carry(connection.server, connection.client); /* the tickets come before it */
-    body_carry(connection.client, connection.server);
+    body_carry(&connection, connection.server, connection.client); /* the tickets come before it */
+    body_carry(&connection, connection.client, connection.server);
     uint8_t byte;
-    CHECK(ctls_session_finish(connection.client) == 0 && ctls_session_read(connection.server, &byte, 1) == CTLS_ENDED);
-    CHECK(ctls_session_finish(connection.server) == 0 && ctls_session_read(connection.client, &byte, 1) == CTLS_ENDED);
+    CHECK(ctls_session_finish(connection.client) == 0 && step(&connection, connection.server, &byte, 1) == CTLS_ENDED);
+    CHECK(ctls_session_finish(connection.server) == 0 && step(&connection, connection.client, &byte, 1) == CTLS_ENDED);
     connection_free(&connection);
 }
 

@@ -181,6 +181,26 @@ struct TLSWay: CustomTestStringConvertible, Sendable {
         #expect(bench.clientUser.failure == nil && bench.turn { bench.loop.openHandles == 0 })
     }
 
+    @Test(arguments: TLSWay.whole) func lastWordsComeBeforeAnAbort(_ way: TLSWay) throws {
+        let bench = try bench(way)
+        #expect(bench.secure())
+        bench.client.write(Array("sorry".utf8).span)
+        bench.client.abort()
+        #expect(bench.turn { bench.serverUser.failure != nil })
+        #expect(bench.serverUser.text == "sorry")
+    }
+
+    @Test(arguments: TLSWay.whole) func aWriterHearsOfAPeerThatEndedAndLeft(_ way: TLSWay) throws {
+        let bench = try bench(way)
+        bench.client.finish()
+        #expect(bench.turn { bench.serverUser.hasEnded && bench.clientUser.hasFinished })
+        bench.client.abort()
+        _ = bench.turn(within: .milliseconds(20)) { false }
+        #expect(bench.serverUser.failure == nil)
+        bench.server.write(Array("too late".utf8).span)
+        #expect(bench.turn { bench.serverUser.failure == .reset })
+    }
+
     @Test func aChannelThatIsClosedInItsHandshakeIsGone() throws {
         let bench = try TLSBench(server: certificates.server("server"), client: certificates.client())
         bench.client.close()

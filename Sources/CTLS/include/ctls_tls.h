@@ -1,8 +1,7 @@
 /* ctls_tls: TLS 1.2 and 1.3 on a non-blocking socket, by OpenSSL.
  *
- * Why this shape: OpenSSL reads and writes the socket itself, so that it can hand the sending of records to the kernel
- * where the kernel knows TLS. Whoever calls waits for the socket to be ready and calls again; nothing here waits or calls
- * back.
+ * Why this shape: the caller receives and sends, so that many records share one system call. Only the handshake is written
+ * straight to the socket, because OpenSSL can then hand its keys to a kernel that knows TLS. Nothing here waits.
  *
  * A context is what many connections share: certificates, whom to trust, the keys of tickets. A session is one connection.
  * Invariants: a context outlives its sessions; one thread at a time uses a context and its sessions; PEM bytes are the
@@ -75,8 +74,8 @@ typedef struct ctls_session ctls_session;
 
 /* What a call came to when it is below 0. */
 enum ctls_result {
-    CTLS_WANTS_READ = -1,  /* call again when the socket is readable */
-    CTLS_WANTS_WRITE = -2, /* call again, with at least the same bytes, when it is writable */
+    CTLS_WANTS_READ = -1,  /* call again with more received bytes */
+    CTLS_WANTS_WRITE = -2, /* call again, with at least the same bytes, when the socket is writable */
     CTLS_ENDED = -3,       /* the peer said that nothing more comes (close_notify) */
     CTLS_TRUNCATED = -4,   /* the peer's bytes ended without its having said so */
     CTLS_RESET = -5,       /* the connection was reset */
@@ -86,10 +85,17 @@ enum ctls_result {
 
 /* A session over a connected socket, which stays the caller's. `name` (clients, may be NULL): the server's host name, or its
  * address as text; it is told to the server, and the server's certificate must be for it unless everyone is trusted.
- * `early`: bytes that were read from the socket before. NULL: no memory. */
-ctls_session *ctls_session_create(ctls_context *context, int descriptor, const char *name, const uint8_t *early,
-                                  size_t early_length);
+ * NULL: no memory. */
+ctls_session *ctls_session_create(ctls_context *context, int descriptor, const char *name);
 void ctls_session_free(ctls_session *session);
+
+/* Lends received bytes to the calls that follow, in place of those lent before. Returns how many of those were not read. */
+size_t ctls_session_lend(ctls_session *session, const uint8_t *bytes, size_t length);
+/* No more bytes will be received. */
+void ctls_session_end_input(ctls_session *session);
+/* From now on, records go to the sink, which takes all of them. The socket is not used again. */
+typedef void (*ctls_sink)(void *user, const uint8_t *bytes, size_t length);
+void ctls_session_leave_socket(ctls_session *session, ctls_sink sink, void *user);
 
 /* Offers HTTP/2 before HTTP/1.1 (ALPN). Call it before the handshake. */
 void ctls_session_offer_http2(ctls_session *session);
@@ -102,8 +108,6 @@ long ctls_session_write(ctls_session *session, const uint8_t *bytes, size_t leng
 /* Tells the peer that nothing more comes: 0, or enum ctls_result. Reading goes on. */
 int ctls_session_finish(ctls_session *session);
 
-/* Whether bytes wait inside the session, of which the socket says nothing. */
-bool ctls_session_has_waiting(const ctls_session *session);
 /* Why it is broken; "" when it is not. */
 const char *ctls_session_text(const ctls_session *session);
 /* What was agreed upon: "TLSv1.3", the cipher's name, and the protocol (ALPN) or "". */

@@ -1,13 +1,14 @@
-// A TLS connection as a channel: OpenSSL reads and writes the socket, the loop says when the socket is ready.
+// A TLS connection as a channel: a stream of the core carries the records, and OpenSSL makes and opens them.
 //
-//     handshaking ──done──► open ──close──► closing ──all sent──► lingering (a plain stream of the core) ──► gone
-//          │                  │ └──abort, reset, broken──► gone        ▲
-//          └──failed──────────┴──────── alert sent ────────────────────┘
+//     handshaking ──done──► open ──close──► closing ──close_notify queued──► the stream lingers ──► gone
+//          │                  │ └──abort, reset, broken──► gone                   ▲
+//          └──failed──────────┴──────── alert sent ───────────────────────────────┘
 //
-// What is written is queued as it is and becomes records at the end of the turn, of up to 16 KiB each; what is written before
-// the handshake is done waits for it. What is large enough becomes records at once, without the queue: bulk is
-// copied once less, and the queue stays small. Nothing is read beyond one record that its reader has not taken: OpenSSL gives its
-// buffers back whenever they are empty, so that an idle connection has none.
+// Large writes become records at once; small ones are collected until the end of the turn. What is written before the handshake is
+// done waits for it. The stream sends all records of a turn in one call, and receives many in one. An idle connection holds no buffer.
+//
+// With kernel TLS, the stream gets plain bytes and the kernel makes the records, so a pump can splice to it. OpenSSL then keeps the
+// socket, for alerts only. It writes every handshake there too. In the rare case that the socket is full, a timer tries again.
 //
 // Ends. The peer's close_notify is the end of its bytes, `finish` sends ours, and either direction goes on without the other.
 // A connection that ends without a close_notify was cut, perhaps by somebody else: that is `.truncated`, and no end (RFC 9112
@@ -19,45 +20,47 @@ internal import PikoMemory
 public import PikoReactor
 
 /// A TLS session over a connected socket.
-public final class TLSChannel: Channel, SocketWatchUser {
+public final class TLSChannel: Channel {
     private enum Phase {
         case handshaking, open, dead
     }
 
+    /// How far the end of our own bytes has come.
+    private enum Finish {
+        case notAsked, asked, queued, sent
+    }
+
     private let engine: TLSEngine
-    private var watch: SocketWatch!
+    private let stream: Stream
     private var session: TLSSession?
     /// Whether this is the server's end.
     public let isServer: Bool
     private var phase = Phase.handshaking
     private var isQueued = false
+    private var sendsInKernel = false
+    /// Received records that wait for the handshake's turn, or for the reader.
+    private var input = ByteBuffer()
+    /// Bytes that wait to become records.
     private var output = ByteBuffer()
-    private var sentBytes: UInt64 = 0
     private var isPaused = true
+    private var readsSoon = false
+    private var streamEnded = false
     private var peerEnded = false
-    /// Whether the user was told, while he had paused, that the peer's end lies behind what was not read.
-    private var toldOfEnding = false
-    private var isFinishing = false
-    private var finishSent = false
+    /// Whether we had more to send after the peer's end. If not, a reset of the connection has destroyed nothing.
+    private var sendsAfterPeerEnded = false
+    private var finishing = Finish.notAsked
     /// `close` was called: what is queued still goes out, what comes is dropped.
     private var isClosing = false
-    private var droppedBytes = 0
-    private var wasAboveMark = false
-    /// The kernel's queue stands behind this one, so it need not be long; small ones are reused by the allocator.
-    private var highMark = 65_536
-    private var lowMark = 16_384
-    /// What the session waits for, as far as it is not the obvious.
-    private var sendingWaits = SocketReadiness()
-    private var readingWaits = SocketReadiness()
-    /// How a record failed that was sent outside of the channel's turn: told in it.
+    /// Bytes dropped while closing, and alerts that the peer provokes. Both end the channel at `wasteBytesMax`.
+    private var wasteBytes = 0
+    /// How sending failed within a call of the user: told at the end of the turn.
     private var sendingBroke: TLSProgress?
-    /// Whether reading should be tried although the socket says nothing.
-    private var readsSoon = false
     private var task: WorkTask?
     /// The bound of the handshake, then of closing.
     private var timer: CallbackTimer?
+    private var retry: CallbackTimer?
+    private var retryDelay = Duration.milliseconds(1)
     private var closingMark: UInt64?
-    private var countsAsClosing = false
     private var attached: AnyObject?
 
     /// Called once, when the handshake is done.
@@ -67,13 +70,16 @@ public final class TLSChannel: Channel, SocketWatchUser {
     /// Why the channel failed, for people; "" when it did not, or nothing more is known than the error.
     public private(set) var failure = ""
 
-    /// Records that are read, or written, in one go before others have their turn.
-    private static let recordsMax = 8
-    /// What is at least so long goes out at once, without the queue.
+    /// What is at least so long becomes a record at once.
     private static let directBytesMin = 8_192
-    /// As the core lingers: the time without progress, and what is dropped meanwhile at most.
+    /// As a stream's.
+    private static let highMark = 262_144
+    /// The time that closing may take without progress.
     private static let closingStep = Duration.seconds(10)
-    private static let droppedBytesMax = 16_777_216
+    private static let retryDelayMax = Duration.milliseconds(100)
+    private static let wasteBytesMax = 16_777_216
+    /// Alerts stay in memory while the peer does not read, so each of their bytes counts this often.
+    private static let alertWeight = 1_024
     /// ENOMEM and ETIMEDOUT.
     private static let noMemory: Int32 = 12
     private static let timedOut: Int32 = 110
@@ -84,23 +90,23 @@ public final class TLSChannel: Channel, SocketWatchUser {
         _ engine: TLSEngine, adopting descriptor: consuming OwnedDescriptor, context: TLSContext, name: String? = nil,
         early: Span<UInt8> = Span(), handshakeLimit limit: Duration = .seconds(10)
     ) throws(SystemError) {
-        self.engine = engine
-        isServer = context.isServer
-        super.init()
-        watch = try SocketWatch(engine.loop, adopting: descriptor, user: self)
-        guard let session = TLSSession(context, descriptor: watch.number, name: name, early: early) else {
-            _ = watch.release()
+        _ = TLSEngine.ignorePipeSignal
+        let stream: Stream = try Stream(engine.loop, adopting: descriptor)
+        guard let session = TLSSession(context, descriptor: stream.descriptor, name: name) else {
+            stream.closeNow()
             throw SystemError(code: Self.noMemory, call: "begin a TLS session")
         }
+        self.engine = engine
+        self.stream = stream
         self.session = session
+        isServer = context.isServer
+        super.init()
+        input.append(early)
+        stream.delegate = Adapter(self)
+        stream.resumeReading()
         engine.counters.inProgress += 1
-        let timer = CallbackTimer(engine.loop) { [unowned self] in self.timerFired() }
-        self.timer = timer
-        timer.schedule(after: limit)
-        if !isServer || !early.isEmpty {
-            isQueued = true
-            engine.enqueue(self)
-        }
+        setTimer(limit)
+        if !isServer || !early.isEmpty { workSoon() }
     }
 
     /// Offers HTTP/2 in the handshake. Call it right after `init`.
@@ -120,151 +126,135 @@ public final class TLSChannel: Channel, SocketWatchUser {
     public var facts: TLSSession? { phase == .open ? session : nil }
 
     /// Nil for a Unix socket, or after the end.
-    public override var peer: SocketAddress? { watch.peer }
+    public override var peer: SocketAddress? { stream.peer }
 
-    public override var local: SocketAddress? { watch.local }
+    public override var local: SocketAddress? { stream.local }
 
     public override var attachment: AnyObject? {
         get { attached }
         set { attached = newValue }
     }
 
-    public override func setNoDelay() { watch.setNoDelay() }
+    public override func setNoDelay() { stream.setNoDelay() }
 
-    public override func limitUnsent() { watch.limitUnsent() }
+    public override func limitUnsent() { stream.limitUnsent() }
 
     public override func setKeepAlive(idle: Duration, interval: Duration, count: Int, userTimeout: Duration) {
-        watch.setKeepAlive(idle: idle, interval: interval, count: count, userTimeout: userTimeout)
+        stream.setKeepAlive(idle: idle, interval: interval, count: count, userTimeout: userTimeout)
     }
 
-    /// As `Stream.setMarks`.
-    public func setMarks(high: Int, low: Int) {
-        highMark = high
-        lowMark = low
-    }
-
-    /// Bytes that wait to become records.
-    public var pendingBytes: Int { output.count }
+    /// Bytes that the kernel has not taken yet.
+    public var pendingBytes: Int { output.count + stream.pendingBytes }
 
     // MARK: Channel
 
-    public override var isWritable: Bool { phase != .dead && !isFinishing && output.count <= highMark }
-
-    public override var sendingMark: UInt64? {
-        guard phase != .dead else { return nil }
-        // What the peer's kernel acknowledged moves more often than what ours took; both numbers only have to change.
-        return output.isEmpty ? nil : (sentBytes &<< 24) &- UInt64(watch.unacknowledgedBytes ?? 0)
+    public override var isWritable: Bool {
+        phase != .dead && finishing == .notAsked && max(output.count, stream.pendingBytes) <= Self.highMark
     }
 
-    // Records are longer than their bytes, so this falls behind what was acknowledged; but it grows only when something was.
-    public override var acknowledgedMark: UInt64? {
-        guard phase != .dead, let waiting = watch.unacknowledgedBytes else { return nil }
-        return sentBytes &- UInt64(waiting)
-    }
+    public override var sendingMark: UInt64? { stream.sendingMark ?? (output.isEmpty ? nil : stream.takenBytes) }
 
-    public override var awaitsPeer: Bool { phase != .dead && (!output.isEmpty || watch.unacknowledgedBytes ?? 0 > 0) }
+    // With kernel TLS, records are longer than the bytes that the stream counts. This then lags, but only grows with acknowledgements.
+    public override var acknowledgedMark: UInt64? { stream.acknowledgedMark }
+
+    public override var awaitsPeer: Bool { !output.isEmpty || stream.awaitsPeer }
+
+    public override var pumpTarget: Stream? { sendsInKernel ? stream : nil }
 
     public override func write(_ bytes: Span<UInt8>) {
-        guard phase != .dead, !isFinishing, !bytes.isEmpty else { return }
-        let waits = !sendingWaits.isEmpty
-        let taken = sendAtOnce(bytes)
+        guard phase != .dead, finishing == .notAsked, !bytes.isEmpty else { return }
+        noteSending()
+        if sendsInKernel { return stream.write(bytes) }
+        var taken: Int = 0
+        if phase == .open, bytes.count >= Self.directBytesMin {
+            if !output.isEmpty {
+                taken = min(max(0, TLSEngine.recordBytesMax - output.count), bytes.count)
+                output.append(bytes.extracting(0..<taken))
+                encryptOutput()
+            }
+            if output.isEmpty { taken += encrypt(bytes.extracting(taken...), least: Self.directBytesMin) }
+        }
         output.append(bytes.extracting(taken...))
-        if output.count > highMark { wasAboveMark = true }
-        // Also when the socket took nothing now: the loop is asked to tell when it does.
-        if phase == .open, !waits { workSoon() }
+        if phase == .open { workSoon() }
     }
 
     public override func pauseReading() {
         guard !isClosing else { return }
         isPaused = true
+        if phase == .open { stream.pauseReading() }
     }
 
     public override func resumeReading() {
         guard phase != .dead, isPaused else { return }
         isPaused = false
-        guard phase == .open else { return }
-        if session?.hasWaiting ?? false {
-            readsSoon = true
-            workSoon()
-        } else {
-            wait()
-        }
+        guard phase == .open, !peerEnded else { return }
+        guard !input.isEmpty || streamEnded else { return stream.resumeReading() }
+        readsSoon = true
+        workSoon()
     }
 
     public override func finish() {
-        guard phase != .dead, !isFinishing else { return }
-        isFinishing = true
+        guard phase != .dead, finishing == .notAsked else { return }
+        finishing = .asked
+        noteSending()
         if phase == .open { workSoon() }
     }
 
     public override func close() {
         guard phase != .dead, !isClosing else { return }
+        if phase == .handshaking, output.isEmpty { return die().close() }
         isClosing = true
-        isFinishing = true
+        engine.counters.closing += 1
         delegate = nil
         secured = nil
-        if phase == .handshaking, output.isEmpty {
-            die().close()
-            return
-        }
-        engine.counters.closing += 1
-        countsAsClosing = true
-        isPaused = false
-        closingMark = sendingMark
-        if phase == .open {
-            readsSoon = true
-            setTimer(Self.closingStep)
-            workSoon()
-        }
+        finish()
+        guard phase == .open else { return }
+        stream.resumeReading()
+        setTimer(Self.closingStep)
+        workSoon()
     }
 
     public override func abort() {
         guard phase != .dead else { return }
+        if phase == .open { encryptOutput() }
         die().abort()
     }
 
-    // MARK: What the loop says
-
-    public func socketReady(_ readiness: SocketReadiness) {
-        switch phase {
-        case .handshaking:
-            guard !isQueued else { return }
-            isQueued = true
-            engine.enqueue(self)
-        case .open:
-            if !sendingWaits.isDisjoint(with: readiness) { sendingWaits = [] }
-            if !readingWaits.isDisjoint(with: readiness) {
-                readingWaits = []
-                readsSoon = true
-            }
-            if readiness.contains(.readable) { readsSoon = true }
-            if isPaused, readiness.contains(.ended) { return endedUnread(isBroken: readiness.contains(.broken)) }
-            work()
-        case .dead:
-            break
-        }
-    }
+    // MARK: The handshake
 
     func stepHandshake() {
         isQueued = false
         guard phase == .handshaking, let session else { return }
-        let progress = session.handshake()
+        let progress: TLSProgress = shakeHands(session)
+        if progress != .wantsWrite { stream.resumeReading() }
         switch progress {
         case .done: handshakeDone(session)
-        case .wantsRead: watch.want(.readable)
-        case .wantsWrite: watch.want(.writable)
+        case .wantsRead: break
+        case .wantsWrite: retrySoon()
         case .ended, .truncated, .reset, .failed, .plainHTTP: broke(progress)
         }
     }
 
+    private func shakeHands(_ session: TLSSession) -> TLSProgress {
+        var used: Int = 0
+        if streamEnded { session.endInput() }
+        let progress: TLSProgress = input.withSpan(0..<input.count) { session.handshake($0, at: &used) }
+        input.consume(used)
+        input.releaseIfEmpty()
+        return progress
+    }
+
     private func handshakeDone(_ session: TLSSession) {
         phase = .open
+        sendsInKernel = session.sendsInKernel
+        if !sendsInKernel { session.leaveSocket { [stream] in stream.write($0) } }
+        encryptOutput()
         inspect?(session)
         inspect = nil
         engine.counters.inProgress -= 1
         engine.counters.handshakes += 1
         if session.isResumed { engine.counters.resumed += 1 }
-        if session.sendsInKernel { engine.counters.inKernel += 1 }
+        if sendsInKernel { engine.counters.inKernel += 1 }
         engine.handshakeDone(session)
         readsSoon = true
         if isClosing {
@@ -272,6 +262,7 @@ public final class TLSChannel: Channel, SocketWatchUser {
         } else {
             timer?.cancel()
             timer = nil
+            if isPaused { stream.pauseReading() }
         }
         let told = secured
         secured = nil
@@ -279,219 +270,222 @@ public final class TLSChannel: Channel, SocketWatchUser {
         work()
     }
 
-    /// Sends and receives as far as the socket goes at the moment.
-    private func work() {
-        send()
-        if phase == .open, readsSoon { receive() }
-        if phase == .open { wait() }
-    }
-
-    /// The connection ended, or broke, while reading is paused.
-    private func endedUnread(isBroken: Bool) {
-        if isBroken { return broke(.reset) }
-        toldOfEnding = true
-        delegate?.channelEnding(self)
-        if phase == .open { work() }
-    }
-
-    /// Asks to be told when the socket is ready for what can't be done now.
-    private func wait() {
-        var wanted = sendingWaits
-        if isPaused, !peerEnded, !toldOfEnding { wanted.formUnion(.ended) }
-        if !isPaused, !peerEnded, !readsSoon { wanted.formUnion(readingWaits.isEmpty ? .readable : readingWaits) }
-        watch.want(wanted)
-    }
+    // MARK: The end of the turn
 
     private func workSoon() {
-        let task = task ?? WorkTask(self)
-        self.task = task
-        engine.loop.afterTurn(task)
+        if phase == .open {
+            let task = task ?? WorkTask(self)
+            self.task = task
+            engine.loop.afterTurn(task)
+        } else if phase == .handshaking, !isQueued {
+            isQueued = true
+            engine.enqueue(self)
+        }
+    }
+
+    private func retrySoon() {
+        if retry == nil { retry = CallbackTimer(engine.loop) { [unowned self] in workSoon() } }
+        retry?.schedule(after: retryDelay)
+        retryDelay = min(retryDelay * 2, Self.retryDelayMax)
+    }
+
+    private func work() {
+        if readsSoon { readInput() }
+        guard phase == .open else { return }
+        encryptOutput()
+        output.releaseIfEmpty()
+        if let sendingBroke { return broke(sendingBroke) }
+        if finishing != .notAsked, output.isEmpty { sendFinish() }
     }
 
     // MARK: Sending
 
-    /// Sends what is large enough for records of its own, behind what is queued, as far as the socket takes it now. How many of the bytes
-    /// are sent or queued; those that follow are to be queued.
-    private func sendAtOnce(_ bytes: Span<UInt8>) -> Int {
-        guard phase == .open, sendingWaits.isEmpty, sendingBroke == nil, let session, bytes.count >= Self.directBytesMin,
-            output.count < TLSEngine.recordBytesMax
-        else { return 0 }
-        var taken = 0
-        if !output.isEmpty {
-            taken = min(TLSEngine.recordBytesMax - output.count, bytes.count)
-            output.append(bytes.extracting(0..<taken))
-            guard output.count == TLSEngine.recordBytesMax, sendQueued(session) else { return taken }
+    /// Makes records while at least `least` bytes are left. Returns the bytes taken.
+    private func encrypt(_ bytes: Span<UInt8>, least: Int) -> Int {
+        if sendsInKernel {
+            stream.write(bytes)
+            return bytes.count
         }
-        var records = 0
-        while records < Self.recordsMax, bytes.count - taken >= Self.directBytesMin {
-            records += 1
-            let progress = session.write(bytes.extracting(taken...))
-            guard case .done(let count) = progress else {
-                sendingStopped(progress)
-                break
+        var taken: Int = 0
+        while bytes.count - taken >= least, sendingBroke == nil, let session {
+            switch session.write(bytes.extracting(taken...)) {
+            case .done(let count): taken += count
+            // The peer is in the middle of a message of TLS itself.
+            case .wantsRead: return taken
+            case let progress: sendingBroke = progress
             }
-            sentBytes &+= UInt64(count)
-            taken += count
         }
         return taken
     }
 
-    /// Sends one record of what is queued. Whether it went out.
-    private func sendQueued(_ session: TLSSession) -> Bool {
-        let progress = output.withSpan(0..<output.count) { session.write($0) }
-        guard case .done(let count) = progress else {
-            sendingStopped(progress)
-            return false
-        }
-        sentBytes &+= UInt64(count)
-        output.consume(count)
-        return true
+    private func encryptOutput() {
+        guard !output.isEmpty else { return }
+        output.consume(output.withSpan(0..<output.count) { encrypt($0, least: 1) })
     }
 
-    /// A record did not go out: it waits, or the channel's next turn ends it.
-    private func sendingStopped(_ progress: TLSProgress) {
-        if !blocks(progress) { sendingBroke = progress }
+    private func noteSending() {
+        guard peerEnded else { return }
+        sendsAfterPeerEnded = true
+        guard !stream.isAlive else { return }
+        sendingBroke = .reset
+        workSoon()
     }
 
-    private func send() {
-        guard sendingWaits.isEmpty, let session else { return }
-        var records = 0
-        while sendingBroke == nil, !output.isEmpty {
-            if records == Self.recordsMax {
-                workSoon()
-                break
+    /// Sends close_notify behind everything else, and closes if that was asked for.
+    private func sendFinish() {
+        if finishing == .asked, let session {
+            // The alert does not pass the stream's queue, and must not overtake it.
+            if sendsInKernel, stream.pendingBytes > 0 { return retrySoon() }
+            switch session.finish() {
+            case .done: finishing = .queued
+            case .wantsRead, .wantsWrite: return retrySoon()
+            case let progress: return broke(progress)
             }
-            records += 1
-            guard sendQueued(session) else { break }
         }
-        if let sendingBroke { return broke(sendingBroke) }
-        if output.isEmpty {
-            output.releaseIfEmpty()
-            if isFinishing { sendFinish(session) }
+        if isClosing {
+            // A FIN would cut off records that the kernel has made and not yet given to TCP.
+            return sendsInKernel && stream.awaitsPeer ? retrySoon() : die().close()
         }
-        guard phase == .open, wasAboveMark, output.count <= lowMark else { return }
-        wasAboveMark = false
-        if !isFinishing { delegate?.channelDrained(self) }
-    }
-
-    private func sendFinish(_ session: TLSSession) {
-        if !finishSent {
-            let progress = session.finish()
-            guard progress == .done(0) else {
-                if !blocks(progress) { broke(progress) }
-                return
-            }
-            finishSent = true
-            if !isClosing { delegate?.channelFinished(self) }
-        }
-        if phase == .open, isClosing { die().close() }
-    }
-
-    /// Whether sending only has to wait.
-    private func blocks(_ progress: TLSProgress) -> Bool {
-        switch progress {
-        case .wantsWrite: sendingWaits = .writable
-        case .wantsRead: sendingWaits = .readable
-        default: return false
-        }
-        return true
+        guard finishing == .queued else { return }
+        if stream.pendingBytes > 0 { return stream.setMarks(high: 0, low: 0) }
+        finishing = .sent
+        delegate?.channelFinished(self)
     }
 
     // MARK: Receiving
 
-    private func receive() {
+    private var isReading: Bool { phase == .open && !isPaused && !peerEnded && !isClosing }
+
+    private func received(_ bytes: Span<UInt8>) {
+        if phase == .open, isClosing || peerEnded { return waste(bytes.count) }
+        let used: Int = input.isEmpty ? decrypt(bytes) : 0
+        guard used < bytes.count, phase != .dead else { return }
+        input.append(bytes.extracting(used...))
+        guard phase == .handshaking else { return }
+        if input.count > TLSEngine.recordBytesMax { stream.pauseReading() }
+        workSoon()
+    }
+
+    /// Delivers what was kept, and the end if that has come.
+    private func readInput() {
         readsSoon = false
-        guard let session else { return }
-        var records = 0
-        while phase == .open, !isPaused, !peerEnded {
-            if records == Self.recordsMax {
-                readsSoon = true
-                workSoon()
-                return
-            }
-            records += 1
-            var buffer = engine.takeBuffer()
-            var span = buffer.mutableSpan
-            let progress = session.read(into: &span)
-            guard case .done(let count) = progress else {
-                engine.giveBuffer(buffer)
-                received(progress)
-                return
-            }
-            if isClosing {
-                droppedBytes += count
-                if droppedBytes > Self.droppedBytesMax { abort() }
-            } else {
-                var piece = span._mutatingExtracting(0..<count)
+        guard isReading else { return }
+        var waiting: ByteBuffer = ByteBuffer()
+        swap(&waiting, &input)
+        waiting.consume(decrypt(waiting.span))
+        guard phase == .open else { return }
+        guard waiting.isEmpty else { return swap(&waiting, &input) }
+        guard isReading else { return }
+        guard streamEnded else { return stream.resumeReading() }
+        session?.endInput()
+        _ = decrypt(Span())
+    }
+
+    /// Delivers the records in `bytes`, several at a time, until the reader pauses. Returns the bytes used.
+    private func decrypt(_ bytes: Span<UInt8>) -> Int {
+        guard isReading, let session else { return 0 }
+        var buffer: [UInt8] = engine.takeBuffer()
+        var used: Int = 0
+        repeat {
+            var span: MutableSpan<UInt8> = buffer.mutableSpan
+            var filled: Int = 0
+            var progress: TLSProgress
+            let queued: Int = stream.pendingBytes
+            repeat {
+                var room: MutableSpan<UInt8> = span._mutatingExtracting(filled..<span.count)
+                progress = session.read(bytes, at: &used, into: &room)
+                guard case .done(let count) = progress else { break }
+                filled += count
+            } while used < bytes.count && span.count - filled >= TLSEngine.recordBytesMax
+            waste((stream.pendingBytes - queued) * Self.alertWeight)
+            if filled > 0 {
+                var piece: MutableSpan<UInt8> = span._mutatingExtracting(0..<filled)
                 delegate?.channel(self, received: &piece)
             }
-            engine.giveBuffer(buffer)
-            // A record that is not full is mostly the last one that is there: the socket says when there is more.
-            if count < TLSEngine.recordBytesMax, !session.hasWaiting { return }
+            readingCame(to: progress)
+        } while isReading && used < bytes.count
+        engine.giveBuffer(buffer)
+        if !output.isEmpty { workSoon() }
+        return used
+    }
+
+    private func readingCame(to progress: TLSProgress) {
+        switch progress {
+        case .done, .wantsRead: break
+        case .ended:
+            peerEnded = true
+            sendsAfterPeerEnded = pendingBytes > 0 || finishing == .asked
+            delegate?.channelEnded(self)
+        case .wantsWrite, .truncated, .reset, .failed, .plainHTTP: broke(progress)
         }
     }
 
-    /// Reading brought no bytes.
-    private func received(_ progress: TLSProgress) {
-        switch progress {
-        case .done, .wantsRead: break
-        case .wantsWrite: readingWaits = .writable
-        case .ended:
-            peerEnded = true
-            if !isClosing { delegate?.channelEnded(self) }
-        case .truncated, .reset, .failed, .plainHTTP: broke(progress)
-        }
+    private func waste(_ bytes: Int) {
+        wasteBytes += bytes
+        if wasteBytes > Self.wasteBytesMax { broke(.reset, "the peer keeps sending records that are of no use") }
     }
 
     // MARK: The end
 
+    private func streamDidEnd() {
+        streamEnded = true
+        // The end may be a failure. What came before it is passed on first.
+        readsSoon = true
+        workSoon()
+        if phase == .open, isPaused, !peerEnded { delegate?.channelEnding(self) }
+    }
+
+    /// The socket is closed already. The last bytes received may say why.
+    private func streamFailed(_ error: ChannelError) {
+        guard let session else { return }
+        session.leaveSocket { _ in }
+        if phase == .handshaking, shakeHands(session) == .failed { return broke(.failed) }
+        if !input.isEmpty { readInput() }
+        if peerEnded, !sendsAfterPeerEnded, !sendsInKernel, !isClosing { return }
+        guard case .system(let code) = error else { return broke(.reset, "the connection was reset") }
+        fail(error, "TLS: " + SystemError.text(of: code)) { $0.abort() }
+    }
+
     /// The session can't go on.
-    private func broke(_ progress: TLSProgress) {
+    private func broke(_ progress: TLSProgress, _ reason: String? = nil) {
+        guard let reason = reason ?? session?.failure else { return }
+        switch progress {
+        case .reset: fail(.reset, reason) { $0.abort() }
+        case .truncated: fail(.truncated, reason) { $0.abort() }
+        case .plainHTTP: fail(.protocolViolation, reason, Self.answerPlainHTTP)
+        // OpenSSL has told the peer why, which a reset would destroy.
+        case .done, .wantsRead, .wantsWrite, .ended, .failed: fail(.protocolViolation, reason) { $0.close() }
+        }
+    }
+
+    private func fail(_ error: ChannelError, _ reason: String, _ endStream: (Stream) -> Void) {
         guard phase != .dead, let session else { return }
-        failure = session.failure
-        let wasHandshake = phase == .handshaking
-        if wasHandshake { inspect?(session) }
-        let told = delegate
-        let socket = die()
-        if wasHandshake {
+        failure = reason
+        if phase == .handshaking {
+            inspect?(session)
             engine.counters.failed += 1
             engine.handshakeFailed(failure, self)
         }
-        let error: ChannelError
-        switch progress {
-        case .reset:
-            error = .reset
-            socket.abort()
-        case .truncated:
-            error = .truncated
-            socket.abort()
-        case .plainHTTP:
-            error = .protocolViolation
-            socket.answerPlainHTTP()
-        case .done, .wantsRead, .wantsWrite, .ended, .failed:
-            // OpenSSL has told the peer why, which a reset would destroy.
-            error = .protocolViolation
-            socket.close()
-        }
+        let told = delegate
+        endStream(die())
         told?.channelFailed(self, error: error)
     }
 
+    /// Says in the words of the client what it did wrong.
+    private static func answerPlainHTTP(_ stream: Stream) {
+        let answer =
+            "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nContent-Length: 40\r\nConnection: close\r\n\r\n"
+            + "this port speaks HTTPS: use https://...\n"
+        stream.write(answer.utf8Span.span)
+        stream.close()
+    }
+
     private func timerFired() {
-        guard phase != .dead else { return }
-        if isClosing {
-            let mark = sendingMark
-            guard mark != closingMark else { return abort() }
-            closingMark = mark
-            setTimer(Self.closingStep)
-            return
-        }
-        guard phase == .handshaking else { return }
-        failure = "the TLS handshake took too long"
-        engine.counters.failed += 1
-        engine.handshakeFailed(failure, self)
-        let told = delegate
-        die().abort()
-        told?.channelFailed(self, error: .system(Self.timedOut))
+        guard isClosing else { return fail(.system(Self.timedOut), "the TLS handshake took too long") { $0.abort() } }
+        let mark: UInt64? = acknowledgedMark
+        guard phase == .open, mark != closingMark else { return abort() }
+        closingMark = mark
+        setTimer(Self.closingStep)
     }
 
     private func setTimer(_ time: Duration) {
@@ -500,22 +494,43 @@ public final class TLSChannel: Channel, SocketWatchUser {
         timer.schedule(after: time)
     }
 
-    /// Lets go of the session and everything else; the socket is what is left.
-    private func die() -> PlainSocket {
+    /// Lets go of the session and everything else; the stream is what is left.
+    private func die() -> Stream {
         if phase == .handshaking { engine.counters.inProgress -= 1 }
-        if countsAsClosing { engine.counters.closing -= 1 }
-        countsAsClosing = false
+        if isClosing { engine.counters.closing -= 1 }
         phase = .dead
         delegate = nil
         secured = nil
         inspect = nil
+        input = ByteBuffer()
         output = ByteBuffer()
         attached = nil
         timer?.cancel()
         timer = nil
+        retry?.cancel()
+        retry = nil
         task = nil
         session = nil
-        return PlainSocket(engine.loop, watch.release())
+        return stream
+    }
+
+    /// What the stream talks to: a class can't be a channel and a delegate in one.
+    private final class Adapter: ChannelDelegate {
+        private let owner: TLSChannel
+
+        init(_ owner: TLSChannel) { self.owner = owner }
+
+        override func channel(_ channel: Channel, received bytes: inout MutableSpan<UInt8>) { owner.received(bytes.span) }
+        override func channelEnded(_ channel: Channel) { owner.streamDidEnd() }
+        override func channelFailed(_ channel: Channel, error: ChannelError) { owner.streamFailed(error) }
+
+        override func channelEnding(_ channel: Channel) {
+            if !owner.peerEnded { owner.delegate?.channelEnding(owner) }
+        }
+
+        override func channelDrained(_ channel: Channel) {
+            if owner.finishing == .notAsked { owner.delegate?.channelDrained(owner) } else { owner.workSoon() }
+        }
     }
 
     private final class WorkTask: AfterTurn {
@@ -523,30 +538,6 @@ public final class TLSChannel: Channel, SocketWatchUser {
 
         init(_ owner: TLSChannel) { self.owner = owner }
 
-        override func run() {
-            if owner.phase == .open { owner.work() }
-        }
-    }
-}
-
-/// A socket whose TLS is over.
-private struct PlainSocket: ~Copyable {
-    /// Nil: the loop has no room for it, and it is closed.
-    private let stream: Stream?
-
-    init(_ loop: Loop, _ descriptor: consuming OwnedDescriptor) {
-        stream = try? Stream(loop, adopting: descriptor)
-    }
-
-    consuming func close() { stream?.close() }
-    consuming func abort() { stream?.abort() }
-
-    /// Says in the words of the client what it did wrong.
-    consuming func answerPlainHTTP() {
-        let answer =
-            "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nContent-Length: 40\r\nConnection: close\r\n\r\n"
-            + "this port speaks HTTPS: use https://...\n"
-        stream?.write(answer.utf8Span.span)
-        stream?.close()
+        override func run() { owner.work() }
     }
 }

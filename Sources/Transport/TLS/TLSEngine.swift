@@ -37,7 +37,9 @@ public final class TLSEngine {
 
     /// The most plain bytes of a record.
     static let recordBytesMax = 16_384
-    private var buffer = [UInt8](repeating: 0, count: recordBytesMax)
+    /// Several records are delivered at once. The buffer is made at its first use.
+    private static let bufferBytes = 5 * recordBytesMax - 1
+    private var buffer: [UInt8] = []
     private var waiting: [TLSChannel?] = []
     private var next = 0
     private var task: HandshakeTask?
@@ -47,11 +49,14 @@ public final class TLSEngine {
         self.sliceTime = sliceTime
     }
 
+    /// OpenSSL writes handshakes to the socket itself. A peer that has left must not end the process.
+    static let ignorePipeSignal: Void = SignalSource.ignorePipeSignal()
+
     /// Lends the buffer for one read.
     func takeBuffer() -> [UInt8] {
         var taken: [UInt8] = []
         swap(&taken, &buffer)
-        return taken.isEmpty ? [UInt8](repeating: 0, count: Self.recordBytesMax) : taken
+        return taken.isEmpty ? [UInt8](repeating: 0, count: Self.bufferBytes) : taken
     }
 
     func giveBuffer(_ given: consuming [UInt8]) { buffer = given }
