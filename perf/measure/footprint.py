@@ -8,6 +8,7 @@ import threading
 import time
 import urllib.request
 
+from .loads import body_digest
 from .processes import Failure, cpu_seconds, family, memory
 
 MEGABYTE = 1e6
@@ -179,14 +180,16 @@ def resident(programs):
 
 
 def agent(options):
-    def ours(bench):
-        server, _, upstream_port = bench.start_server()
+    def ours(bench, requests=0):
+        server, proxy_port, upstream_port = bench.start_server()
         program = None
         try:
             program = bench.start_agent("http", "perf", upstream_port)
             program.wait_for('"connected"')
             connected = time.monotonic() - program.started_at
-            time.sleep(1)
+            time.sleep(3)    # after two seconds, it unmaps the code that it started with
+            for _ in range(requests):
+                body_digest(proxy_port, "/bytes/65536")
             starts = []
             for _ in range(10):
                 begun = time.monotonic()
@@ -209,5 +212,6 @@ def agent(options):
             finally:
                 hop.end()
         return measure
-    return Footprint("agent", "idle, with one listener", {"idle": {"piko-agent": ours, "haproxy-http": peer("haproxy-http"), "nginx-http": peer("nginx-http")}},
+    return Footprint("agent", "idle, with one listener", {"idle": {"piko-agent": ours, "haproxy-http": peer("haproxy-http"), "nginx-http": peer("nginx-http")},
+                                                          "after 100 requests": {"piko-agent": lambda bench: ours(bench, 100)}},
                      ["rss_mb", "pss_mb", "private_mb", "binary_mb", "start_ms", "connected_ms"], ["pss_mb"])

@@ -1,0 +1,36 @@
+"""What an agent keeps in memory while little happens."""
+
+import re
+import time
+from pathlib import Path
+
+import pytest
+from peer import agent as agents
+from peer import http1
+from peer.http1 import wait_until
+from programs import SLOW
+
+pytestmark = pytest.mark.parametrize("transport", ["mux"])
+
+
+def kilobytes(program, file, field):
+    return int(re.search(rf"{field}:\s+(\d+)", Path(f"/proc/{program.process.pid}/{file}").read_text())[1])
+
+
+def test_the_agent_unmaps_the_code_that_it_started_with(node, real_agent, service, endpoint, host, transport):
+    agent = real_agent(node.upstream, "http", endpoint, str(service().port))
+    wait_until(lambda: kilobytes(agent, "status", "VmRSS") < kilobytes(agent, "status", "VmHWM") - 3000, 10 * SLOW, "less memory")
+    assert http1.request(node.proxy, host=host).body == b"hello"
+
+
+@pytest.mark.skipif(SLOW > 1, reason="sanitizers keep memory of their own")
+def test_rare_messages_do_not_fill_the_receive_buffers(node, real_agent, real_forward, service, endpoint, transport):
+    agent = real_agent(node.upstream, "tcp", endpoint, str(service(agents.echo).port))
+    sizes = []
+    with http1.Connection(real_forward(node.proxy, endpoint).address) as client:
+        for _ in range(20):
+            client.send(bytes(5000))
+            client.read_exactly(5000)
+            time.sleep(0.2)  # makes the messages rare
+            sizes.append(kilobytes(agent, "smaps_rollup", "Anonymous"))
+    assert sizes[-1] - sizes[3] < 128, sizes  # 256 if each buffer kept its pages
