@@ -11,7 +11,8 @@ public struct Instant: Comparable, Hashable, Sendable {
     public init(nanoseconds: UInt64) { self.nanoseconds = nanoseconds }
 
     /// After every other instant: a deadline that never comes.
-    public static let never = Instant(nanoseconds: .max)
+    @inlinable
+    public static var never: Instant { Instant(nanoseconds: .max) }
 
     @inlinable
     public static func < (left: Instant, right: Instant) -> Bool { left.nanoseconds < right.nanoseconds }
@@ -26,7 +27,8 @@ public struct Instant: Comparable, Hashable, Sendable {
     /// The time from `earlier` to `later`; zero when `earlier` is not earlier.
     @inlinable
     public static func - (later: Instant, earlier: Instant) -> Duration {
-        later <= earlier ? .zero : .nanoseconds(Int64(clamping: later.nanoseconds - earlier.nanoseconds))
+        let nanoseconds: UInt64 = later <= earlier ? 0 : min(later.nanoseconds - earlier.nanoseconds, UInt64(Int64.max))
+        return Duration(attoseconds: Int128(nanoseconds) * 1_000_000_000)
     }
 }
 

@@ -48,6 +48,9 @@ open class HTTPConnection: ChannelDelegate {
     }
 
     public let context: HTTPContext
+    #if !DEBUG
+        @safe @exclusivity(unchecked)
+    #endif
     public internal(set) final var channel: Channel
     /// The client's address as text, for X-Forwarded-For and logs.
     public final let clientHost: [UInt8]
@@ -58,16 +61,28 @@ open class HTTPConnection: ChannelDelegate {
     /// Whether the client came over TLS, for what is said of that.
     public final var isSecure = false
     /// The request that is being served; valid from `requestArrived` to `exchangeFinished`.
+    #if !DEBUG
+        @safe @exclusivity(unchecked)
+    #endif
     public internal(set) final var head = Head()
     /// What it is known by.
     public internal(set) final var trace = RequestTrace()
     /// Field lines that its response gets; to be set by `willRespond` at the latest.
     public final var responseFields: [UInt8] = []
     /// What became of it so far.
+    #if !DEBUG
+        @safe @exclusivity(unchecked)
+    #endif
     public internal(set) final var summary = ExchangeSummary()
 
+    #if !DEBUG
+        @safe @exclusivity(unchecked)
+    #endif
     final var state = State.readingHead
     /// The rest of what is known of the request, and its response.
+    #if !DEBUG
+        @safe @exclusivity(unchecked)
+    #endif
     final var exchange = Exchange()
     /// What it is at, for those who watch. Once its channel is a byte stream's, it is at nothing else.
     public final var stateName: String { state == .dead ? "stream" : "\(state)" }
@@ -75,12 +90,18 @@ open class HTTPConnection: ChannelDelegate {
     public final var clientText: String { String(decoding: clientHost, as: UTF8.self) }
     final var input = ByteBuffer()
     final var inputOffset = 0
+    #if !DEBUG
+        @safe @exclusivity(unchecked)
+    #endif
     final var parser = HeadParser(kind: .request)
     /// What carries the connection's bytes since it became a byte stream.
     public final var relay: Relay?
     private final let isFromOurs: Bool
     /// Whether the request has a body that has not been sent on as a whole.
     public final var hasBodyToSend: Bool { !exchange.request.isDone }
+    #if !DEBUG
+        @safe @exclusivity(unchecked)
+    #endif
     final var upstream: HTTPUpstream?
     /// Whether the client may get another response on this connection.
     final var keepsAlive = true

@@ -29,7 +29,13 @@ open class HTTPUpstream: ChannelDelegate {
     final var connection: HTTPConnection?
     /// A response head that has not come whole.
     final var input = ByteBuffer()
+    #if !DEBUG
+        @safe @exclusivity(unchecked)
+    #endif
     final var parser = TidyHeadParser()
+    #if !DEBUG
+        @safe @exclusivity(unchecked)
+    #endif
     final var head = Head()
     public fileprivate(set) final var idleSince = Instant(nanoseconds: 0)
     private final var isDead = false
@@ -203,6 +209,9 @@ public final class UpstreamPool {
     public var idleMax: Int
     public var idleTimeout: Duration
     /// The never used ones first, then the others as they were put here.
+    #if !DEBUG
+        @safe @exclusivity(unchecked)
+    #endif
     private var idle: [HTTPUpstream] = []
     private var timer: CallbackTimer?
     private var isClosed = false

@@ -115,7 +115,8 @@ public struct RequestTrace: Equatable, Sendable {
             let id = self.id
             output.append(id.span)
             output.append("-")
-            for index in 0..<16 { output.append(Self.digit(parent, index)) }
+            let caller: InlineArray<16, UInt8> = InlineArray { Self.digit(parent, $0) }
+            output.append(caller.span)
             output.append("-01\r\n")
         }
         if requestID == nil {
@@ -156,14 +157,13 @@ struct TraceParent: Equatable {
     /// Digits in lower case, at most 16 of them.
     private static func number(_ value: Span<UInt8>, _ range: Range<Int>) -> UInt64? {
         var number: UInt64 = 0
+        var digits: Int = 0
         for index in range {
+            // Random digits defeat branch prediction, so there is no branch.
             let byte = value[index]
-            switch byte {
-            case 0x30...0x39: number = number << 4 | UInt64(byte - 0x30)
-            case 0x61...0x66: number = number << 4 | UInt64(byte - 0x57)
-            default: return nil
-            }
+            digits += (byte &- 0x30 < 10 ? 1 : 0) &+ (byte &- 0x61 < 6 ? 1 : 0)
+            number = number << 4 | UInt64(byte & 15 &+ 9 &* (byte >> 6))
         }
-        return number
+        return digits == range.count ? number : nil
     }
 }

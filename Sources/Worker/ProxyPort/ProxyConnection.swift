@@ -32,6 +32,9 @@ final class ProxyConnection: HTTPConnection, TrackedConnection {
     /// The HTTP/2 connection whose streams it serves; nil: the client speaks HTTP/1.
     var http2: (client: HTTP2Client, stream: HTTP2Channel)?
     /// The request at hand, or the last one.
+    #if !DEBUG
+        @safe @exclusivity(unchecked)
+    #endif
     var request = ProxyRequest()
     /// Whether a request was served here, or by a relay.
     var hasServed = false
