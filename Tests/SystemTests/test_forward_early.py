@@ -1,4 +1,4 @@
-"""`piko forward` sends a client's first bytes before the 101, if a distant server has permitted it."""
+"""`piko forward` sends a client's first bytes before the 101, if the user asks for it and the server has permitted it."""
 
 import asyncio
 import contextlib
@@ -13,7 +13,7 @@ from test_forward_ready import echoes
 
 
 class DistantPath:
-    """A TCP relay that delays each upgrade request and can interfere with the next one."""
+    """A TCP relay that can interfere with the next upgrade request."""
 
     def __init__(self, target: tuple[str, int]) -> None:
         self.target = target
@@ -38,7 +38,6 @@ class DistantPath:
             if answer is not None:
                 writer.write(answer)
                 return
-            await asyncio.sleep(0.03)  # the path's latency
             from_server, to_server = await asyncio.open_connection(*self.target)
             with contextlib.closing(to_server):
                 to_server.write(head.replace(*self.rewrite) + early)
@@ -55,12 +54,12 @@ def distant(peers, real_forward, endpoint):
     """A factory for a path to a node and a forward that has served one client over it."""
     paths = []
 
-    def make(node, rewrite: tuple[bytes, bytes] = (b"", b"")):
+    def make(node, rewrite: tuple[bytes, bytes] = (b"", b""), flags=("--connect.early-data",)):
         path = DistantPath(node.proxy)
         path.rewrite = rewrite
         peers.call(path.start())
         paths.append(path)
-        forward = real_forward(path.address, endpoint, "--connect.transport", "auto")
+        forward = real_forward(path.address, endpoint, "--connect.transport", "auto", *flags)
         assert echoes(forward, b"first")
         assert b"close" not in path.heads[0]
         return path, forward
@@ -131,3 +130,10 @@ def test_refused_bytes_are_not_read_as_a_request(node, tunnel, distant, endpoint
         client.send(path.heads[1].replace(endpoint.encode(), b"unknown") + b"GET / HTTP/1.1\r\nHost: x\r\n\r\n")
         assert client.read_response().status == 502
         assert client.read_to_end() == b""
+
+
+def test_by_default_a_broken_connection_is_retried(node, tunnel, distant) -> None:
+    tunnel(node, agents.echo)
+    path, forward = distant(node, flags=())
+    path.answer = b""
+    assert echoes(forward, b"hello")

@@ -37,6 +37,14 @@ import Testing
         #expect(pings(harness, for: .seconds(10)) == [3, 6, 9])
     }
 
+    @Test func aPeerThatWantsFewPingsGetsFewWhileInUse() {
+        let harness = YamuxHarness(.server, limits: Self.limits)
+        harness.feed(yamuxFrame(2, yamuxSYN, 0, 0x4b1e_0000))
+        _ = harness.takeOutput()
+        harness.session.noteUse(now: harness.now)
+        #expect(pings(harness, for: .seconds(25)) == [])
+    }
+
     @Test func whatThePeerSendsTakesThePlaceOfPings() {
         let harness = YamuxHarness(.client, limits: Self.limits)
         harness.session.noteUse(now: harness.now)

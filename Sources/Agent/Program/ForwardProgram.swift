@@ -44,6 +44,7 @@ final class ForwardProgram {
             }
             forwarders += opened
         }
+        connector.wantsEarlyData = config.connect.earlyData
         connector.keepReady()
         try context.watchSignals { [unowned self] _ in self.stop() }
     }

@@ -34,6 +34,7 @@ public struct ForwardConfig: Configuration {
         /// The time to the end of the upgrade.
         public var timeout = Duration.seconds(30)
         public var transport = TransportChoice.auto
+        public var earlyData: Bool = false
         /// For a server with an https URL.
         public var tls = ClientTLS()
         public var token = TokenConfig()
@@ -64,6 +65,9 @@ public struct ForwardConfig: Configuration {
                 How data is carried. direct sends raw bytes. mux uses WebSocket messages and works with every Piko server. auto uses \
                 direct if the server supports it.
                 """),
+            Setting(
+                "connect.early_data", \.connect.earlyData,
+                "Send a client's first bytes with the request. This saves a round trip, but a broken connection is not retried."),
         ]
             + Setting.group("connect", \.connect.token, TokenConfig.settings)
             + Setting.group("connect", \.connect.proxy, ProxyConfig.settings)

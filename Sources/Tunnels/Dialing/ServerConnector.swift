@@ -102,7 +102,9 @@ package final class ServerConnector {
     /// One that waits for the next request; nil: none is kept.
     fileprivate private(set) var ready: ReadyConnection?
 
-    /// Whether the last upgrade succeeded, permitted early data, and was slow enough for early data to help.
+    /// Whether the user accepts that a connection with early data is not retried.
+    package var wantsEarlyData: Bool = false
+    /// Whether the last upgrade succeeded and permitted early data.
     fileprivate var sendsEarlyData: Bool = false
 
     /// From now on a connection is kept ready for whoever comes next.
@@ -181,7 +183,6 @@ package final class ConnectAttempt {
     private var maySendEarly: Bool = true
     /// Whether the current request lets early data follow.
     private var isEarly: Bool = false
-    private var requestedAt: Instant = .never
 
     fileprivate init(
         connector: ServerConnector, target: ConnectTarget,
@@ -206,7 +207,8 @@ package final class ConnectAttempt {
         maySendEarly = age < Direct.earlyDataWait - Self.patience * 2
         // Whoever is at the other end of a connection that lives, takes the request long before an agent answers it.
         run(after: Self.patience) { [self] in
-            guard let upgrade, channel.awaitsPeer, !hasSentEarly else { return }
+            guard let upgrade, channel.awaitsPeer else { return }
+            if hasSentEarly { return run(after: Self.patience * 2) { [self] in giveUp(ifSilent: channel) } }
             upgrade.cancel()
             self.upgrade = nil
             startAnew()
@@ -216,8 +218,14 @@ package final class ConnectAttempt {
 
     private static let patience = Duration.seconds(1)
 
-    /// With a nearer server, early data saves too little to give up retries for.
-    private static let earlyRoundTripMin: Duration = .milliseconds(20)
+    /// Early data can't be sent again, so the client has to know soon.
+    private func giveUp(ifSilent channel: Channel) {
+        guard channel.awaitsPeer else { return }
+        upgrade?.cancel()
+        upgrade = nil
+        connector.sendsEarlyData = false
+        fail("the server did not acknowledge early data within 3s; check the network")
+    }
 
     private var hasSentEarly: Bool { target.earlyData?.hasSent ?? false }
 
@@ -286,8 +294,7 @@ package final class ConnectAttempt {
     }
 
     private func prepareEarlyData(_ request: inout UpgradeRequest) {
-        requestedAt = connector.loop.now
-        guard target.earlyData != nil, target.raw != nil else { return }
+        guard connector.wantsEarlyData, target.earlyData != nil, target.raw != nil else { return }
         request.connectionOptions = [Direct.earlyDataOption]
         isEarly = maySendEarly && connector.sendsEarlyData
         guard isEarly else { return }
@@ -312,7 +319,7 @@ package final class ConnectAttempt {
         upgrade = nil
         switch result {
         case .success(let upgraded):
-            connector.sendsEarlyData = upgraded.permitsEarlyData && connector.loop.now - requestedAt >= Self.earlyRoundTripMin
+            connector.sendsEarlyData = upgraded.permitsEarlyData
             finish(.success(ServerConnection(upgraded: upgraded, socket: socket, peer: peer, local: local, proxy: proxy)))
         case .failure(let failure):
             connector.sendsEarlyData = false

@@ -303,7 +303,9 @@ public struct YamuxSession: ~Copyable {
 
     /// Sends a ping if the peer of a session in use has been silent for too long. What is received only puts that off, and moves no timer.
     private mutating func watch() {
-        guard let watchAt, let silenceMax = limits.silenceMax, watchAt <= clock, pingSentAt == nil else { return }
+        guard let watchAt, var silenceMax = limits.silenceMax, watchAt <= clock, pingSentAt == nil else { return }
+        // A peer that announced its pings sends them ten times as often while in use. It may want few, to save its battery.
+        if let peerPings { silenceMax = max(silenceMax, peerPings / 10 + .seconds(1)) }
         if usedAt + YamuxLimits.useTime <= clock { return self.watchAt = nil }
         let isDue = receivedAt + silenceMax <= clock
         if isDue { sendPing() }

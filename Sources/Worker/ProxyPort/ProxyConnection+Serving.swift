@@ -196,7 +196,7 @@ extension ProxyConnection {
         let wait: Duration = context.settings.headTimeout
         let isPermitted: Bool = withHeadBytes { bytes in
             if comesFromOurs { return Direct.names(head, bytes, .xPikoTransport, Direct.earlyData) }
-            // Some HTTP proxies drop bytes that precede the 101. A proxy removes the option or adds a forwarding header.
+            // Some HTTP proxies drop bytes that precede the 101. Most proxies remove the option or add a forwarding header.
             return Direct.names(head, bytes, .connection, Direct.earlyDataOption) && !head.contains(.xForwardedFor)
                 && !head.contains(.forwarded) && (wait == .zero || wait >= Direct.earlyDataWait)
         }
