@@ -26,6 +26,9 @@ void cio_code_pages_release(void) {
         } else if (starts_with(line, "Anonymous:") || starts_with(line, "Swap:")) {
             /* Relocations and breakpoints live in private copies, which would be lost. */
             if (strstr(line, " 0 kB") == NULL) equals_file = false;
+        } else if (starts_with(line, "Rss:")) {
+            /* Emulators report zero for everything. */
+            if (strstr(line, " 0 kB") != NULL) equals_file = false;
         } else if (starts_with(line, "VmFlags:") && equals_file) {
             (void)madvise((void *)start, end - start, MADV_DONTNEED);
         }

@@ -177,6 +177,7 @@ struct slot {
             size_t pending;
             uint32_t mark_high, mark_low;
             uint64_t discarded; /* bytes received while it lingered */
+            uint64_t acknowledged; /* by the peer, when a lingering stream last looked */
             struct cio_stream_totals totals;
             /* The pump that takes from this stream, and the one that gives to it: index + 1, 0 for none. */
             uint32_t pump_from, pump_to;

@@ -169,6 +169,8 @@ static void slot_destroy(cio_loop *loop, struct slot *slot) {
 void slot_close(cio_loop *loop, struct slot *slot) {
     if (slot->kind == SLOT_STREAM) pumps_leave(loop, slot);
     slot->flags |= SLOT_CLOSED | SLOT_ZOMBIE;
+    /* The peer must not take a part for the whole. */
+    if ((slot->flags & SLOT_LINGERING) != 0 && slot->output.pending > 0) slot->flags |= SLOT_RESET;
     list_remove(loop, LIST_DIRTY, slot);
     list_remove(loop, LIST_READY, slot);
     list_remove(loop, LIST_LINGER_SEND, slot);
@@ -187,6 +189,14 @@ static void linger_make_room(cio_loop *loop) {
     if (oldest != NONE) slot_close(loop, &loop->slots[oldest]);
 }
 
+/* Whether the peer has acknowledged more since the last call. A slow reader does so long before the kernel takes more. */
+static bool linger_peer_moved(struct slot *slot) {
+    uint64_t before = slot->output.acknowledged;
+    int waiting = cio_socket_unacknowledged(slot->descriptor);
+    if (waiting >= 0) slot->output.acknowledged = slot->output.totals.sent - (uint64_t)waiting;
+    return slot->output.acknowledged != before;
+}
+
 static void stream_linger(cio_loop *loop, struct slot *slot) {
     pumps_leave(loop, slot);
     linger_make_room(loop);
@@ -195,6 +205,7 @@ static void stream_linger(cio_loop *loop, struct slot *slot) {
     slot->pump_flags &= (uint8_t)~STREAM_DETACH_UNSENT;
     slot->flags |= SLOT_CLOSED | SLOT_LINGERING | SLOT_FINISHING | SLOT_READING;
     loop->counters.handles_lingering++;
+    if (slot->flags & (SLOT_SENDING | SLOT_BLOCKED)) (void)linger_peer_moved(slot);
     slot->timed_since = loop->now;
     list_add(loop, LIST_LINGER_SEND, slot);
     slot_touch(loop, slot);
@@ -232,6 +243,7 @@ void cio_stream_close(cio_loop *loop, cio_handle handle, enum cio_close_mode mod
 
 static void linger_progress(cio_loop *loop, struct slot *slot) {
     if (!(slot->flags & SLOT_LINGER_SEND)) return;
+    if (slot->output.pending > 0) (void)linger_peer_moved(slot);
     list_remove(loop, LIST_LINGER_SEND, slot);
     slot->timed_since = loop->now;
     list_add(loop, LIST_LINGER_SEND, slot);
@@ -282,7 +294,8 @@ uint64_t timed_expire(cio_loop *loop) {
                 slot_touch(loop, slot);
                 continue;
             }
-            slot_close(loop, slot);
+            if (rows[row].list == LIST_LINGER_SEND && linger_peer_moved(slot)) linger_progress(loop, slot);
+            else slot_close(loop, slot);
         }
     }
     return next;

@@ -4,6 +4,7 @@ import random
 import socket
 import ssl
 import subprocess
+import time
 from pathlib import Path
 
 import pytest
@@ -62,6 +63,17 @@ def test_a_slow_reader_gets_the_whole_response_and_then_close_notify(gateway):
         with node.connect(receive_buffer=8192) as client:
             assert client.request(target=f"/{size}", headers=[("Connection", "close")]).body == BODY[:size]
             assert client.socket.recv(1) == b""
+
+
+@pytest.mark.soak
+def test_a_very_slow_reader_outlasts_the_time_to_linger(gateway):
+    with gateway().connect(receive_buffer=8192) as client:
+        client.send("GET /400000 HTTP/1.1\r\nHost: e1.example.com\r\nConnection: close\r\n\r\n")
+        received = b""
+        for _ in range(36):
+            received += client.socket.recv(3000)
+            time.sleep(1)  # the reader's pace
+        assert (received + client.read_to_end()).endswith(BODY[:400_000])
 
 
 def test_a_client_may_ask_for_new_keys(gateway, tmp_path):

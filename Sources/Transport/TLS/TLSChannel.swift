@@ -38,6 +38,8 @@ public final class TLSChannel: Channel {
     private var phase = Phase.handshaking
     private var isQueued = false
     private var sendsInKernel = false
+    /// Whether bytes may reach the stream without passing `write`.
+    private var mayBePumpedTo = false
     /// Received records that wait for the handshake's turn, or for the reader.
     private var input = ByteBuffer()
     /// Bytes that wait to become records.
@@ -75,7 +77,7 @@ public final class TLSChannel: Channel {
     /// As a stream's.
     private static let highMark = 262_144
     /// The time that closing may take without progress.
-    private static let closingStep = Duration.seconds(10)
+    private static let closingStep = Duration.seconds(30)
     private static let retryDelayMax = Duration.milliseconds(100)
     private static let wasteBytesMax = 16_777_216
     /// Alerts stay in memory while the peer does not read, so each of their bytes counts this often.
@@ -159,7 +161,10 @@ public final class TLSChannel: Channel {
 
     public override var awaitsPeer: Bool { !output.isEmpty || stream.awaitsPeer }
 
-    public override var pumpTarget: Stream? { sendsInKernel ? stream : nil }
+    public override var pumpTarget: Stream? {
+        mayBePumpedTo = sendsInKernel
+        return sendsInKernel ? stream : nil
+    }
 
     public override func write(_ bytes: Span<UInt8>) {
         guard phase != .dead, finishing == .notAsked, !bytes.isEmpty else { return }
@@ -369,6 +374,7 @@ public final class TLSChannel: Channel {
     /// Delivers what was kept, and the end if that has come.
     private func readInput() {
         readsSoon = false
+        defer { if streamEnded, isPaused, !peerEnded { delegate?.channelEnding(self) } }
         guard isReading else { return }
         var waiting: ByteBuffer = ByteBuffer()
         swap(&waiting, &input)
@@ -432,7 +438,6 @@ public final class TLSChannel: Channel {
         // The end may be a failure. What came before it is passed on first.
         readsSoon = true
         workSoon()
-        if phase == .open, isPaused, !peerEnded { delegate?.channelEnding(self) }
     }
 
     /// The socket is closed already. The last bytes received may say why.
@@ -441,7 +446,7 @@ public final class TLSChannel: Channel {
         session.leaveSocket { _ in }
         if phase == .handshaking, shakeHands(session) == .failed { return broke(.failed) }
         if !input.isEmpty { readInput() }
-        if peerEnded, !sendsAfterPeerEnded, !sendsInKernel, !isClosing { return }
+        if peerEnded, !sendsAfterPeerEnded, !mayBePumpedTo, !isClosing { return }
         guard case .system(let code) = error else { return broke(.reset, "the connection was reset") }
         fail(error, "TLS: " + SystemError.text(of: code)) { $0.abort() }
     }
@@ -483,7 +488,7 @@ public final class TLSChannel: Channel {
     private func timerFired() {
         guard isClosing else { return fail(.system(Self.timedOut), "the TLS handshake took too long") { $0.abort() } }
         let mark: UInt64? = acknowledgedMark
-        guard phase == .open, mark != closingMark else { return abort() }
+        guard phase == .open, mark != closingMark else { return finishing == .asked ? abort() : die().close() }
         closingMark = mark
         setTimer(Self.closingStep)
     }
