@@ -283,7 +283,11 @@ public final class MuxSession: ChannelDelegate {
         yamux.writeDataHeader(id, length: bytes.count, into: &scratch)
         carrier.writeMessage(scratch.span, bytes)
         scratch.removeAll()
+        if bytesSent < Self.busyBytes { scratch.releaseIfEmpty() }
     }
+
+    /// A session keeps its scratch buffer only after it has sent this much. Most of a node's tunnels are rarely used.
+    private static let busyBytes: UInt64 = 4_096
 
     /// Sends the control frames that wait, unless a batch of received frames is being worked through, which ends with
     /// a flush of its own.
