@@ -52,6 +52,16 @@ import Testing
         #expect(budget.remaining == 64 * Self.first)
     }
 
+    @Test func doublesDuringSlowStart() {
+        let harness = Self.harness(ByteBudget(bytes: 64 * Self.first), roundTrip: .milliseconds(80))
+        var granted: Int = 0
+        for frames in [1, 2, 4, 8, 1] {
+            granted += Self.send(frames * 16_384, within: .milliseconds(1), to: harness)
+            harness.now = harness.now + .milliseconds(80)
+        }
+        #expect(granted == 2 * Self.first)
+    }
+
     @Test(arguments: [
         (Duration.milliseconds(1), Duration.milliseconds(1), 64), (.milliseconds(80), .milliseconds(400), 64),
         (.milliseconds(80), .milliseconds(80), 0),

@@ -618,12 +618,13 @@ public struct YamuxSession: ~Copyable {
     /// Whether windows can grow, and the peer is far away.
     private var isLongPath: Bool { limits.growth != nil && roundTrip ?? .zero >= YamuxLimits.longRoundTrip }
 
-    /// What the window gets besides: its own size once more if the peer has used all of it within four round trips. It may have waited for window.
+    /// What the window gets besides: its own size once more if the peer has used all of it within about four round trips. It may have waited for window.
     private mutating func growth(of slot: UInt32, _ window: UInt32, returning bytes: UInt32) -> UInt32 {
         guard isLongPath, let budget = limits.growth, let roundTrip else { return 0 }
         streams[slot].measured += bytes
         guard streams[slot].measured >= window else { return 0 }
-        let isFast = clock - streams[slot].measuredSince < roundTrip * 4
+        // TCP slow start needs just over four round trips for the first window.
+        let isFast = clock - streams[slot].measuredSince < roundTrip * 9 / 2
         streams[slot].measured = 0
         streams[slot].measuredSince = clock
         guard isFast, Int(window) * 2 <= YamuxLimits.grownWindowBytesMax else { return 0 }

@@ -72,7 +72,9 @@ extension ProxyConnection {
 
     /// Whether the agent says when its service got nothing, and somebody else could get the request then.
     private func mayBeDeclined(_ endpoint: Endpoint, _ agent: AgentPlace?) -> Bool {
-        guard port.agents.agents(of: endpoint).count > 1 || !endpoint.remote.isEmpty || comesFromOurs else { return false }
+        // Asking costs a round trip to the agent. Outside a cluster, a sibling knows the same agents as this worker.
+        let senderMayKnowOthers: Bool = request.hopIsSpent || isRelayed && !port.nodes.isEmpty
+        guard port.agents.agents(of: endpoint).count > 1 || !endpoint.remote.isEmpty || senderMayKnowOthers else { return false }
         guard let traits = agent.flatMap(port.agents.load)?.traits else { return false }
         // A TCP listener would never ask for a body that is held back.
         return traits.contains(.saysUnreached) && (request.isTCP || !traits.contains(.tcp))
