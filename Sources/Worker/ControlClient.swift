@@ -93,8 +93,7 @@ final class ControlClient: MessageDelegate {
                 if descriptors.count == 0 {
                     // Its descriptor found no number here and is closed.
                     worker.telemetry.connectionLost(listener)
-                } else if let descriptor = descriptors.takeFirst() {
-                    // Only the supervisor sends these, straight from `accept`, so their kind needs no check.
+                } else if let descriptor = descriptors.takeFirst() {  // straight from `accept`, so its kind needs no check
                     worker.connections.accept(descriptor, listener, peer)
                 }
             }
