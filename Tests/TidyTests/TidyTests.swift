@@ -98,6 +98,8 @@ enum Tree {
     @Test(arguments: Tree.swift.filter { $0.path.hasPrefix("Sources/") && !unsafeModules.contains($0.module) && !unsafeFiles.contains($0.path) })
     func unsafeCodeStaysWhereItBelongs(_ file: SourceFile) {
         for (index, line) in file.lines.enumerated() where !line.drop(while: \.isWhitespace).hasPrefix("//") {
+            // A hot property may skip its exclusivity checks, as long as debug builds keep them.
+            if line.hasSuffix("@safe @exclusivity(unchecked)"), file.lines[index - 1].hasSuffix("#if !DEBUG") { continue }
             for word in ["unsafe ", "@unsafe", "@safe", "UnsafeMutable", "UnsafePointer", "UnsafeRaw", "UnsafeBuffer", "nonisolated(unsafe)"]
             where line.contains(word) {
                 Issue.record("\(file.path):\(index + 1): '\(word.trimmingCharacters(in: .whitespaces))' outside of the modules that may")
