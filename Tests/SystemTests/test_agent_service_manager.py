@@ -29,7 +29,7 @@ def test_a_life(node, agent_file, service, manager, endpoint):  # noqa: F811
     agent = agent_file(node.upstream, listeners((endpoint, port)), environment={"NOTIFY_SOCKET": manager.name})
     ready = manager.wait(READY="1")
     assert manager.heard[ready] == (agent.pid, {"READY": "1", "STATUS": "1 of 1 listeners connected"})
-    assert agent.logged("^connected$"), "it is ready when it is connected"
+    assert agent.wait_log("^connected$"), "it is ready when it is connected"
     agent.reload(listeners((endpoint, port), (f"{endpoint}-2", port)))
     reloading = manager.wait(RELOADING="1", after=ready + 1)
     stamp = int(manager.heard[reloading][1]["MONOTONIC_USEC"])

@@ -1,5 +1,7 @@
 """gRPC from end to end, with grpcio and grpclib as clients and services."""
 
+import os
+import signal
 import statistics
 import subprocess
 import sys
@@ -160,3 +162,18 @@ def test_health_checks_and_diagnosis(node, real_agent, tool, endpoint):
     for address in (str(port), f"h2c://127.0.0.1:{port}"):
         words = [BIN / "piko", "agent", "diagnose", "http", endpoint, address, "--connect.url", node.upstream_url]
         assert "speaks HTTP/2" in subprocess.run(words, capture_output=True, text=True, timeout=60).stdout
+
+
+def test_a_worker_that_hears_of_the_deadline_late_still_names_it(new_node, real_agent, tool, endpoint, host):
+    node, service = new_node(workers=1), tool("serve", "grpclib")
+    agent = real_agent(node.upstream, "http", endpoint, service.port)
+    (worker,) = node.workers()
+    with Peer(node.proxy) as peer:
+        number = peer.begin(call(host, "unary_stream", ("grpc-timeout", "2S")), message(b"wait"))
+        assert status(peer.request(call(host), message(b"fail"))) == 5
+        os.kill(worker, signal.SIGSTOP)
+        try:
+            wait_until(lambda: len(agent.logged("^request$")) == 2, 10 * SLOW, agent.tail)
+        finally:
+            os.kill(worker, signal.SIGCONT)
+        assert status(peer.outcome(number)) == 4

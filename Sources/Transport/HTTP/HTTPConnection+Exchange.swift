@@ -433,6 +433,8 @@ extension HTTPConnection {
     }
 
     private func upstreamLost() {
+        // The agent ends a call at its deadline too, and that news may come before our own timer.
+        if let deadline = exchange.callDeadline, deadline <= context.loop.now { return callTimer(deadline) }
         let stale = exchange.hasResponded || !(upstream?.mayBeStale ?? false) ? nil : upstream
         if stale != nil { exchange.staleUpstreams += 1 }
         let isUntouched = stale?.hasTakenNothing ?? false

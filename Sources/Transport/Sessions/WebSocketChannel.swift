@@ -173,7 +173,10 @@ public final class WebSocketChannel: Channel {
             return
         }
         inner.write(scratch.span)
+        // Most tunnels are rarely used and should hold no buffer. Small ones are cheap to allocate again.
+        let isSmall: Bool = scratch.count <= 1_024
         scratch.removeAll()
+        if isSmall { scratch.releaseIfEmpty() }
     }
 
     public override func pauseReading() {
@@ -370,7 +373,7 @@ struct MaskSource {
 
     mutating func next() -> UInt32 {
         if position + 4 > bytes.count {
-            bytes = Random.bytes(1_024)
+            bytes = Random.bytes(min(1_024, bytes.count + 64))
             position = 0
         }
         defer { position += 4 }
