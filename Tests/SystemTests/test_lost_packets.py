@@ -1,5 +1,6 @@
 """Connections that die without a word, between two hosts of our own: a middlebox forgot them, a cable was pulled."""
 
+import signal
 import subprocess
 import threading
 import time
@@ -123,3 +124,18 @@ def test_another_address(far_away, host):
         assert ask(server, node, host, timeout=20 * SLOW).status == 200
     assert time.monotonic() - begun < 4 * SLOW
     assert len(agent.logged("^connected$")) == 2
+
+
+def test_an_agent_that_redials_before_it_hears_of_its_new_address_still_proves_itself(far_away, host):
+    server, far, node, agent = far_away
+    assert ask(server, node, host).status == 200
+    far.run("ip", "addr", "flush", "dev", "cable")
+    agent.wait_log("^connect failed$")
+    agent.process.send_signal(signal.SIGSTOP)
+    try:
+        far.run("ip", "addr", "add", f"{far.address.rpartition('.')[0]}.77/24", "dev", "cable")
+        time.sleep(1)    # its next attempt is due when it wakes
+    finally:
+        agent.process.send_signal(signal.SIGCONT)
+    wait_until(lambda: node.logged("^agent disconnected$"), 4 * SLOW, node.tail)
+    assert ask(server, node, host).status == 200

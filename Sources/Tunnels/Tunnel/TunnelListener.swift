@@ -353,6 +353,8 @@ package final class TunnelListener {
             + (service.saysUnreached ? ["\(Direct.unreached)"] : []) + ["\(Direct.health)"] + (isHealthy ? [] : ["\(Direct.unhealthy)"])
         if service.carriesGRPC { offers.append("\(GRPC.offer)") }
         target.fields = ["x-piko-transport: \(offers.joined(separator: ", "))"]
+        // News of another address takes a moment, and the server's silence may have been noticed first.
+        if isDoubted, let way, let now = SocketAddress.source(towards: way.peer), now != way.local.ip { hasLostWay = true }
         // The session before was lost: the server is to use its data connections no more.
         if current == nil || hasLostWay, let credential = pool?.credential { target.fields.append("x-piko-credential: \(credential)") }
         if attempts < serverCount, serverCount > 1 { target.timeMax = Self.firstTimeMax }
