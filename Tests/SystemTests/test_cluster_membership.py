@@ -476,5 +476,6 @@ def test_a_cluster_to_play_with(program, real_agent, service, endpoint, host):
     # One is killed: the others go on.
     victim = next(pid for pid in cluster.children() if b"node-2" in open(f"/proc/{pid}/cmdline", "rb").read())
     os.kill(victim, signal.SIGKILL)
+    wait_until(lambda: victim not in cluster.children(), 10 * SLOW)    # until then, its ports still take connections
     wait_until(lambda: seen(front).get("node-2") == "unreachable", 10 * SLOW)
     wait_until(served, 10 * SLOW)

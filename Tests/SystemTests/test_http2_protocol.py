@@ -98,6 +98,7 @@ STREAM_ERRORS = {
     "6.9 increment of 0": (OPEN + frame(WINDOW, 0, 1, 0), PROTOCOL),
     "6.9.1 window overflows": (OPEN + frame(WINDOW, 0, 1, LARGEST), FLOW_CONTROL),
     "8.1 trailers that end nothing": (OPEN + headers(1, [("a", "b")], end=False), PROTOCOL),
+    "8.2.2 te in trailers": (OPEN + headers(1, [("te", "trailers")]), PROTOCOL),
     "8.1 pseudo-header in trailers": (OPEN + headers(1, [(":path", "/")]), PROTOCOL),
     **{f"8.1 {name} in trailers": (OPEN + headers(1, [(name, "0")]), PROTOCOL) for name in ("host", "content-length")},
     "8.1.1 length without DATA": (get(("content-length", "1")), PROTOCOL),

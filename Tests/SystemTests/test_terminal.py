@@ -88,8 +88,11 @@ def test_it_ends_with_its_terminal(terminal, program, where):
 def test_nohup_outlives_it_and_still_reloads(terminal, program):
     pid = terminal.start(program, before="nohup")
     terminal.close()
-    os.kill(pid, signal.SIGHUP)
-    wait_until(lambda: [one for one in terminal.messages() if "reload" in one], 20 * SLOW, lambda: f"a reload: {terminal.messages()}")
+
+    def reloads():
+        os.kill(pid, signal.SIGHUP)    # the kernel merges it with the terminal's, if that is still pending
+        return [one for one in terminal.messages() if "reload" in one]
+    wait_until(reloads, 20 * SLOW, lambda: f"a reload: {terminal.messages()}", every=1)
     assert is_alive(pid)
     os.kill(pid, signal.SIGTERM)
     wait_until(lambda: not is_alive(pid), 20 * SLOW, "the end")

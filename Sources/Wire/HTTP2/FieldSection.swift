@@ -122,6 +122,7 @@ struct FieldSection {
         case .connection, .keepAlive, .proxyConnection, .transferEncoding, .upgrade: throw .invalid("connection-specific field")
         case .host where kind == .requestTrailers, .contentLength where kind == .requestTrailers:
             throw .invalid("host or content-length in trailers")
+        case .te where kind == .requestTrailers: throw .invalid("TE in trailers")
         case .te: guard equalsIgnoringCase(bytes, value, "trailers") else { throw .invalid("TE other than trailers") }
         case .contentLength:
             guard contentLength == nil, let length = try? BodyFraming.parseLength(bytes, value) else {
