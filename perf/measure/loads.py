@@ -7,7 +7,6 @@ nearly the same one, and dividing each by its own length takes out what is left 
 import hashlib
 import json
 import re
-import socket
 import ssl
 import subprocess
 import threading
@@ -23,6 +22,7 @@ HERE = Path(__file__).resolve().parents[1]
 SIGKILL = 9
 HOST = "perf.example"    # its first label is the endpoint
 SMALL_BYTES = 13
+ONE_CIPHER = ["env", f"OPENSSL_CONF={HERE}/peers/client-openssl.cnf"]
 
 
 class Sample:
@@ -109,7 +109,7 @@ def sampled(command, system):
 def wrk(bench, system, path, connections, seconds, body_bytes):
     """wrk: result and processors in use by role. It runs a second longer than is sampled: half of it before, half after."""
     whole = max(1, round(seconds)) + 1
-    process = start([find_program("wrk"), "-t1", f"-c{connections}", f"-d{whole}s", "--timeout", "20s", "-H", f"Host: {HOST}", "-s", HERE / "wrk.lua",
+    process = start([*ONE_CIPHER, find_program("wrk"), "-t1", f"-c{connections}", f"-d{whole}s", "--timeout", "20s", "-H", f"Host: {HOST}", "-s", HERE / "wrk.lua",
                      f"{system.scheme}://127.0.0.1:{system.port}{path}"])
     try:
         time.sleep(0.5)
@@ -156,11 +156,9 @@ def body_digest(port, path, scheme="http"):
 
 def check_cipher(system):
     """Systems with different ciphers can't be compared."""
-    context = ssl.create_default_context()
-    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-    with socket.create_connection(("127.0.0.1", system.port), 10) as plain, context.wrap_socket(plain) as secure:
-        if secure.cipher()[0] != CIPHER:
-            raise Failure(f"{system.name}: chose {secure.cipher()[0]} instead of {CIPHER}")
+    _, text = start([*ONE_CIPHER, "openssl", "s_client", "-brief", "-connect", f"127.0.0.1:{system.port}"]).communicate(timeout=20)
+    if CIPHER not in text:
+        raise Failure(f"{system.name}: did not choose {CIPHER}: {text}")
 
 
 def check_bodies(bench, system, path):

@@ -18,7 +18,7 @@ def make_certificate(folder: Path) -> Path:
 
 
 def envoy_socket(kind: str, context: dict[str, object]) -> str:
-    """Envoy's TLS 1.3 ciphers are fixed, and AES-128-GCM comes first."""
+    """Envoy's TLS 1.3 ciphers are fixed. As a client, it offers AES-128-GCM first."""
     versions = {"tls_minimum_protocol_version": "TLSv1_3", "tls_maximum_protocol_version": "TLSv1_3"}
     config = {
         "@type": f"type.googleapis.com/envoy.extensions.transport_sockets.tls.v3.{kind}TlsContext",
