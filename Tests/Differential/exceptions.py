@@ -16,6 +16,8 @@ RULES = [
     ({"nginx"}, LOWER, "RFC 9110 section 9.1: a method is any token, and its case counts; what it means is the service's to say."),
     ({"haproxy"}, r"(?:/|http:)[^ \r\n]*[\x80-\xff]", """RFC 9112 section 3.2 says SHOULD of refusing an invalid target, and its section 2.2 has a message read
      as octets. Clients do send raw UTF-8, nginx and Piko pass it, and we neither route by a target's path nor change it."""),
+    ({"haproxy"}, r" (?i:http)://.*Host:[ \t]*e\.example\.com:080\r\n", """RFC 9110 section 4.2.3: the default port may be left out of
+     the target. RFC 3986 section 3.2.3 makes a port a decimal number, so 080 is 80."""),
     ({"nginx"}, r"%00", "RFC 3986 section 2.1: it is a valid encoding. A gateway does not decode what it may not change (RFC 9110 section 7.7)."),
     ({"nginx"}, r"/(?:\.|%2e){2}(?:[/ ?\\]|$)", """RFC 9110 section 7.7: a proxy MUST NOT modify the path. Dot segments are for whoever resolves them
      (RFC 3986 section 5.2.4); nginx does, and refuses those that lead above the root."""),
