@@ -173,10 +173,7 @@ public final class WebSocketChannel: Channel {
             return
         }
         inner.write(scratch.span)
-        // Most tunnels are rarely used and should hold no buffer. Small ones are cheap to allocate again.
-        let isSmall: Bool = scratch.count <= 1_024
         scratch.removeAll()
-        if isSmall { scratch.releaseIfEmpty() }
     }
 
     public override func pauseReading() {
