@@ -1,6 +1,6 @@
 """A long path between two machines, on one: two network namespaces and a wire with delay and loss between them.
 
-Many kernels lack netem, so perf/wire.c delays the packets. It has no rate limit, and packets are lost only on request.
+Many kernels lack netem, so perf/wire.c delays the packets. It limits the rate and loses packets only on request.
 Both sides begin with the kernel's usual settings, not with this machine's.
 """
 
@@ -9,6 +9,7 @@ import os
 import shutil
 import subprocess
 from pathlib import Path
+from typing import NamedTuple
 
 from .processes import Failure, Program
 
@@ -37,7 +38,8 @@ def build_wire(folder: Path) -> Path:
 class Side:
     """One of the two machines."""
 
-    def __init__(self, name: str, address: str) -> None:
+    def __init__(self, name: str, address: str, congestion_control: str) -> None:
+        self.congestion_control = congestion_control
         self.name, self.address = f"piko-wan-{os.getpid()}-{next(NUMBERS)}-{name}", address
         succeed("ip", "netns", "add", self.name)
 
@@ -51,25 +53,22 @@ class Side:
     def set_up(self) -> None:
         """What a machine has at its start."""
         self.run("sysctl", "-qw", *(f"{name}={value}" for name, value in SETTINGS.items()))
-        # Where the machine itself has another default, only reno may be chosen here.
-        if not self.controls("cubic"):
-            self.controls("reno")
         self.run("ip", "link", "set", "lo", "up")
 
-    def controls(self, name: str) -> bool:
-        return subprocess.run(self.words("sysctl", "-qw", f"net.ipv4.tcp_congestion_control={name}"), capture_output=True).returncode == 0
+    def add_route(self) -> None:
+        """A namespace's default algorithm must be on the machine's short list, but a route may name any."""
+        self.run("ip", "route", "replace", "10.77.0.0/24", "dev", "wan0", "congctl", self.congestion_control)
 
     def connect(self) -> None:
         """Its end of the wire, once that is there."""
         self.run("ip", "link", "set", "wan0", "txqueuelen", "30000", "up")
-        self.run("ip", "address", "add", f"{self.address}/24", "dev", "wan0")
+        self.run("ip", "address", "add", f"{self.address}/32", "dev", "wan0")
+        self.add_route()
 
     def move(self, address: str) -> None:
         """Another address instead of the one that it has."""
-        self.run("ip", "address", "add", f"{address}/24", "dev", "wan0")
-        self.run("ip", "address", "del", f"{self.address}/24", "dev", "wan0")
-        # Some kernels take away all addresses of the network with its first.
-        subprocess.run(self.words("ip", "address", "add", f"{address}/24", "dev", "wan0"), capture_output=True)
+        self.run("ip", "address", "add", f"{address}/32", "dev", "wan0")
+        self.run("ip", "address", "del", f"{self.address}/32", "dev", "wan0")
         self.address = address
 
     def filter(self, family: str, hook: str, rule: str) -> None:
@@ -82,33 +81,41 @@ class Side:
             self.filter("netdev", "ingress device wan0", "drop" if permille >= 1000 else f"numgen random mod 1000 < {permille} drop")
 
 
+class Conditions(NamedTuple):
+    """What the user chose for every wire of a run."""
+
+    settings: list[str]
+    congestion_control: str
+    megabits: int
+
+    def __str__(self) -> str:
+        return self.congestion_control + (f", {self.megabits} Mbit/s" if self.megabits else "")
+
+
 class LongPath:
     """The network: `server` and `agent`, `round_trip` seconds apart. The agent's machine has `OTHER` as a second address to move to."""
 
     OTHER = "10.77.0.3"
 
-    def __init__(self, folder: Path, wire: Path, round_trip: float, settings: list[str]) -> None:
+    def __init__(self, folder: Path, wire: Path, round_trip: float, conditions: Conditions) -> None:
         self.round_trip = round_trip
         self.sides: list[Side] = []
         self.programs: list[Program] = []
         try:
             for name, address in (("server", "10.77.0.1"), ("agent", "10.77.0.2")):
-                self.sides.append(Side(name, address))
+                self.sides.append(Side(name, address, conditions.congestion_control))
                 self.sides[-1].set_up()
-                if settings:
-                    self.sides[-1].run("sysctl", "-qw", *settings)
+                if conditions.settings:
+                    self.sides[-1].run("sysctl", "-qw", *conditions.settings)
             self.server, self.agent = self.sides
-            self.programs.append(Program(folder, "wire", [wire, round(round_trip * 500_000), *(f"/run/netns/{side.name}" for side in self.sides)]))
+            ends = [f"/run/netns/{side.name}" for side in self.sides]
+            self.programs.append(Program(folder, "wire", [wire, round(round_trip * 500_000), conditions.megabits, *ends]))
             self.programs[-1].wait_for("ready")
             for side in self.sides:
                 side.connect()
         except BaseException:
             self.end()
             raise
-
-    def congestion_control(self) -> str:
-        words = self.server.words("sysctl", "-n", "net.ipv4.tcp_congestion_control")
-        return subprocess.run(words, capture_output=True, text=True).stdout.strip()
 
     def lose(self, permille: int) -> None:
         """Loses so many of a thousand frames in each direction. A thousand: the wire is cut, and nobody is told."""
