@@ -43,6 +43,9 @@ open class Channel {
     /// wrap around.
     open var acknowledgedMark: UInt64? { nil }
 
+    /// Nil: the channel can't tell.
+    open var sendState: SendState? { nil }
+
     /// Whether bytes wait for the peer to acknowledge them, in this process or in the kernel.
     open var awaitsPeer: Bool { false }
 

@@ -10,6 +10,7 @@
 // one batch, the timers that were due when it began to fire them, and the tasks that were queued when it began to run them.
 public import PikoBase
 internal import CIOCore
+public import PikoMemory
 
 /// Which kernel interface a loop uses.
 public enum BackendChoice: String, Sendable {
@@ -94,6 +95,8 @@ public final class Loop {
     private var tasks: [AfterTurn] = []
     private var tasksRunning: [AfterTurn] = []
 
+    private var scratch: ByteBuffer = ByteBuffer()
+
     private static let eventsMax = 256
 
     /// What it was made with.
@@ -169,6 +172,16 @@ public final class Loop {
         if task.isQueued { return }
         task.isQueued = true
         tasks.append(task)
+    }
+
+    /// Lends an empty buffer, so that connections need not keep one each. A nested call gets a new one.
+    @inline(__always)
+    public func withScratch(_ body: (inout ByteBuffer) -> Void) {
+        var buffer: ByteBuffer = ByteBuffer()
+        swap(&buffer, &scratch)
+        body(&buffer)
+        buffer.removeAll()
+        swap(&buffer, &scratch)
     }
 
     /// Something that another thread may hold to end the wait.

@@ -308,6 +308,11 @@ int cio_socket_congestion_control(int descriptor, const char *name);
 int cio_socket_keepalive(int descriptor, int idle, int interval, int count, unsigned user_timeout_ms);
 /* Bytes of a TCP socket that the peer has not acknowledged, sent or not; or -errno. */
 int cio_socket_unacknowledged(int descriptor);
+/* The sending side of a TCP socket: sizes in bytes, and the shortest recent round trip. Returns 0 or -errno. */
+struct cio_send_state {
+    int64_t unsent, unacknowledged, in_flight, congestion_window, peer_window, round_trip_us;
+};
+int cio_socket_send_state(int descriptor, struct cio_send_state *state);
 /* Credentials of the process at the other end of a Unix socket. */
 int cio_socket_credentials(int descriptor, pid_t *pid, uid_t *uid, gid_t *gid);
 /* What a descriptor is: 1 stream socket, 2 seqpacket, 3 datagram, 4 listening stream, 5 regular file or memfd, 0 other. */

@@ -2,7 +2,7 @@
 //
 // The session owns its carrier. Control frames that the machine produced are written before any data, and at the end of
 // every call that may have produced some. Back-pressure comes from three places: a stream's send window, the carrier's
-// queue (all streams wait then, and are woken in turn, starting behind the one that was woken first the last time), and
+// queue or `SendCredit` (all streams wait then, and are woken in turn, starting behind the one that was woken first the last time), and
 // the reader of a stream, whose window grows only as its user takes the bytes.
 
 internal import PikoBase
@@ -55,6 +55,9 @@ public final class MuxSession: ChannelDelegate {
     private var early: [YamuxChannel] = []
     private var earlyTask: EarlyTask?
     private var timer: CallbackTimer?
+    private var credit: SendCredit = SendCredit()
+    /// Scheduled while transfers wait for credit.
+    private var creditTimer: CallbackTimer?
     private var isReceiving = false
     /// Whether the session is on its way to another process: it still takes what comes, and sends nothing.
     private(set) var isFrozen = false
@@ -215,6 +218,8 @@ public final class MuxSession: ChannelDelegate {
                         wasFull = false
                         delegate?.sessionMayOpen(self)
                     }
+                    // Acknowledgements may have come with these bytes.
+                    if awaitsCredit { resumeTransfers() }
                     flush()
                     schedule()
                     return
@@ -266,7 +271,7 @@ public final class MuxSession: ChannelDelegate {
         let count = channels.count
         let first = nextToWake % count
         for step in 0..<count {
-            guard carrier.isWritable, !isOver else {
+            guard carrier.isWritable, !isOver, !awaitsCredit else {
                 nextToWake = first + step
                 return
             }
@@ -275,7 +280,30 @@ public final class MuxSession: ChannelDelegate {
         nextToWake = first + 1
     }
 
+    private var awaitsCredit: Bool { creditTimer?.isScheduled ?? false }
+
+    private func resumeTransfers() {
+        guard !isOver, !isFrozen else { return }
+        renewCredit()
+        if !awaitsCredit { channelDrained(carrier) }
+    }
+
+    private func renewCredit() {
+        creditTimer?.cancel()
+        guard let wait: Duration = credit.renew(carrier.sendState, now: loop.now) else { return }
+        if creditTimer == nil { creditTimer = CallbackTimer(loop) { [weak self] in self?.resumeTransfers() } }
+        creditTimer?.schedule(after: wait)
+    }
+
     // MARK: For the channels
+
+    /// How many of `count` bytes a stream may send now; `sparse` of them need no credit. After 0, the stream's `windowGrew` follows.
+    func admit(_ count: Int, sparse: Int) -> Int {
+        if credit.bytes == 0, !awaitsCredit { renewCredit() }
+        guard credit.bytes == 0 else { return credit.take(count) }
+        credit.noteSparse(min(count, sparse))
+        return min(count, sparse)
+    }
 
     /// Writes data within the window, with whatever control frames wait before it.
     func send(_ id: YamuxStreamID, _ bytes: Span<UInt8>) {
@@ -348,6 +376,7 @@ public final class MuxSession: ChannelDelegate {
         guard !isOver else { return }
         isOver = true
         timer?.cancel()
+        creditTimer?.cancel()
         timer = nil
         earlyTask = nil
         closeCarrier()

@@ -25,8 +25,6 @@ public final class WebSocketChannel: Channel {
     /// After `.carrierLost`: whether the carrier broke, or ended within a message. Otherwise the peer just hung up.
     public private(set) var wasCut = false
     private var masks = MaskSource()
-    /// Frame headers and, on the client's side, masked payloads are put together here. Empty between calls.
-    private var scratch = ByteBuffer()
     /// Bytes that came behind the handshake; delivered at the first turn after reading was switched on.
     private var leftover: ByteBuffer
     private var leftoverTask: LeftoverTask?
@@ -116,6 +114,7 @@ public final class WebSocketChannel: Channel {
     }
 
     public override var isWritable: Bool { !isDead && inner.isWritable }
+    public override var sendState: SendState? { inner.sendState }
 
     public override func write(_ bytes: Span<UInt8>) {
         writeMessage(bytes, Span())
@@ -131,29 +130,21 @@ public final class WebSocketChannel: Channel {
             writePieces(second)
             return
         }
-        if isClient {
-            let key = masks.next()
-            WebSocketEncoder.writeHeader(.binary, length: total, maskKey: key, into: &scratch)
-            let start = scratch.count
-            scratch.append(first)
-            scratch.append(second)
-            var span = scratch.mutableSpan
+        // A large message without a mask is spared a copy.
+        let isCopied: Bool = isClient || total <= 4_096
+        sendFrame { key, frame in
+            WebSocketEncoder.writeHeader(.binary, length: total, maskKey: key, into: &frame)
+            guard isCopied else { return }
+            let start = frame.count
+            frame.append(first)
+            frame.append(second)
+            guard let key else { return }
+            var span = frame.mutableSpan
             applyMask(&span, range: start..<span.count, key: key, offset: 0)
-        } else {
-            WebSocketEncoder.writeHeader(.binary, length: total, maskKey: nil, into: &scratch)
-            // A small message is put together here; a large one is spared the second copy.
-            guard total > 4_096 else {
-                scratch.append(first)
-                scratch.append(second)
-                flushScratch()
-                return
-            }
-            flushScratch()
-            inner.write(first)
-            inner.write(second)
-            return
         }
-        flushScratch()
+        if isCopied { return }
+        inner.write(first)
+        inner.write(second)
     }
 
     private func writePieces(_ bytes: Span<UInt8>) {
@@ -165,15 +156,13 @@ public final class WebSocketChannel: Channel {
         }
     }
 
-    private func flushScratch() {
-        if detached != nil {
-            // It goes along, behind what the kernel has not taken yet.
-            held.append(scratch.span)
-            scratch.removeAll()
-            return
+    @inline(__always)
+    private func sendFrame(_ build: (_ maskKey: UInt32?, inout ByteBuffer) -> Void) {
+        loop.withScratch { frame in
+            build(isClient ? masks.next() : nil, &frame)
+            // Held bytes move with the channel, behind what the kernel has not taken yet.
+            if detached == nil { inner.write(frame.span) } else { held.append(frame.span) }
         }
-        inner.write(scratch.span)
-        scratch.removeAll()
     }
 
     public override func pauseReading() {
@@ -245,8 +234,7 @@ public final class WebSocketChannel: Channel {
     private func sendClose(code: UInt16, reason: StaticString = "") {
         guard !closeSent else { return }
         closeSent = true
-        WebSocketEncoder.writeClose(code, reason: reason, maskKey: isClient ? masks.next() : nil, into: &scratch)
-        flushScratch()
+        sendFrame { WebSocketEncoder.writeClose(code, reason: reason, maskKey: $0, into: &$1) }
     }
 
     private func die() {
@@ -318,9 +306,7 @@ public final class WebSocketChannel: Channel {
         guard !closeSent else { return }
         // A peer that sends pings and does not read the answers is not given a queue of them.
         guard inner.isWritable || detached != nil else { return }
-        WebSocketEncoder.write(
-            .pong, payload: decoder.controlPayload, maskKey: isClient ? masks.next() : nil, into: &scratch)
-        flushScratch()
+        sendFrame { WebSocketEncoder.write(.pong, payload: decoder.controlPayload, maskKey: $0, into: &$1) }
     }
 
     fileprivate func innerEnded() {

@@ -34,6 +34,9 @@ public final class YamuxChannel: Channel {
     private var isBlocked = false
     private var peerHasEnded = false
     private var discarded = 0
+    /// What the stream may still send ahead of transfers, and when it last sent.
+    private var sparseBytes: Int = 0
+    private var sentAt: Instant = Instant(nanoseconds: 0)
 
     /// What we still do for the stream.
     ///
@@ -76,6 +79,7 @@ public final class YamuxChannel: Channel {
             pending.append(bytes)
             return
         }
+        if sentAt + SendCredit.pauseTime <= session.loop.now { sparseBytes = SendCredit.sparseBytes }
         let sent = send(bytes)
         if sent < bytes.count {
             pending.append(bytes.extracting(sent..<bytes.count))
@@ -91,9 +95,13 @@ public final class YamuxChannel: Channel {
             // The reference implementation returns its window once half of it is used. A frame across that mark would leave less than
             // half for the second update, and halve the speed on a long path.
             let half: Int = YamuxLimits.initialWindowBytes / 2
-            let end = min(bytes.count, offset + min(window > half ? window - half : window, Self.frameBytesMax))
-            session.send(id, bytes.extracting(offset..<end))
-            offset = end
+            let wanted: Int = min(bytes.count - offset, min(window > half ? window - half : window, Self.frameBytesMax))
+            let count: Int = session.admit(wanted, sparse: sparseBytes)
+            if count == 0 { break }
+            sparseBytes = max(0, sparseBytes - count)
+            sentAt = session.loop.now
+            session.send(id, bytes.extracting(offset..<offset + count))
+            offset += count
         }
         return offset
     }

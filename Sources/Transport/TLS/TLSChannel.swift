@@ -158,6 +158,7 @@ public final class TLSChannel: Channel {
 
     // With kernel TLS, records are longer than the bytes that the stream counts. This then lags, but only grows with acknowledgements.
     public override var acknowledgedMark: UInt64? { stream.acknowledgedMark }
+    public override var sendState: SendState? { stream.sendState?.adding(queued: output.count) }
 
     public override var awaitsPeer: Bool { !output.isEmpty || stream.awaitsPeer }
 

@@ -1,0 +1,63 @@
+// How much a session may write on a long path. Pure; `MuxSession` supplies the socket's state and the timer.
+//
+// Nothing can overtake bytes that were written to a socket. So a transfer may write only what TCP will send soon, and the rest waits in its
+// stream. A stream that sends little needs no credit, and so goes first. TCP alone decides the rate.
+
+internal import PikoBase
+internal import PikoReactor
+
+/// The credit that all transfers of one session share.
+struct SendCredit {
+    /// What a stream may send without credit, after a pause of `pauseTime`.
+    static let sparseBytes: Int = 16_384
+    static let pauseTime: Duration = .milliseconds(10)
+
+    /// Shorter paths are not limited: their queues drain faster than a timer could fill them.
+    private static let roundTripMin: Duration = .milliseconds(10)
+    /// The socket's queue lasts this long, and holds at least `queueBytesMin`.
+    private static let queueTime: Duration = .milliseconds(10)
+    private static let queueBytesMin: Int = 32_768
+    /// Smaller grants would cause tiny frames, and larger ones would go stale.
+    private static let grants: ClosedRange<Int> = 4_096...262_144
+
+    private(set) var bytes: Int = 65_536
+    /// Sent without credit since the last grant.
+    private var overtaken: Int = 0
+    private var grantedAt: Instant = .never
+
+    /// Takes up to `count` bytes of credit.
+    mutating func take(_ count: Int) -> Int {
+        let taken: Int = min(count, bytes)
+        bytes -= taken
+        return taken
+    }
+
+    mutating func noteSparse(_ count: Int) { overtaken = min(overtaken + count, Self.queueBytesMin) }
+
+    /// Grants new credit, or returns how long to wait before asking again. Without a state, there is no limit.
+    mutating func renew(_ state: SendState?, now: Instant) -> Duration? {
+        guard let state, state.roundTrip >= Self.roundTripMin else {
+            bytes = .max
+            return nil
+        }
+        let perRoundTrip: Double = Double(max(state.congestionWindow, 1))
+        let queue: Int = max(Self.queueBytesMin, Int(perRoundTrip * (Self.queueTime / state.roundTrip)))
+        var room: Int = max(0, state.congestionWindow - state.inFlight) + queue - state.unsent
+        // A full peer window opens only with the next acknowledgements, up to a round trip later. Keep a part free if that is long.
+        if state.roundTrip >= Self.queueTime * 4 {
+            room = min(room, max(Self.queueBytesMin, state.peerWindow - state.peerWindow / 32) - state.unacknowledged)
+        }
+        // Transfers get as much as overtook them, so that many small messages cannot starve them.
+        room = max(room, overtaken)
+        guard room < Self.grants.lowerBound else {
+            bytes = min(room, Self.grants.upperBound)
+            overtaken = 0
+            grantedAt = now
+            return nil
+        }
+        grantedAt = min(grantedAt, now)
+        let halfQueue: Duration = state.roundTrip * min(Double(queue) / perRoundTrip / 2, 0.25)
+        // A stalled connection is polled less and less often.
+        return min(max(halfQueue, (now - grantedAt) / 16), .seconds(1))
+    }
+}
