@@ -1,8 +1,8 @@
 /* Memory for bytes on their way: chunks for output, and the area that one turn receives into.
  *
  * Chunks come from slabs of about 256 KiB that are mapped directly, because a large malloc'd buffer lies 16 bytes off a page
- * boundary, which makes the kernel's copies measurably slower. A few empty slabs are kept so that a steady load maps
- * nothing; the rest go back, so that a burst does not stay in the process for ever.
+ * boundary, which makes the kernel's copies measurably slower. A few empty slabs are kept so that a steady load rarely
+ * maps any. All but one go back after two seconds, so that a burst does not stay in the process.
  *
  * Invariants: a slab is on the pool's list exactly while it has a free chunk; slabs in use stand before empty ones.
  */
@@ -15,6 +15,7 @@
 #define SLAB_CHUNKS 16u
 #define SLAB_BYTES (SLAB_CHUNKS * CHUNK_SIZE)
 #define SLABS_EMPTY_KEPT 4u
+#define SLABS_KEPT_NS 2000000000ull
 
 struct slab {
     struct slab *previous, *next;
@@ -122,6 +123,14 @@ void chunk_give(struct chunk_pool *pool, struct chunk *chunk) {
         slab_unlink(pool, slab);
         slab_link_last(pool, slab);
     }
+}
+
+uint64_t chunk_pool_expire(struct chunk_pool *pool, uint64_t now) {
+    if (pool->trim_at == 0) pool->trim_at = now + SLABS_KEPT_NS;
+    while (pool->slabs_empty > 1 && pool->trim_at <= now) slab_destroy(pool, pool->last);
+    if (pool->slabs_empty > 1) return pool->trim_at;
+    pool->trim_at = 0;
+    return UINT64_MAX;
 }
 
 void chunk_pool_destroy(struct chunk_pool *pool) {

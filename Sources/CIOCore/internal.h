@@ -69,11 +69,14 @@ struct chunk_pool {
     struct slab *first, *last; /* slabs that have a free chunk: those in use first, empty ones last */
     uint32_t slabs, slabs_empty;
     uint64_t chunks; /* of all slabs */
+    uint64_t trim_at; /* when spare slabs go back; 0: there are none */
 };
 
 /* `count` chunks in a chain, empty; NULL when memory is out (or count is 0). */
 struct chunk *chunk_take(struct chunk_pool *pool, size_t count);
 void chunk_give(struct chunk_pool *pool, struct chunk *chunk);
+/* Unmaps spare slabs when their time is up. Returns when to call again. */
+uint64_t chunk_pool_expire(struct chunk_pool *pool, uint64_t now);
 void chunk_pool_destroy(struct chunk_pool *pool);
 
 /* The area into which one turn receives: bytes are handed out from the front and all come back at the next turn. */

@@ -172,6 +172,8 @@ int cio_loop_turn(cio_loop *loop, uint64_t deadline_ns, struct cio_event *events
     dirty_service(loop);
     uint64_t timed_deadline = timed_expire(loop);
     uint64_t pipes_deadline = pipes_expire(loop);
+    uint64_t chunks_deadline = chunk_pool_expire(&loop->chunks, loop->now);
+    if (chunks_deadline < deadline_ns) deadline_ns = chunks_deadline;
     if (timed_deadline < deadline_ns) deadline_ns = timed_deadline;
     if (pipes_deadline < deadline_ns) deadline_ns = pipes_deadline;
     if (loop->events_count > 0 || loop->lists[LIST_DIRTY].first != NONE) deadline_ns = 0;

@@ -13,6 +13,7 @@ struct AccessLogRecord: ~Copyable {
     var isWanted = false
     private var bytes = ByteBuffer()
     private var fields: [LoggedHeader] = []
+    private var hasServed: Bool = false
 
     /// Keeps a response's fields.
     mutating func noteResponse(_ head: borrowing Head, _ headBytes: Span<UInt8>) {
@@ -22,7 +23,15 @@ struct AccessLogRecord: ~Copyable {
         for field in head.fields { fields.append(LoggedHeader(name: field.name, value: field.value)) }
     }
 
-    mutating func reset() {
+    /// Forgets the response. Many connections serve one request and then idle, so memory is kept only from the second on.
+    mutating func finish() {
+        if hasServed { return reset() }
+        bytes = ByteBuffer()
+        fields = []
+        hasServed = true
+    }
+
+    private mutating func reset() {
         bytes.removeAll()
         fields.removeAll(keepingCapacity: true)
     }

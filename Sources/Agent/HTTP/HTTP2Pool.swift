@@ -27,7 +27,17 @@ final class HTTP2Pool {
 
     private static let sharedHeadBytesMax: Int = 4_096
 
-    private let context: HTTPContext
+    private let loop: Loop
+    private let timeout: Duration
+    private let idleTimeout: Duration
+    /// Most services never speak HTTP/2.
+    private lazy var context: HTTPContext = {
+        var times: HTTPSettings = HTTPSettings()
+        times.headTimeout = timeout
+        times.idleTimeout = idleTimeout
+        times.writeTimeout = .zero
+        return HTTPContext(loop, settings: times)
+    }()
     private let idleMax: Int
     private var limits: HTTP2Limits = HTTP2Limits()
     private let version: HTTPVersionChoice
@@ -40,11 +50,9 @@ final class HTTP2Pool {
     private var refusedAt: Instant?
 
     init(_ loop: Loop, _ settings: HTTPServiceSettings, moves: MoveWatch?, connect: @escaping Connect) {
-        var times: HTTPSettings = HTTPSettings()
-        times.headTimeout = settings.timeout
-        times.idleTimeout = settings.idleTimeout
-        times.writeTimeout = .zero
-        context = HTTPContext(loop, settings: times)
+        self.loop = loop
+        timeout = settings.timeout
+        idleTimeout = settings.idleTimeout
         limits.headerListBytesMax = settings.responseHeadLimits.bytesMax
         version = settings.version
         idleMax = settings.idleMax

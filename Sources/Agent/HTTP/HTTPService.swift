@@ -349,7 +349,7 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
         capture?.finish(summary, after: duration)
         service.watch?.screen?.requestEnded(on: self, after: duration, isReplay: channel is Replay)
         writeAccessLog(duration)
-        log.reset()
+        log.finish()
         if owner.isRetired { finishSoon() }
         owner.exchangeEnded()
     }

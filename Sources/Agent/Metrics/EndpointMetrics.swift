@@ -39,6 +39,8 @@ final class EndpointMetrics {
     static let latencyBounds = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10]
     /// Bytes: 256 · 4^k.
     static let sizeBounds: [Double] = [256, 1024, 4096, 16_384, 65_536, 262_144, 1_048_576, 4_194_304]
+    /// Shared by all listeners until their first request.
+    private static let noSizes: Histogram = Histogram(bounds: sizeBounds)
 
     /// The requests of one method that were answered with one status.
     struct Series {
@@ -50,9 +52,8 @@ final class EndpointMetrics {
     let endpoint: String
     private(set) var requestsInFlight = 0
     private(set) var series: [Series] = []
-    private(set) var requestSize = Histogram(bounds: EndpointMetrics.sizeBounds)
-    private(set) var responseSize = Histogram(bounds: EndpointMetrics.sizeBounds)
-    private var indices: [UInt32: Int] = [:]
+    private(set) var requestSize = EndpointMetrics.noSizes
+    private(set) var responseSize = EndpointMetrics.noSizes
 
     init(endpoint: String) {
         self.endpoint = endpoint
@@ -72,15 +73,14 @@ final class EndpointMetrics {
     }
 
     private func index(_ method: Method, _ status: Int) -> Int {
-        let key = UInt32(method.rawValue) << 16 | UInt32(UInt16(clamping: status))
-        if let index = indices[key] { return index }
+        // Few pairs occur, and the frequent ones come first.
+        for index in series.indices where series[index].status == status && series[index].method == method { return index }
         if series.count == Self.seriesMax {
             // The last place is shared by all that came too late.
             return Self.seriesMax - 1
         }
         let isLastPlace = series.count == Self.seriesMax - 1
         series.append(isLastPlace ? Series(method: .other, status: 0) : Series(method: method, status: status))
-        if !isLastPlace { indices[key] = series.count - 1 }
         return series.count - 1
     }
 }

@@ -20,7 +20,6 @@ internal import PikoWire
 final class ListenerSet {
     /// A listener of the configuration.
     private final class Entry {
-        var config: ListenerConfig
         let group: TunnelGroup
         let service: TunnelService
         let watch: ListenerWatch
@@ -34,13 +33,13 @@ final class ListenerSet {
         var predecessors: [Leaving] = []
 
         init(_ config: ListenerConfig, _ service: TunnelService, _ group: TunnelGroup) {
-            self.config = config
             self.service = service
             watch = ListenerWatch(config)
             watch.anyService = service
             self.group = group
         }
 
+        var endpoint: String { watch.endpoint }
         var tunnels: [TunnelListener] { group.tunnels }
         /// Whether requests can reach the service.
         var isConnected: Bool { group.isConnected }
@@ -161,7 +160,7 @@ final class ListenerSet {
 
     /// The endpoints whose service did not answer last. Nothing is known of a service before its first request, or its first health check.
     var unreachableServices: [String] {
-        unreachable.isEmpty ? [] : entries.map(\.config.endpointID).filter(unreachable.contains)
+        unreachable.isEmpty ? [] : entries.map(\.endpoint).filter(unreachable.contains)
     }
 
     /// Finds out whether services are there, for people who watch the start.
@@ -222,7 +221,6 @@ final class ListenerSet {
                 old[index].service.use(context.target(secure, host: config.address.host))
                 return old[index]
             case .keptWithOtherLog(let index):
-                old[index].config = config
                 old[index].service.use(context.target(secure, host: config.address.host))
                 old[index].service.change(AccessLogSettings(config.accessLog))
                 return old[index]
@@ -288,7 +286,7 @@ final class ListenerSet {
     }
 
     private func noteReachability(of entry: Entry) {
-        if entry.service.isUnreachable { unreachable.insert(entry.config.endpointID) } else { unreachable.remove(entry.config.endpointID) }
+        if entry.service.isUnreachable { unreachable.insert(entry.endpoint) } else { unreachable.remove(entry.endpoint) }
         changed()
     }
 
@@ -344,7 +342,7 @@ final class ListenerSet {
         successor.predecessors.append(one)
         one.timer = CallbackTimer(context.loop) { [unowned self, unowned one] in
             self.context.logger.warn(.main, "the changed listener is not connected yet; the old one goes") {
-                $0.field("endpoint-id", one.entry.config.endpointID)
+                $0.field("endpoint-id", one.entry.endpoint)
             }
             self.drain(one)
         }
@@ -369,12 +367,12 @@ final class ListenerSet {
         one.timer?.cancel()
         if config.drainTimeout > .zero {
             one.timer = CallbackTimer(context.loop) { [unowned self, unowned one] in
-                self.context.logger.warn(.main, "cutting what still runs") { $0.field("endpoint-id", one.entry.config.endpointID) }
+                self.context.logger.warn(.main, "cutting what still runs") { $0.field("endpoint-id", one.entry.endpoint) }
                 one.entry.abandon()
             }
             one.timer?.schedule(after: config.drainTimeout)
         }
-        context.logger.info(.main, "listener drains") { $0.field("endpoint-id", one.entry.config.endpointID) }
+        context.logger.info(.main, "listener drains") { $0.field("endpoint-id", one.entry.endpoint) }
         one.isDraining = true
         if draining.count > 2 * drainingCount + Self.drainingLeast { draining.removeAll { leaving[$0] == nil } }
         draining.append(one.number)
@@ -397,7 +395,7 @@ final class ListenerSet {
         entry.watch.note(event)
         if let url = entry.watch.publicURL, url != known {
             context.logger.info(.main, "public address") {
-                $0.field("endpoint-id", entry.config.endpointID)
+                $0.field("endpoint-id", entry.endpoint)
                 $0.field("url", url)
             }
         }
@@ -414,8 +412,8 @@ final class ListenerSet {
         entry.leaving = nil
         if one.isDraining { drainingCount -= 1 }
         one.timer?.cancel()
-        context.logger.info(.main, "listener ended") { $0.field("endpoint-id", entry.config.endpointID) }
-        registry.forget(entry.config.endpointID)
+        context.logger.info(.main, "listener ended") { $0.field("endpoint-id", entry.endpoint) }
+        registry.forget(entry.endpoint)
         tellIfFinished()
     }
 

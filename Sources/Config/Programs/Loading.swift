@@ -65,7 +65,7 @@ public struct LoadedConfiguration<Value: Configuration>: Sendable {
     public let value: Value
     /// Mistakes that the program starts with.
     public let tolerated: [ToleratedError]
-    /// Defaults and the file, without flags.
+    /// Defaults and the file, without flags. Also without lists, which no flag can fix.
     private let file: Value
     private let flags: Set<String>
 
@@ -82,6 +82,7 @@ public struct LoadedConfiguration<Value: Configuration>: Sendable {
         var file = Value()
         var findings = try file.apply(invocation, file: bytes, environment: environment)
         findings.yield(to: invocation.flags, Value.schema.settings)
+        for list in Value.schema.lists { list.removeAll(&file) }
         self.file = file
         flags = Set(invocation.flags.map(\.name))
         var flagged = Value()

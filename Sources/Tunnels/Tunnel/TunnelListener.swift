@@ -95,7 +95,6 @@ package final class TunnelListener {
         retiredSessionsMax = limits.retiredSessionsMax
         machine = ListenerMachine(limits: limits, seed: Random.number())
         timer = CallbackTimer(loop) { [unowned self] in self.send(.timerFired) }
-        silence = SilenceWatch(loop, progress: { [unowned self] in pool?.acknowledged }, gone: { [unowned self] in leaveSilentServer() })
         pool?.emptied = { [unowned self] in self.tellIfFinished() }
         pool?.used = { [unowned self] in self.current?.noteUse() }
     }
@@ -149,7 +148,13 @@ package final class TunnelListener {
     }
 
     /// The server of a session owes an answer.
-    func sessionFellSilent(_ session: TunnelSession) { if session === current { silence?.begin() } }
+    func sessionFellSilent(_ session: TunnelSession) {
+        guard session === current else { return }
+        if silence == nil {
+            silence = SilenceWatch(loop, progress: { [unowned self] in pool?.acknowledged }, gone: { [unowned self] in leaveSilentServer() })
+        }
+        silence?.begin()
+    }
 
     /// The current session's server seems to be gone. The session goes on until another one is there.
     private func leaveSilentServer() {

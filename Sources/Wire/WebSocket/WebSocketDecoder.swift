@@ -1,6 +1,6 @@
 // Reads the frames of a WebSocket (RFC 6455 section 5) that carries a byte stream: binary messages only, whose boundaries
 // mean nothing. Payload is unmasked where it lies and handed on in the pieces it comes in; only the payload of a control
-// frame, at most 125 bytes, is collected. Nothing is allocated.
+// frame, at most 125 bytes, is collected. Only the first such payload allocates.
 //
 // Driving it: `next` again and again until `needMore`. Pings want a pong with `controlPayload`; a shell keeps at most one
 // answer waiting (section 5.5.3 lets it answer only the latest), so that a flood of pings costs no memory. After `close` or an
@@ -58,7 +58,8 @@ public struct WebSocketDecoder {
     private var maskKey: UInt32 = 0
     /// The position in the mask, 0 ..< 4, of the next payload byte.
     private var maskOffset = 0
-    private var control: InlineArray<125, UInt8> = .init(repeating: 0)
+    private var control: [UInt8] = WebSocketDecoder.unusedControl
+    private static let unusedControl: [UInt8] = Array(repeating: 0, count: 125)
     private var controlStart = 0
     private var controlCount = 0
 
@@ -276,7 +277,9 @@ extension WebSocketDecoder {
         headerCount = try Self.read(&state, bytes, into: &header)
         maskKey = try state.integer(bytes)
         maskOffset = try state.integer(bytes)
-        controlCount = try Self.read(&state, bytes, into: &control)
+        var payload: InlineArray<125, UInt8> = .init(repeating: 0)
+        controlCount = try Self.read(&state, bytes, into: &payload)
+        for index in 0..<controlCount { control[index] = payload[index] }
         guard maskOffset < 4 else { throw StateReadError() }
         if case .control(_, let length) = self.state, controlCount > length { throw StateReadError() }
     }

@@ -9,7 +9,7 @@ import PikoMemory
 
 /// The budgets of one session.
 struct YamuxBudgets {
-    private let limits: YamuxLimits
+    private let limits: (budgetInterval: Duration, oddFramesMax: Int, pingsMax: Int, churnMax: Int, discardBytesMax: Int)
     private var intervalEnd = Instant(nanoseconds: 0)
     private var oddFrames = 0
     private var pings = 0
@@ -24,7 +24,9 @@ struct YamuxBudgets {
     private static let strayFramesPerStream = 8
     private static let strayFramesMax = 65_536
 
-    init(limits: YamuxLimits) { self.limits = limits }
+    init(limits: YamuxLimits) {
+        self.limits = (limits.budgetInterval, limits.oddFramesMax, limits.pingsMax, limits.churnMax, limits.discardBytesMax)
+    }
 
     /// A frame of no use came.
     mutating func drawOddFrame(now: Instant) throws(YamuxError) {

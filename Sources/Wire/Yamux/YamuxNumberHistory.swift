@@ -20,14 +20,16 @@ struct YamuxNumberHistory {
     /// Half of the latest number, rounded up (1 for the first stream of either side); 0 before the first.
     private var latest = 0
     /// Bit `ordinal % depth` for each ordinal in latest - depth + 1 ... latest: used.
-    private var bits: InlineArray<16, UInt64> = .init(repeating: 0)
+    private var bits: [UInt64] = YamuxNumberHistory.unused
+    /// Shared by all sessions until their peer opens a stream. A server's peers never do.
+    private static let unused: [UInt64] = Array(repeating: 0, count: depth / 64)
 
     /// Takes the number into the history if it is fresh.
     mutating func claim(_ number: UInt32) -> Answer {
         let ordinal = Int(number / 2 + number % 2)
         if ordinal > latest {
             if ordinal - latest >= YamuxNumberHistory.depth {
-                bits = .init(repeating: 0)
+                bits = Self.unused
             } else {
                 for skipped in latest + 1..<ordinal { clear(skipped) }
             }
@@ -56,5 +58,6 @@ extension YamuxNumberHistory {
         self.init()
         latest = try state.integer(bytes)
         for index in bits.indices { bits[index] = try state.number(bytes) }
+        if bits == Self.unused { bits = Self.unused }
     }
 }
