@@ -1,6 +1,8 @@
 """`piko forward` has a connection to the server ready for whoever comes next."""
 
+import ctypes
 import socket
+import struct
 import threading
 
 import pytest
@@ -88,3 +90,27 @@ def test_a_client_does_not_notice_that_it_was_dead(way, tunnel, node, real_forwa
     way.dying, way.last_words = 0, last_words
     assert echoes(forward, b"hello")
     assert way.sent[0].startswith(b"GET ")
+
+
+def lose_packets(connection):
+    """The socket acknowledges nothing from now on, as if a NAT had forgotten it."""
+    attach_filter = 26
+    drop_all = ctypes.create_string_buffer(struct.pack("HBBI", 0x06, 0, 0, 0))
+    connection.setsockopt(socket.SOL_SOCKET, attach_filter, struct.pack("HP", 1, ctypes.addressof(drop_all)))
+
+
+@pytest.mark.parametrize("early_data", [False, True])
+def test_a_silent_connection_is_replaced_unless_it_took_early_data(way, tunnel, node, real_forward, endpoint, early_data):
+    tunnel(node, agents.echo)
+    forward = real_forward(way.address, endpoint, "--connect.transport", "auto", *["--connect.early-data"] * early_data)
+    wait_until(lambda: way.clients, 10 * SLOW, "a connection that waits")
+    assert echoes(forward, b"first")
+    wait_until(lambda: len(way.clients) == 2, 10 * SLOW, "the next connection")
+    lose_packets(way.clients[way.sent.index(b"")])
+    if early_data:
+        with Connection(forward.address) as client:
+            client.send(b"lost")
+            assert "did not acknowledge early data" in forward.wait_log("connect failed")["err"]
+            assert client.ends()
+    assert echoes(forward, b"again")
+    assert b"lost" not in b"".join(way.sent)
