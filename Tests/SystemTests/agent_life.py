@@ -84,6 +84,9 @@ def agent_file(program, backend, transport, tmp_path):
     def make(upstream, text, *arguments, transport_flag=True, number=None, **options):
         path = tmp_path / f"agent{number if number is not None else len(made)}.yaml"
         path.write_text(text)
+        # With an access time in the future, the kernel does not update it. That would count as a write by the agent.
+        written = path.stat().st_mtime
+        os.utime(path, (written + 3600, written))
         line = ["agent", "start", "--config.path", path, "--io-backend", backend]
         if upstream is not None:
             line += ["--connect.url", f"http://{upstream[0]}:{upstream[1]}"]

@@ -355,6 +355,8 @@ def test_clock_that_is_not_set(new_node, program, backend, service, endpoint, tm
 
 def test_writes_nothing(node, agent_file, service, endpoint):  # noqa: F811
     """Flash wears out: with its log on a pipe an agent causes no write to any disk, over requests, reloads and reconnects."""
+    # The first agent after a build updates the access times of its program and libraries.
+    agent_file(node.upstream, listeners((f"{endpoint}-first", service().port))).wait_log("^connected$")
     agent = agent_file(node.upstream, listeners((endpoint, service().port)))
     agent.wait_log("^connected$")
     for _ in range(3):

@@ -201,12 +201,8 @@ def test_full_pipe_blocks_nobody(new_node, tunnel, host):
     from programs import Node
     import tempfile
     folder = tempfile.TemporaryDirectory()
-    ports = []
-    import socket
-    for _ in range(3):
-        with socket.socket() as probe:
-            probe.bind(("127.0.0.1", 0))
-            ports.append(probe.getsockname()[1])
+    from test_cluster_membership import free_port
+    ports = [free_port() for _ in range(3)]
     process = subprocess.Popen([BIN / "piko", "server", "--proxy.bind-addr", f"127.0.0.1:{ports[0]}", "--upstream.bind-addr", f"127.0.0.1:{ports[1]}",
                                 "--admin.bind-addr", f"127.0.0.1:{ports[2]}", "--cluster.gossip.bind-addr", "127.0.0.1:0", "--server.workers", "2", "--log.level", "debug",
                                 "--server.control-socket", f"{folder.name}/c.sock"], stderr=write_end, stdin=subprocess.DEVNULL)
