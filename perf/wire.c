@@ -3,8 +3,8 @@
 //     wire MICROSECONDS MEGABITS NAMESPACE_FILE NAMESPACE_FILE
 //
 // Creates the tun device wan0 in both namespaces and prints "ready". Each packet reaches the other device after the delay.
-// MEGABITS limits the rate per second in each direction. Like a router, the wire then drops packets that would queue for more than a round
-// trip. With 0, it has no limit and loses nothing.
+// MEGABITS limits the rate per second in each direction. Like a router, the wire then drops packets that would queue for more than
+// a round trip. With 0, it has no limit and loses nothing.
 #include <err.h>
 #include <errno.h>
 #include <fcntl.h>

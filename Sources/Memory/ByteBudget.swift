@@ -5,8 +5,15 @@ internal import Synchronization
 /// Bytes that are there for whoever comes first.
 public final class ByteBudget: Sendable {
     private let left: Atomic<Int>
+    private let total: Int
 
-    public init(bytes: Int) { left = Atomic(bytes) }
+    public init(bytes: Int) {
+        left = Atomic(bytes)
+        total = bytes
+    }
+
+    /// Whether less than half is left.
+    public var isLow: Bool { remaining < total / 2 }
 
     /// False, and nothing taken, if less is left.
     public func take(_ bytes: Int) -> Bool {

@@ -12,6 +12,7 @@ public struct SendState: Equatable, Sendable {
     public var inFlight: Int = 0
     public var congestionWindow: Int = 0
     public var peerWindow: Int = 0
+    public var isInSlowStart: Bool = false
     /// The shortest recent round trip.
     public var roundTrip: Duration = .zero
 
@@ -26,6 +27,7 @@ public struct SendState: Equatable, Sendable {
         inFlight = Int(raw.in_flight)
         congestionWindow = Int(raw.congestion_window)
         peerWindow = Int(raw.peer_window)
+        isInSlowStart = raw.is_in_slow_start
         roundTrip = .microseconds(raw.round_trip_us)
     }
 

@@ -13,7 +13,7 @@ extension Diagnosis {
         var hints: [String] = []
         if restart != "0" {
             hints.append(
-                "transfers start slowly after a pause (two round trips for 100 kB): sysctl -w net.ipv4.tcp_slow_start_after_idle=0")
+                "transfers start slowly after a pause (two extra round trips for 100 kB): sysctl -w net.ipv4.tcp_slow_start_after_idle=0")
         }
         if control != "bbr" {
             hints.append(

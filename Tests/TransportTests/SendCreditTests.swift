@@ -34,7 +34,7 @@ private let grants: [(SendState?, Int)] = [
     (state(window: 8_000_000, inFlight: 3_100_000), 0),
     (state(rtt: 20, window: 8_000_000, inFlight: 3_100_000), 262_144),
     // The kernel probes a closed window only while it has something to send.
-    (state(inFlight: 0, peer: 0), 32_768),
+    (state(inFlight: 0, peer: 0), 132_768),
     (state(window: 0, inFlight: 0), 32_768),
 ]
 
@@ -89,6 +89,20 @@ private final class Readers: MuxSessionDelegate {
         #expect(credit.renew(full, now: start) == nil)
         #expect(credit.take(.max) == 10_000)
         #expect(credit.renew(full, now: start) != nil)
+    }
+
+    @Test func slowStartFindsItsNextWindowReady() {
+        var (credit, starting) = (spent(), state())
+        starting.isInSlowStart = true
+        #expect(credit.renew(starting, now: start) == nil)
+        #expect(credit.take(.max) >= 2 * starting.inFlight)
+    }
+
+    @Test(arguments: [1, 17, 600]) func idleTimeIsNoStall(_ seconds: Int) {
+        var credit = spent()
+        let first = credit.renew(full, now: start)
+        #expect(credit.renew(state(), now: start) == nil)
+        #expect(credit.renew(full, now: start + .seconds(seconds)) == first)
     }
 
     @Test func stalledConnectionIsPolledRarely() throws {

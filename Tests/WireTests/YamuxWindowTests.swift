@@ -52,6 +52,14 @@ import Testing
         #expect(budget.remaining == 64 * Self.first)
     }
 
+    @Test(arguments: [(1, true), (64, false)]) func grownWindowIsScarceWhenTheBudgetIsLow(_ windows: Int, _ isScarce: Bool) throws {
+        let harness = Self.harness(ByteBudget(bytes: windows * Self.first), roundTrip: .milliseconds(80))
+        let id = try #require(harness.names[2])
+        let before = harness.session.holdsScarceWindow(id)
+        _ = Self.send(Self.first, within: .milliseconds(90), to: harness)
+        #expect([before, harness.session.holdsScarceWindow(id)] == [false, isScarce])
+    }
+
     @Test func doublesDuringSlowStart() {
         let harness = Self.harness(ByteBudget(bytes: 64 * Self.first), roundTrip: .milliseconds(80))
         var granted: Int = 0

@@ -311,6 +311,7 @@ int cio_socket_unacknowledged(int descriptor);
 /* The sending side of a TCP socket: sizes in bytes, and the shortest recent round trip. Returns 0 or -errno. */
 struct cio_send_state {
     int64_t unsent, unacknowledged, in_flight, congestion_window, peer_window, round_trip_us;
+    bool is_in_slow_start;
 };
 int cio_socket_send_state(int descriptor, struct cio_send_state *state);
 /* Credentials of the process at the other end of a Unix socket. */

@@ -23,7 +23,8 @@ struct SendCredit {
     private(set) var bytes: Int = 65_536
     /// Sent without credit since the last grant.
     private var overtaken: Int = 0
-    private var grantedAt: Instant = .never
+    /// The first refusal since the last grant.
+    private var refusedAt: Instant = .never
 
     /// Takes up to `count` bytes of credit.
     mutating func take(_ count: Int) -> Int {
@@ -43,21 +44,24 @@ struct SendCredit {
         let perRoundTrip: Double = Double(max(state.congestionWindow, 1))
         let queue: Int = max(Self.queueBytesMin, Int(perRoundTrip * (Self.queueTime / state.roundTrip)))
         var room: Int = max(0, state.congestionWindow - state.inFlight) + queue - state.unsent
+        // In slow start, each acknowledged byte releases two. They must be ready, or the window grows late.
+        if state.isInSlowStart { room += 2 * state.inFlight }
         // A full peer window opens only with the next acknowledgements, up to a round trip later. Keep a part free if that is long.
+        // A small window is probably still growing.
         if state.roundTrip >= Self.queueTime * 4 {
-            room = min(room, max(Self.queueBytesMin, state.peerWindow - state.peerWindow / 32) - state.unacknowledged)
+            room = min(room, max(Self.grants.upperBound, state.peerWindow - state.peerWindow / 32) - state.unacknowledged)
         }
         // Transfers get as much as overtook them, so that many small messages cannot starve them.
         room = max(room, overtaken)
         guard room < Self.grants.lowerBound else {
             bytes = min(room, Self.grants.upperBound)
             overtaken = 0
-            grantedAt = now
+            refusedAt = .never
             return nil
         }
-        grantedAt = min(grantedAt, now)
+        refusedAt = min(refusedAt, now)
         let halfQueue: Duration = state.roundTrip * min(Double(queue) / perRoundTrip / 2, 0.25)
         // A stalled connection is polled less and less often.
-        return min(max(halfQueue, (now - grantedAt) / 16), .seconds(1))
+        return min(max(halfQueue, (now - refusedAt) / 16), .seconds(1))
     }
 }

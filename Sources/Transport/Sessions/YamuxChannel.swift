@@ -72,6 +72,12 @@ public final class YamuxChannel: Channel {
         return room
     }
 
+    /// Whether the peer has granted more than the initial window.
+    public var hasGrownSendWindow: Bool { session.yamux.sendWindow(id) > YamuxLimits.initialWindowBytes }
+
+    /// See `YamuxSession.holdsScarceWindow`.
+    public var holdsScarceWindow: Bool { session.yamux.holdsScarceWindow(id) }
+
     public override func write(_ bytes: Span<UInt8>) {
         guard state == .open, bytes.count > 0 else { return }
         if let bridge { return bridge.write(bytes) }

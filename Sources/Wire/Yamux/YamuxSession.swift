@@ -179,6 +179,12 @@ public struct YamuxSession: ~Copyable {
         return Int(streams[slot].sendWindow)
     }
 
+    /// Whether the stream's receive window holds a part of `limits.growth` that other streams may soon need.
+    public func holdsScarceWindow(_ id: YamuxStreamID) -> Bool {
+        guard let slot = streams.slot(of: id), streams[slot].grown > 0, let budget = limits.growth else { return false }
+        return budget.isLow
+    }
+
     /// Writes what waits in `output`, then the header of a data frame; the shell sends exactly `length` bytes after it.
     /// The length must be at least 1 and within `sendWindow`.
     public mutating func writeDataHeader(_ id: YamuxStreamID, length: Int, into buffer: inout ByteBuffer) {

@@ -11,14 +11,20 @@ import PikoWire
 /// A stream of a tunnel that serves one request after another.
 private final class TunnelUpstream: HTTPUpstream {
     private weak var tunnel: Tunnel?
+    private let stream: YamuxChannel
 
     init(_ channel: YamuxChannel, of tunnel: Tunnel) {
         self.tunnel = tunnel
+        stream = channel
         super.init(channel, pool: tunnel.pool)
     }
 
     /// A request that waits for a stream may have this one.
-    override func becameIdle() { tunnel?.endpoint.serveWaiting() }
+    override func becameIdle() {
+        // Only a stream's end returns its grown window to the budget. Our agents have a small one; others have fixed windows.
+        if stream.holdsScarceWindow || stream.hasGrownSendWindow && tunnel?.origin.isOurs == true { giveUp() }
+        tunnel?.endpoint.serveWaiting()
+    }
 }
 
 /// Where a tunnel comes from, for those who watch the node.
