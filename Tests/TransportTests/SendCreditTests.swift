@@ -34,7 +34,7 @@ private let grants: [(SendState?, Int)] = [
     (state(window: 8_000_000, inFlight: 3_100_000), 0),
     (state(rtt: 20, window: 8_000_000, inFlight: 3_100_000), 262_144),
     // The kernel probes a closed window only while it has something to send.
-    (state(inFlight: 0, peer: 0), 132_768),
+    (state(inFlight: 0, peer: 0), 32_768),
     (state(window: 0, inFlight: 0), 32_768),
 ]
 
@@ -96,6 +96,13 @@ private final class Readers: MuxSessionDelegate {
         starting.isInSlowStart = true
         #expect(credit.renew(starting, now: start) == nil)
         #expect(credit.take(.max) >= 2 * starting.inFlight)
+    }
+
+    @Test(arguments: [full, state(inFlight: 64_000, peer: 64_000)]) func slowStartWithoutGrowthGetsNothingExtra(_ steady: SendState) {
+        var (credit, steady) = (spent(), steady)
+        steady.isInSlowStart = true
+        #expect(credit.renew(steady, now: start) == nil)
+        #expect(credit.renew(steady, now: start + .seconds(1)) != nil)
     }
 
     @Test(arguments: [1, 17, 600]) func idleTimeIsNoStall(_ seconds: Int) {

@@ -28,13 +28,21 @@ private final class AgentUser: MuxSessionDelegate {
     }
 }
 
+private final class ServerUser: MuxSessionDelegate {
+    var wasToldToOpen = false
+
+    override func sessionMayOpen(_ session: MuxSession) { wasToldToOpen = true }
+}
+
 /// A session of the server's side that moves from owner to owner.
 private final class MovingServer {
     let loop: Loop
     var session: MuxSession!
     let agent: MuxSession
     let agentUser = AgentUser()
-    let user = MuxSessionDelegate()
+    let user = ServerUser()
+    /// Of the next owner.
+    var limits = YamuxLimits()
     var moves = 0
     var bridgesEnded = 0
     var isMoving = false
@@ -57,7 +65,7 @@ private final class MovingServer {
                     BridgeEnd(loop, adopting: OwnedDescriptor(number)) { self.bridgesEnded += 1 }
                 }
                 session = try MuxSession(
-                    loop, over: try Stream(loop, adopting: descriptor), role: .server, state: state.span, bridges: ends,
+                    loop, over: try Stream(loop, adopting: descriptor), role: .server, limits: limits, state: state.span, bridges: ends,
                     delegate: user)
                 moves += 1
             } catch {
@@ -118,6 +126,16 @@ private final class Sender: ChannelDelegate {
 }
 
 @Suite struct SessionMoveTests {
+    @Test func sessionThatArrivesFullSaysWhenItHasRoom() throws {
+        let server = try MovingServer(.epoll)
+        let channel = try server.open(RecordingDelegate())
+        server.limits.streamsMax = 1
+        server.moveNow()
+        #expect(server.session.isFull)
+        channel.finish()
+        #expect(server.loop.turn { server.user.wasToldToOpen })
+    }
+
     /// Streams of all lengths that echo, while the session moves again and again.
     @Test(arguments: [BackendChoice.epoll, .auto], 1...3) func nothingIsLost(_ backend: BackendChoice, _ seed: Int) throws {
         var random = SeededGenerator(seed: UInt64(seed))

@@ -60,6 +60,23 @@ import Testing
         #expect([before, harness.session.holdsScarceWindow(id)] == [false, isScarce])
     }
 
+    @Test(arguments: [["reset"], ["peer resets"], ["finish", "peer finishes"], ["peer finishes", "finish"]])
+    func everyEndReturnsTheGrowthAtOnce(_ steps: [String]) throws {
+        let budget = ByteBudget(bytes: Self.first)
+        let harness = Self.harness(budget, roundTrip: .milliseconds(80))
+        let id = try #require(harness.names[2])
+        _ = Self.send(Self.first, within: .milliseconds(90), to: harness)
+        for step in steps {
+            #expect(budget.remaining == 0)
+            switch step {
+            case "reset": harness.session.reset(id)
+            case "finish": harness.session.finish(id)
+            default: harness.feed(yamuxFrame(1, step == "peer resets" ? yamuxRST : yamuxFIN, 2, 0))
+            }
+        }
+        withExtendedLifetime(harness) { #expect(budget.remaining == Self.first) }
+    }
+
     @Test func doublesDuringSlowStart() {
         let harness = Self.harness(ByteBudget(bytes: 64 * Self.first), roundTrip: .milliseconds(80))
         var granted: Int = 0

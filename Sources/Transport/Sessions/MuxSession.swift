@@ -486,6 +486,7 @@ extension MuxSession {
                 next += 1
             }
         }
+        wasFull = isFull
         begin()
         // What waited for the move, and not for its window, goes out now.
         for channel in channels { channel?.windowGrew() }

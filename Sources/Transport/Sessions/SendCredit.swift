@@ -25,6 +25,9 @@ struct SendCredit {
     private var overtaken: Int = 0
     /// The first refusal since the last grant.
     private var refusedAt: Instant = .never
+    /// The smaller of the two TCP windows when it last changed by a quarter, and until when that counts as recent.
+    private var window: Int = 0
+    private var changingUntil: Instant = Instant(nanoseconds: 0)
 
     /// Takes up to `count` bytes of credit.
     mutating func take(_ count: Int) -> Int {
@@ -45,11 +48,12 @@ struct SendCredit {
         let queue: Int = max(Self.queueBytesMin, Int(perRoundTrip * (Self.queueTime / state.roundTrip)))
         var room: Int = max(0, state.congestionWindow - state.inFlight) + queue - state.unsent
         // In slow start, each acknowledged byte releases two. They must be ready, or the window grows late.
-        if state.isInSlowStart { room += 2 * state.inFlight }
+        let isStarting: Bool = isWindowChanging(state, now: now) && state.isInSlowStart
+        if isStarting { room += 2 * state.inFlight }
         // A full peer window opens only with the next acknowledgements, up to a round trip later. Keep a part free if that is long.
-        // A small window is probably still growing.
         if state.roundTrip >= Self.queueTime * 4 {
-            room = min(room, max(Self.grants.upperBound, state.peerWindow - state.peerWindow / 32) - state.unacknowledged)
+            let least: Int = isStarting ? Self.grants.upperBound : Self.queueBytesMin
+            room = min(room, max(least, state.peerWindow - state.peerWindow / 32) - state.unacknowledged)
         }
         // Transfers get as much as overtook them, so that many small messages cannot starve them.
         room = max(room, overtaken)
@@ -63,5 +67,15 @@ struct SendCredit {
         let halfQueue: Duration = state.roundTrip * min(Double(queue) / perRoundTrip / 2, 0.25)
         // A stalled connection is polled less and less often.
         return min(max(halfQueue, (now - refusedAt) / 16), .seconds(1))
+    }
+
+    /// The kernel may report slow start for ever, for example when the peer's window is the limit.
+    private mutating func isWindowChanging(_ state: SendState, now: Instant) -> Bool {
+        let current: Int = min(state.congestionWindow, state.peerWindow)
+        if abs(current - window) * 4 > window {
+            window = current
+            changingUntil = now + state.roundTrip * 3
+        }
+        return now < changingUntil
     }
 }

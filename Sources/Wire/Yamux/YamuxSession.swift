@@ -215,6 +215,7 @@ public struct YamuxSession: ~Copyable {
         let wasEnded = streams[slot].state == .ended
         guard streams.apply(.finish, to: slot, now: clock) else { return }
         if wasEnded { budgets.expectStray(bytes: 0) }
+        settleGrowth()
         send(YamuxHeader(.windowUpdate, flags: .finish, stream: id.number, length: 0))
     }
 
@@ -303,7 +304,6 @@ public struct YamuxSession: ~Copyable {
             if let theirs, theirs > clock, roundTrip != nil { pingAt = theirs } else { sendPing() }
         }
         watch()
-        settleGrowth()
         return .quiet
     }
 
@@ -575,6 +575,7 @@ public struct YamuxSession: ~Copyable {
     private mutating func receiveReset(_ slot: UInt32, _ id: YamuxStreamID) throws(YamuxError) -> Event {
         if !isOurs(id.number) { try budgets.drawChurn(now: clock) }
         _ = streams.apply(.reset, to: slot, now: clock)
+        settleGrowth()
         return .reset(id)
     }
 
@@ -583,6 +584,7 @@ public struct YamuxSession: ~Copyable {
         let wasFinished = streams[slot].state == .finished
         guard streams.apply(.end, to: slot, now: clock) else { throw .endedTwice }
         if wasFinished { budgets.expectStray(bytes: 0) }
+        settleGrowth()
         return .ended(id)
     }
 
@@ -634,7 +636,6 @@ public struct YamuxSession: ~Copyable {
         streams[slot].measured = 0
         streams[slot].measuredSince = clock
         guard isFast, Int(window) * 2 <= YamuxLimits.grownWindowBytesMax else { return 0 }
-        settleGrowth()
         guard budget.take(Int(window)) else { return 0 }
         claimed += Int(window)
         streams.grow(slot, by: window)
@@ -659,6 +660,7 @@ public struct YamuxSession: ~Copyable {
         let number = streams[slot].number
         budgets.expectStray(bytes: streams[slot].state.mayReceive ? streams[slot].receiveWindow : 0)
         _ = streams.apply(.reset, to: slot, now: clock)
+        settleGrowth()
         send(YamuxHeader(.windowUpdate, flags: .reset, stream: number, length: 0))
     }
 
