@@ -58,6 +58,7 @@ extension YamuxNumberHistory {
         self.init()
         latest = try state.integer(bytes)
         for index in bits.indices { bits[index] = try state.number(bytes) }
+        // Frees the copy that reading made.
         if bits == Self.unused { bits = Self.unused }
     }
 }
