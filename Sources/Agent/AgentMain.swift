@@ -9,21 +9,16 @@ internal import PikoReactor
 @main
 enum AgentMain {
     static func main() {
-        if let answer = Completion.answer(Array(CommandLine.arguments.dropFirst()), in: Commands.agentProgram) {
+        if let answer = Completion.answer(Array(ProgramEnvironment.arguments.dropFirst()), in: Commands.agentProgram) {
             return write(answer, to: 1)
         }
         System.raiseDescriptorLimit()
         SignalSource.ignorePipeSignal()
         ProcessorTurns.hurry()
         Confinement.hideMemory()
-        // Swift reads the command line in /proc.
-        guard !CommandLine.arguments.isEmpty else {
-            write("piko-agent: it can't read its command line: is /proc mounted?\n", to: 2)
-            exit(1)
-        }
         let outcome: CommandLineOutcome
         do {
-            outcome = try CommandLineParser(Commands.agentProgram).parse(Array(CommandLine.arguments.dropFirst()))
+            outcome = try CommandLineParser(Commands.agentProgram).parse(Array(ProgramEnvironment.arguments.dropFirst()))
         } catch {
             write("\(error)\n", to: 2)
             exit(2)

@@ -1,8 +1,8 @@
 /* The system calls that a worker may make: a seccomp filter, written down as a table and put together as classic BPF.
  *
- * It is installed when the loop is made and everything that reads files has read them. What is not in the table ends the
- * process at once (SIGSYS): a worker that asks for it is not the program that we wrote. One exception, so that a library
- * that looks for a file it can do without goes on: opening a file fails with EACCES.
+ * It is installed when the loop is made and everything that reads files has read them. Calls that only an intruder would
+ * make end the process (SIGSYS). Any other call outside the table fails, as on a kernel that lacks it: each new C library
+ * tries new calls, and falls back when they fail.
  *
  * How the program is built: for each call "equal? then its own few instructions, which end in a return". Nothing after
  * depends on what they did to the accumulator, so no jump is longer than one entry. Calls that are allowed whatever their
@@ -45,6 +45,7 @@
 #if defined(FILTER_ARCHITECTURE) && !defined(FILTER_SANITIZED)
 
 #define PROGRAM_MAX 512
+#define FAIL(code) (SECCOMP_RET_ERRNO | (code))
 
 /* Newer than the oldest headers that we build with; the numbers are the same everywhere. */
 #ifndef __NR_epoll_pwait2
@@ -60,6 +61,8 @@
 #define TLS_TX 1
 #define TLS_RX 2
 #endif
+/* TCGETS2, which isatty uses from glibc 2.42 on. Its header conflicts with the C library's. */
+#define TERMINAL_MODES_2 0x802c542au
 #ifndef PR_SET_VMA
 #define PR_SET_VMA 0x53564d41
 #endif
@@ -105,14 +108,13 @@ static void emit_allow_if(struct program *program, uint32_t value) {
     emit_return(program, SECCOMP_RET_ALLOW);
 }
 
-/* Allows the call when its argument, without the bits of `ignored`, is one of the values. */
-static void call_with(struct program *program, uint32_t number, unsigned argument, uint32_t ignored,
+/* Allows the call when its argument is one of the values. `otherwise` is the action for any other value. */
+static void call_with(struct program *program, uint32_t number, unsigned argument, uint32_t otherwise,
                       const uint32_t *values, size_t count) {
     uint16_t begin = emit_begin(program, number);
     emit_load_argument(program, argument);
-    if (ignored != 0) emit(program, BPF_ALU | BPF_AND | BPF_K, ~ignored, 0, 0);
     for (size_t index = 0; index < count; index++) emit_allow_if(program, values[index]);
-    emit_return(program, SECCOMP_RET_KILL_PROCESS);
+    emit_return(program, otherwise);
     emit_end(program, begin);
 }
 
@@ -155,10 +157,10 @@ static void call_setsockopt(struct program *program) {
         for (size_t option = 0; option < levels[index].count; option++) {
             emit_allow_if(program, levels[index].options[option]);
         }
-        emit_return(program, SECCOMP_RET_KILL_PROCESS);
+        emit_return(program, FAIL(ENOPROTOOPT));
         emit_end(program, level);
     }
-    emit_return(program, SECCOMP_RET_KILL_PROCESS);
+    emit_return(program, FAIL(ENOPROTOOPT));
     emit_end(program, begin);
 }
 
@@ -195,13 +197,31 @@ static const uint32_t calls_free[] = {
 #endif
 };
 
+/* No library makes these on a worker's behalf. A dangerous call that is missing here still fails. */
+static const uint32_t calls_fatal[] = {
+    /* Running code, and reaching into other processes. */
+    __NR_execve, __NR_execveat, __NR_clone, __NR_clone3, __NR_ptrace, __NR_process_vm_readv, __NR_process_vm_writev,
+    __NR_pidfd_getfd, __NR_pidfd_send_signal, __NR_kill, __NR_tkill,
+    /* New ways to the network. */
+    __NR_socket, __NR_connect, __NR_bind, __NR_listen, __NR_io_uring_setup, __NR_io_uring_register,
+    /* Privileges and namespaces. */
+    __NR_setuid, __NR_setgid, __NR_setreuid, __NR_setregid, __NR_setresuid, __NR_setresgid, __NR_setgroups, __NR_capset,
+    __NR_fchmodat, __NR_fchownat, __NR_unshare, __NR_setns, __NR_mount, __NR_chroot, __NR_pivot_root,
+    /* The kernel itself. */
+    __NR_bpf, __NR_perf_event_open, __NR_userfaultfd, __NR_keyctl, __NR_add_key, __NR_init_module, __NR_finit_module,
+    __NR_kexec_load, __NR_open_by_handle_at,
+#if defined(__x86_64__)
+    __NR_fork, __NR_vfork, __NR_chmod, __NR_chown,
+#endif
+};
+
 static void program_build(struct program *program) {
     static const uint32_t unix_only[] = {AF_UNIX};
     static const uint32_t descriptor_commands[] = {F_GETFD,      F_SETFD,     F_GETFL,     F_SETFL,
                                                    F_DUPFD_CLOEXEC, F_SETPIPE_SZ, F_GETPIPE_SZ, F_ADD_SEALS, F_GET_SEALS};
     /* O_NONBLOCK in one call; how much waits in a socket, and how much a peer has not acknowledged; whether stderr is a
      * terminal. */
-    static const uint32_t device_commands[] = {FIONBIO, FIONREAD, SIOCOUTQ, TCGETS};
+    static const uint32_t device_commands[] = {FIONBIO, FIONREAD, SIOCOUTQ, TCGETS, TERMINAL_MODES_2};
     static const uint32_t empty_path[] = {AT_EMPTY_PATH};
     /* Names for mappings, which newer C libraries give. */
     static const uint32_t process_options[] = {PR_SET_VMA};
@@ -221,21 +241,24 @@ static void program_build(struct program *program) {
     /* No memory ever becomes code. */
     call_without(program, __NR_mmap, 2, PROT_EXEC);
     call_without(program, __NR_mprotect, 2, PROT_EXEC);
-    call_with(program, __NR_fcntl, 1, 0, descriptor_commands, sizeof descriptor_commands / sizeof descriptor_commands[0]);
+    call_with(program, __NR_fcntl, 1, FAIL(EINVAL), descriptor_commands, sizeof descriptor_commands / sizeof descriptor_commands[0]);
     call_setsockopt(program);
-    call_with(program, __NR_socketpair, 0, 0, unix_only, 1);
-    call_with(program, __NR_ioctl, 1, 0, device_commands, sizeof device_commands / sizeof device_commands[0]);
+    call_with(program, __NR_socketpair, 0, SECCOMP_RET_KILL_PROCESS, unix_only, 1);
+    call_with(program, __NR_ioctl, 1, FAIL(ENOTTY), device_commands, sizeof device_commands / sizeof device_commands[0]);
     /* Some C libraries ask for the facts of a descriptor in this way. */
-    call_with(program, __NR_newfstatat, 3, 0, empty_path, 1);
-    call_with(program, __NR_prctl, 0, 0, process_options, 1);
+    call_with(program, __NR_newfstatat, 3, FAIL(EACCES), empty_path, 1);
+    call_with(program, __NR_prctl, 0, FAIL(EINVAL), process_options, 1);
     /* abort, and a signal handler that ends the process by the signal that it had. */
-    call_with(program, __NR_tgkill, 0, 0, itself, 1);
+    call_with(program, __NR_tgkill, 0, SECCOMP_RET_KILL_PROCESS, itself, 1);
     call_prlimit(program);
-    call_answered(program, __NR_openat, SECCOMP_RET_ERRNO | EACCES);
+    call_answered(program, __NR_openat, FAIL(EACCES));
 #if defined(__x86_64__)
-    call_answered(program, __NR_open, SECCOMP_RET_ERRNO | EACCES);
+    call_answered(program, __NR_open, FAIL(EACCES));
 #endif
-    emit_return(program, SECCOMP_RET_KILL_PROCESS);
+    for (size_t index = 0; index < sizeof calls_fatal / sizeof calls_fatal[0]; index++) {
+        call_answered(program, calls_fatal[index], SECCOMP_RET_KILL_PROCESS);
+    }
+    emit_return(program, FAIL(ENOSYS));
 }
 
 int cio_filter_install(bool every_thread) {

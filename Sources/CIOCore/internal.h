@@ -34,6 +34,9 @@
 /* The most events that servicing one slot makes; a turn stops when less room is left. */
 #define EVENTS_PER_SLOT 8u
 #define IOVECS_PER_SEND 64
+/* Each buffer costs the kernel one receive, so transfers want large ones. A small message touches only the first page. */
+#define BUFFERS_DEFAULT 64u
+#define BUFFER_BYTES_DEFAULT 32768u
 /* Enough for most heads of HTTP. */
 #define HEAD_BYTES 4096u
 #define MARK_HIGH_DEFAULT 262144u

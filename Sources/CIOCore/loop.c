@@ -37,8 +37,8 @@ static int loop_allocate(cio_loop *loop, const struct cio_loop_options *options)
                        MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
     if (slots == MAP_FAILED) return -errno;
     loop->slots = slots;
-    size_t buffers = options->receive_buffers == 0 ? 128 : options->receive_buffers;
-    size_t buffer_bytes = options->receive_buffer_bytes == 0 ? 8192 : options->receive_buffer_bytes;
+    size_t buffers = options->receive_buffers == 0 ? BUFFERS_DEFAULT : options->receive_buffers;
+    size_t buffer_bytes = options->receive_buffer_bytes == 0 ? BUFFER_BYTES_DEFAULT : options->receive_buffer_bytes;
     loop->receive_buffer_bytes = buffer_bytes;
     size_t area = buffers * buffer_bytes;
     int result = receive_area_create(&loop->area, area < AREA_BYTES_MIN ? AREA_BYTES_MIN : area);

@@ -14,22 +14,6 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-#ifndef IORING_SETUP_R_DISABLED
-#define IORING_SETUP_R_DISABLED (1u << 6)
-#endif
-#ifndef IORING_SETUP_SUBMIT_ALL
-#define IORING_SETUP_SUBMIT_ALL (1u << 7)
-#endif
-#ifndef IORING_SETUP_COOP_TASKRUN
-#define IORING_SETUP_COOP_TASKRUN (1u << 8)
-#endif
-#ifndef IORING_SETUP_SINGLE_ISSUER
-#define IORING_SETUP_SINGLE_ISSUER (1u << 12)
-#endif
-#ifndef IORING_SETUP_DEFER_TASKRUN
-#define IORING_SETUP_DEFER_TASKRUN (1u << 13)
-#endif
-
 /* Completions for each submission entry: multishot requests complete many times. */
 #define COMPLETIONS_PER_ENTRY 4u
 #define FEATURES_NEEDED (IORING_FEAT_SINGLE_MMAP | IORING_FEAT_NODROP | IORING_FEAT_SUBMIT_STABLE | IORING_FEAT_EXT_ARG)
@@ -53,7 +37,6 @@ static int ring_try_setup(struct ring *ring, uint32_t entries, struct io_uring_p
     }
     if (result < 0) return result;
     ring->descriptor = result;
-    ring->features = parameters->features;
     ring->setup_flags = parameters->flags;
     return (parameters->features & FEATURES_NEEDED) == FEATURES_NEEDED ? 0 : -EOPNOTSUPP;
 }
@@ -178,7 +161,7 @@ void ring_advance(struct ring *ring) { store_release(ring->completion_head, *rin
 int buffer_ring_create(struct ring *ring, struct buffer_ring *buffers, uint32_t count, uint32_t bytes) {
     *buffers = (struct buffer_ring){.count = count, .bytes = bytes};
     buffers->base_bytes = (size_t)count * bytes;
-    buffers->entries_bytes = count * sizeof(struct io_uring_buf);
+    buffers->entries_bytes = count * sizeof(struct ring_buffer_entry);
     void *base = mmap(NULL, buffers->base_bytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
     if (base == MAP_FAILED) return -errno;
     buffers->base = base;
@@ -186,14 +169,9 @@ int buffer_ring_create(struct ring *ring, struct buffer_ring *buffers, uint32_t 
     int result = entries == MAP_FAILED ? -errno : 0;
     if (result == 0) {
         buffers->entries = entries;
-        buffers->order = calloc(count, sizeof *buffers->order);
-        buffers->position = calloc(count, sizeof *buffers->position);
-        if (buffers->order == NULL || buffers->position == NULL) result = -ENOMEM;
-    }
-    if (result == 0) {
-        struct io_uring_buf_reg registration = {
+        struct ring_buffer_registration registration = {
             .ring_addr = (uint64_t)(uintptr_t)entries, .ring_entries = count, .bgid = 0};
-        if (syscall(SYS_io_uring_register, ring->descriptor, IORING_REGISTER_PBUF_RING, &registration, 1) != 0) {
+        if (syscall(SYS_io_uring_register, ring->descriptor, RING_REGISTER_BUFFERS, &registration, 1) != 0) {
             result = -errno;
         }
     }
@@ -209,8 +187,6 @@ int buffer_ring_create(struct ring *ring, struct buffer_ring *buffers, uint32_t 
 void buffer_ring_destroy(struct buffer_ring *buffers) {
     if (buffers->base != NULL) munmap(buffers->base, buffers->base_bytes);
     if (buffers->entries != NULL) munmap(buffers->entries, buffers->entries_bytes);
-    free(buffers->order);
-    free(buffers->position);
     *buffers = (struct buffer_ring){0};
 }
 
@@ -220,20 +196,14 @@ void buffer_ring_release(struct buffer_ring *buffers, uint16_t buffer) {
 
 void buffer_ring_offer(struct buffer_ring *buffers, uint16_t buffer) {
     uint16_t place = (uint16_t)(buffers->tail & (buffers->count - 1));
-    struct io_uring_buf *entry = &buffers->entries[place];
+    struct ring_buffer_entry *entry = &buffers->entries[place];
     /* The last field of entry 0 is the ring's tail, so entries are filled field by field. */
     entry->addr = (uint64_t)(uintptr_t)buffer_ring_data(buffers, buffer);
     entry->len = buffers->bytes;
     entry->bid = buffer;
-    buffers->order[place] = buffer;
-    buffers->position[buffer] = place;
     buffers->tail++;
 }
 
 void buffer_ring_publish(struct buffer_ring *buffers) {
     __atomic_store_n(&buffers->entries[0].resv, buffers->tail, __ATOMIC_RELEASE);
-}
-
-uint16_t buffer_ring_after(const struct buffer_ring *buffers, uint16_t buffer) {
-    return buffers->order[(buffers->position[buffer] + 1u) & (buffers->count - 1)];
 }

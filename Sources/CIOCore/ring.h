@@ -2,19 +2,15 @@
 #ifndef CIO_RING_H
 #define CIO_RING_H
 
-#include <linux/io_uring.h>
+#include "ring_abi.h"
+
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/types.h>
 
-/* Newer than the oldest kernel headers that we build with. */
-#define RING_RECEIVE_BUNDLE (1u << 4)      /* IORING_RECVSEND_BUNDLE */
-#define RING_FEATURE_BUNDLE (1u << 14)     /* IORING_FEAT_RECVSEND_BUNDLE */
-
 struct ring {
     int descriptor;
-    uint32_t features;
     uint32_t setup_flags;
     void *queues;
     size_t queues_bytes;
@@ -49,12 +45,10 @@ void ring_advance(struct ring *ring);
 struct buffer_ring {
     uint8_t *base;
     size_t base_bytes;
-    struct io_uring_buf *entries; /* shared with the kernel */
+    struct ring_buffer_entry *entries; /* shared with the kernel */
     size_t entries_bytes;
     uint32_t count, bytes;
-    uint16_t tail;      /* not yet published part included */
-    uint16_t *order;    /* the buffer at each position of the ring */
-    uint16_t *position; /* the position of each buffer */
+    uint16_t tail; /* not yet published part included */
 };
 
 int buffer_ring_create(struct ring *ring, struct buffer_ring *buffers, uint32_t count, uint32_t bytes);
@@ -64,8 +58,6 @@ void buffer_ring_release(struct buffer_ring *buffers, uint16_t buffer);
 /* Offers a buffer again; buffer_ring_publish makes the kernel see it. */
 void buffer_ring_offer(struct buffer_ring *buffers, uint16_t buffer);
 void buffer_ring_publish(struct buffer_ring *buffers);
-/* The buffer that the kernel takes after this one. */
-uint16_t buffer_ring_after(const struct buffer_ring *buffers, uint16_t buffer);
 static inline uint8_t *buffer_ring_data(const struct buffer_ring *buffers, uint16_t buffer) {
     return buffers->base + (size_t)buffer * buffers->bytes;
 }

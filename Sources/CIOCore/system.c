@@ -166,3 +166,14 @@ int cio_random(void *bytes, size_t length) {
 }
 
 const char *cio_started_path(void) { return (const char *)getauxval(AT_EXECFN); }
+
+static char **arguments;
+static size_t argument_count;
+
+/* glibc passes main's arguments to constructors. */
+__attribute__((constructor)) static void arguments_keep(int count, char **words) {
+    argument_count = (size_t)count;
+    arguments = words;
+}
+
+const char *cio_argument(size_t index) { return index < argument_count ? arguments[index] : NULL; }

@@ -12,8 +12,9 @@
  *    one request in flight, so `in_flight` is their number. It is lowered only after the completion has been handled.
  *  - user_data is generation, slot and operation. Since a slot is not freed while a request is in flight, a completion
  *    always finds its slot; should it not, it is counted and its buffers go back.
- *  - Buffers go back to the kernel in the order in which they came, at the next turn. So the ring stays in memory order,
- *    and a bundle of buffers is one piece of memory, or two where the ring wraps around.
+ *  - A completion has at most one buffer, and only the bytes that it reports are read (decision 004).
+ *  - Buffers go back to the kernel at the next turn, in the order in which they came. So consecutive buffers are
+ *    usually neighbours in memory.
  */
 #include "uring.h"
 
@@ -241,49 +242,28 @@ static void uring_service(cio_loop *loop, struct slot *slot) {
 
 /* ---- Completions ---------------------------------------------------------------------------------------------------- */
 
-/* The number of buffers of a completion, and the pieces of memory they make up. */
-static uint32_t buffers_of(const struct buffer_ring *buffers, const struct io_uring_cqe *completion, uint32_t *pieces) {
-    *pieces = 0;
-    if (!(completion->flags & IORING_CQE_F_BUFFER)) return 0;
-    uint32_t length = completion->res > 0 ? (uint32_t)completion->res : 0;
-    uint32_t count = length <= buffers->bytes ? 1 : (length + buffers->bytes - 1) / buffers->bytes;
-    uint16_t buffer = (uint16_t)(completion->flags >> IORING_CQE_BUFFER_SHIFT);
-    *pieces = 1;
-    for (uint32_t index = 1; index < count; index++) {
-        uint16_t next = buffer_ring_after(buffers, buffer);
-        if (next != buffer + 1) (*pieces)++;
-        buffer = next;
-    }
-    return count;
+/* Joins the last two events if both are data of one stream, and the second starts exactly where the first ends. */
+static void events_join(cio_loop *loop) {
+    if (loop->events_count < 2) return;
+    struct cio_event *last = &loop->events[loop->events_count - 1], *before = last - 1;
+    if (before->kind != CIO_EVENT_DATA || before->handle != last->handle) return;
+    if (before->data + before->length != last->data) return;
+    before->length += last->length;
+    loop->events_count--;
 }
 
-/* Notes the buffers as given out and, when the slot wants them, makes one event for each piece of memory. */
+/* Notes the completion's buffer as given out, and passes its bytes to the slot, if there is one. */
 static void receive_deliver(cio_loop *loop, struct slot *slot, const struct io_uring_cqe *completion) {
+    if (!(completion->flags & IORING_CQE_F_BUFFER)) return;
     struct uring_state *state = loop->uring;
-    uint32_t pieces;
-    uint32_t count = buffers_of(&state->buffers, completion, &pieces);
-    uint32_t left = completion->res > 0 ? (uint32_t)completion->res : 0;
+    uint32_t length = completion->res > 0 ? (uint32_t)completion->res : 0;
     uint16_t buffer = (uint16_t)(completion->flags >> IORING_CQE_BUFFER_SHIFT);
-    uint8_t *start = NULL;
-    size_t length = 0;
-    for (uint32_t index = 0; index < count; index++) {
-        uint8_t *data = buffer_ring_data(&state->buffers, buffer);
-        uint32_t part = left < state->buffers.bytes ? left : state->buffers.bytes;
-        UNPOISON(data, part);
-        if (start != NULL && start + length != data) {
-            if (slot != NULL) stream_received(loop, slot, start, length);
-            start = NULL;
-        }
-        if (start == NULL) {
-            start = data;
-            length = 0;
-        }
-        length += part;
-        left -= part;
-        state->given[state->given_count++] = buffer;
-        buffer = buffer_ring_after(&state->buffers, buffer);
-    }
-    if (length > 0 && slot != NULL) stream_received(loop, slot, start, length);
+    /* After such a kernel fault, any buffer could hold the bytes of another connection. */
+    if (buffer >= state->buffers.count || length > state->buffers.bytes || state->given_count == state->buffers.count) abort();
+    state->given[state->given_count++] = buffer;
+    uint8_t *data = buffer_ring_data(&state->buffers, buffer);
+    UNPOISON(data, length);
+    if (length > 0 && slot != NULL && stream_received(loop, slot, data, length)) events_join(loop);
 }
 
 static void receive_completed(cio_loop *loop, struct slot *slot, const struct io_uring_cqe *completion) {
@@ -409,12 +389,6 @@ static void completions_harvest(cio_loop *loop) {
     while (loop_has_room(loop) && (completion = ring_completion(&state->ring)) != NULL) {
         uint64_t key = completion->user_data;
         enum operation operation = (enum operation)(key & 0xff);
-        uint32_t pieces;
-        (void)buffers_of(&state->buffers, completion, &pieces);
-        if (pieces + EVENTS_PER_SLOT > loop->events_max - loop->events_count) {
-            if (loop->events_count == 0) abort(); /* the buffers are in memory order: see above */
-            return;
-        }
         if (operation == OPERATION_WAKE) {
             wake_completed(loop, completion);
         } else if (operation != OPERATION_CANCEL) {

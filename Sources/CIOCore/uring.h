@@ -30,7 +30,6 @@ struct uring_state {
     uint32_t given_count;
     uint32_t released; /* buffers that gave their memory back since `released_since` */
     uint64_t released_since;
-    bool bundles;
     uint32_t receive_limit; /* bytes after which a multishot receive ends by itself; 0: the kernel has no such limit */
     bool wake_armed;
     /* What submissions point to until the kernel has taken them. */

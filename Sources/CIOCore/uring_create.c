@@ -13,10 +13,6 @@
 #include <unistd.h>
 
 #define ENTRIES_DEFAULT 1024u
-#define BUFFERS_DEFAULT 128u
-/* Small, so that a small message wastes little; a bundle makes long pieces of them all the same. One MiB in all stays
- * within the processor's cache, which matters more than fewer turns. */
-#define BUFFER_BYTES_DEFAULT 8192u
 #define BUFFERS_LIMIT 32768u
 /* What a stream brings at once before it is looked at: the rest may be spliced. Room for a body of 64 KiB and its head. */
 #define RECEIVE_LIMIT 73728u
@@ -26,10 +22,9 @@ void uring_receive(const struct uring_state *state, struct io_uring_sqe *submiss
     submission->opcode = IORING_OP_RECV;
     submission->fd = descriptor;
     submission->flags = IOSQE_BUFFER_SELECT;
-    submission->ioprio = (uint16_t)((multishot ? IORING_RECV_MULTISHOT : 0u) | (state->bundles ? RING_RECEIVE_BUNDLE : 0u));
+    submission->ioprio = multishot ? IORING_RECV_MULTISHOT : 0;
     submission->buf_group = 0;
     if (multishot) submission->splice_fd_in = (int32_t)state->receive_limit; /* optlen: the same place, a newer name */
-    else submission->len = state->receive_limit;
 }
 
 static void probe_submit(struct uring_state *state, int descriptor) {
@@ -127,16 +122,12 @@ static int uring_make(struct uring_state *state, const struct cio_loop_options *
     result = ring_enable(&state->ring);
     if (result == 0) result = probe_restriction(state);
     if (result < 0) return result;
-    /* Bundles came with Linux 6.10, but 6.13.11, 6.14 and early 6.15 leave gaps between their buffers, so that bytes of other
-     * connections would be taken for received ones. No short probe finds that out for certain. Every kernel that knows bounded
-     * receives (6.17) has the fixes, so the first probe asks for both, and the second for neither. */
-    state->bundles = (state->ring.features & RING_FEATURE_BUNDLE) != 0;
+    /* Kernels before 6.17 refuse a limit. It only decides when a receive ends, never where its bytes are. */
     uint32_t half = count * bytes / 2; /* the kernel ends a receive at once whose limit is more than all buffers hold */
     state->receive_limit = half < RECEIVE_LIMIT ? half : RECEIVE_LIMIT;
     result = probe_receive(state, what);
     if (result != -EINVAL) return result;
     state->receive_limit = 0;
-    state->bundles = false;
     return probe_receive(state, what);
 }
 
@@ -155,7 +146,7 @@ int uring_create(cio_loop *loop, const struct cio_loop_options *options, char *r
         return result;
     }
     bool deferred = (state->ring.setup_flags & IORING_SETUP_DEFER_TASKRUN) != 0;
-    snprintf(reason, reason_size, "multishot receive%s%s, %u buffers of %u bytes", state->bundles ? " in bundles" : "",
+    snprintf(reason, reason_size, "multishot receive%s, %u buffers of %u bytes",
              deferred ? ", deferred completion" : "", state->buffers.count, state->buffers.bytes);
     POISON(state->buffers.base, state->buffers.base_bytes);
     loop->uring = state;

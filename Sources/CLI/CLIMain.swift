@@ -10,7 +10,7 @@ internal import PikoTelemetry
 @main
 enum CLIMain {
     static func main() {
-        exit(run(Array(CommandLine.arguments.dropFirst())))
+        exit(run(Array(ProgramEnvironment.arguments.dropFirst())))
     }
 
     /// Does what the words say and returns the exit status. Does not return when another program takes over.

@@ -28,7 +28,7 @@ enum DemoServiceMain {
     static func main() {
         let service: DemoService
         do throws(DemoOptions.Failure) {
-            switch try DemoOptions.parse(Array(CommandLine.arguments.dropFirst())) {
+            switch try DemoOptions.parse(Array(ProgramEnvironment.arguments.dropFirst())) {
             case .help:
                 write(usage, to: 1)
                 return

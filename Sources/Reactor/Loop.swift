@@ -26,8 +26,8 @@ public struct LoopLimits: Sendable {
     /// Submission entries of the ring, a power of two.
     public var ringEntries = 1_024
     /// Receive buffers, a power of two, and the bytes of each. More than the processor's cache holds is slower.
-    public var receiveBuffers = 128
-    public var receiveBufferBytes = 8_192
+    public var receiveBuffers = 64
+    public var receiveBufferBytes = 32_768
     /// Most pipes that pumps splice through at a time, at most 1,024. A pump without one copies.
     public var pipesMax = 64
     /// Most bytes that wait for sending over all streams; 0: no limit. A write beyond it fails its stream.

@@ -9,8 +9,17 @@ public struct ProcessFigures: Equatable, Sendable {
     /// Bytes of memory.
     public var residentBytes: UInt64 = 0
     public var virtualBytes: UInt64 = 0
+    /// When it started, in seconds since the machine did.
+    private var startSeconds: Int64 = 0
 
     public init() {}
+
+    /// How long it has run.
+    public var ageSeconds: Int64 {
+        var now = timespec()
+        _ = unsafe clock_gettime(CLOCK_BOOTTIME, &now)
+        return max(0, Int64(now.tv_sec) - startSeconds)
+    }
 
     /// Of the process with that number; nil: there is none, or no /proc.
     public static func read(_ pid: Int32) -> ProcessFigures? {
@@ -22,10 +31,11 @@ public struct ProcessFigures: Equatable, Sendable {
     init?(parsing text: [UInt8]) {
         guard let end = text.lastIndex(of: UInt8(ascii: ")")) else { return nil }
         let fields = text[(end + 1)...].split(separator: UInt8(ascii: " ")).map { UInt64(String(decoding: $0, as: UTF8.self)) }
-        // Behind the name comes field 3. utime and stime are 14 and 15, vsize and rss 23 and 24.
+        // Behind the name comes field 3. utime and stime are 14 and 15, starttime 22, vsize and rss 23 and 24.
         guard fields.count > 21, let user = fields[11], let system = fields[12], let virtual = fields[20], let pages = fields[21] else { return nil }
         let ticks = UInt64(max(sysconf(Int32(_SC_CLK_TCK)), 1))
         processorNanoseconds = (user &+ system) &* (1_000_000_000 / ticks)
+        startSeconds = Int64(clamping: (fields[19] ?? 0) / ticks)
         virtualBytes = virtual
         residentBytes = pages &* System.pageBytes
     }

@@ -5,6 +5,14 @@ internal import Glibc
 
 /// The surroundings of this process.
 public enum ProgramEnvironment {
+    /// The command line. Swift's own copy is empty if a preloaded library has called `setenv`, because the runtime looks for the
+    /// arguments in front of `environ`.
+    public static var arguments: [String] {
+        var words: [String] = []
+        while let word = unsafe cio_argument(words.count) { words.append(unsafe String(cString: word)) }
+        return words
+    }
+
     /// The environment as `NAME=value` strings, for a child.
     public static var strings: [String] {
         var strings: [String] = []

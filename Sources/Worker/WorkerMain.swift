@@ -20,7 +20,7 @@ enum WorkerMain {
     static let controlDescriptor: Int32 = 3
 
     static func main() {
-        guard let options = WorkerOptions(Array(CommandLine.arguments.dropFirst())) else {
+        guard let options = WorkerOptions(Array(ProgramEnvironment.arguments.dropFirst())) else {
             var line = ByteBuffer()
             line.append("piko-worker is started by piko-supervisor; see piko server --help\n")
             InheritedOutput.write(descriptor: 2, bytes: line.span)

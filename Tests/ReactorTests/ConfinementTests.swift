@@ -12,13 +12,16 @@ enum Attempt: String, CaseIterable, Codable, Sendable {
     case serveSockets, passDescriptors, memoryFile, timers, growMemory, readLimits, setOptions, openFile, abort
     // What it never does.
     case openSocket, inetSocketPair, startThread, startProgram, executableMemory, makeExecutable, signalOther, changeMode,
-        setUser, setLimits, anotherRing, listDirectory, bindSocket, otherOption, parentNumber
+        setUser, setLimits, anotherRing, bindSocket
+    // What a newer library may try. It fails, and the process goes on.
+    case listDirectory, otherOption, otherDeviceCommand, otherDescriptorCommand, lookAtPath, removeFile
 
     /// How the process ends.
     var ends: ExitTest.Condition {
         switch self {
         case .serveSockets, .passDescriptors, .memoryFile, .timers, .growMemory, .readLimits, .setOptions, .openFile:
             .exitCode(42)
+        case .listDirectory, .otherOption, .otherDeviceCommand, .otherDescriptorCommand, .lookAtPath, .removeFile: .exitCode(42)
         case .abort: .signal(SIGABRT)
         default: .signal(SIGSYS)
         }
@@ -98,20 +101,29 @@ enum Attempt: String, CaseIterable, Codable, Sendable {
         case .anotherRing:
             _ = try Loop(backend: .ioUring)
             return 1
-        case .listDirectory:
-            var path = [CChar](repeating: 0, count: 200)
-            return getcwd(&path, 200) == nil ? 1 : 2
         case .bindSocket:
             var pair = try Sockets.pair(.stream)
             let one = pair.takeFirst()
             var address = sockaddr()
             return bind(one.raw, &address, 2)
-        case .otherOption:
-            var pair = try Sockets.pair(.stream)
-            let one = pair.takeFirst()
-            var value: Int32 = 1
-            return setsockopt(one.raw, SOL_SOCKET, SO_REUSEPORT, &value, 4)
-        case .parentNumber: return getppid()
+        default: return try failsWithAnError() ? 42 : 1
+        }
+    }
+
+    private func failsWithAnError() throws -> Bool {
+        var pair = try Sockets.pair(.stream)
+        let one = pair.takeFirst()
+        var value: Int32 = 1
+        var path = [CChar](repeating: 0, count: 200)
+        var facts = stat()
+        switch self {
+        case .listDirectory: return getcwd(&path, 200) == nil && errno == ENOSYS
+        case .otherOption: return setsockopt(one.raw, SOL_SOCKET, SO_REUSEADDR, &value, 4) == -1 && errno == ENOPROTOOPT
+        case .otherDeviceCommand: return ioctl(one.raw, UInt(FIOCLEX)) == -1 && errno == ENOTTY
+        case .otherDescriptorCommand: return fcntl(one.raw, F_DUPFD, 0) == -1 && errno == EINVAL
+        case .lookAtPath: return stat("/", &facts) == -1 && errno == EACCES
+        case .removeFile: return unlink("") == -1 && errno == ENOSYS
+        default: return false
         }
     }
 }

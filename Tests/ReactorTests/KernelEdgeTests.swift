@@ -1,4 +1,4 @@
-// Corners of the kernel where bytes or ends were lost: urgent data, an end that comes together with data, gaps in bundles of buffers.
+// Corners of the kernel where bytes or ends were lost: urgent data, an end that comes together with data.
 import PikoBase
 import Glibc
 import PikoMemory
@@ -17,15 +17,6 @@ private func sendPlain(_ descriptor: Int32, _ bytes: [UInt8], _ flags: Int32 = 0
         }
         rest = rest.dropFirst(sent)
     }
-}
-
-/// Major and minor number of the running kernel.
-private func kernelVersion() -> (Int, Int) {
-    var names = utsname()
-    uname(&names)
-    let release = withUnsafeBytes(of: &names.release) { String(decoding: $0.prefix { $0 != 0 }, as: UTF8.self) }
-    let numbers = release.split { !$0.isNumber }.prefix(2).compactMap { Int($0) }
-    return (numbers.first ?? 0, numbers.last ?? 0)
 }
 
 extension ReactorTests {
@@ -97,12 +88,6 @@ extension ReactorTests {
                 stream.closeNow()
                 if !recorder.has("end") { break }
             }
-        }
-
-        /// Bundles of buffers have gaps on some kernels before 6.17.
-        @Test func bundlesAreUsedOnlyWhereTheyAreWhole() throws {
-            guard let loop = try? Loop(backend: .ioUring) else { return }
-            #expect(loop.backendDescription.contains("in bundles") == (kernelVersion() >= (6, 17)), "\(loop.backendDescription)")
         }
     }
 }

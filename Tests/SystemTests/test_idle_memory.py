@@ -7,7 +7,6 @@ from pathlib import Path
 import pytest
 from peer import agent as agents
 from peer import http1
-from peer.http1 import wait_until
 from programs import SLOW
 
 pytestmark = pytest.mark.parametrize("transport", ["mux"])
@@ -15,12 +14,6 @@ pytestmark = pytest.mark.parametrize("transport", ["mux"])
 
 def kilobytes(program, file, field):
     return int(re.search(rf"{field}:\s+(\d+)", Path(f"/proc/{program.process.pid}/{file}").read_text())[1])
-
-
-def test_the_agent_unmaps_the_code_that_it_started_with(node, real_agent, service, endpoint, host, transport):
-    agent = real_agent(node.upstream, "http", endpoint, str(service().port))
-    wait_until(lambda: kilobytes(agent, "status", "VmRSS") < kilobytes(agent, "status", "VmHWM") - 3000, 10 * SLOW, "less memory")
-    assert http1.request(node.proxy, host=host).body == b"hello"
 
 
 @pytest.mark.skipif(SLOW > 1, reason="sanitizers keep memory of their own")

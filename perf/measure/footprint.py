@@ -187,7 +187,7 @@ def agent(options):
             program = bench.start_agent("http", "perf", upstream_port)
             program.wait_for('"connected"')
             connected = time.monotonic() - program.started_at
-            time.sleep(3)    # after two seconds, it unmaps the code that it started with
+            time.sleep(1)
             for _ in range(requests):
                 body_digest(proxy_port, "/bytes/65536")
             starts = []
@@ -214,4 +214,4 @@ def agent(options):
         return measure
     return Footprint("agent", "idle, with one listener", {"idle": {"piko-agent": ours, "haproxy-http": peer("haproxy-http"), "nginx-http": peer("nginx-http")},
                                                           "after 100 requests": {"piko-agent": lambda bench: ours(bench, 100)}},
-                     ["rss_mb", "pss_mb", "private_mb", "binary_mb", "start_ms", "connected_ms"], ["pss_mb"])
+                     ["rss_mb", "pss_mb", "private_mb", "binary_mb", "start_ms", "connected_ms"], ["private_mb"])

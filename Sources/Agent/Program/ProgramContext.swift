@@ -91,10 +91,7 @@ final class ProgramContext {
             $0.field("version", BuildInfo.version)
             $0.field("io_backend", loop.backendDescription)
         }
-        let started: CallbackTimer = CallbackTimer(loop, CodePages.release)
-        started.schedule(after: .seconds(2))
         loop.run()
-        started.cancel()
         tunnels.sendRest(within: lingerMax)
         return status
     }

@@ -26,7 +26,7 @@ struct ProgramStart {
         ProgramEnvironment.remove([frontVariable])
         guard let path = front ?? ProgramEnvironment.startedPath else { return nil }
         // `piko` takes the same words as this program.
-        let arguments = (front == nil ? CommandLine.arguments.prefix(1) : ["piko"]) + CommandLine.arguments.dropFirst()
+        let arguments = (front == nil ? ProgramEnvironment.arguments.prefix(1) : ["piko"]) + ProgramEnvironment.arguments.dropFirst()
         return ProgramStart(path: path, arguments: Array(arguments), environment: ProgramEnvironment.strings)
     }
 }

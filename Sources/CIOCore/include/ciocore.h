@@ -40,8 +40,8 @@ struct cio_loop_options {
     uint32_t backend;              /* enum cio_backend */
     uint32_t handles_max;          /* most handles alive at once; more: -ENFILE from the open functions */
     uint32_t ring_entries;         /* io_uring submission entries, power of two (0: 1024) */
-    uint32_t receive_buffers;      /* provided buffers, power of two (0: 128) */
-    uint32_t receive_buffer_bytes; /* bytes of each (0: 8192) */
+    uint32_t receive_buffers;      /* provided buffers, power of two (0: 64) */
+    uint32_t receive_buffer_bytes; /* bytes of each (0: 32768) */
     uint32_t pipes_max;            /* most pipes that pumps splice through; without one a pump copies (0: none). With
                                       any, the process ignores SIGPIPE: splice(2) has no flag against it */
     uint64_t output_bytes_max;     /* most bytes queued for sending over all handles (0: no limit); more: -ENOBUFS */
@@ -362,8 +362,6 @@ int cio_guest_thread_start(void *(*run)(void *), void *argument);
 void cio_guest_thread_enter(void);
 /* Ignores SIGPIPE in the whole process. Does nothing on a guest thread, which blocks the signal instead. */
 void cio_signal_ignore_pipe(void);
-/* Unmaps unchanged pages of read-only files: code and constants. They come back when they are used. */
-void cio_code_pages_release(void);
 /* A sealed-size memfd of `size` zero bytes (size 0: growable); CLOEXEC. */
 int cio_memory_create(const char *name, size_t size);
 /* Maps it shared, read-write; NULL and errno on failure. */
@@ -377,6 +375,8 @@ ssize_t cio_descriptor_read_at(int descriptor, void *bytes, size_t length, uint6
 unsigned cio_processor_count(void);
 /* The path with which this process's program was executed, as execve got it; NULL when the kernel does not say. Never freed. */
 const char *cio_started_path(void);
+/* One word of the command line, or NULL beyond the last. Never freed. */
+const char *cio_argument(size_t index);
 /* Raises the soft limit of open files to the hard one; returns the limit in force. */
 uint64_t cio_descriptor_limit_raise(void);
 /* Raises the limit of locked memory, which rings and their buffers are counted against, as far as it goes. */
