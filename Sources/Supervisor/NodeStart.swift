@@ -73,6 +73,7 @@ enum NodeStart {
         let controlServer = try makeControlServer(loop, config, log: log) { [unowned made] in made.answer($0, $1) }
         made.processes.confinement = confinement
         made.tenantFolder = tenants
+        made.tenantFolder.saveOwners(config, log: log)
         do throws(SystemError) {
             made.cluster = try Cluster(made, config, gossip)
         } catch {

@@ -212,6 +212,8 @@ struct SupervisorMachine {
         var isCut = false
         /// Whether its siblings were told to send it nothing more.
         var isParting = false
+        /// When its present state ends; nil if the previous program didn't say.
+        var deadline: Instant?
     }
 
     /// A node that serves, taken over from another program: its workers, those of the generation `current` being the ones that
@@ -232,9 +234,10 @@ struct SupervisorMachine {
             let places = max((own.map(\.place).max() ?? 0) + 1, number == current ? workers : 0)
             var generation = Generation(number: number, policy: policy, places: Array(repeating: Place(), count: places))
             for worker in own {
+                let until = worker.deadline ?? until
                 generation.places[worker.place].state = worker.isLeaving
                     ? .leaving(worker: worker.worker, until: now + limits.shutdownMax)
-                    : worker.isCut ? .draining(worker: worker.worker, until: now + limits.cutTime)
+                    : worker.isCut ? .draining(worker: worker.worker, until: worker.deadline ?? now + limits.cutTime)
                     : worker.isParting ? .parting(worker: worker.worker, until: until)
                     : number == current ? .ready(worker: worker.worker, since: now) : .retiring(worker: worker.worker, until: until)
             }
@@ -287,6 +290,9 @@ struct SupervisorMachine {
         default: false
         }
     }
+
+    /// When the worker's present state ends.
+    func deadline(of worker: UInt32) -> Instant { state(of: worker).deadline }
 
     /// The node's state in a word, for people.
     var stateName: StaticString {
@@ -496,18 +502,21 @@ struct SupervisorMachine {
 
     private mutating func adapt(_ policy: SupervisorPolicy, _ now: Instant) {
         guard mayReload else { return }
-        let drainTimeoutBefore = currentPolicy.drainTimeout
         for index in generations.indices {
             generations[index].policy = policy
             if generations[index].number == current { generations[index].number = nextGeneration }
         }
         current = nextGeneration
         nextGeneration += 1
-        guard policy.drainTimeout != drainTimeoutBefore else { return }
-        // The new timeout applies to workers that already retire.
-        let until = policy.drainTimeout == .zero ? Instant.never : now + policy.drainTimeout
+        limitRetiring(policy, now)
+    }
+
+    /// Applies the drain timeout to workers that already retire. It never postpones a deadline.
+    private mutating func limitRetiring(_ policy: SupervisorPolicy, _ now: Instant) {
+        guard policy.drainTimeout != .zero else { return }
         for generation in generations.indices {
             for place in generations[generation].places.indices {
+                let until = min(generations[generation].places[place].state.deadline, now + policy.drainTimeout)
                 switch generations[generation].places[place].state {
                 case .retiring(let worker, _): generations[generation].places[place].state = .retiring(worker: worker, until: until)
                 case .parting(let worker, _): generations[generation].places[place].state = .parting(worker: worker, until: until)
@@ -527,6 +536,7 @@ struct SupervisorMachine {
         current = number
         coming = nil
         actions.append(.switchOver(generation: number))
+        limitRetiring(policy, now)
         let until = policy.drainTimeout == .zero ? Instant.never : now + policy.drainTimeout
         for index in generations.indices where generations[index].number == before {
             for place in generations[index].places.indices {

@@ -14,10 +14,11 @@ enum SupervisorMain {
         if let takeOver = TakeOver() { exit(run(takeOver)) }
         do {
             let parser = CommandLineParser(Commands.supervisor, parents: Commands.parents)
-            switch try parser.parse(Array(CommandLine.arguments.dropFirst())) {
+            switch try parser.parse(Array(ProgramEnvironment.arguments.dropFirst())) {
             case .show(let text): say(text, on: 1)
             case .run(let invocation):
-                let config = try ServerConfig(invocation, environment: ProgramEnvironment.variables, read: FileContents.read)
+                var config = try ServerConfig(invocation, environment: ProgramEnvironment.variables, read: FileContents.read)
+                try RevocationList.restore(into: &config)
                 var tenants = TenantFolder()
                 _ = tenants.refresh(
                     config.upstream.tenantsFolder, environment: invocation.expandsEnvironment ? ProgramEnvironment.variables : nil, config)
@@ -53,7 +54,7 @@ enum SupervisorMain {
     // MARK: Upgrades
 
     private static func run(_ takeOver: TakeOver) -> Int32 {
-        let words = Array(CommandLine.arguments.dropFirst())
+        let words = Array(ProgramEnvironment.arguments.dropFirst())
         func invocation() throws -> Invocation {
             guard case .run(let invocation) = try CommandLineParser(Commands.supervisor, parents: Commands.parents).parse(words)
             else { throw StateError("the command line asks for help") }

@@ -76,6 +76,7 @@ final class ControlClient: MessageDelegate {
         }
         if case .shutdown = message {
             // Perhaps before there was a configuration.
+            worker?.drain.finish()
             end(nil)
             return
         }

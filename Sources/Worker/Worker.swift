@@ -69,6 +69,7 @@ final class Worker {
         retirement = Retirement(
             loop, worker: setup.worker, telemetry: telemetry, tls: tls, siblings: siblings, succession: succession, entrances: entrances,
             tunnels: tunnels, data: data, connections: connections, admission: admission, supervisor: supervisor)
+        retirement.migration.mayReset = config.proxy.reconnectWait > .zero
         drain = Drain(
             loop, admission: admission, routes: routes, nodes: nodes, entrances: entrances, tunnels: tunnels, connections: connections,
             retirement: retirement, supervisor: supervisor)
@@ -132,6 +133,7 @@ final class Worker {
         data.configure(config.upstream.direct)
         tunnels.limits = YamuxLimits(config)
         waitingRoom.configure(config.proxy)
+        retirement.migration.mayReset = config.proxy.reconnectWait > .zero
         // `infer_tenant` may have changed.
         routes.forgetSearches()
         ports.proxy.config = config.proxy

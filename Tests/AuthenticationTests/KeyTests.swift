@@ -1,5 +1,6 @@
 // Keys in PEM and in documents: which are taken, which are left out and why, and that each algorithm is checked right.
 
+import Glibc
 import PikoCrypto
 import Testing
 
@@ -159,5 +160,14 @@ import Testing
         #expect(TokenVerifier(keys: keys).payload(Vectors.es512) != nil)
     }
 
-    @Test func preparingNeedsNothing() { VerificationKey.prepare() }
+    /// A worker prepares without any key, then loses access to files. Every algorithm must still work.
+    @Test func preparingNeedsNothing() async {
+        await #expect(processExitsWith: .success) {
+            VerificationKey.prepare()
+            var noFiles = rlimit(rlim_cur: 0, rlim_max: 0)
+            guard setrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &noFiles) == 0 else { _exit(2) }
+            let verifier = try AuthenticationTests.verifier(jwks: Keys.document, from: .file)
+            _exit(Keys.tokens.allSatisfy { verifier.refusal($0.token) == nil } ? 0 : 1)
+        }
+    }
 }

@@ -22,7 +22,7 @@ ROWS = [
     ("server status clu", ["server", "status", "cluster"]),
     ("comp", ["completion"]),
     ("completion fi", ["completion", "fish"]),
-    ("man piko-t", ["man", "piko-test"]),
+    ("man piko-te", ["man", "piko-test"]),
     ("server --proxy.reconn", ["server", "--proxy.reconnect-wait"]),
     ("server --log.level wa", ["server", "--log.level", "warn"]),
     ("server --log.level=wa", ["server", "--log.level=warn"]),

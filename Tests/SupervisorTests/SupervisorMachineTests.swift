@@ -274,7 +274,7 @@ private struct Driver {
         #expect(driver.send(.terminate).last == .drain(4, within: .seconds(7)))
     }
 
-    /// A limit for old workers counts for those that retire already, and one that is lifted does not.
+    /// A limit for old workers counts for those that retire already, and nothing postpones it.
     @Test func anotherDrainTimeoutCountsForThoseThatRetire() {
         var driver = reloaded()
         #expect(driver.machine.nextDeadline == .never)
@@ -285,7 +285,7 @@ private struct Driver {
         _ = driver.send(.adapt(policy), after: .seconds(10))
         #expect(driver.machine.nextDeadline == driver.now + .seconds(20))
         _ = driver.send(.adapt(SupervisorPolicy()))
-        #expect(driver.machine.nextDeadline == .never)
+        #expect(driver.machine.nextDeadline == driver.now + .seconds(20))
     }
 
     @Test func noGenerationIsCutForAnother() {

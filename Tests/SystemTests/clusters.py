@@ -14,6 +14,7 @@ import threading
 
 from peer import http1
 from peer.http1 import Connection, request, wait_until
+from peer.secure import like
 from programs import BIN, SLOW, address_of
 
 
@@ -112,7 +113,7 @@ class Balancer:
     def __init__(self, peers, targets):
         self.peers, self.targets, self.turn = peers, list(targets), 0
         self.server = peers.call(self._start())
-        self.address = self.server.sockets[0].getsockname()
+        self.address = like(self.targets[0] if self.targets else None, self.server.sockets[0].getsockname())
 
     async def _start(self):
         return await asyncio.start_server(self._serve, "127.0.0.1", 0)

@@ -18,6 +18,7 @@ from peer import http1
 from peer.background import Background
 from peer.direct import TcpStream
 from peer.http1 import wait_until
+from peer.secure import connect_flags
 from peer.server import Server
 from programs import BIN, Node, Program
 
@@ -96,13 +97,26 @@ def node(shared_node):
         assert line["level"] != "error" or "request" in line["msg"], f"the node logged an error: {line}"
 
 
+def pytest_generate_tests(metafunc):
+    if metafunc.definition.get_closest_marker("also_tls"):
+        metafunc.parametrize("security", ["plain", "tls"])
+
+
 @pytest.fixture
-def new_node(backend):
+def security():
+    """With "tls", new nodes have TLS and four workers, as in production. The mark `also_tls` runs a test both ways."""
+    return "plain"
+
+
+@pytest.fixture
+def new_node(backend, security):
     """A factory of nodes that belong to the test."""
     nodes = []
 
     def make(**options):
         options.setdefault("backend", backend)
+        if security == "tls":
+            options.update(tls=True, workers=4)
         node = Node(**options)
         nodes.append(node)
         return node
@@ -157,6 +171,21 @@ def tunnel(peers, endpoint, transport):
             assert agent.violations == [], agent.violations
             assert agent.failures == [], agent.failures
             assert getattr(agent.handler, "bad", []) == []
+
+
+@pytest.fixture
+def original(peers):
+    """A factory: an agent that reconnects as those of the original Piko do. It must never give up."""
+    started = []
+
+    def start(node, endpoint):
+        started.append(peers.call(agents.PublicAgent(node.upstream, endpoint, agents.demo).start()))
+        wait_until(lambda: started[-1].sessions, 10 * programs.SLOW, "the original agent's session")
+        return started[-1]
+    yield start
+    for agent in started:
+        peers.call(agent.stop())
+        assert agent.reason is None
 
 
 class Service:
@@ -244,9 +273,9 @@ def program():
 def real_agent(program, backend, transport):
     """A factory: `piko agent http|tcp ENDPOINT ADDR` connected to a node (or to the Python server)."""
     def make(upstream, kind, endpoint, address, *arguments, wait=True, **options):
-        url = upstream if isinstance(upstream, str) else f"http://{upstream[0]}:{upstream[1]}"
+        server = ["--connect.url", upstream] if isinstance(upstream, str) else connect_flags(upstream)
         # Against a server that does not know the direct transport, auto falls back to mux.
-        one = program("agent", kind, endpoint, address, "--connect.url", url, "--io-backend", backend,
+        one = program("agent", kind, endpoint, address, *server, "--io-backend", backend,
                       "--connect.transport", "auto" if transport == "direct" else "mux", *arguments, **options)
         if wait:
             one.wait_log("connected", **{"endpoint-id": endpoint})
@@ -258,7 +287,7 @@ def real_agent(program, backend, transport):
 def real_forward(program, backend, transport):
     """A factory: `piko forward tcp 127.0.0.1:0 ENDPOINT`; its `address` is read from the log."""
     def make(proxy, endpoint, *arguments, **options):
-        one = program("forward", "tcp", "127.0.0.1:0", endpoint, "--connect.url", f"http://{proxy[0]}:{proxy[1]}",
+        one = program("forward", "tcp", "127.0.0.1:0", endpoint, *connect_flags(proxy),
                       "--io-backend", backend, "--connect.transport", "auto" if transport == "direct" else "mux",
                       *arguments, **options)
         one.address = programs.address_of(one.wait_log("listening")["addr"])

@@ -6,6 +6,7 @@ line of a program is kept, and must be one JSON object; a condition is waited fo
 
 import ctypes
 import errno
+import functools
 import itertools
 import json
 import os
@@ -19,6 +20,7 @@ import time
 from pathlib import Path
 
 from peer.http1 import request, wait_until
+from peer.secure import SecureAddress
 
 ROOT = Path(__file__).resolve().parents[2]
 BIN = Path(os.environ.get("PIKO_BIN", ROOT / ".build" / "debug"))
@@ -266,11 +268,34 @@ def become(user):
 accounts = itertools.count()
 
 
+@functools.cache
+def certificate_folder():
+    """Holds `cert` and `key` for the loopback address. The certificate is its own authority."""
+    folder = tempfile.TemporaryDirectory(prefix="piko-certificate-")
+    subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=piko",
+                    "-addext", "subjectAltName=IP:127.0.0.1,DNS:localhost", "-keyout", "key", "-out", "cert"],
+                   cwd=folder.name, check=True, capture_output=True)
+    return folder
+
+
+def tls_flags():
+    """TLS for clients, agents and other nodes."""
+    folder = certificate_folder().name
+    pairs = [f"--{port}.tls.{file}={folder}/{file}" for port in ("proxy", "upstream") for file in ("cert", "key")]
+    return [*pairs, f"--proxy.tls.client.root-cas={folder}/cert"]
+
+
+def secure(address):
+    return SecureAddress(address, f"{certificate_folder().name}/cert")
+
+
 class Node(Program):
     """`piko server`, with ports from the kernel."""
 
+    tls = False
+
     def __init__(self, backend="auto", workers=2, arguments=(), config=None, wait=True, ports=(0, 0, 0), host="127.0.0.1",
-                 gossip="127.0.0.1:0", command=lambda *words: list(words), user=None, own_account=True, **options):
+                 gossip="127.0.0.1:0", command=lambda *words: list(words), user=None, own_account=True, tls=False, **options):
         # io_uring's memory counts against the limit of the workers' user, all his processes together, and root can't lift that limit
         # everywhere: so that nodes of tests that run side by side take nothing from each other, each has a user of its own.
         if own_account and os.geteuid() == 0 and user is None and "--server.user" not in arguments and "user:" not in (config or ""):
@@ -286,6 +311,9 @@ class Node(Program):
                 "--server.control-socket", self.control_socket]
         for name, port in zip(("proxy", "upstream", "admin"), ports):
             line += [f"--{name}.bind-addr", f"{host}:{port}"]
+        self.tls = tls
+        if tls:
+            line += tls_flags()
         if gossip is not None:
             line += ["--cluster.gossip.bind-addr", gossip]
         if config is not None:
@@ -300,6 +328,8 @@ class Node(Program):
         ready = self.wait_log("server ready")
         self.proxy = address_of(ready["proxy_addr"])
         self.upstream = address_of(ready["upstream_addr"])
+        if self.tls:
+            self.proxy, self.upstream = secure(self.proxy), secure(self.upstream)
         self.admin = address_of(ready["admin_addr"])
         self.gossip = address_of(ready["gossip_addr"]) if "gossip_addr" in ready else None
         self.children()

@@ -21,7 +21,8 @@ class Health:
 
     def __init__(self, peers, nodes):
         self.nodes = dict(nodes)
-        self.proxy, self.upstream = Balancer(peers, []), Balancer(peers, [])
+        first = next(iter(self.nodes.values()))
+        self.proxy, self.upstream = Balancer(peers, [first.proxy]), Balancer(peers, [first.upstream])
         self.over = threading.Event()
         self.thread = threading.Thread(target=self.run, daemon=True)
         self.look()
@@ -118,6 +119,7 @@ def progress(field, count=100):
     assert field.clients.failures == []
 
 
+@pytest.mark.also_tls
 def test_rolling_restart(field):
     for id in ("n1", "n2", "n3"):
         others = [node for name, node in field.nodes.items() if name != id]
@@ -130,6 +132,7 @@ def test_rolling_restart(field):
         progress(field)
 
 
+@pytest.mark.also_tls
 def test_drain_one_after_the_other(field):
     for node in field.nodes.values():
         assert command(node, "drain")[0] == 0
@@ -140,6 +143,7 @@ def test_drain_one_after_the_other(field):
         progress(field)
 
 
+@pytest.mark.also_tls
 def test_upgrade_of_all(field):
     for node in field.nodes.values():
         code, text = command(node, "upgrade")
@@ -148,6 +152,7 @@ def test_upgrade_of_all(field):
     wait_all_active(field.nodes.values())
 
 
+@pytest.mark.also_tls
 def test_a_node_that_dies(field):
     """Only what it held is lost: from some seconds later on nothing fails."""
     victim = field.nodes["n2"]

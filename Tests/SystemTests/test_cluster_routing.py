@@ -49,6 +49,7 @@ def names(name):
 
 # ---- What is carried ----
 
+@pytest.mark.also_tls
 def test_a_request_is_served_by_another_node(clusters, tunnel, endpoint, host, keys):
     recorder = agents.Recorder()
     a, b, _ = pair(clusters, tunnel, endpoint, recorder, keys, workers=2)
@@ -73,6 +74,7 @@ def test_a_request_is_served_by_another_node(clusters, tunnel, endpoint, host, k
     assert first["trace_id"] == second["trace_id"] == seen_there.get("traceparent")[3:35] and first["request_id"] == seen_there.get("x-request-id")
 
 
+@pytest.mark.also_tls
 def test_by_header_and_on_kept_connections(clusters, tunnel, endpoint):
     recorder = agents.Recorder()
     a, b, _ = pair(clusters, tunnel, endpoint, recorder)
@@ -87,6 +89,7 @@ def test_by_header_and_on_kept_connections(clusters, tunnel, endpoint):
 
 
 @pytest.mark.parametrize("size", [0, 1, 70_000, 1_000_000])
+@pytest.mark.also_tls
 def test_bodies_of_both_framings(clusters, tunnel, endpoint, host, size):
     recorder = agents.Recorder(lambda one: http1.response(body=one.body) if one.target == "/sized" else
                                b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n" + (chunk(one.body) if one.body else b"") + b"0\r\n\r\n")
@@ -158,6 +161,7 @@ def test_tcp(clusters, tunnel, endpoint):
     assert TcpTunnel(a, "nobody").answer.status == 502
 
 
+@pytest.mark.also_tls
 def test_forward_and_agent_on_two_nodes(clusters, real_agent, real_forward, service, endpoint):
     async def answer_at_the_end(stream):
         data = await stream.read_to_end()
@@ -173,6 +177,7 @@ def test_forward_and_agent_on_two_nodes(clusters, real_agent, real_forward, serv
         assert connection.read_to_end() == b"got 100000"
 
 
+@pytest.mark.also_tls
 def test_the_service_is_told_the_client(clusters, tunnel, endpoint, host, transport):
     if transport != "direct":
         pytest.skip("about the preamble")
@@ -253,6 +258,7 @@ def test_defect_9_a_proof_is_good_for_its_own_request_only(clusters, tunnel, end
 
 
 @pytest.mark.parametrize("chunked", [False, True], ids=["length", "chunks"])
+@pytest.mark.also_tls
 def test_a_long_body_waits_for_the_word_of_the_other_node(clusters, tunnel, endpoint, host, chunked):
     """Until the second node has a tunnel for a request the first one sends it no body that it could not send again."""
     recorder = agents.Recorder()
@@ -288,6 +294,7 @@ def test_a_long_body_waits_for_the_word_of_the_other_node(clusters, tunnel, endp
         assert got.body == body and not got.has("x-piko-expect")
 
 
+@pytest.mark.also_tls
 def test_one_hop_at_most(clusters, tunnel, endpoint, host):
     """Without keys: what comes from a node's address as from a node is served here or not at all."""
     a, b, _ = pair(clusters, tunnel, endpoint, arguments=[])
@@ -322,6 +329,7 @@ def test_each_node_gets_its_share(clusters, tunnel, endpoint, host):
     assert 100 <= len(few.requests) <= 200, len(few.requests)
 
 
+@pytest.mark.also_tls
 def test_a_node_that_is_killed_costs_what_it_held(clusters, tunnel, endpoint, host):
     a, b, c = clusters.start(3, arguments=KEYS)
     tunnel(b, names("b"), judged=False)
@@ -337,6 +345,7 @@ def test_a_node_that_is_killed_costs_what_it_held(clusters, tunnel, endpoint, ho
         assert answer.body == b"c"
 
 
+@pytest.mark.also_tls
 def test_requests_leave_a_node_that_hangs(clusters, tunnel, endpoint, host):
     """Its kernel still takes connections. Once gossip holds it for unreachable, what waits there is sent elsewhere."""
     a, b, c = clusters.start(3, arguments=KEYS)
@@ -358,6 +367,7 @@ def test_requests_leave_a_node_that_hangs(clusters, tunnel, endpoint, host):
 
 
 @pytest.mark.parametrize("method", ["GET", "POST"])
+@pytest.mark.also_tls
 def test_a_node_that_ends_costs_nothing(clusters, tunnel, endpoint, host, method):
     a, b, c = clusters.start(3, arguments=KEYS)
     tunnel(b, names("b"), judged=False)
@@ -376,6 +386,7 @@ def test_a_node_that_ends_costs_nothing(clusters, tunnel, endpoint, host, method
     assert load.failures == [], load.failures[:5]
 
 
+@pytest.mark.also_tls
 def test_a_node_that_was_taken_out_of_use_is_avoided_at_once(clusters, tunnel, endpoint, host, peers):
     a, b, c = clusters.start(3, arguments=KEYS)
     at_b, at_c = names("b"), names("c")
@@ -433,6 +444,7 @@ def word_of(node, other, endpoint):
 
 
 @pytest.mark.parametrize("end", ["closes", "breaks"])
+@pytest.mark.also_tls
 def test_defect_2_an_endpoint_stays_while_one_of_its_agents_leaves(clusters, tunnel, peers, endpoint, host, end):
     """One of two agents says go-away and then disconnects: it is taken off once, not twice, and the other is never out of sight."""
     a, b = clusters.start(2, arguments=KEYS)
@@ -473,6 +485,7 @@ def test_defect_2_an_endpoint_stays_while_one_of_its_agents_leaves(clusters, tun
 
 # ---- Data connections ----
 
+@pytest.mark.also_tls
 def test_data_connections_at_another_node_are_tunnels_there(clusters, tunnel, peers, endpoint, host, transport):
     if transport != "direct":
         pytest.skip("about data connections")
@@ -514,6 +527,7 @@ def test_credentials_of_other_clusters_are_refused(clusters, tunnel, peers, endp
         assert refused.value.status == 401
 
 
+@pytest.mark.also_tls
 def test_one_agent_behind_a_balancer_serves_both_nodes(clusters, real_agent, service, peers, endpoint, host, transport):
     if transport != "direct":
         pytest.skip("about data connections")

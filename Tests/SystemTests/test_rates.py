@@ -108,3 +108,16 @@ def test_a_large_debt_is_refused_and_ends_with_the_rate(new_node, agent, host): 
     configure(node, limited())
     changed(node, "reload")
     assert request(node.proxy, headers=of("acme"), host=host).status == 200
+
+
+def test_behind_a_trusted_proxy_the_forwarded_address_has_the_rate(new_node, tunnel, host):
+    node = new_node(arguments=["--trusted-proxies", "127.0.0.1", "--proxy.limits.max-request-rate-per-ip", "2"])
+    tunnel(node)
+
+    def statuses(fields):
+        with Connection(node.proxy) as balancer:
+            return {balancer.request(host=host, headers=fields(number)).status for number in range(40)}
+    assert statuses(lambda number: [("X-Forwarded-For", f"198.51.100.{number}, 192.0.2.1")]) == {200, 429}
+    assert statuses(lambda number: [("Forwarded", "for=192.0.2.2")]) == {200, 429}
+    assert statuses(lambda number: [("X-Forwarded-For", f"203.0.113.{number}")]) == {200}
+    assert statuses(lambda number: []) == {200}

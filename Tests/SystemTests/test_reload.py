@@ -55,6 +55,8 @@ class Load:
 
     def __init__(self, node, http, tcp=None, **counts):
         words = [sys.executable, HERE / "tools" / "load.py", "--proxy", f"{node.proxy[0]}:{node.proxy[1]}", "--http", http]
+        if hasattr(node.proxy, "authority"):
+            words += ["--authority", node.proxy.authority]
         if tcp:
             words += ["--tcp", tcp]
         for name, value in counts.items():
@@ -95,12 +97,14 @@ if SOAK:
 
 @pytest.mark.timeout(scaled(1800, 120) * SLOW)
 @pytest.mark.parametrize("kind", KINDS)
-def test_nothing_fails_under_load(new_node, real_agent, tunnel, demo, endpoint, kind):
+@pytest.mark.also_tls
+def test_nothing_fails_under_load(new_node, real_agent, tunnel, original, demo, endpoint, kind):
     """Every generation has WebSockets and streams to carry to the end; agents of ours and one that is not share the load."""
     node = new_node(arguments=["--proxy.access-log.disable", "--reload.max-generations", "40"])
     own = [real_agent(node.upstream, "http", endpoint, demo[0], "--access-log.disable"),
            real_agent(node.upstream, "tcp", f"{endpoint}-tcp", demo[1], "--access-log.disable")]
-    other = tunnel(node, agents.demo, name=f"{endpoint}-other")
+    other = original(node, f"{endpoint}-other") if node.tls else tunnel(node, agents.demo, name=f"{endpoint}-other")
+    workers = len(node.workers())
 
     def resident():
         return sum(resident_bytes(pid) for pid in [*node.processes(), *(one.pid for one in own)])
@@ -116,9 +120,9 @@ def test_nothing_fails_under_load(new_node, real_agent, tunnel, demo, endpoint, 
     print({name: report[name] for name in ["failures", "bytes", "websockets", "streams", "phases"]})
     assert report["failures"] == 0, report["first"]
     assert report["phases"]["changes"]["requests"] > 10 and report["websockets"] > 0 and report["streams"] > 0
-    assert not other.session.ended and all(not one.logged("connection to server lost") for one in own)
+    assert (node.tls or not other.session.ended) and all(not one.logged("connection to server lost") for one in own)
     wait_for_generations(node, 1)
-    assert len(node.workers()) == 2
+    assert len(node.workers()) == workers
     # The agents' data connections may wait a while yet.
     wait_until(lambda: sum(node.descriptor_counts().values()) <= before + 8 + metric(node, "piko_direct_connections"),
                15 * SLOW, what=lambda: f"{before} descriptors as before: {[sorted(descriptors(pid).values()) for pid in node.processes()]}")
@@ -395,6 +399,7 @@ def of_workers(node):
         return {one["pid"]: (one["generation"], one["state"]) for one in json.loads(end.makefile().readline())["workers"]}
 
 
+@pytest.mark.also_tls
 def test_a_reload_leaves_the_workers_alone(new_node, tunnel, host):
     """The same workers answer by the new rules, from the next request on, also on a connection that was open before."""
     node = new_node(workers=3, config="proxy: {http: {max_headers: 200}}\n")
@@ -415,6 +420,7 @@ def test_a_reload_leaves_the_workers_alone(new_node, tunnel, host):
     assert metric(node, "piko_generation") == 10
 
 
+@pytest.mark.also_tls
 def test_trusted_proxies_count_for_open_connections(new_node, tunnel, host):
     node = new_node(config="trusted_proxies: [127.0.0.1]\n")
     recorder = agents.Recorder()
@@ -572,6 +578,7 @@ def test_programs_that_cannot_take_over(new_node, real_agent, service, endpoint,
     assert kept.request(host=host).status == 200
 
 
+@pytest.mark.also_tls
 def test_goes_back_when_the_take_over_fails(new_node, real_agent, service, endpoint, host, tmp_path):
     """The rehearsal went well, and then the new workers do not come up: the program before is executed again."""
     node = new_node()
@@ -597,6 +604,7 @@ def test_goes_back_when_the_take_over_fails(new_node, real_agent, service, endpo
     assert kept.request(host=host).status == 200
 
 
+@pytest.mark.also_tls
 def test_upgrade_keeps_the_process_and_its_counters(new_node, real_agent, service, endpoint, host, tmp_path):
     node = new_node()
     real_agent(node.upstream, "http", endpoint, service().port)
@@ -638,6 +646,7 @@ def test_upgrades_leave_no_descriptors(new_node, endpoint):
 # ---- Drain ----
 
 
+@pytest.mark.also_tls
 def test_drain_and_back(new_node, real_agent, service, endpoint, host):
     node = new_node()
     agent = real_agent(node.upstream, "http", endpoint, service().port)
@@ -671,6 +680,7 @@ def test_shutdown_delay(new_node, real_agent, service, endpoint, host):
     assert node.wait(20) == 0
 
 
+@pytest.mark.also_tls
 def test_old_generations_are_cut_at_their_time(new_node, real_agent, demo, endpoint):
     """reload.drain_timeout: a stream of an old generation is ended, with the worker that carries it."""
     node = new_node(arguments=["--reload.drain-timeout", "1s"])

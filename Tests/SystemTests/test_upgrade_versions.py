@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+import clusters
 import conftest
 import programs
 from peer import http1
@@ -16,7 +17,7 @@ from test_reload import Load, command, demo, wait_for_generations  # noqa: F401 
 from test_tls import SecureConnection, certificates, client_context, port_tls  # noqa: F401
 
 # A build that can be upgraded, and whose formats this one must still take over. A new one is added with each version.
-EARLIER = ["1215afe8f9bfbd86050cc6d6479b12387685bae7"]
+EARLIER = ["1215afe8f9bfbd86050cc6d6479b12387685bae7", "21491d6e01c735d135744802f19a265aefe32035"]
 
 
 @pytest.fixture(scope="session", params=EARLIER)
@@ -36,6 +37,7 @@ def earlier(request):
 
 @pytest.mark.soak
 @pytest.mark.timeout(1_200)
+@pytest.mark.also_tls
 def test_upgrade_from_an_earlier_commit(new_node, real_agent, service, demo, endpoint, host, earlier, monkeypatch):
     monkeypatch.setattr(programs, "BIN", earlier)
     node = new_node(arguments=["--proxy.access-log.disable"])
@@ -50,6 +52,9 @@ def test_upgrade_from_an_earlier_commit(new_node, real_agent, service, demo, end
     assert status == 0, said
     assert Path(os.readlink(f"/proc/{node.pid}/exe")).parent == BIN.resolve()
     assert kept.request(host=host).status == 200
+    assert {worker["version"] == "0.1.0" for worker in clusters.status(node, "workers")["workers"]} == {True, False}
+    if node.tls:
+        kept = http1.Connection(node.proxy)     # that response was its last
     # And back: the earlier one takes what this one hands over, as long as the format is its own.
     status, said = command(node, "upgrade", "--binary", earlier / "piko")
     assert status == 0, said
@@ -58,7 +63,8 @@ def test_upgrade_from_an_earlier_commit(new_node, real_agent, service, demo, end
     assert kept.request(host=host).status == 200
     report = load.stop()
     assert report["failures"] == 0, report["first"]
-    wait_for_generations(node, 1)
+    if not node.tls:                            # released workers keep their TLS agents
+        wait_for_generations(node, 1)
     assert metric(node, "piko_worker_restarts_total") == 0
 
 
@@ -107,6 +113,7 @@ def test_clients_with_tls_and_agents_of_both(new_node, real_agent, service, endp
 
 @pytest.mark.soak
 @pytest.mark.timeout(1_200)
+@pytest.mark.parametrize("earlier", EARLIER[:1], indirect=True)
 def test_a_reload_names_what_earlier_workers_did_not_hear(new_node, real_agent, demo, endpoint, earlier, monkeypatch):
     """They go on as they were until their last connection ends."""
     monkeypatch.setattr(programs, "BIN", earlier)
@@ -132,6 +139,7 @@ def test_a_reload_names_what_earlier_workers_did_not_hear(new_node, real_agent, 
 
 @pytest.mark.soak
 @pytest.mark.timeout(1_200)
+@pytest.mark.parametrize("earlier", EARLIER[:1], indirect=True)
 def test_failures_are_counted_in_the_earlier_memory(new_node, real_agent, endpoint, host, earlier, monkeypatch):
     """The earlier build laid out the counters, and knew no causes."""
     monkeypatch.setattr(programs, "BIN", earlier)

@@ -426,18 +426,18 @@ def test_row_32_floods_are_bounded(node, tunnel, peers, endpoint, attack):
     assert request(node.proxy, host=f"{name}.x.y").status == 200
 
 
-def test_row_32_syn_after_go_away(node, tunnel, peers):
+def test_row_32_syn_after_go_away(node, tunnel, peers, host):
+    """Each stream is refused, and the endpoint stays usable."""
     agent = tunnel(node, judged=False)
 
     async def attack():
         await agent.session.go_away()
-        try:
-            for index in range(100):
-                await agent.session.send_frame(yamux.WINDOW_UPDATE, yamux.SYN, 1 + 2 * index, 0)
-            await asyncio.sleep(0.1)
-        except ConnectionError:
-            pass
-    peers.call(attack())
+        return [await agent.session.open() for _ in range(100)]
+    streams = peers.call(attack())
+    wait_until(lambda: all(stream.was_reset for stream in streams), 10 * SLOW, "a reset of each stream")
+    assert not any(stream.acknowledged for stream in streams)
+    tunnel(node)
+    assert request(node.proxy, host=host).status == 200
     peers.call(agent.abort())
 
 

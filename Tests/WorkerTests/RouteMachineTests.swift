@@ -304,7 +304,7 @@ import Testing
             steps += 1
             guard steps < Self.stepsMax else { return nil }
             switch decision {
-            case .stay:
+            case .stay, .followLogin:
                 Issue.record("an event that had to come was ignored")
                 return nil
             case .serveHere:

@@ -77,6 +77,7 @@ final class HTTPService: TunnelService {
         http.headLimits = Self.headLimits
         http.responseHeadLimits = settings.responseHeadLimits
         http.countsForwards = false
+        http.announcesDedication = false
         http.responseTimeout = settings.timeout
         http.targetPrefix = Array(settings.pathPrefix.utf8)
         http.hostHeader = Array(settings.hostHeader.utf8)
@@ -243,10 +244,15 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
     }
 
     private func sendToService(alone: Bool = false) {
-        guard service.http2.suits(head, mayNegotiate: context.settings.isServiceSecure && service.pool.count == 0) else {
+        if let dedicated, dedicated.isIdle {
+            usedKeptConnection = true
+            return proceed(with: dedicated)
+        }
+        let logsIn = withHeadBytes { ConnectionLogin.isAttempted(head, $0) }
+        guard service.http2.suits(head, mayNegotiate: context.settings.isServiceSecure && service.pool.count == 0 && !logsIn) else {
             return sendOverHTTP1()
         }
-        let isShared = !alone && withHeadBytes { service.http2.mayShare(head, $0) }
+        let isShared = !alone && !logsIn && withHeadBytes { service.http2.mayShare(head, $0) }
         service.http2.open(for: self, isShared: isShared) { [self] outcome in
             switch outcome {
             case .stream(let stream): send(over: HTTPUpstream(stream, pool: nil, isReused: true))

@@ -333,6 +333,8 @@ const tables = {
     { name: "Worker", isFigure: true, value: (row) => row.id, text: (row) => String(row.id) },
     { name: "Generation", isFigure: true, value: (row) => row.generation, text: (row) => String(row.generation) },
     { name: "State", value: (row) => row.state, kind: (row) => `badge ${row.state === "ready" ? "good" : row.state === "ended" ? "bad" : "warning"}` },
+    { name: "Version", value: (row) => row.version ?? "" },
+    { name: "Age", isFigure: true, value: (row) => row.age_seconds, text: (row) => row.age_seconds === undefined ? "" : age(row.age_seconds) },
     { name: "Process", isFigure: true, value: (row) => row.pid, text: (row) => String(row.pid) },
     { name: "Connections", isFigure: true, value: (row) => row.connections, text: (row) => number(row.connections) },
     { name: "CPU", isFigure: true, value: (row) => row.cpu, text: (row) => percent(row.cpu) },

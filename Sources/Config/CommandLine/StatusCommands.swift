@@ -45,7 +45,7 @@ extension Commands {
     private static let statusWorkers = CommandSpec(
         name: "workers", summary: "Show the workers and their event loops.",
         details: """
-            Shows each worker's generation, state, connections, CPU and memory use, and event loop delays. After an upgrade or a \
+            Shows each worker's version, age, generation, state, connections, CPU and memory use, and event loop delays. After an upgrade or a \
             reload that starts new workers, several generations may run.
             """,
         command: .serverStatusWorkers, flags: statusFlags,

@@ -30,6 +30,11 @@ public enum RevocationFile {
     /// Entries of the list.
     public static let countMax = 100_000
     public static let bytesMax = 16_777_216
+    /// The setting that names the file.
+    public static let key = "server.revoked_tokens_file"
+
+    /// A blank file is an error: somebody may be writing it, or the disk may be full.
+    public static func blank(_ path: String) -> ConfigError { ConfigError("\(path): is empty; write [] to accept all tokens again") }
 
     /// The entries; nil if the file is blank.
     public static func read<Failure: Error>(

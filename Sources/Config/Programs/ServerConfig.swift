@@ -155,8 +155,8 @@ public struct ServerConfig: Configuration {
     /// Mistakes that the server started with; empty after a reload.
     public var tolerated: [ToleratedError] = []
     /// What `server.revoked_tokens_file` held when the configuration was read.
-    public private(set) var revocations: [Revocation] = []
-    /// Key files of tenants that could not be read.
+    public var revocations: [Revocation] = []
+    /// Files that could not be read, and that a start can do without.
     private var unread: [ToleratedError] = []
 
     public init() {}
@@ -252,10 +252,14 @@ public struct ServerConfig: Configuration {
         try upstream.auth.readFiles("upstream.auth", read)
         try admin.auth.readFiles("admin.auth", read)
         if !server.revokedTokensFile.isEmpty {
+            var isBlank = false
             do throws(ConfigError) {
-                revocations = try RevocationFile.read(server.revokedTokensFile, read) ?? []
+                let entries = try RevocationFile.read(server.revokedTokensFile, read)
+                isBlank = entries == nil
+                guard let entries else { throw RevocationFile.blank(server.revokedTokensFile) }
+                revocations = entries
             } catch {
-                throw ConfigError("server.revoked_tokens_file: \(error.message)")
+                unread.append(ToleratedError(RevocationFile.key, "\(RevocationFile.key): \(error.message)", isEmptyGuard: isBlank))
             }
         }
         for index in upstream.tenants.indices {
@@ -389,7 +393,8 @@ extension ServerConfig.Proxy {
                 "limits.max_request_rate_per_ip", \.strangerRateMax, check: Rule.within(0...1_000_000),
                 """
                 The maximum number of requests per second without a valid token, per IPv4 address or IPv6 /64 network, on each node. \
-                Extra requests get 429. Addresses in trusted_proxies are exempt. 0 means no limit.
+                Extra requests get 429. Behind a trusted proxy, the forwarded address counts. Addresses in trusted_proxies are \
+                exempt. 0 means no limit.
                 """),
         ]
         + Setting.group("access_log", \.accessLog, AccessLogConfig.settings)
@@ -517,12 +522,12 @@ extension ServerConfig.Process {
             """),
         Setting(
             "seccomp", \.isFiltered,
-            "Restrict workers to the system calls they need. Any other call kills the worker. See docs/security.md."),
+            "Restrict workers to the system calls they need. Other calls fail, and dangerous ones kill the worker. See docs/security.md."),
         Setting(
             "state_dir", \.stateFolder, placeholder: "FOLDER",
             """
-            A folder that keeps tenants' usage totals across restarts (docs/customers.md). Defaults to $STATE_DIRECTORY, which \
-            systemd sets for units with StateDirectory=. Without a folder, the totals restart at zero.
+            A folder for what must survive a restart: tenants' usage totals, the owners of their domains, and the last good list of \
+            revoked tokens. Defaults to $STATE_DIRECTORY, which systemd sets for units with StateDirectory=.
             """),
         Setting(
             "revoked_tokens_file", \.revokedTokensFile, placeholder: "FILE",

@@ -88,14 +88,6 @@ public struct TenantSet {
         for tenant in config.upstream.tenants { for domain in tenant.domains { domains[domain.lowercased()] = tenant.id } }
     }
 
-    /// Keeps others from taking the domains that a changed tenant had and still claims.
-    public mutating func reserveDomains(of last: TenantConfig, keptBy tenant: TenantConfig) {
-        let claimed: Set<String> = Set(tenant.domains.map { $0.lowercased() })
-        for domain in claimed.intersection(last.domains.map { $0.lowercased() }) where domains[domain] == nil {
-            domains[domain] = tenant.id
-        }
-    }
-
     /// Adds a tenant that `ServerConfig.check` accepts. Returns why it contradicts the others, or nil.
     public mutating func add(_ tenant: TenantConfig, _ path: @autoclosure () -> String) -> ConfigError? {
         guard config.upstream.tenants.count < TenantConfig.countMax else {

@@ -69,6 +69,8 @@ extension Node {
                     JSONMember("connections", .integer(Int64(clamping: worker.load.connections))),
                     JSONMember("cpu_seconds", .number(Double(figures?.processorNanoseconds ?? 0) / 1e9)),
                     JSONMember("memory_bytes", .integer(Int64(clamping: figures?.residentBytes ?? 0))),
+                    JSONMember("version", .string(worker.version)),
+                    JSONMember("age_seconds", .integer(figures?.ageSeconds ?? 0)),
                 ])
             })
     }

@@ -218,6 +218,7 @@ extension Node {
         }
         hasChangedTenants = false
         reportTenantProblems()
+        tenantFolder.saveOwners(setup.config, log: log)
         reportWarnings()
     }
 

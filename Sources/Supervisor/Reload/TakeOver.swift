@@ -154,6 +154,7 @@ extension Node {
         for taken in state.workers {
             do throws(SystemError) {
                 try pool.adopt(taken)
+                processes[taken.worker]?.version = taken.version ?? state.writtenBy
             } catch {
                 sayLost(taken, error)
                 lost.append(taken.worker)

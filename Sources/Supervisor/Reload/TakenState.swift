@@ -45,6 +45,14 @@ struct TakenState {
         var isParting = false
         /// Whether it said that nothing is left, to a program that did nothing about it any more.
         var hasDrained = false
+        /// When its time is over, and its program's version. Version 0.1.0 writes neither.
+        var deadline: Instant?
+        var version: String?
+
+        fileprivate var optionalMembers: [JSONMember] {
+            [deadline.map { JSONMember("deadline", .integer(Int64(bitPattern: $0.nanoseconds))) }, version.map { JSONMember("version", .string($0)) }]
+                .compactMap { $0 }
+        }
     }
 
     /// A socket of one of the node's ports; with a peer: a connection that waits for a worker.
@@ -233,7 +241,7 @@ struct TakenState {
                 JSONMember("leaving", .bool(worker.isLeaving)), JSONMember("cut", .bool(worker.isCut)),
                 JSONMember("parting", .bool(worker.isParting)),
                 JSONMember("drained", .bool(worker.hasDrained)),
-            ])
+            ] + worker.optionalMembers)
         }
         var members = [
             JSONMember("written_by", .string(writtenBy)), JSONMember("started", number(started)),
@@ -385,7 +393,8 @@ struct TakenState {
             protocolVersion: try fields.number("protocol"), passed: UInt64(bitPattern: try fields.integer("passed")),
             pinged: UInt64(bitPattern: try fields.integer("pinged")), held: [],
             isLeaving: json["leaving"] == .bool(true), isCut: json["cut"] == .bool(true), isParting: json["parting"] == .bool(true),
-            hasDrained: json["drained"] == .bool(true))
+            hasDrained: json["drained"] == .bool(true),
+            deadline: json["deadline"]?.integer.map { Instant(nanoseconds: UInt64(bitPattern: $0)) }, version: json["version"]?.string)
     }
 
     init(

@@ -24,6 +24,7 @@ extension Node {
     /// Looks at the folder, and applies what has changed. Runs every few seconds.
     func refreshTenants() {
         guard change.isNone, machine.mayReload, !handover.isFrozen else { return }
+        defer { tenantFolder.saveOwners(setup.config, log: log) }
         refreshTenantFolder(setup.config)
         guard hasChangedTenants else { return }
         hasChangedTenants = false

@@ -3,6 +3,7 @@
 
 import PikoConfig
 import PikoReactor
+import PikoTelemetry
 
 /// The files of the folder, as they were when they were read.
 struct TenantFolder {
@@ -26,6 +27,9 @@ struct TenantFolder {
     /// Errors that concern the folder itself, or tenants that contradict each other.
     private var folderProblem: String?
     private var conflicts: [Problem] = []
+    /// Nil until the folder has been read.
+    private var owners: NameOwners?
+    private var record = StateFile("tenant-names.jsonl")
 
     /// What is wrong at present.
     var problems: [Problem] {
@@ -116,18 +120,41 @@ struct TenantFolder {
                 entries[name]?.accepted = nil
             }
         }
-        for entry in entries.values {
-            if let tenant = entry.tenant, let last = entry.accepted, tenant != last { whole.reserveDomains(of: last, keptBy: tenant) }
-        }
+        let refusals = judgeClaims(config)
         for name in names {
-            guard let entry = entries[name], let tenant = entry.tenant, tenant != entry.accepted else { continue }
-            if let error = whole.add(tenant, path(name)) {
-                conflicts.append(Problem(tenant: tenant.id, text: error.message))
-                if let last = entry.accepted, whole.add(last, path(name)) != nil { entries[name]?.accepted = nil }
-            } else {
+            guard let entry = entries[name], var tenant = entry.tenant, tenant != entry.accepted else { continue }
+            let refused = refusals[name] ?? []
+            var problem = refused.first.map { "\(path(name)): \($0.message)" }
+            // A dispute closes only its domain. With `infer_tenant`, that domain's requests would still find the tenant.
+            var isAdded = refused.allSatisfy { $0.name.kind == .domain && !$0.isOwned && !config.proxy.infersTenant }
+            tenant.domains.removeAll { domain in refused.contains { $0.name.text == domain.lowercased() } }
+            if isAdded, let error = whole.add(tenant, path(name)) { (problem, isAdded) = (error.message, false) }
+            if let problem { conflicts.append(Problem(tenant: tenant.id, text: problem)) }
+            if isAdded {
                 entries[name]?.accepted = tenant
+            } else if let last = entry.accepted, whole.add(last, path(name)) != nil {
+                entries[name]?.accepted = nil
             }
         }
+        grantAccepted()
+        record.contents = owners?.record
         return whole.config
     }
+
+    /// The names that each file claims and can't have.
+    private mutating func judgeClaims(_ config: ServerConfig) -> [String: [NameOwners.Refusal]] {
+        // An empty folder may be a volume that comes late. It must not erase the record.
+        if owners == nil, !entries.isEmpty { owners = NameOwners(record: record.read(config) ?? []) }
+        grantAccepted()
+        let broken = Set(entries.filter { $0.value.tenant == nil }.keys)
+        let claims = entries.compactMapValues(\.tenant)
+        return owners?.judge(claims, broken: broken) ?? [:]
+    }
+
+    private mutating func grantAccepted() {
+        for (name, entry) in entries { if let tenant = entry.accepted { owners?.grant(tenant, to: name) } }
+    }
+
+    /// Records the owners of names for the next start.
+    mutating func saveOwners(_ config: ServerConfig, log: Logger) { record.save(config, log: log) }
 }

@@ -1,5 +1,5 @@
 // The list of revoked tokens (`server.revoked_tokens_file`): looked at every second, and told to the workers when it has changed. While the file
-// can't be read, the last good list stays in effect.
+// can't be read, the last good list stays in effect. A copy in `server.state_dir` keeps it over a restart.
 
 import PikoAuthentication
 import PikoBase
@@ -13,6 +13,7 @@ struct RevocationList {
     private var path: String
     private var tokens: [RevokedToken]
     private var stamp: FileStamp?
+    fileprivate var copy = StateFile(Self.copyName)
     /// Whether running workers may have another list: those that an upgrade took over, or all after a reload read the file first.
     fileprivate var isUntold = true
     /// What was wrong with the file when it was read last; nil: nothing.
@@ -20,6 +21,22 @@ struct RevocationList {
 
     /// How often the file is looked at.
     static let refreshEvery = Duration.seconds(1)
+
+    private static let copyName = "revoked-tokens.last-good"
+
+    /// At a start: uses the copy if the file was rejected. Without a copy, only an empty file lets the server start.
+    static func restore(into config: inout ServerConfig) throws(ConfigError) {
+        guard let index = config.tolerated.firstIndex(where: { $0.key == RevocationFile.key }), !config.server.revokedTokensFile.isEmpty
+        else { return }
+        if let bytes = StateFile(copyName).read(config), let last = try? RevocationFile.parse(ConfigFile(name: copyName, bytes: bytes)) {
+            config.revocations = last
+            config.tolerated[index].message += " (using the last good list from server.state_dir)"
+        } else if config.tolerated[index].isEmptyGuard {
+            config.tolerated[index].message += " (no token is revoked, because server.state_dir has no earlier list)"
+        } else {
+            throw ConfigError(config.tolerated[index].message)
+        }
+    }
 
     /// The list that was read with the configuration.
     init(_ config: ServerConfig) {
@@ -69,12 +86,11 @@ struct RevocationList {
             }
             // What is wrong with the content stays wrong until the file changes.
             stamp = now
-            let entries = try RevocationFile.parse(ConfigFile(name: path, bytes: bytes))
-            // Somebody may be writing the file, or the disk may be full.
-            if entries == nil, !tokens.isEmpty { throw ConfigError("\(path): is empty; write [] to accept all tokens again") }
+            guard let entries = try RevocationFile.parse(ConfigFile(name: path, bytes: bytes)) else { throw RevocationFile.blank(path) }
+            copy.contents = bytes
             if problem != nil { log.info(.server, "the list of revoked tokens can be read again") }
             problem = nil
-            let fresh = (entries ?? []).map(RevokedToken.init)
+            let fresh = entries.map(RevokedToken.init)
             guard fresh != tokens else { return false }
             tokens = fresh
             log.info(.server, "the list of revoked tokens has changed") { $0.field("tokens", fresh.count) }
@@ -104,9 +120,10 @@ extension Node {
         guard revocations.isUsed else { return revocationTimer = nil }
         let timer = CallbackTimer(loop) { [unowned self] in
             if !handover.isFrozen, revocations.refresh(log) || revocations.isUntold { tellRevocations() }
+            revocations.copy.save(setup.config, log: log)
             revocationTimer?.schedule(after: RevocationList.refreshEvery)
         }
-        timer.schedule(after: RevocationList.refreshEvery)
+        timer.schedule(after: .zero)
         revocationTimer = timer
     }
 

@@ -2,6 +2,7 @@
 //
 // Invariants: a worker is in the table from its start to the news of its end; its counter slab is its own meanwhile.
 
+import PikoBase
 import PikoControl
 import PikoReactor
 import PikoTelemetry
@@ -19,6 +20,8 @@ final class WorkerProcess {
     let child: ChildProcess
     let link: WorkerLink
     private let counters: Counters
+    /// The version of its program.
+    var version = BuildInfo.version
     /// Connections handed to it.
     var passed: UInt64 = 0
     /// Whether it is READY, and so has siblings and hears what changes; until its end.

@@ -24,6 +24,7 @@ extension HTTPConnection {
         state = .exchanging
         self.upstream = upstream
         upstream.connection = self
+        if dedicated != nil || head.contains(.authorization) { dedicateIfNeeded(upstream) }
         exchange.passage = passage
         exchange.mayBeDeclined = mayBeDeclined || passage.isOurs
         exchange.retention = retention(upstream)
@@ -49,6 +50,15 @@ extension HTTPConnection {
         } else {
             awaitHead()
         }
+    }
+
+    /// Keeps a connection with a login away from other clients.
+    private func dedicateIfNeeded(_ upstream: HTTPUpstream) {
+        if dedicated !== upstream { dedicated.take()?.retire() }
+        guard withHeadBytes({ ConnectionLogin.isAttempted(head, $0) }) else { return }
+        upstream.isDedicated = true
+        if let stream = upstream.channel as? HTTP2Channel { return stream.retireConnection() }
+        if servesOneClient { dedicated = upstream } else { upstream.retires = true }
     }
 
     /// What becomes of the request's body.
@@ -83,6 +93,7 @@ extension HTTPConnection {
             rewrite.fields = fields
         }
         if exchange.holdsBody { rewrite.fields += Self.expectField }
+        if dedicated != nil, settings.announcesDedication, !exchange.wantsUpgrade { rewrite.fields += ConnectionLogin.dedicatedField }
         rewrite.connection = exchange.wantsUpgrade ? .upgrade : .keepAlive
         rewrite.framing = exchange.framing
         rewrite.targetPrefix = settings.targetPrefix

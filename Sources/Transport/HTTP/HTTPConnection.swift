@@ -103,6 +103,8 @@ open class HTTPConnection: ChannelDelegate {
         @safe @exclusivity(unchecked)
     #endif
     final var upstream: HTTPUpstream?
+    /// The upstream connection on which this client has logged in. It closes with this connection.
+    public internal(set) final var dedicated: HTTPUpstream?
     /// Whether the client may get another response on this connection.
     final var keepsAlive = true
     final var inputEnded = false
@@ -166,6 +168,9 @@ open class HTTPConnection: ChannelDelegate {
     /// A request's head came whole. Must lead, now or later, to exactly one of `proceed`, `respond…`, `moveAway`,
     /// `takeOver` or `drop`.
     open func requestArrived() {}
+
+    /// Whether all requests on this connection come from one client. If not, a login lasts for one request.
+    open var servesOneClient: Bool { withHeadBytes { ConnectionLogin.isDedicated(head, $0) } }
 
     /// The client speaks HTTP/2. True: the subclass has called `takeOver`. False: the client gets an error.
     open func prefaceArrived() -> Bool { false }
@@ -313,6 +318,7 @@ open class HTTPConnection: ChannelDelegate {
         timer?.cancel()
         timer = nil
         departure = nil
+        dedicated.take()?.retire()
         input = ByteBuffer()
         inputOffset = 0
     }

@@ -37,6 +37,8 @@ public struct HTTPSettings: Sendable {
     public var marksForwarded = true
     /// Whether `Max-Forwards` is counted down (the server does, for the agent too).
     public var countsForwards = true
+    /// Whether the next hop is told that its connection serves one client (`ConnectionLogin`).
+    public var announcesDedication = true
     /// Whether `x-piko-authorization` and `x-piko-endpoint` go on to the service.
     public var keepsAuthorization = false
     public var keepsEndpoint = false

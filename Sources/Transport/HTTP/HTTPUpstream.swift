@@ -64,6 +64,14 @@ open class HTTPUpstream: ChannelDelegate {
 
     /// Whether it is closed after the exchange in progress, instead of going back to its pool.
     public final var retires = false
+    /// Whether it has carried a `ConnectionLogin`. It then belongs to one client and never returns to its pool.
+    public internal(set) final var isDedicated = false
+
+    /// Closes the connection now, or after the exchange in progress.
+    public final func retire() {
+        retires = true
+        closeIfIdle()
+    }
 
     /// The connection is over, or its channel was handed on. Called once.
     open func ended() {}
@@ -124,13 +132,13 @@ open class HTTPUpstream: ChannelDelegate {
         input.releaseIfEmpty()
         parser.reset()
         isReused = true
-        let isKept = !retires && (pool?.put(self) ?? keepsOpen)
+        let isKept = !retires && (isDedicated || pool?.put(self) ?? keepsOpen)
         guard isKept, !isDead else {
             close()
             return
         }
         channel.resumeReading()
-        becameIdle()
+        if !isDedicated { becameIdle() }
     }
 
     /// Ends an exchange that can't be continued on this connection.
@@ -214,7 +222,7 @@ public final class UpstreamPool {
     #endif
     private var idle: [HTTPUpstream] = []
     private var timer: CallbackTimer?
-    private var isClosed = false
+    public private(set) var isClosed = false
 
     /// Keeps at most `idleMax` connections, each for at most `idleTimeout`.
     public init(_ loop: Loop, idleMax: Int, idleTimeout: Duration) {

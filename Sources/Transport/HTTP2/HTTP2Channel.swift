@@ -29,8 +29,8 @@ public final class HTTP2Channel: Channel {
     private var isPaused: Bool = true
     /// Whether the user has seen `isWritable` false and waits for `channelDrained`.
     private var owesDrained: Bool = false
-    /// Whether the user wrote something that HTTP/2 can't carry.
-    private var isBroken: Bool = false
+    /// Set when the user has something to say that HTTP/2 can't carry: the code for the stream's reset.
+    private var resetCode: HTTP2ErrorCode?
     /// Whether a status of ours has ended the response, so that the user's remaining bytes are dropped.
     private var isEnded: Bool = false
     private var lastProgress: Instant = Instant(nanoseconds: 0)
@@ -56,6 +56,16 @@ public final class HTTP2Channel: Channel {
         connection.enqueue(self)
     }
 
+    /// Tells the client to repeat the request over HTTP/1.1 (RFC 9113 section 7). The response is dropped.
+    public func requireHTTP1() {
+        guard state == .open else { return }
+        resetCode = .http11Required
+        connection.enqueue(self)
+    }
+
+    /// Makes this stream the last one of its connection.
+    func retireConnection() { connection.goAway() }
+
     // MARK: Channel
 
     private var hasRoom: Bool { !session.isCongested && outgoing.waitingBytes <= Self.waitingBytesMax }
@@ -70,8 +80,8 @@ public final class HTTP2Channel: Channel {
     public override var sendingMark: UInt64? { outgoing.waitingBytes > 0 && !session.isCongested ? outgoing.sentBytes : nil }
 
     public override func write(_ bytes: Span<UInt8>) {
-        guard state == .open, !isBroken, !isEnded else { return }
-        do { try outgoing.write(bytes) } catch { isBroken = true }
+        guard state == .open, resetCode == nil, !isEnded else { return }
+        do { try outgoing.write(bytes) } catch { resetCode = .internalError }
         lastProgress = connection.loop.now
         connection.enqueue(self)
         connection.flushIfFull()
@@ -94,7 +104,7 @@ public final class HTTP2Channel: Channel {
 
     public override func abort() {
         if state == .open, session.role == .client, !incoming.hasBegun { connection.retireIfSilent(since: lastProgress) }
-        die(session.role == .server ? .internalError : .cancel)
+        die(session.role == .server ? resetCode ?? .internalError : .cancel)
     }
 
     // MARK: From the connection
@@ -155,7 +165,7 @@ public final class HTTP2Channel: Channel {
         }
         deliver(&scratch)
         guard state == .open else { return }
-        if isBroken { return fail(.protocolViolation, .internalError) }
+        if let resetCode { return fail(.protocolViolation, resetCode) }
         if outgoing.isReplaced, !outgoing.isWhole { return fail(.reset, .noError) }
         guard session.role == .server, outgoing.isSent else { return }
         guard incoming.isTaken, delegate != nil else { return fail(.reset, .noError) }

@@ -38,7 +38,8 @@ package struct ListenerMachine {
         var lostWaitMax: Duration = .milliseconds(500)
         /// A server that asks to go elsewhere after that long is obeyed at once.
         var obeysAfter: Duration = .seconds(1)
-        var retiredSessionsMax = 4
+        /// Each generation of a server's workers may keep one for a long stream, and a server has at most 64 generations.
+        var retiredSessionsMax = 64
 
         package init() {}
     }

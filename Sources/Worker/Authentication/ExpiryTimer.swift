@@ -1,5 +1,4 @@
-// The end of a token's time, on the clock on the wall: it is looked at again at least once an hour, so that a clock that is set
-// does not let a token live on.
+// The end of a token's life, by the wall clock. The loop's timers miss a clock step and a suspend, so this one checks the time in short steps.
 
 import PikoReactor
 
@@ -9,7 +8,7 @@ final class ExpiryTimer {
     private let expiry: UInt64
     private let passed: () -> Void
 
-    private static let stepMax: UInt64 = 3_600
+    private static let stepMax: UInt64 = 20
 
     /// `passed` is called, later, once it is `expiry`: seconds since 1970.
     init(_ loop: Loop, at expiry: UInt64, _ passed: @escaping () -> Void) {

@@ -8,6 +8,7 @@ import PikoMemory
 import PikoReactor
 import PikoTelemetry
 import PikoTransport
+import PikoWire
 
 /// A connection in the list.
 protocol TrackedConnection: HTTPConnection {
@@ -180,6 +181,21 @@ final class ConnectionTable {
 
     /// Counts what running requests and connections have carried so far.
     func countProgress() { for connection in all { (connection as? ProxyConnection)?.countProgress() } }
+
+    /// The worker's time is over. Cuts the responses and streams that still run, so that the logs don't blame their services.
+    func cutRunning() {
+        var endpoints: [String] = []
+        for case let client as ProxyConnection in all where client.relay != nil || client.summary.status != 0 {
+            let endpoint = client.request.endpoint?.name ?? ""
+            if client.revoke(HTTPError(status: 503, reason: "draining", cause: .draining)) { endpoints.append(endpoint) }
+        }
+        guard !endpoints.isEmpty else { return }
+        telemetry.log.warn(.server, "streams were cut because the worker's time is over") {
+            $0.field("streams", endpoints.count)
+            $0.field("endpoints", Array(Set(endpoints).sorted().prefix(20)))
+            $0.field("hint", "raise reload.drain_timeout for upgrades, or grace_period for shutdowns")
+        }
+    }
 
     func relayOpened() { relayCount += 1 }
 

@@ -77,11 +77,13 @@ final class Drain {
         finish()
     }
 
-    private func finish() {
+    /// Ends the drain, if there is one. Whatever still runs is cut.
+    func finish() {
         guard end != nil else { return }
         end?.cancel()
         end = nil
         again?.cancel()
+        connections.cutRunning()
         tunnels.dismissAll()
         supervisor.send(.drained)
     }

@@ -1,7 +1,7 @@
 // A worker that a newer generation follows gives away what can move: connections at their next boundary between requests, idle
-// data connections, and whole sessions with their streams. What can't move (running requests, TCP connections, WebSockets)
-// stays until it ends. Once nothing is left, the worker says so; it is then parted from its siblings, so that nothing is on
-// its way to it, and says so again.
+// data connections, and whole sessions with their streams. Agents with TLS reconnect (`AgentMigration`).
+// What can't move (running requests, TCP connections, WebSockets) stays until it ends. Once nothing is left, the worker says so;
+// it is then parted from its siblings, so that nothing is on its way to it, and says so again.
 
 import PikoBase
 import PikoControl
@@ -24,6 +24,7 @@ final class Retirement {
     private let connections: ConnectionTable
     private let admission: Admission
     private let supervisor: SupervisorLink
+    let migration: AgentMigration
     /// Sessions on their way, by the number of the handover.
     private var handovers: [UInt64: (tunnel: Tunnel, sibling: UInt32)] = [:]
     private var nextHandover: UInt64 = 1
@@ -58,6 +59,7 @@ final class Retirement {
         self.connections = connections
         self.admission = admission
         self.supervisor = supervisor
+        migration = AgentMigration(loop, admission: admission, succession: succession)
         tunnels.opened = { [unowned self] in moveSessions() }
         tunnels.ended = { [unowned self] in ended($0) }
     }
@@ -66,6 +68,7 @@ final class Retirement {
     func begin(within time: Duration) {
         guard !succession.isRetiring, !admission.isDraining else { return }
         succession.begin()
+        if time > .zero { migration.finish(within: time) }
         retry = CallbackTimer(loop) { [unowned self] in moveSessions() }
         flushed = CallbackTimer(loop) { [unowned self] in check() }
         let view = CallbackTimer(loop) { [unowned self] in logWhatStays() }
@@ -96,7 +99,16 @@ final class Retirement {
         guard succession.isRetiring else { return }
         var isLeft = false
         for tunnel in tunnels.open where !tunnel.isMoving {
-            guard let session = tunnel.session, session.mayMove, !session.isGoingAway else { continue }
+            guard let session = tunnel.session else {
+                // It has just been registered, and its session starts next.
+                isLeft = true
+                continue
+            }
+            if session.isGoingAway { continue }
+            guard session.mayMove else {
+                migration.add(tunnel)
+                continue
+            }
             guard let sibling = succession.next() else {
                 isLeft = true
                 continue

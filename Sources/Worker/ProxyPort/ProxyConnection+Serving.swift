@@ -62,7 +62,7 @@ extension ProxyConnection {
         return true
     }
 
-    private func serve(_ endpoint: Endpoint, over upstream: HTTPUpstream, _ agent: AgentPlace?) {
+    func serve(_ endpoint: Endpoint, over upstream: HTTPUpstream, _ agent: AgentPlace?) {
         port.telemetry.upstreamRequest()
         beginService(by: agent)
         let mayBeDeclined = mayBeDeclined(endpoint, agent)
@@ -83,7 +83,7 @@ extension ProxyConnection {
     /// No tunnel opened a stream. An agent that has not yet accepted as many as may wait for that will: so does the request.
     private func noStream(_ endpoint: Endpoint) {
         // A raw stream needs a connection that was never used: those that serve requests do not become one.
-        advance(.noStream(mayOpen: endpoint.tunnels.contains(where: \.isFull) || !request.isTCP && (endpoint.data?.count ?? 0) > 0))
+        advance(.noStream(mayOpen: endpoint.tunnels.contains(where: \.isFull) || !request.isTCP && (endpoint.data?.reusableCount ?? 0) > 0))
     }
 
     // MARK: TCP

@@ -41,18 +41,12 @@ extension ProxyConnection {
         }
         port.telemetry.relayed()
         let upstream = HTTPUpstream(stream, pool: nil, keepsOpen: true)
-        relays.updateValue(upstream, forKey: sibling).map(forget)
+        relays.updateValue(upstream, forKey: sibling)?.retire()
         proceed(with: upstream, as: passage)
     }
 
-    /// Closes it: now, or when its exchange has ended.
-    private func forget(_ relay: HTTPUpstream) {
-        relay.retires = true
-        relay.closeIfIdle()
-    }
-
     func closeRelays() {
-        for upstream in relays.values { forget(upstream) }
+        for upstream in relays.values { upstream.retire() }
         relays = [:]
     }
 }

@@ -44,6 +44,7 @@ final class ProxyConnection: HTTPConnection, TrackedConnection {
     var destination: UInt32?
     /// Connections to siblings that relay this client's requests.
     var relays: [UInt32: HTTPUpstream] = [:]
+    private var login: LoginRoute?
     let listener = ListenerKind.proxy
     var trackedIndex = -1
     /// The response's head, kept for the access log.
@@ -72,6 +73,9 @@ final class ProxyConnection: HTTPConnection, TrackedConnection {
         client.start(early: early.span)
         return true
     }
+
+    /// A balancer may put the requests of many clients on one HTTP/2 connection.
+    override var servesOneClient: Bool { comesFromOurs ? super.servesOneClient : http2 == nil }
 
     // MARK: The way of a request
 
@@ -115,6 +119,8 @@ final class ProxyConnection: HTTPConnection, TrackedConnection {
     private func facts(_ endpoint: Endpoint) -> RouteFacts {
         var facts = port.routes.facts(endpoint)
         facts.now = context.loop.now
+        facts.hasLogin = summary.attempts == 0 && login?.suits(request) == true
+        if facts.hasLogin { return facts }
         facts.reconnectWait = port.config.reconnectWait
         facts.isInCluster = !port.nodes.isEmpty
         // When this node ends, the agent comes back at another, if there is one.
@@ -156,6 +162,7 @@ final class ProxyConnection: HTTPConnection, TrackedConnection {
             // Where else it is served must be known before it can be shared out, or fail over to another node.
             if endpoint.route == nil, !hasServed && moves == 0 || !port.nodes.isEmpty { port.ask(endpoint, for: nil) }
             serveHere(endpoint)
+        case .followLogin: login?.follow(self, to: endpoint)
         case .ask:
             limitRouting()
             if !port.ask(endpoint, for: self) { advance(.questionRefused) }
@@ -342,6 +349,8 @@ final class ProxyConnection: HTTPConnection, TrackedConnection {
     override func movedAway(descriptor: consuming OwnedDescriptor, input: Span<UInt8>) { moved(descriptor, input) }
 
     override func willRespond(status: Int, head: borrowing Head, bytes: Span<UInt8>) {
+        if summary.firstByte != nil { login = dedicated.map { LoginRoute($0, request) } }
+        if ConnectionLogin.isContinued(head, bytes) { http2?.stream.requireHTTP1() }
         // Not an answer of ours in its place.
         if summary.firstByte != nil, let agent = request.servedBy {
             port.agents.answered(agent, request.endpoint)

@@ -73,7 +73,7 @@ extension ProxyConnection {
     /// What a request without a valid token draws from: its address has a rate (`proxy.limits.max_request_rate_per_ip`).
     var strangerQuota: Quota? {
         let rate = port.config.strangerRateMax
-        guard rate > 0, !comesFromOurs, forwarding != .extend, let address = clientAddress.ip else { return nil }
+        guard rate > 0, !comesFromOurs, let address = clientAddress.ip, !port.entrances.isTrusted(address) else { return nil }
         return Quota(subject: port.authentications.subject(of: address), limits: QuotaLimits(requestRate: UInt32(rate)))
     }
 }

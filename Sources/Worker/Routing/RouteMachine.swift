@@ -52,6 +52,8 @@ enum RouteDecision: Equatable, Sendable {
     case stay
     /// One of this worker's agents serves it.
     case serveHere
+    /// It goes over the connection on which its client has logged in.
+    case followLogin
     /// Ask the supervisor who has the endpoint.
     case ask
     /// The client's socket goes to that worker.
@@ -121,6 +123,8 @@ struct RouteFacts: Sendable {
     /// This worker, and how many share the clients.
     var worker: UInt32 = 0
     var workerCount = 1
+    /// Whether the client has logged in on an upstream connection that can take the request.
+    var hasLogin = false
     /// Whether a body is still to be sent.
     var hasBody = false
     /// Whether the client's socket can go to another worker with this request, and whether it may do so to even out the load: no worker
@@ -285,7 +289,7 @@ struct RouteMachine: Sendable {
         case .serveHere:
             state = .serving
             ownAttempts += 1
-        case .relay: state = .serving
+        case .relay, .followLogin: state = .serving
         case .ask: state = .asking
         case .sendToNode: state = .waitingForNode
         case .waitForStream: state = .waitingForStream
@@ -297,6 +301,7 @@ struct RouteMachine: Sendable {
     // MARK: Rules
 
     private mutating func decide(_ facts: RouteFacts, using random: inout some RandomNumberGenerator) -> RouteDecision {
+        if facts.hasLogin { return .followLogin }
         if relaying != .none, facts.isServedHere || !facts.hasBody || relaying == .last {
             // The worker that relayed a request without a body looks again itself. One with a body may have sent some of it, so this
             // worker sends it on: its session moved away while the request was on its way.

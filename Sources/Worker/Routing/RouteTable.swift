@@ -100,7 +100,7 @@ final class Endpoint {
     }
 
     /// Whether this worker alone can serve it, now or in a moment.
-    var isServedHere: Bool { !tunnels.isEmpty || (data?.count ?? 0) > 0 }
+    var isServedHere: Bool { !tunnels.isEmpty || (data?.reusableCount ?? 0) > 0 }
 
     /// Whether somebody serves it, here or elsewhere, as far as this worker knows. Data connections that an agent left at other workers
     /// don't count.
@@ -242,7 +242,7 @@ final class RouteTable {
         facts.workerCount = workerCount
         facts.tunnels = endpoint.tunnels.count
         facts.plainTunnels = endpoint.plainTunnels.count
-        facts.dataConnections = endpoint.data?.count ?? 0
+        facts.dataConnections = endpoint.data?.reusableCount ?? 0
         facts.hasIdleData = endpoint.hasIdleData
         facts.isDirect = endpoint.isDirect
         facts.hasNodes = !endpoint.remote.isEmpty

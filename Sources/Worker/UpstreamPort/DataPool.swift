@@ -93,6 +93,13 @@ final class DataPool {
     /// Data connections that are open.
     var count: Int { connections.count }
 
+    /// Those that a request may wait for. The others end or leave after their exchange, which may be a long download.
+    var reusableCount: Int {
+        var count = 0
+        for group in groups where !group.idle.isClosed { count += table.succession.isRetiring ? group.idle.count : group.count }
+        return count
+    }
+
     /// How many agents they are of.
     var agentCount: Int { groups.count }
 
@@ -187,6 +194,8 @@ final class DataPool {
     func agentLeft(_ agent: [UInt8]) {
         for connection in connections where connection.agent == agent { connection.retires = true }
         groups.first { $0.agent == agent }?.idle.close()
+        for connection in connections where connection.agent == agent { connection.closeIfIdle() }
+        endpoint.serveWaiting()
     }
 
     /// The agent's connections are dead. A request that waits on one for an answer, and may be sent again, is.

@@ -118,7 +118,10 @@ final class DataTable {
 
     /// Gives what waits to the workers that follow, when this one retires.
     func giveAll() {
-        for endpoint in routes.endpointsWithData { endpoint.data?.giveIfRetiring() }
+        for endpoint in routes.endpointsWithData {
+            endpoint.data?.giveIfRetiring()
+            endpoint.serveWaiting()
+        }
     }
 
     // MARK: Agents

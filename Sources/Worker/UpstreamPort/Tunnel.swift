@@ -127,16 +127,14 @@ final class Tunnel: MuxSessionDelegate {
         end = ExpiryTimer(table.loop, at: expiry) { [unowned self] in close(for: .expired) }
         let early = expiry - min(expiry, Self.remindedBefore)
         guard early > SystemClock.unixSeconds + Self.remindedBefore else { return }
-        reminder = ExpiryTimer(table.loop, at: early) { [unowned self] in
-            release()
-            session?.askToLeave()
-        }
+        reminder = ExpiryTimer(table.loop, at: early) { [unowned self] in askToReconnect() }
     }
 
-    /// Its end is near and sure: whoever comes in its place is not refused for its sake.
-    private func release() {
+    /// Asks the agent for a new tunnel. This one gives up its quota, so that the new one isn't refused.
+    func askToReconnect() {
         if !quotas.isEmpty { table.release(self) }
         quotas = []
+        session?.askToLeave()
     }
 
     /// Ends the session; its agent connects again, unless it has said go-away.
@@ -163,16 +161,18 @@ final class Tunnel: MuxSessionDelegate {
             let timer = CallbackTimer(table.loop) { [unowned self] in close(for: .keyRemoved) }
             timer.schedule(after: Self.removalTime)
             removal = timer
-            release()
-            session?.askToLeave()
+            askToReconnect()
         }
     }
 
     /// Whether the agent takes no stream at the moment, but will.
-    var isFull: Bool { isMoving || session?.isFull ?? false }
+    var isFull: Bool { isMoving || isHeld || session?.isFull ?? false }
 
     /// Whether a stream waits for a request.
-    var hasIdle: Bool { pool.count > 0 }
+    var hasIdle: Bool { !isHeld && pool.count > 0 }
+
+    /// Whether new requests wait, so that the session can become idle.
+    var isHeld = false { didSet { if oldValue, !isHeld { endpoint.serveWaiting() } } }
 
     /// Whether the session is on its way to another worker.
     private(set) var isMoving = false
@@ -195,6 +195,7 @@ final class Tunnel: MuxSessionDelegate {
 
     /// A new stream to the agent; nil when it takes none. `asks`: the agent says first whether it reached its service; it must know preambles.
     func open(for client: PeerAddress, asks: Bool = false) -> YamuxChannel? {
+        if isHeld { return nil }
         session?.noteUse()
         guard let channel = session?.open() else {
             // Streams that only wait for requests make room, for whoever waits.
@@ -211,7 +212,7 @@ final class Tunnel: MuxSessionDelegate {
 
     /// A connection for one request: an idle one when that may be tried, else a new stream.
     func upstream(fresh: Bool, for client: PeerAddress) -> HTTPUpstream? {
-        if !fresh, let idle = pool.take() {
+        if !fresh, !isHeld, let idle = pool.take() {
             session?.noteUse()
             return idle
         }

@@ -10,6 +10,7 @@ wants (see `websocket.WebSocket` and `yamux.Session`).
 import asyncio
 
 from . import direct, http1, websocket, yamux
+from .secure import context_of
 
 
 def every_byte(data):
@@ -35,7 +36,7 @@ class Agent:
                       host=None, transport="mux", waiting=4, **session_options):
         if transport == "direct":
             headers = [*headers, direct.OFFER]
-        reader, writer = await asyncio.open_connection(*address, limit=1 << 20)
+        reader, writer = await asyncio.open_connection(*address, limit=1 << 20, ssl=context_of(address))
         try:
             answer = await websocket.upgrade(reader, writer, f"{prefix}/piko/v1/upstream/{endpoint}",
                                              host or f"{address[0]}:{address[1]}", headers)

@@ -6,6 +6,7 @@ import socket
 import struct
 
 from . import websocket
+from .secure import context_of
 
 PREAMBLE_BYTES = 32
 OFFER = ("x-piko-transport", "direct/1")
@@ -77,7 +78,7 @@ class TcpStream:
 
 async def upgrade(address, target, protocols, headers=(), host=None):
     """An upgrade to one of `protocols`: (reader, writer, name that was taken, headers of the 101); raises `websocket.Refused`."""
-    reader, writer = await asyncio.open_connection(*address, limit=1 << 20)
+    reader, writer = await asyncio.open_connection(*address, limit=1 << 20, ssl=context_of(address))
     try:
         lines = [f"GET {target} HTTP/1.1", f"Host: {host or f'{address[0]}:{address[1]}'}", "Connection: Upgrade",
                  f"Upgrade: {', '.join(protocols)}", *(f"{name}: {value}" for name, value in headers)]

@@ -188,6 +188,8 @@ class Connection:
         self.timeout = timeout
         self.socket.connect(address)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if context := getattr(address, "context", None):
+            self.socket = context.wrap_socket(self.socket, server_hostname=address[0])
         self.buffer = b""
 
     def __enter__(self):

@@ -17,6 +17,7 @@ import base64
 import json
 import os
 import random
+import ssl
 import sys
 import time
 
@@ -58,7 +59,7 @@ class Load:
             self.failures.append(f"{time.monotonic() - self.phases[0]['since']:.3f} {kind}: {type(error).__name__}: {error}")
 
     async def open(self):
-        return await asyncio.open_connection(*self.address, limit=1 << 20)
+        return await asyncio.open_connection(*self.address, limit=1 << 20, ssl=self.options.authority)
 
     # ---- HTTP ----
 
@@ -196,12 +197,13 @@ class Load:
                     writer.write(piece)
                     await writer.drain()
                     sent += len(piece)
-                writer.write_eof()
+                if writer.can_write_eof():      # asyncio has no half-close over TLS
+                    writer.write_eof()
 
             sender = asyncio.create_task(send())
             got = 0
             try:
-                while True:
+                while got < total or not self.options.authority:
                     data = await asyncio.wait_for(reader.read(1 << 18), 60)
                     if not data:
                         break
@@ -274,6 +276,7 @@ class Load:
 def main():
     parser = argparse.ArgumentParser()
     parser.add_argument("--proxy")
+    parser.add_argument("--authority", type=lambda path: ssl.create_default_context(cafile=path))
     for name in ["http", "plain", "tcp"]:
         parser.add_argument(f"--{name}", type=lambda text: text.split(","), default=[])
     for name in ["kept", "fresh", "idle", "websockets", "streams"]:

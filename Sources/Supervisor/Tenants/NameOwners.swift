@@ -1,0 +1,82 @@
+// Which file of `upstream.tenants_dir` owns each tenant name and domain. A name stays with its owner until that file gives it up, also
+// over a restart. If several files claim a name that has no owner, none gets it.
+
+import PikoConfig
+import PikoMemory
+import PikoTelemetry
+
+/// The owners, and the verdicts that follow from them.
+struct NameOwners: Equatable {
+    enum Kind: String { case tenant, domain }
+
+    struct Name: Hashable {
+        var kind: Kind
+        var text: String
+    }
+
+    /// A name that a file claims and doesn't get.
+    struct Refusal: Equatable {
+        var name: Name
+        /// The file that owns it, or else another one that claims it.
+        var other: String
+        var isOwned: Bool
+
+        var message: String {
+            switch (name.kind, isOwned) {
+            case (.tenant, _): "another tenant has the name \"\(name.text)\"; remove this file or \(other)"
+            case (.domain, true): "domains: tenant \"\(TenantFile.tenant(of: other) ?? other)\" has the domain \"\(name.text)\""
+            case (.domain, false): "domains: \(other) also claims \"\(name.text)\", so neither tenant gets it; remove it from one file"
+            }
+        }
+    }
+
+    private var files: [Name: String] = [:]
+
+    init() {}
+
+    static func names(of tenant: TenantConfig) -> [Name] {
+        [Name(kind: .tenant, text: tenant.id)] + tenant.domains.map { Name(kind: .domain, text: $0.lowercased()) }
+    }
+
+    /// The file's tenant is in effect.
+    mutating func grant(_ tenant: TenantConfig, to file: String) { for name in Self.names(of: tenant) { files[name] = file } }
+
+    /// Frees the names that their owners have given up, and returns what each file can't have. `claims`: the tenant in each file.
+    /// `broken`: files that can't be read. They keep their names.
+    mutating func judge(_ claims: [String: TenantConfig], broken: Set<String>) -> [String: [Refusal]] {
+        var claimants: [Name: Set<String>] = [:]
+        for (file, tenant) in claims { for name in Self.names(of: tenant) { claimants[name, default: []].insert(file) } }
+        files = files.filter { name, owner in broken.contains(owner) || claimants[name]?.contains(owner) == true }
+        let rivals = claimants.filter { $0.value.count > 1 }.mapValues { $0.sorted() }
+        var refusals: [String: [Refusal]] = [:]
+        for (file, tenant) in claims {
+            for name in Self.names(of: tenant) where files[name] != file {
+                guard let other = files[name] ?? rivals[name]?.first(where: { $0 != file }) else { continue }
+                refusals[file, default: []].append(Refusal(name: name, other: other, isOwned: files[name] != nil))
+            }
+        }
+        return refusals
+    }
+
+    // MARK: The record
+
+    /// One line of JSON for each name: `["domain","acme.example.com","acme.yaml"]`.
+    var record: [UInt8] {
+        var text = ByteBuffer()
+        for (name, file) in files.sorted(by: { ($0.key.text, $0.key.kind.rawValue) < ($1.key.text, $1.key.kind.rawValue) }) {
+            JSONValue.array([name.kind.rawValue, name.text, file].map { .string($0) }).write(into: &text)
+            text.append("\n")
+        }
+        return [UInt8](copying: text.span)
+    }
+
+    /// A damaged line leaves its name without an owner.
+    init(record: [UInt8]) {
+        for line in record.split(separator: UInt8(ascii: "\n")) {
+            guard let words = (try? JSONValue.parse(line.span))?.array?.compactMap(\.string), words.count == 3,
+                let kind = Kind(rawValue: words[0])
+            else { continue }
+            files[Name(kind: kind, text: words[1])] = words[2]
+        }
+    }
+}

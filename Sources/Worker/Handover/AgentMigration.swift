@@ -1,0 +1,67 @@
+// A TLS session can't move to another process, so a retiring worker makes its agents reconnect, a few at a time. Our agents open the new
+// tunnel before they leave the old one. Original agents are reset (`ResetSchedule`), and their requests wait for them.
+
+import PikoBase
+import PikoReactor
+import PikoTransport
+
+/// Sends the TLS agents of a retiring worker to the new workers.
+final class AgentMigration {
+    private let loop: Loop
+    private let admission: Admission
+    private let succession: Succession
+    /// Whether requests wait for an agent that has left. If they don't, a reset would make them fail.
+    var mayReset = true
+    private var known: Set<UInt64> = []
+    private var waiting: ArraySlice<(tunnel: Tunnel, due: Instant)> = []
+    private var resetting: [(tunnel: Tunnel, schedule: ResetSchedule)] = []
+    private var timer: CallbackTimer?
+    /// When all agents should have been asked.
+    private var deadline = Instant.never
+
+    private static let step = Duration.milliseconds(50)
+    /// 200 handshakes a second leave a new worker most of its time for requests.
+    private static let agentsPerStep = 10
+    /// Agents back off from a server that sends them away sooner after they have connected.
+    private static let delay = Duration.seconds(1)
+
+    init(_ loop: Loop, admission: Admission, succession: Succession) {
+        self.loop = loop
+        self.admission = admission
+        self.succession = succession
+        timer = CallbackTimer(loop) { [unowned self] in advance() }
+    }
+
+    /// The worker ends after `time`. Raises the pace if half of that time would not be enough.
+    func finish(within time: Duration) { deadline = loop.now + time / 2 }
+
+    /// Queues the tunnel, once.
+    func add(_ tunnel: Tunnel) {
+        guard known.insert(tunnel.id).inserted else { return }
+        waiting.append((tunnel, min(loop.now + Self.delay, deadline)))
+        if timer?.isScheduled == false { timer?.schedule(after: Self.step) }
+    }
+
+    private func advance() {
+        let hasSuccessor = !admission.isDraining && succession.next() != nil
+        if hasSuccessor { askNext() }
+        resetting.removeAll { $0.tunnel.session?.isOver != false }
+        for index in resetting.indices {
+            let tunnel = resetting[index].tunnel
+            let step = hasSuccessor && mayReset ? resetting[index].schedule.next(isIdle: tunnel.isUnused, now: loop.now) : .serve
+            if step == .reset { tunnel.dismiss() } else { tunnel.isHeld = step == .hold }
+        }
+        if waiting.isEmpty { waiting = [] }
+        if !waiting.isEmpty || !resetting.isEmpty { timer?.schedule(after: Self.step) }
+    }
+
+    private func askNext() {
+        let stepsLeft = deadline == .never ? Int.max : deadline <= loop.now ? 1 : 1 + Int((deadline - loop.now) / Self.step)
+        for _ in 0..<max(Self.agentsPerStep, waiting.count / stepsLeft) {
+            guard let (tunnel, due) = waiting.first, due <= loop.now else { return }
+            waiting.removeFirst()
+            guard let session = tunnel.session, !session.isOver, !session.isGoingAway else { continue }
+            if tunnel.origin.isOurs { tunnel.askToReconnect() } else { resetting.append((tunnel, ResetSchedule(now: loop.now))) }
+        }
+    }
+}

@@ -1,0 +1,87 @@
+"""A restart accepts nothing that the running server rejected."""
+
+import subprocess
+
+import pytest
+from peer.http1 import request, wait_until
+from programs import BIN, SLOW
+from test_auth import SECRET, bearer, token
+from test_tenant_files import folder  # noqa: F401 (a fixture)
+from test_tenants import agent, of, served_by  # noqa: F401 (agent is a fixture)
+
+# ruff: noqa: F811
+pytestmark = pytest.mark.parametrize("backend, transport", [("io_uring", "direct")])
+DOMAIN = "domains: [Shop.example.com]\n"
+
+
+@pytest.fixture
+def start(new_node, tmp_path, transport):
+    def start(*flags, remembers=True, **options):
+        node = new_node(arguments=[*flags, *(["--server.state-dir", tmp_path] if remembers else [])], **options)
+        node.expected_errors += ["tenant's file rejected", "revoked"]
+        return node
+    return start
+
+
+@pytest.mark.parametrize("meanwhile", ["nothing", "owner breaks", "owner gives up", "record lost", "record damaged"])
+def test_a_domain_stays_with_its_owner(start, agent, folder, endpoint, tmp_path, meanwhile):
+    flags = ["--upstream.tenants-dir", folder.path]
+    folder.write("beta", DOMAIN)
+    start(*flags).stop()
+    folder.write("acme", DOMAIN.lower())
+    if meanwhile == "owner breaks":
+        folder.write("beta", "domains: [")
+        node = start(*flags)
+        assert '"beta" has the domain' in node.wait_log("file rejected", **{"tenant-id": "acme"})["err"]
+        node.stop()
+        folder.write("beta", DOMAIN)
+    elif meanwhile == "owner gives up":
+        folder.write("beta")
+    elif meanwhile == "record damaged":
+        (tmp_path / "tenant-names.jsonl").write_bytes(b'["domain",\0\xff')
+    node = start(*flags, remembers=meanwhile != "record lost")
+    host = f"{endpoint}.shop.example.com"
+    if meanwhile.startswith("record"):
+        for tenant in ("acme", "beta"):
+            agent(node, tenant)
+            assert served_by(node, of(tenant), host=host) == tenant
+            assert "neither" in node.wait_log("file rejected", **{"tenant-id": tenant})["err"]
+        assert request(node.proxy, host=host).status != 200
+        (folder.path / "acme.yaml").unlink()
+        node.wait_log("tenants updated")
+    else:
+        agent(node, "acme" if meanwhile == "owner gives up" else "beta")
+    assert served_by(node, [], host=host) == ("acme" if meanwhile == "owner gives up" else "beta")
+
+
+def test_a_tenants_name_stays_with_its_file(start, agent, folder, host):
+    flags = ["--upstream.tenants-dir", folder.path]
+    folder.write("beta")
+    (folder.path / "beta.yaml").rename(folder.path / "beta.yml")
+    start(*flags).stop()
+    folder.write("acme", name="beta")
+    node = start(*flags)
+    agent(node, "beta")
+    assert served_by(node, of("beta"), host=host) == "beta"
+
+
+@pytest.mark.parametrize("damage", ["", "# export failed\n", "- jti: [", None])
+def test_the_last_good_revocations_survive(start, tmp_path, damage):
+    path = tmp_path / "revoked.yaml"
+    flags = ["--proxy.auth.hmac-secret-key", SECRET, "--server.revoked-tokens-file", path]
+    path.write_text("- sub: thief\n")
+    start(*flags).stop()
+    path.unlink() if damage is None else path.write_text(damage)
+    checked = subprocess.run([BIN / "piko", "server", "check", *flags], capture_output=True, text=True)
+    assert checked.returncode == 1 and str(path) in checked.stderr
+    node = start(*flags)
+    assert "last good list" in node.wait_log("", level="error", key="server.revoked_tokens_file")["err"]
+    assert [request(node.proxy, headers=bearer(token(sub=name))).status for name in ("thief", "ann")] == [401, 502]
+    path.write_text("[]\n")
+    wait_until(lambda: request(node.proxy, headers=bearer(token(sub="thief"))).status == 502, 10 * SLOW, "the cleared list", 0.1)
+
+
+def test_an_empty_list_without_a_copy_is_an_error_in_the_log(start, tmp_path):
+    (tmp_path / "revoked.yaml").touch()
+    node = start("--server.revoked-tokens-file", tmp_path / "revoked.yaml")
+    assert "no token is revoked" in node.wait_log("", level="error", key="server.revoked_tokens_file")["err"]
