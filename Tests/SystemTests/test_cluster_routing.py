@@ -404,6 +404,7 @@ def test_a_node_that_was_taken_out_of_use_is_avoided_at_once(clusters, tunnel, e
 
 @pytest.mark.parametrize("back", ["same node", "third node", "own node"])
 @pytest.mark.parametrize("method", ["GET", "POST"])
+@pytest.mark.also_tls
 def test_requests_wait_for_an_agent_that_moves(clusters, tunnel, peers, endpoint, host, back, method):
     a, b, c = clusters.start(3, arguments=KEYS + ["--proxy.reconnect-wait", "15s"])
     agent = tunnel(b)

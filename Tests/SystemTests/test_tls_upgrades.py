@@ -98,7 +98,7 @@ def test_a_long_stream_in_each_generation(new_node, real_agent, demo, endpoint, 
 
 def test_the_old_tunnel_does_not_use_up_the_quota(new_node, real_agent, demo, endpoint):
     node = new_node(arguments=["--upstream.auth.hmac-secret-key", SECRET])
-    agent = real_agent(node.upstream, "http", endpoint, demo[0], "--connect.token", token(sub="device", piko={"max_tunnels": 1}))
+    agent = real_agent(node.upstream, "http", endpoint, demo[0], "--connect.token", token(sub="device", piko={"limits": {"max_tunnels": 1}}))
     changed(node, "upgrade")
     wait_for_generations(node, 1)
     assert not agent.logged("connect failed|connection to server lost")

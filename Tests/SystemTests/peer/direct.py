@@ -68,10 +68,15 @@ class TcpStream:
         await self.writer.drain()
 
     async def finish(self):
-        self.writer.write_eof()
+        if self.writer.can_write_eof():
+            self.writer.write_eof()
+        else:                            # asyncio has no half-close over TLS
+            self.writer.close()
 
     async def reset(self):
         """A real RST: `abort` alone sends FIN when everything was read."""
+        if self.writer.get_extra_info("socket") is None:        # TLS, and already closed
+            return
         self.writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
         self.writer.transport.abort()
 
