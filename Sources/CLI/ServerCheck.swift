@@ -44,7 +44,8 @@ extension ServerCheck {
                 do throws(ConfigError) {
                     let tenant = try TenantFile.read(path, tenant: id, environment: environment, FileContents.readFile)
                     try config.check(tenant, path)
-                    if let error = whole.add(tenant, path) { throw error }
+                    // This check reads the files in alphabetical order, and the server may have recorded another owner.
+                    if let error = whole.add(tenant, path) { throw ConfigError("\(error.message) (the server's log names the file that it rejects)") }
                 } catch {
                     errors.append(error.description)
                 }

@@ -47,6 +47,8 @@ enum WorkerMain {
             }
             let control = try ControlClient(loop, descriptor: OwnedDescriptor(controlDescriptor))
             loop.run()
+            // Sends the last answers.
+            if control.failure == nil { loop.runTurn(until: loop.now) }
             control.worker?.telemetry.flushLog()
             if let failure = control.failure { fail(failure) }
         } catch {

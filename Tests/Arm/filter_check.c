@@ -80,11 +80,11 @@ static void judge(void) {
     HOLD(io_uring_enter, 0, 0, ALLOW);
     HOLD(rt_sigreturn, 0, 0, ALLOW);
     HOLD(fcntl, 1, F_SETFL, ALLOW);
-    HOLD(fcntl, 1, F_SETOWN, KILL);
+    HOLD(fcntl, 1, F_SETOWN, FAIL(EINVAL));
     HOLD(ioctl, 1, FIONBIO, ALLOW);
-    HOLD(ioctl, 1, TIOCSTI, KILL);
+    HOLD(ioctl, 1, TIOCSTI, FAIL(ENOTTY));
     HOLD(newfstatat, 3, AT_EMPTY_PATH, ALLOW);
-    HOLD(newfstatat, 3, 0, KILL);
+    HOLD(newfstatat, 3, 0, FAIL(EACCES));
     HOLD(mmap, 2, PROT_READ | PROT_WRITE, ALLOW);
     HOLD(mmap, 2, PROT_READ | PROT_EXEC, KILL);
     HOLD(mprotect, 2, PROT_EXEC, KILL);
@@ -97,7 +97,7 @@ static void judge(void) {
     HOLD(execveat, 0, 0, KILL);
     HOLD(clone, 0, 0, KILL);
     HOLD(ptrace, 0, 0, KILL);
-    HOLD(unlinkat, 0, 0, KILL);
+    HOLD(unlinkat, 0, 0, FAIL(ENOSYS));
     HOLD(io_uring_setup, 0, 0, KILL);
     HOLD(prlimit64, 2, 0, ALLOW);
     HOLD(prlimit64, 2, 1, KILL);
@@ -108,7 +108,7 @@ static void judge(void) {
     HOLD(open, 0, 0, SECCOMP_RET_ERRNO | EACCES);
     hold("x32", ask(0x40000000 | __NR_read, 0, 0), KILL);
 #else
-    hold("a number of x32", ask(0x40000000 | __NR_read, 0, 0), KILL);
+    hold("a number of x32", ask(0x40000000 | __NR_read, 0, 0), FAIL(ENOSYS));
 #endif
     struct seccomp_data foreign = {.nr = __NR_read, .arch = FOREIGN};
     hold("a call of a foreign processor", answer(&foreign), KILL);
@@ -117,10 +117,10 @@ static void judge(void) {
     struct seccomp_data option = {.nr = __NR_setsockopt, .arch = FILTER_ARCHITECTURE, .args = {0, IPPROTO_TCP, TCP_NODELAY}};
     hold("setsockopt TCP_NODELAY", answer(&option), ALLOW);
     option.args[2] = TCP_MD5SIG;
-    hold("setsockopt TCP_MD5SIG", answer(&option), KILL);
+    hold("setsockopt TCP_MD5SIG", answer(&option), FAIL(ENOPROTOOPT));
     /* Everything else: how many numbers come through with arguments of zero is no more than the table has. */
     size_t through = 0, most = sizeof calls_free / sizeof calls_free[0] + 16;
-    for (int number = 0; number < 4096; number++) through += ask(number, 0, 0) != KILL;
+    for (int number = 0; number < 4096; number++) through += ask(number, 0, 0) == ALLOW;
     if (through > most) hold("the number of calls that come through", ALLOW, KILL);
     if (wrong == 0) {
         printf("filter_check: the filter of %u instructions answers as it should; %zu of 4096 numbers come through\n",

@@ -4,6 +4,7 @@ import pytest
 from peer import http1, http2
 from peer.http1 import Connection, request, wait_until
 from programs import SLOW
+from test_auth import SECRET, token
 
 
 async def mail(stream):
@@ -67,3 +68,30 @@ def test_http2_keeps_no_login(node, real_agent, service, endpoint, host):
         assert client.request(http2.head(host, fields=[("authorization", "Negotiate ticket/ann")])).status == 200
         assert [client.request(http2.head(host)).status for _ in range(4)] == [401] * 4
         assert client.request(http2.head(host, fields=[("authorization", "NTLM hello/ann")])).reset == 13  # HTTP_1_1_REQUIRED
+
+
+def test_a_login_on_a_websocket_handshake(node, real_agent, service, endpoint, host):
+    real_agent(node.upstream, "http", endpoint, service(mail).port)
+    upgrade = [("Connection", "Upgrade"), ("Upgrade", "websocket")]
+    with Connection(node.proxy) as client:
+        answers = [client.request(host=host, headers=[*upgrade, ("Authorization", f"NTLM {step}/ann")]) for step in ("hello", "proof")]
+    assert [answer.status for answer in answers] == [401, 200]
+
+
+@pytest.mark.also_tls
+def test_another_client_of_a_trusted_proxy_must_log_in(new_node, real_agent, service, endpoint, host):
+    node = new_node(arguments=["--trusted-proxies", "127.0.0.1"])
+    real_agent(node.upstream, "http", endpoint, service(mail).port)
+    with Connection(node.proxy) as balancer:
+        def status(address, *fields):
+            return balancer.request(host=host, headers=[("X-Forwarded-For", address), *fields]).status
+        assert [status("192.0.2.1", ("Authorization", "NTLM ticket/ann")), status("192.0.2.1"), status("192.0.2.2")] == [200, 200, 401]
+
+
+def test_idle_logins_do_not_use_up_an_agents_streams(new_node, real_agent, service, endpoint, host):
+    node = new_node(arguments=["--upstream.auth.hmac-secret-key", SECRET])
+    real_agent(node.upstream, "http", endpoint, service().port, "--connect.token", token(sub="a", piko={"limits": {"max_streams": 2}}))
+    clients = [Connection(node.proxy) for _ in range(6)]
+    assert [client.request(host=host, headers=[("Authorization", "NTLM x")]).status for client in clients] == [200] * 6
+    for client in clients:
+        client.close()

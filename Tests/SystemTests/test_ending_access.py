@@ -1,5 +1,7 @@
 """How access ends: revoked tokens, removed keys, and `piko server disconnect`, at every node of a cluster; and the log of who was there."""
 
+import os
+import signal
 import time
 
 import pytest
@@ -44,7 +46,7 @@ def test_a_revoked_token_ends_at_every_node(clusters, peers, endpoint, host, tra
     """Its tunnels, data connections, requests and TCP connections, within two seconds; others go on."""
     tmp_path.chmod(0o755)
     path = tmp_path / "revoked.yaml"
-    path.write_text("# nobody yet\n")
+    path.write_text("# nobody yet\n[]\n")
     nodes = clusters.start(2, arguments=[*ALL, "--server.revoked-tokens-file", path])
     stolen, sub, good = (bearer(token(jti=name, sub=owner)) for name, owner in (("stolen", "a"), ("other", "lost"), ("good", "b")))
     ends = {}
@@ -199,7 +201,7 @@ def test_a_waiting_request_ends_with_its_token(new_node, peers, endpoint, host, 
     """The endpoint's only agent went away a moment ago, so the request waits for it."""
     tmp_path.chmod(0o755)
     path = tmp_path / "revoked.yaml"
-    path.write_text("")
+    path.write_text("[]")
     node = new_node(arguments=[*ALL, "--server.revoked-tokens-file", path, "--proxy.reconnect-wait", "60s"])
     agent = peers.call(agents.Agent.connect(node.upstream, endpoint, agents.Recorder(), headers=bearer(token())))
     assert request(node.proxy, headers=bearer(token()), host=host).status == 200
@@ -217,12 +219,17 @@ def test_no_upgrade_forgets_the_list(new_node, host, tmp_path):
     path = tmp_path / "revoked.yaml"
     path.write_text("- jti: x\n")
     node = new_node(arguments=[*ALL, "--server.revoked-tokens-file", path])
-    node.expected_errors += ["the list of revoked tokens can't be read", "not upgraded"]
+    node.expected_errors += ["the list of revoked tokens can't be read", "not upgraded", "not reloaded"]
     path.write_text("")
     node.wait_log("^the list of revoked tokens can't be read")
     code, text = command(node, "upgrade")
     assert code == 1 and "server.revoked_tokens_file" in text and "is empty" in text, text
-    changed(node, "new workers")
+    code, text = command(node, "reload", "--new-workers")
+    assert code == 1 and "is empty" in text, text
+    # A worker that starts meanwhile gets the last good list.
+    for worker in (old := node.workers()):
+        os.kill(worker, signal.SIGKILL)
+    wait_until(lambda: len(set(node.workers()) - set(old)) == 2, 10 * SLOW, "new workers")
     refused(node.proxy, "invalid token", bearer(token(jti="x")), host=host)
 
 

@@ -640,7 +640,8 @@ def test_upgrades_leave_no_descriptors(new_node, endpoint):
     for _ in range(3):
         changed(node, "upgrade")
     wait_for_generations(node, 1)
-    wait_until(lambda: held() == before, 10 * SLOW, lambda: f"{before}, has {held()}")
+    # `before` may include the last command's connection.
+    wait_until(lambda: before in (held(), sorted([*held(), "socket"])), 10 * SLOW, lambda: f"{before}, has {held()}")
 
 
 # ---- Drain ----

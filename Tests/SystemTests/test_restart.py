@@ -6,6 +6,7 @@ import pytest
 from peer.http1 import request, wait_until
 from programs import BIN, SLOW
 from test_auth import SECRET, bearer, token
+from test_reload import changed
 from test_tenant_files import folder  # noqa: F401 (a fixture)
 from test_tenants import agent, of, served_by  # noqa: F401 (agent is a fixture)
 
@@ -54,15 +55,30 @@ def test_a_domain_stays_with_its_owner(start, agent, folder, endpoint, tmp_path,
     assert served_by(node, [], host=host) == ("acme" if meanwhile == "owner gives up" else "beta")
 
 
-def test_a_tenants_name_stays_with_its_file(start, agent, folder, host):
+@pytest.mark.parametrize("remembers", [True, False])
+def test_a_tenants_name_stays_with_its_file(start, agent, folder, host, remembers):
     flags = ["--upstream.tenants-dir", folder.path]
     folder.write("beta")
     (folder.path / "beta.yaml").rename(folder.path / "beta.yml")
-    start(*flags).stop()
+    node = start(*flags, remembers=remembers)
     folder.write("acme", name="beta")
-    node = start(*flags)
+    changed(node, "upgrade")
+    if remembers:
+        node.stop()
+        node = start(*flags)
     agent(node, "beta")
     assert served_by(node, of("beta"), host=host) == "beta"
+
+
+@pytest.mark.parametrize("edit, remembers", [("domains: [third.example.com]", True), (DOMAIN + "typo: 1", False)])
+def test_a_rejected_edit_gives_up_no_domain(start, folder, edit, remembers):
+    flags = ["--upstream.tenants-dir", folder.path]
+    folder.write("beta", DOMAIN)
+    folder.write("beta", "domains: [third.example.com]", name="third")
+    start(*flags).stop()
+    folder.write("beta", edit)
+    folder.write("acme", DOMAIN)
+    assert "shop.example.com" in start(*flags, remembers=remembers).wait_log("file rejected", **{"tenant-id": "acme"})["err"]
 
 
 @pytest.mark.parametrize("damage", ["", "# export failed\n", "- jti: [", None])

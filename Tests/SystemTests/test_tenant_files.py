@@ -93,7 +93,6 @@ def test_an_error_only_affects_its_own_tenant(new_node, agent, folder, endpoint,
 def test_tenants_of_both_places_over_changes(new_node, agent, folder, endpoint, host):  # noqa: F811
     """A reload and an upgrade keep them; what contradicts another tenant is refused."""
     folder.write("beta", "domains: [beta.example.com]\n")
-    folder.write("beta", "domains: [beta.example.com]\n", name="gamma")
     config = f"""upstream:
   tenants_dir: {folder.path}
   tenants:
@@ -101,6 +100,7 @@ def test_tenants_of_both_places_over_changes(new_node, agent, folder, endpoint, 
 """
     node = new_node(workers=2, config=config)
     node.expected_errors += ["tenant's file rejected", "folder of tenants can't be read"]
+    folder.write("beta", "domains: [beta.example.com]\n", name="gamma")
     assert "has the domain" in node.wait_log("^tenant's file rejected", **{"tenant-id": "gamma"})["err"]
     for tenant in ("acme", "beta"):
         agent(node, tenant)

@@ -4,13 +4,16 @@ import time
 
 import pytest
 from clusters import status
+from peer import agent as agents
 from peer.http1 import Connection, request, wait_until
-from programs import SLOW, scaled
-from test_auth import SECRET, token
-from test_reload import Load, changed, configure, demo, wait_for_generations  # noqa: F401 (demo is a fixture)
+from programs import SLOW, metric, scaled
+from test_auth import SECRET, bearer, token
+from test_reload import Load, changed, command, configure, demo, wait_for_generations  # noqa: F401 (demo is a fixture)
 
 # ruff: noqa: F811
 pytestmark = pytest.mark.parametrize("security", ["tls"])
+# Beside other tests, an agent may need more than the default time to reconnect.
+PATIENT = ["--proxy.reconnect-wait", "15s"]
 QUIET = ["--proxy.access-log.disable"]
 
 
@@ -37,7 +40,7 @@ def assert_nothing_failed(*loads):
 
 @pytest.mark.timeout(300 * SLOW)
 def test_many_upgrades(new_node, real_agent, original, demo):
-    node = new_node(arguments=QUIET)
+    node = new_node(arguments=QUIET + scaled([], PATIENT))
 
     def join(kind, name):
         if kind == "original":
@@ -62,7 +65,7 @@ def test_many_upgrades(new_node, real_agent, original, demo):
 
 
 def test_original_agents_return_while_another_node_sends_requests(clusters, original):
-    near, far = clusters.start(2, arguments=QUIET)
+    near, far = clusters.start(2, arguments=QUIET + PATIENT)
     agent = original(far, "web")
     wait_until(lambda: request(near.proxy, host="web.example.com").status == 200, 10 * SLOW, "the route")
     load = Load(near, "web", kept=6, bodies="0,100,70000")
@@ -124,3 +127,72 @@ def test_the_deadline_stays_and_cuts_only_what_was_running(new_node, real_agent,
             while not fresh.silent(0.1):
                 assert fresh.read()
             assert fresh.read()
+
+
+@pytest.mark.parametrize("transport", ["mux"])
+def test_an_agent_that_stays_counts_for_its_quota_again(new_node, tunnel):
+    node = new_node(arguments=["--upstream.auth.hmac-secret-key", SECRET])
+
+    def connect(subject, name):
+        limited = bearer(token(sub=subject, piko={"limits": {"max_tunnels": 1}}))
+        return tunnel(node, name=name, judged=False, headers=[*limited, ("User-Agent", "piko/0.2.0")])
+    honest, greedy = connect("honest", "only"), connect("greedy", "first")
+    changed(node, "upgrade")
+    wait_until(lambda: greedy.session.go_away_received is not None, 10 * SLOW, "the request to reconnect")
+    connect("greedy", "second")
+    wait_until(lambda: greedy.session.ended, 40 * SLOW, "the end of the extra tunnel", 0.2)
+    assert not honest.session.ended and request(node.proxy, host="only.example.com").status == 200
+
+
+@pytest.mark.parametrize("affinity", ["cookie", "address"])
+def test_sticky_clients_keep_their_agent(new_node, real_agent, service, endpoint, host, affinity):
+    node = new_node(arguments=["--proxy.affinity", affinity])
+    for name in (b"a", b"b", b"c"):
+        real_agent(node.upstream, "http", endpoint, service(agents.Recorder(body=name)).port, "--grace-period", "1s")
+
+    def ask(number, cookie=""):
+        with Connection(node.proxy, source=f"127.0.0.{number + 1}") as client:
+            return client.request(host=host, headers=[("Cookie", cookie.split(";")[0])])
+    first = [ask(number) for number in range(8)]
+    changed(node, "upgrade")
+    wait_for_generations(node, 1)
+    for number, answer in reversed(list(enumerate(first))):
+        assert ask(number, answer.get("set-cookie", "")).body == answer.body
+
+
+def test_an_agents_streams_end_with_its_token_after_it_has_reconnected(new_node, real_agent, real_forward, demo, endpoint):
+    node = new_node(arguments=["--upstream.auth.hmac-secret-key", SECRET])
+    agent = real_agent(node.upstream, "tcp", endpoint, demo[1], "--connect.token", token(sub="device"))
+    forward, clients = real_forward(node.proxy, endpoint), []
+    for _ in range(8):
+        clients.append(Connection(forward.address))
+        clients[-1].send("x")
+        assert clients[-1].read_exactly(1) == b"x"
+    changed(node, "upgrade")
+    reconnected(agent, 1)
+    assert command(node, "disconnect", "--sub", "device")[0] == 0
+    for client in clients:
+        with client:
+            assert client.ends()
+
+
+def test_a_request_that_is_cut_before_its_response_is_not_blamed_on_the_service(new_node, real_agent, demo, endpoint, host):
+    node = new_node(arguments=["--grace-period", "2s"])
+    real_agent(node.upstream, "http", endpoint, demo[0])
+    with Connection(node.proxy) as client:
+        client.send(f"POST /slow/60000 HTTP/1.1\r\nHost: {host}\r\nContent-Length: 0\r\n\r\n")
+        wait_until(lambda: status(node, "node")["requests"]["in_flight"], 10 * SLOW, "the request")
+        assert node.stop() == 0
+        assert client.read_response().get("x-piko-cause") == "draining"
+    assert node.logged("streams were cut")
+
+
+def test_requests_wait_for_an_agent_that_left_just_before_an_upgrade(new_node, real_agent, demo, endpoint, host):
+    node = new_node(arguments=["--proxy.reconnect-wait", "50s", "--upstream.direct.enabled=false"])
+    real_agent(node.upstream, "http", endpoint, demo[0]).stop()
+    changed(node, "upgrade")
+    with Connection(node.proxy) as client:
+        client.send(f"GET / HTTP/1.1\r\nHost: {host}\r\n\r\n")
+        wait_until(lambda: metric(node, "piko_proxy_reconnect_waits_total"), 10 * SLOW, "a waiting request")
+        real_agent(node.upstream, "http", endpoint, demo[0])
+        assert client.read_response().status == 200

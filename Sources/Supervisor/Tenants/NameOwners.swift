@@ -41,13 +41,27 @@ struct NameOwners: Equatable {
     /// The file's tenant is in effect.
     mutating func grant(_ tenant: TenantConfig, to file: String) { for name in Self.names(of: tenant) { files[name] = file } }
 
-    /// Frees the names that their owners have given up, and returns what each file can't have. `claims`: the tenant in each file.
-    /// `broken`: files that can't be read. They keep their names.
-    mutating func judge(_ claims: [String: TenantConfig], broken: Set<String>) -> [String: [Refusal]] {
+    func file(ofTenant id: String) -> String? { files[Name(kind: .tenant, text: id)] }
+
+    /// Frees the names that their owners have given up, and returns what each file can't have. A rejected file gives up nothing.
+    /// `claims`: the tenant in each file. `broken`: the words of each invalid file, which count as claims on domains. `fixed`: the
+    /// tenants of the main file.
+    mutating func judge(_ claims: [String: TenantConfig], broken: [String: Set<String>], fixed: [TenantConfig]) -> [String: [Refusal]] {
         var claimants: [Name: Set<String>] = [:]
         for (file, tenant) in claims { for name in Self.names(of: tenant) { claimants[name, default: []].insert(file) } }
-        files = files.filter { name, owner in broken.contains(owner) || claimants[name]?.contains(owner) == true }
+        for (file, words) in broken { for word in words { claimants[Name(kind: .domain, text: word)]?.insert(file) } }
         let rivals = claimants.filter { $0.value.count > 1 }.mapValues { $0.sorted() }
+        let before = files
+        var rejected = Set(broken.keys).union(fixed.flatMap(Self.names).flatMap { claimants[$0] ?? [] })
+        while true {
+            files = before.filter { name, owner in rejected.contains(owner) || claimants[name]?.contains(owner) == true }
+            let refusals = refusals(of: claims, rivals)
+            if rejected.isSuperset(of: refusals.keys) { return refusals }
+            rejected.formUnion(refusals.keys)
+        }
+    }
+
+    private func refusals(of claims: [String: TenantConfig], _ rivals: [Name: [String]]) -> [String: [Refusal]] {
         var refusals: [String: [Refusal]] = [:]
         for (file, tenant) in claims {
             for name in Self.names(of: tenant) where files[name] != file {

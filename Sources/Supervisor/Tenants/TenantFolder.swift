@@ -15,6 +15,8 @@ struct TenantFolder {
         var accepted: TenantConfig?
         /// What is wrong with the newest version.
         var problem: String?
+        /// Without any valid version: the words in the file that could be domains.
+        var words: Set<String> = []
     }
 
     /// An error in one tenant's file.
@@ -42,11 +44,24 @@ struct TenantFolder {
     /// Before the first reading: takes tenants that run already, but aren't in the main file, as the last good versions.
     mutating func remember(_ running: [TenantConfig], besides config: ServerConfig) {
         guard entries.isEmpty, !config.upstream.tenantsFolder.isEmpty else { return }
+        let recorded = NameOwners(record: record.read(config) ?? [])
         let others = Set(config.upstream.tenants.map(\.id))
         for tenant in running where !others.contains(tenant.id) {
             let tenant = tenant.inFile
-            entries["\(tenant.id).yaml"] = Entry(tenant: tenant, accepted: tenant)
+            entries[recorded.file(ofTenant: tenant.id) ?? Self.file(of: tenant, config)] = Entry(tenant: tenant, accepted: tenant)
         }
+    }
+
+    /// The file of a running tenant. If it has two, the keys tell which one is in effect.
+    private static func file(of tenant: TenantConfig, _ config: ServerConfig) -> String {
+        let (usual, other, folder) = ("\(tenant.id).yaml", "\(tenant.id).yml", config.upstream.tenantsFolder)
+        guard FileStamp(of: "\(folder)/\(other)") != nil, FileStamp(of: "\(folder)/\(usual)") != nil else { return usual }
+        return (try? read("\(folder)/\(other)", tenant.id, nil, config))?.auth == tenant.auth ? other : usual
+    }
+
+    private static func words(in path: String) -> Set<String> {
+        let text = String(decoding: (try? FileContents.readFile(path, bytesMax: 262_144)) ?? [], as: UTF8.self).lowercased()
+        return Set(text.split { !$0.isLetter && !$0.isNumber && !".-_".contains($0) }.filter { $0.contains(".") }.map(String.init))
     }
 
     /// Reads what has changed since the last call. Returns whether anything has. `environment`: values for variables, or nil.
@@ -87,8 +102,9 @@ struct TenantFolder {
                 entry.problem = nil
             } catch {
                 entry.problem = error.message
+                if entry.tenant == nil, stamp != before.stamp { entry.words = Self.words(in: path) }
             }
-            if entry.tenant != before.tenant || entry.problem != before.problem { hasChanged = true }
+            if entry.tenant != before.tenant || entry.problem != before.problem || entry.words != before.words { hasChanged = true }
             entries[name] = entry
         }
         return hasChanged
@@ -146,9 +162,9 @@ struct TenantFolder {
         // An empty folder may be a volume that comes late. It must not erase the record.
         if owners == nil, !entries.isEmpty { owners = NameOwners(record: record.read(config) ?? []) }
         grantAccepted()
-        let broken = Set(entries.filter { $0.value.tenant == nil }.keys)
+        let broken = entries.filter { $0.value.tenant == nil }.mapValues(\.words)
         let claims = entries.compactMapValues(\.tenant)
-        return owners?.judge(claims, broken: broken) ?? [:]
+        return owners?.judge(claims, broken: broken, fixed: config.upstream.tenants) ?? [:]
     }
 
     private mutating func grantAccepted() {

@@ -93,7 +93,7 @@ extension HTTPConnection {
             rewrite.fields = fields
         }
         if exchange.holdsBody { rewrite.fields += Self.expectField }
-        if dedicated != nil, settings.announcesDedication, !exchange.wantsUpgrade { rewrite.fields += ConnectionLogin.dedicatedField }
+        if dedicated != nil, settings.announcesDedication { rewrite.fields += ConnectionLogin.dedicatedField }
         rewrite.connection = exchange.wantsUpgrade ? .upgrade : .keepAlive
         rewrite.framing = exchange.framing
         rewrite.targetPrefix = settings.targetPrefix

@@ -76,7 +76,7 @@ open class HTTPUpstream: ChannelDelegate {
     /// The connection is over, or its channel was handed on. Called once.
     open func ended() {}
 
-    /// An exchange ended well and the connection is in its pool again.
+    /// An exchange ended well and the connection waits for the next one.
     open func becameIdle() {}
 
     /// Whether it waits for an exchange.
@@ -138,7 +138,7 @@ open class HTTPUpstream: ChannelDelegate {
             return
         }
         channel.resumeReading()
-        if !isDedicated { becameIdle() }
+        becameIdle()
     }
 
     /// Ends an exchange that can't be continued on this connection.

@@ -24,6 +24,8 @@ enum ServerStep {
 /// A listener and its sessions.
 package final class TunnelListener {
     let endpoint: String
+    /// Lets a server recognise this listener when it reconnects.
+    private let id = Random.number()
     private let loop: Loop
     /// The server that the next attempt goes to.
     private var connector: ServerConnector
@@ -357,7 +359,7 @@ package final class TunnelListener {
             (pool != nil ? ["\(Direct.transport)"] : []) + (service.needsClients ? ["\(Direct.preambles)"] : [])
             + (service.saysUnreached ? ["\(Direct.unreached)"] : []) + ["\(Direct.health)"] + (isHealthy ? [] : ["\(Direct.unhealthy)"])
         if service.carriesGRPC { offers.append("\(GRPC.offer)") }
-        target.fields = ["x-piko-transport: \(offers.joined(separator: ", "))"]
+        target.fields = ["x-piko-transport: \(offers.joined(separator: ", "))", "x-piko-listener: \(String(id, radix: 16))"]
         // News of another address takes a moment, and the server's silence may have been noticed first.
         if isDoubted, let way, let now = SocketAddress.source(towards: way.peer), now != way.local.ip { hasLostWay = true }
         // The session before was lost: the server is to use its data connections no more.

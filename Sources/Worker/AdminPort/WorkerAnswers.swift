@@ -47,8 +47,7 @@ final class WorkerAnswers {
             // One that ended before it is its turn is told of as it was.
             parts = tunnels.open.prefix(ControlLimits.tunnelsToldMax).map { tunnel in { [unowned self] in .object(members(of: tunnel)) } }
         case "connections":
-            parts = connections.all.prefix(ControlLimits.connectionsToldMax).map { connection in { [unowned self] in describe(connection) }
-            }
+            parts = connectionParts
         case "failures": parts = telemetry.failures.report(at: SystemClock.unixNanoseconds).map { failure in { failure } }
         case "loop": parts = [{ [unowned self] in .object(loopMembers) }]
         default:
@@ -94,13 +93,22 @@ final class WorkerAnswers {
         return .object([JSONMember("agents", .integer(Int64(count.agents))), JSONMember("clients", .integer(Int64(count.clients)))])
     }
 
-    private func describe(_ connection: any TrackedConnection) -> JSONValue {
+    private var connectionParts: [() -> JSONValue] {
+        let http = connections.all.prefix(ControlLimits.connectionsToldMax).map { one in
+            { [unowned self] in describe(one.listener, client: one.clientHost, state: one.stateName, (one as? ProxyConnection)?.request.target.endpoint) }
+        }
+        let streams = connections.streams.values.prefix(ControlLimits.connectionsToldMax - http.count).map { one in
+            { [unowned self] in describe(.proxy, client: one.request.origin.peer.hostText, state: "stream", one.request.target.endpoint) }
+        }
+        return http + streams
+    }
+
+    private func describe(_ listener: ListenerKind, client: [UInt8], state: String, _ endpoint: Endpoint?) -> JSONValue {
         .object(
             [
-                JSONMember("worker", .integer(Int64(setup.worker))), JSONMember("port", .string("\(connection.listener.name)")),
-                JSONMember("client", .string(connection.clientText)), JSONMember("state", .string("\(connection.stateName)")),
-            ]
-                + ((connection as? ProxyConnection)?.request.endpoint.map { [JSONMember("endpoint", .string($0.name))] } ?? []))
+                JSONMember("worker", .integer(Int64(setup.worker))), JSONMember("port", .string("\(listener.name)")),
+                JSONMember("client", .string(String(decoding: client, as: UTF8.self))), JSONMember("state", .string(state)),
+            ] + (endpoint.map { [JSONMember("endpoint", .string($0.name))] } ?? []))
     }
 
     private var loopMembers: [JSONMember] {
@@ -121,7 +129,7 @@ final class WorkerAnswers {
             JSONMember("receive_buffer_shortages", number(counts.receiveBufferShortages)),
             JSONMember("pumps", number(counts.pumps)), JSONMember("pipes", number(counts.pipes)),
             JSONMember("pipe_shortages", number(counts.pipeShortages)),
-            JSONMember("tunnels", number(tunnels.open.count)), JSONMember("connections", number(connections.all.count)),
+            JSONMember("tunnels", number(tunnels.open.count)), JSONMember("connections", number(connections.count)),
             JSONMember("relays", number(connections.relayCount)), JSONMember("waiting_requests", number(waitingRoom.count)),
         ]
     }

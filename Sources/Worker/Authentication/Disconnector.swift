@@ -37,7 +37,7 @@ final class Disconnector {
     func end(tenants: Set<String>) {
         if tenants.isEmpty { return }
         _ = endClients(TenantTable.suspended(status: 403)) { connection in
-            connection.request.endpoint.map { tenants.contains(String(decoding: $0.tenant, as: UTF8.self)) } ?? false
+            connection.request.target.endpoint.map { tenants.contains(String(decoding: $0.tenant, as: UTF8.self)) } ?? false
         }
         _ = endAgents(.disconnected) { endpoint, _, _ in tenants.contains(String(decoding: endpoint.tenant, as: UTF8.self)) }
     }
@@ -75,7 +75,8 @@ final class Disconnector {
         // An agent's clients end with it.
         if order.agent.isEmpty {
             count.clients = endClients(Self.disconnected) { connection in
-                connection.request.endpoint.map(isMeant) ?? false && isMeant(connection.request.permission?.identity.marks ?? TokenMarks())
+                connection.request.target.endpoint.map(isMeant) ?? false
+                    && isMeant(connection.request.permission?.identity.marks ?? TokenMarks())
             }
         }
         count.agents = endAgents(.disconnected) { endpoint, agent, token in
@@ -87,9 +88,9 @@ final class Disconnector {
     // MARK: Steps
 
     /// Ends requests and connections of clients. What siblings relay ends at the client's worker, and so does what other nodes send.
-    private func endClients(_ error: HTTPError, where isMeant: (ProxyConnection) -> Bool) -> Int {
+    private func endClients(_ error: HTTPError, where isMeant: (any EndpointClient) -> Bool) -> Int {
         var count = 0
-        for case let connection as ProxyConnection in connections.all where !connection.isRelayed && isMeant(connection) {
+        for connection in connections.clients where !connection.request.origin.isRelayed && isMeant(connection) {
             if connection.revoke(error) { count += 1 }
         }
         return count
@@ -97,30 +98,22 @@ final class Disconnector {
 
     /// Ends agents: their sessions, their data connections, and what these carry. Returns the number of sessions.
     private func endAgents(_ end: TunnelEnd, where isMeant: (Endpoint, _ agent: UInt64, TokenMarks) -> Bool) -> Int {
-        var ended: Set<UInt64> = []
         var count = 0
         for tunnel in Array(tunnels.open) where isMeant(tunnel.endpoint, tunnel.number, tunnel.token.marks) {
-            ended.insert(tunnel.number)
             count += 1
             tunnel.close(for: end)
         }
-        for endpoint in routes.endpointsWithData {
-            for agent in endDataConnections(of: endpoint, where: { isMeant(endpoint, $0, $1) }) { ended.insert(agent) }
-        }
-        if ended.isEmpty { return count }
-        for case let connection as ProxyConnection in connections.all {
-            if let agent = connection.request.servedBy?.agent, ended.contains(agent) {
-                _ = connection.revoke(Self.disconnected)
-            }
+        for endpoint in routes.endpointsWithData { endDataConnections(of: endpoint) { isMeant(endpoint, $0, $1) } }
+        for client in connections.clients {
+            guard let agent = client.router.route.servedBy, let endpoint = client.request.target.endpoint else { continue }
+            if isMeant(endpoint, agent.number, agent.token) { _ = client.revoke(Self.disconnected) }
         }
         return count
     }
 
-    /// Closes data connections that wait, and takes no more of their agents. Returns the agents' numbers.
-    @discardableResult
-    private func endDataConnections(of endpoint: Endpoint, where isMeant: (_ agent: UInt64, TokenMarks) -> Bool) -> [UInt64] {
+    /// Closes data connections that wait, and takes no more of their agents.
+    private func endDataConnections(of endpoint: Endpoint, where isMeant: (_ agent: UInt64, TokenMarks) -> Bool) {
         let agents = endpoint.data?.agents.filter { isMeant(DataUpstream.number(of: $0.id), $0.token) } ?? []
         for agent in agents { data.agentLeft(endpoint.name, agent.id, tellsSiblings: false) }
-        return agents.map { DataUpstream.number(of: $0.id) }
     }
 }

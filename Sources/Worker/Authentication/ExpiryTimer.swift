@@ -34,3 +34,8 @@ final class ExpiryTimer {
         }
     }
 }
+
+extension SystemClock {
+    /// Since 1970.
+    static var unixSeconds: UInt64 { unixNanoseconds / 1_000_000_000 }
+}

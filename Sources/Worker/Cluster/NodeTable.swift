@@ -218,7 +218,7 @@ final class NodeTable {
 
     /// Gets the request a connection to the node: its `nodeConnected` follows, at once or later, or `nodeFailed`.
     /// `isRepeatable`: the request may be sent again, so that an old connection may be tried; `isFresh`: one was, in vain.
-    func connect(_ request: ProxyConnection, to node: PeerNode, isRepeatable: Bool, isFresh: Bool) {
+    func connect(_ request: Router, to node: PeerNode, isRepeatable: Bool, isFresh: Bool) {
         if !isFresh, let next = node.pool.next, isRepeatable || loop.now - next.idleSince < HTTPUpstream.doubtAfter,
             let idle = node.pool.take()
         {
@@ -235,7 +235,7 @@ final class NodeTable {
     }
 
     /// The request waits no longer.
-    func forget(_ request: ProxyConnection, at node: PeerNode) { node.waiting.remove(request) }
+    func forget(_ request: Router, at node: PeerNode) { node.waiting.remove(request) }
 
     private func dial(_ node: PeerNode) {
         while node.dialing < min(node.waiting.count, Self.dialsMax) {

@@ -54,6 +54,8 @@ final class ConnectionTable {
     private(set) var http2: [ObjectIdentifier: HTTP2Client] = [:]
     /// Connections that became byte streams and are still open.
     private(set) var relayCount = 0
+    /// TCP clients. They count in `relayCount` too.
+    private(set) var streams: [ObjectIdentifier: StreamConnection] = [:]
     private var shedWarning = WarningLimit()
     /// Called when one of them has ended.
     var fell: () -> Void = {}
@@ -179,14 +181,30 @@ final class ConnectionTable {
         fell()
     }
 
-    /// Counts what running requests and connections have carried so far.
-    func countProgress() { for connection in all { (connection as? ProxyConnection)?.countProgress() } }
+    func track(_ stream: StreamConnection) {
+        streams[ObjectIdentifier(stream)] = stream
+        relayOpened()
+    }
 
-    /// The worker's time is over. Cuts the responses and streams that still run, so that the logs don't blame their services.
+    func untrack(_ stream: StreamConnection) {
+        streams[ObjectIdentifier(stream)] = nil
+        telemetry.connectionClosed(.proxy)
+        relayClosed()
+    }
+
+    var count: Int { all.count + streams.count }
+
+    /// The HTTP and TCP clients of all endpoints.
+    var clients: [any EndpointClient] { all.compactMap { $0 as? ProxyConnection } + Array(streams.values) }
+
+    /// Counts what running requests and connections have carried so far.
+    func countProgress() { for client in clients { client.countProgress() } }
+
+    /// The worker's time is over. Cuts the requests and streams that still run, so that the logs don't blame their services.
     func cutRunning() {
         var endpoints: [String] = []
-        for case let client as ProxyConnection in all where client.relay != nil || client.summary.status != 0 {
-            let endpoint = client.request.endpoint?.name ?? ""
+        for client in clients where !client.mayBeRetried {
+            let endpoint = client.request.target.endpoint?.name ?? ""
             if client.revoke(HTTPError(status: 503, reason: "draining", cause: .draining)) { endpoints.append(endpoint) }
         }
         guard !endpoints.isEmpty else { return }

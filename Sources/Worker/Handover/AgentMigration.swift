@@ -8,6 +8,7 @@ import PikoTransport
 /// Sends the TLS agents of a retiring worker to the new workers.
 final class AgentMigration {
     private let loop: Loop
+    private let tunnels: TunnelTable
     private let admission: Admission
     private let succession: Succession
     /// Whether requests wait for an agent that has left. If they don't, a reset would make them fail.
@@ -15,6 +16,8 @@ final class AgentMigration {
     private var known: Set<UInt64> = []
     private var waiting: ArraySlice<(tunnel: Tunnel, due: Instant)> = []
     private var resetting: [(tunnel: Tunnel, schedule: ResetSchedule)] = []
+    /// Tunnels that gave up their quotas for their successors.
+    private var released: ArraySlice<(tunnel: Tunnel, quotas: [Quota], due: Instant)> = []
     private var timer: CallbackTimer?
     /// When all agents should have been asked.
     private var deadline = Instant.never
@@ -24,9 +27,12 @@ final class AgentMigration {
     private static let agentsPerStep = 10
     /// Agents back off from a server that sends them away sooner after they have connected.
     private static let delay = Duration.seconds(1)
+    /// How long a tunnel may serve outside its quotas. Our agents try at least twice in that time.
+    private static let releaseTime = Duration.seconds(20)
 
-    init(_ loop: Loop, admission: Admission, succession: Succession) {
+    init(_ loop: Loop, tunnels: TunnelTable, admission: Admission, succession: Succession) {
         self.loop = loop
+        self.tunnels = tunnels
         self.admission = admission
         self.succession = succession
         timer = CallbackTimer(loop) { [unowned self] in advance() }
@@ -45,6 +51,10 @@ final class AgentMigration {
     private func advance() {
         let hasSuccessor = !admission.isDraining && succession.next() != nil
         if hasSuccessor { askNext() }
+        while let (tunnel, quotas, due) = released.first, due <= loop.now {
+            released.removeFirst()
+            if isServing(tunnel) { tunnels.reclaim(quotas, for: tunnel) }
+        }
         resetting.removeAll { $0.tunnel.session?.isOver != false }
         for index in resetting.indices {
             let tunnel = resetting[index].tunnel
@@ -52,15 +62,19 @@ final class AgentMigration {
             if step == .reset { tunnel.dismiss() } else { tunnel.isHeld = step == .hold }
         }
         if waiting.isEmpty { waiting = [] }
-        if !waiting.isEmpty || !resetting.isEmpty { timer?.schedule(after: Self.step) }
+        if released.isEmpty { released = [] }
+        if !waiting.isEmpty || !released.isEmpty || !resetting.isEmpty { timer?.schedule(after: Self.step) }
     }
+
+    private func isServing(_ tunnel: Tunnel) -> Bool { tunnel.session.map { !$0.isOver && !$0.isGoingAway } ?? false }
 
     private func askNext() {
         let stepsLeft = deadline == .never ? Int.max : deadline <= loop.now ? 1 : 1 + Int((deadline - loop.now) / Self.step)
         for _ in 0..<max(Self.agentsPerStep, waiting.count / stepsLeft) {
             guard let (tunnel, due) = waiting.first, due <= loop.now else { return }
             waiting.removeFirst()
-            guard let session = tunnel.session, !session.isOver, !session.isGoingAway else { continue }
+            guard isServing(tunnel) else { continue }
+            if tunnel.origin.isOurs, !tunnel.quotas.isEmpty { released.append((tunnel, tunnel.quotas, loop.now + Self.releaseTime)) }
             if tunnel.origin.isOurs { tunnel.askToReconnect() } else { resetting.append((tunnel, ResetSchedule(now: loop.now))) }
         }
     }

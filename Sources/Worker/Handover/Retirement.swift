@@ -59,7 +59,7 @@ final class Retirement {
         self.connections = connections
         self.admission = admission
         self.supervisor = supervisor
-        migration = AgentMigration(loop, admission: admission, succession: succession)
+        migration = AgentMigration(loop, tunnels: tunnels, admission: admission, succession: succession)
         tunnels.opened = { [unowned self] in moveSessions() }
         tunnels.ended = { [unowned self] in ended($0) }
     }
@@ -75,7 +75,7 @@ final class Retirement {
         self.view = view
         view.schedule(after: Self.viewEvery)
         telemetry.log.debug(.server, "retiring") {
-            $0.field("connections", connections.all.count)
+            $0.field("connections", connections.count)
             if time > .zero { $0.field("within", time) }
         }
         giveAway()
@@ -177,7 +177,7 @@ final class Retirement {
 
     private func logWhatStays() {
         telemetry.log.debug(.server, "retiring still") { line in
-            line.field("connections", connections.all.count)
+            line.field("connections", connections.count)
             line.field("relays", connections.relayCount)
             line.field("tunnels", tunnels.count)
             line.field("bridges", tunnels.bridgeCount + tunnels.bridgesOut.count)

@@ -15,8 +15,8 @@ import PikoWire
 final class HTTP2Client: HTTP2Connection {
     private let port: ProxyPort
     private let peer: PeerAddress
-    /// As `ProxyConnection.refusalsPaidUntil`, for all streams together.
-    var refusalsPaidUntil: Instant = Instant(nanoseconds: 0)
+    /// Shared by all streams.
+    var refusals = RefusalBudget()
 
     init(_ port: ProxyPort, over channel: Channel, peer: PeerAddress) {
         self.port = port

@@ -8,6 +8,7 @@ import PikoMemory
 import PikoReactor
 import PikoTelemetry
 import PikoTransport
+import PikoWire
 
 /// The port that clients talk to.
 final class ProxyPort: Port {
@@ -59,10 +60,10 @@ final class ProxyPort: Port {
         return ProxyConnection(self, arrival, channel: channel, input: input)
     }
 
-    /// Asks the supervisor who has tunnels of the endpoint; the connection's `goOn` follows. False: too many questions.
+    /// Asks the supervisor who has tunnels of the endpoint; the request's `goOn` follows. False: too many questions.
     @discardableResult
-    func ask(_ endpoint: Endpoint, for connection: ProxyConnection?) -> Bool {
-        guard let isNew = routes.ask(endpoint, for: connection, now: context.loop.now) else {
+    func ask(_ endpoint: Endpoint, for request: Router?) -> Bool {
+        guard let isNew = routes.ask(endpoint, for: request, now: context.loop.now) else {
             telemetry.lookupRefused()
             return false
         }
@@ -70,9 +71,15 @@ final class ProxyPort: Port {
         return true
     }
 
-    /// Another node proves its requests with a time that is not ours.
-    func warnOfClocks() {
-        guard clockWarning.isDue(context.loop.now) else { return }
-        telemetry.log.warn(.proxy, "a request of another node is too old; do the clocks of the nodes differ by more than 30 s?")
+    /// Checks a request's claim that another node sent it.
+    func judgeHop(_ head: borrowing Head, _ bytes: Span<UInt8>, _ endpoint: Endpoint, from origin: Origin) -> RouteMachine.Hop {
+        let verdict = hopProof.judge(head, bytes, endpoint: endpoint.bytes, tenant: endpoint.tenant, now: SystemClock.unixSeconds) {
+            nodes.isMember(origin.peer)
+        }
+        if !origin.isRelayed, verdict == .forged || verdict == .stale { telemetry.nodeProofRefused() }
+        if !origin.isRelayed, verdict == .stale, clockWarning.isDue(context.loop.now) {
+            telemetry.log.warn(.proxy, "a request of another node is too old; do the clocks of the nodes differ by more than 30 s?")
+        }
+        return verdict == .node ? .proven : verdict == .stale ? .stale : .none
     }
 }

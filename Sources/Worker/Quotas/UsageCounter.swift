@@ -52,13 +52,11 @@ final class UsageCounter {
         if sent > counted.sent { region.add(place, .bytesOut, sent - counted.sent) }
         counted = CountedBytes(received: max(received, counted.received), sent: max(sent, counted.sent))
     }
-}
 
-extension ProxyConnection {
-    /// Counts what the running request or connection has carried so far.
-    func countProgress() {
-        guard !isRelayed, let endpoint = countedEndpoint, !endpoint.tenant.isEmpty, let usage = port.telemetry.usage else { return }
-        let carried = carriedBytes
-        usage.add(endpoint, received: carried.received, sent: carried.sent, since: &request.counted)
+    /// Adds what a running request or stream has carried so far, unless another process counts it.
+    func add(_ request: RequestPhases, _ carried: @autoclosure () -> (received: UInt64, sent: UInt64), since counted: inout CountedBytes) {
+        guard !request.origin.isRelayed, let endpoint = request.countedEndpoint, !endpoint.tenant.isEmpty else { return }
+        let carried = carried()
+        add(endpoint, received: carried.received, sent: carried.sent, since: &counted)
     }
 }

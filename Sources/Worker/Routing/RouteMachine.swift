@@ -370,7 +370,9 @@ struct RouteMachine: Sendable {
         if relaying != .none {
             // The other worker can't send a body again, so it stays here for as long as an agent may come back. But a node can, and
             // the agent may come back at another node.
-            if facts.hasBody, hop == .none, let lostAt = lostAt ?? facts.lostAt ?? stoppedAt, let wait = wait(facts, since: lostAt) { return wait }
+            if facts.hasBody, hop == .none, let lostAt = lostAt ?? facts.lostAt ?? stoppedAt, let wait = wait(facts, since: lostAt) {
+                return wait
+            }
             return .refuse(.backToSibling)
         }
         if hop != .none { return .refuse(.backToNode) }

@@ -256,9 +256,9 @@ final class RouteTable {
 
     // MARK: Questions to the supervisor
 
-    /// Notes that `connection` waits for the supervisor's answer. nil: the rate of questions is used up. True: the
+    /// Notes that `request` waits for the supervisor's answer. nil: the rate of questions is used up. True: the
     /// question must be sent; false: it is on its way already.
-    func ask(_ asked: Endpoint, for connection: ProxyConnection?, now: Instant) -> Bool? {
+    func ask(_ asked: Endpoint, for request: Router?, now: Instant) -> Bool? {
         // The answer goes to the table's endpoint of that name.
         let endpoint = asked.isKnown ? asked : endpoint(named: asked.name)
         if !endpoint.isAsked {
@@ -270,7 +270,7 @@ final class RouteTable {
             guard askedInSecond < (endpoint.isQuestion ? Self.searchesPerSecondMax : Self.questionsPerSecondMax) else { return nil }
             askedInSecond += 1
         }
-        if let connection { connection.wait(for: .answer, at: endpoint) }
+        request?.wait(for: .answer, at: endpoint)
         defer { endpoint.isAsked = true }
         return !endpoint.isAsked
     }
@@ -278,7 +278,7 @@ final class RouteTable {
     /// The supervisor's answer; returns who waited for it.
     func answered(
         _ name: String, _ entries: [RouteEntry], remote: [RemoteEntry] = [], lostAt: Instant?
-    ) -> (endpoint: Endpoint, waiting: [ProxyConnection]) {
+    ) -> (endpoint: Endpoint, waiting: [Router]) {
         let endpoint = endpoint(named: name)
         endpoint.isAsked = false
         endpoint.route = entries

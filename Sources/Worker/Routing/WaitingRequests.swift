@@ -20,7 +20,7 @@ enum WaitReason: Equatable, Sendable {
 
 /// The requests that wait at one place.
 struct WaitingRequests {
-    private var entries: [(request: ProxyConnection, reason: WaitReason)] = []
+    private var entries: [(request: Router, reason: WaitReason)] = []
 
     var isEmpty: Bool { entries.isEmpty }
     var count: Int { entries.count }
@@ -28,19 +28,19 @@ struct WaitingRequests {
     /// How many wait for that.
     func count(for reason: WaitReason) -> Int { entries.count { $0.reason == reason } }
 
-    mutating func add(_ request: ProxyConnection, for reason: WaitReason) { entries.append((request, reason)) }
+    mutating func add(_ request: Router, for reason: WaitReason) { entries.append((request, reason)) }
 
     /// The request waits no longer.
-    mutating func remove(_ request: ProxyConnection) {
+    mutating func remove(_ request: Router) {
         if let index = entries.firstIndex(where: { $0.request === request }) { entries.remove(at: index) }
     }
 
     /// Who has waited longest.
-    mutating func takeFirst(for reason: WaitReason) -> ProxyConnection? {
+    mutating func takeFirst(for reason: WaitReason) -> Router? {
         entries.firstIndex { $0.reason == reason }.map { entries.remove(at: $0).request }
     }
 
-    mutating func takeAll(for reason: WaitReason) -> [ProxyConnection] {
+    mutating func takeAll(for reason: WaitReason) -> [Router] {
         let taken = entries.filter { $0.reason == reason }
         if !taken.isEmpty { entries.removeAll { $0.reason == reason } }
         return taken.map(\.request)

@@ -19,13 +19,15 @@ import PikoWire
 final class DataUpstream: HTTPUpstream {
     /// Which agent's listener opened it.
     let agent: [UInt8]
+    let token: TokenMarks
     private let owner: DataPool
     fileprivate var place = -1
 
-    fileprivate init(_ channel: Channel, agent: [UInt8], isUsed: Bool, owner: DataPool, pool: UpstreamPool) {
-        self.agent = agent
+    fileprivate init(_ channel: Channel, of group: DataGroup, isUsed: Bool, owner: DataPool) {
+        agent = group.agent
+        token = group.token
         self.owner = owner
-        super.init(channel, pool: pool, isReused: isUsed)
+        super.init(channel, pool: group.idle, isReused: isUsed)
     }
 
     /// The number of the agent with that identifier.
@@ -134,7 +136,7 @@ final class DataPool {
         if let limit, group.limit == nil {
             group.limit = ExpiryTimer(table.loop, at: limit) { [unowned self] in agentLeft(agent) }
         }
-        let connection = DataUpstream(channel, agent: agent, isUsed: isUsed, owner: self, pool: group.idle)
+        let connection = DataUpstream(channel, of: group, isUsed: isUsed, owner: self)
         connection.place = connections.count
         connections.append(connection)
         group.count += 1

@@ -21,10 +21,16 @@ private final class TunnelUpstream: HTTPUpstream {
 
     /// A request that waits for a stream may have this one.
     override func becameIdle() {
+        defer { tunnel?.endpoint.serveWaiting() }
+        if isDedicated {
+            tunnel?.logins[ObjectIdentifier(self)] = self
+            return
+        }
         // Only a stream's end returns its grown window to the budget. Our agents have a small one; others have fixed windows.
         if stream.holdsScarceWindow || stream.hasGrownSendWindow && tunnel?.origin.isOurs == true { giveUp() }
-        tunnel?.endpoint.serveWaiting()
     }
+
+    override func ended() { if isDedicated { tunnel?.logins[ObjectIdentifier(self)] = nil } }
 }
 
 /// Where a tunnel comes from, for those who watch the node.
@@ -54,6 +60,9 @@ final class Tunnel: MuxSessionDelegate {
     let hasPreambles: Bool
     /// Idle HTTP connections over streams of the session.
     let pool: UpstreamPool
+    /// Streams that are dedicated to a client. Idle ones give way when the session is full or must end.
+    fileprivate var logins: [ObjectIdentifier: TunnelUpstream] = [:]
+    private let stableNumber: UInt64?
     private let table: TunnelTable
     private(set) var session: MuxSession?
     let origin: TunnelOrigin
@@ -64,7 +73,7 @@ final class Tunnel: MuxSessionDelegate {
     /// When its token ends, and the tunnel with it: seconds since 1970; nil: never.
     let expiry: UInt64?
     /// What it draws from, by its token.
-    private(set) var quotas: [Quota]
+    var quotas: [Quota]
     /// Whom its token stands for; nothing when it came without one.
     let token: TokenIdentity
     /// Why this node ended it; nil: it didn't.
@@ -89,6 +98,7 @@ final class Tunnel: MuxSessionDelegate {
         self.id = id
         self.endpoint = endpoint
         agent = terms.agent
+        stableNumber = terms.number
         hasPreambles = terms.hasPreambles
         expiry = terms.expiry
         quotas = terms.quotas
@@ -101,7 +111,7 @@ final class Tunnel: MuxSessionDelegate {
     /// knows it again.
     var number: UInt64 {
         if let agent { return DataUpstream.number(of: agent) }
-        return AgentRegion.key(Array("\(origin.address) \(origin.since) \(endpoint.name)".utf8).span)
+        return stableNumber ?? AgentRegion.key(Array("\(origin.address) \(origin.since) \(endpoint.name)".utf8).span)
     }
 
     /// Takes a place among the endpoint's agents. Another worker, from which the session comes, has said what the agent can do.
@@ -143,7 +153,7 @@ final class Tunnel: MuxSessionDelegate {
     }
 
     /// Whether no stream of the session is in use; some may wait for requests.
-    var isUnused: Bool { !isMoving && session?.streamCount ?? 0 == pool.count }
+    var isUnused: Bool { !isMoving && session?.streamCount ?? 0 == pool.count + logins.values.count(where: \.isIdle) }
 
     /// Ends the session for that reason.
     func close(for reason: TunnelEnd) {
@@ -169,7 +179,7 @@ final class Tunnel: MuxSessionDelegate {
     var isFull: Bool { isMoving || isHeld || session?.isFull ?? false }
 
     /// Whether a stream waits for a request.
-    var hasIdle: Bool { !isHeld && pool.count > 0 }
+    var hasIdle: Bool { !isHeld && (pool.count > 0 || logins.values.contains(where: \.isIdle)) }
 
     /// Whether new requests wait, so that the session can become idle.
     var isHeld = false { didSet { if oldValue, !isHeld { endpoint.serveWaiting() } } }
@@ -199,7 +209,7 @@ final class Tunnel: MuxSessionDelegate {
         session?.noteUse()
         guard let channel = session?.open() else {
             // Streams that only wait for requests make room, for whoever waits.
-            if isFull, !isMoving { pool.take()?.closeIfIdle() }
+            if isFull, !isMoving { (pool.take() ?? logins.values.first(where: \.isIdle))?.closeIfIdle() }
             return nil
         }
         if hasPreambles {

@@ -28,6 +28,8 @@ struct TunnelTerms {
     /// Whom its token stands for.
     var token = TokenIdentity()
     var origin = TunnelOrigin()
+    /// The agent's number, if it stays the same when the agent reconnects.
+    var number: UInt64?
 }
 
 /// The worker's tunnels.
@@ -118,6 +120,10 @@ final class TunnelTable {
             siblings.tell(arrived.sibling, .sessionTaken(handover: arrived.handover, isTaken: refusal == nil))
             return
         }
+        if refusal != nil, let reclaiming = tunnels[id] {
+            wentAway(reclaiming)
+            return departures.add(reclaiming)
+        }
         guard let connection = registering.removeValue(forKey: id) else { return }
         guard let refusal else { return connection.registered() }
         if let tunnel = connection.tunnel { freePlace(tunnel) }
@@ -137,6 +143,13 @@ final class TunnelTable {
 
     /// The tunnel draws from no quota any more.
     func release(_ tunnel: Tunnel) { supervisor.send(.release(tunnel: tunnel.id)) }
+
+    /// Makes a released tunnel draw from its quotas again. If they are used up, it takes no new requests and ends when it is idle.
+    func reclaim(_ quotas: [Quota], for tunnel: Tunnel) {
+        tunnel.quotas = quotas
+        unregister(tunnel)
+        sendRegistration(of: tunnel, TunnelQuotas(quotas))
+    }
 
     // MARK: The life of a tunnel
 

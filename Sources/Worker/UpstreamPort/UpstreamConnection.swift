@@ -81,11 +81,24 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
         guard port.admission.admitsTunnels else { throw HTTPError(status: 503, reason: "draining", cause: .draining) }
         let hasPreambles = withHeadBytes { bytes in Direct.names(head, bytes, .xPikoTransport, Direct.preambles) }
         let quotas = (permission?.quotas ?? []) + (tenant?.tunnelQuotas ?? [])
-        let terms = TunnelTerms(
+        var terms = TunnelTerms(
             agent: isDirect && !quotas.limitStreams ? Random.bytes(DirectCredential.agentBytes) : nil, hasPreambles: hasPreambles,
             expiry: tokens.endsTunnels ? permission?.expiry : nil,
             traits: offeredTraits, quotas: quotas, token: permission?.identity ?? TokenIdentity(), origin: origin)
+        if let number = stableNumber(name) {
+            terms.number = number
+            terms.agent?.replaceSubrange(0..<8, with: (0..<8).map { UInt8(truncatingIfNeeded: number >> (56 - 8 * $0)) })
+        }
         tunnel = port.tunnels.register(self, endpoint: name, terms)
+    }
+
+    /// An agent whose session can't move reconnects at each upgrade. It keeps its number, so that it keeps its sticky clients.
+    private func stableNumber(_ endpoint: String) -> UInt64? {
+        withHeadBytes { bytes in
+            guard !canMove, let field = head.fields.first(where: { equalsIgnoringCase(bytes, $0.name, "x-piko-listener") }) else { return nil }
+            let name = [UInt8](copying: bytes.extracting(field.value)) + endpoint.utf8
+            return AgentRegion.key(name.span)
+        }
     }
 
     /// What the agent says of itself and its service.

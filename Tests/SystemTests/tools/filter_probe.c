@@ -6,6 +6,7 @@
  */
 #include "ciocore.h"
 
+#include <errno.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -16,6 +17,19 @@
 #include <unistd.h>
 
 #define NUMBERS 480
+#define FAILED 97
+
+/* The error with which the filter refuses a call. */
+static int refusal_of(long number) {
+    switch (number) {
+    case SYS_fcntl:
+    case SYS_prctl: return EINVAL;
+    case SYS_ioctl: return ENOTTY;
+    case SYS_setsockopt: return ENOPROTOOPT;
+    case SYS_newfstatat: return EACCES;
+    default: return ENOSYS;
+    }
+}
 
 static void confine(void) {
     struct itimerval time = {.it_value = {.tv_sec = 0, .tv_usec = 100000}}; /* for calls that wait */
@@ -27,8 +41,7 @@ static int try_number(long number) {
     pid_t pid = fork();
     if (pid == 0) {
         confine();
-        syscall(number, 0, 0, 0, 0, 0, 0);
-        _exit(0);
+        _exit(syscall(number, 0, 0, 0, 0, 0, 0) == -1 && errno == refusal_of(number) ? FAILED : 0);
     }
     int status = 0;
     waitpid(pid, &status, 0);
@@ -49,7 +62,8 @@ int main(int count, char **words) {
     for (long number = 0; number < NUMBERS; number++) {
         int status = try_number(number);
         if (WIFEXITED(status) && WEXITSTATUS(status) == 99) return 1;
-        printf("%ld %s\n", number, WIFSIGNALED(status) && WTERMSIG(status) == SIGSYS ? "refused" : "let-through");
+        bool refused = WIFSIGNALED(status) ? WTERMSIG(status) == SIGSYS : WEXITSTATUS(status) == FAILED;
+        printf("%ld %s\n", number, refused ? "refused" : "let-through");
     }
     return 0;
 }

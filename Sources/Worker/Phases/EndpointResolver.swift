@@ -1,0 +1,106 @@
+// Host, path and headers in; tenant and endpoint out.
+//
+// A request may mean another endpoint than it names (`AskedName`). The exact name comes first, then the supervisor searches for similar
+// ones. Siblings and nodes are told the result, so they never search.
+
+import PikoBase
+import PikoConfig
+import PikoControl
+import PikoMemory
+import PikoReactor
+import PikoTransport
+import PikoWire
+
+/// Finds the endpoint of one request.
+struct EndpointResolver {
+    private(set) var endpoint: Endpoint?
+    private(set) var tenant: Tenant?
+    /// Set if the request opens a TCP stream.
+    private(set) var tcp: TCPUpgrade?
+    /// Nil if the request can only mean the endpoint that it names.
+    private(set) var asked: AskedName?
+    /// The result of the search; nil if none was needed.
+    private(set) var choice: AskedName.Choice?
+    /// The endpoint of the exact name. The route table forgets names that nobody serves.
+    private var exact: Endpoint?
+    /// Whether the search found another endpoint than the request names.
+    private(set) var isRenamed = false
+
+    /// Tells a sibling or node the endpoint's real name. Empty if the request has it.
+    var nameField: [UInt8] {
+        guard isRenamed, asked?.isHost == true, let endpoint else { return [] }
+        return Array("x-piko-endpoint: ".utf8) + endpoint.ownBytes + [0x0D, 0x0A]
+    }
+
+    /// Reads the name. `isOurs`: a sibling or node sent the request, so only a header names the tenant. `last`: the endpoint of the
+    /// connection's previous request, which saves a lookup.
+    mutating func read(_ head: borrowing Head, _ bytes: Span<UInt8>, isOurs: Bool, last: Endpoint?, _ port: ProxyPort) throws(HTTPError) {
+        let prefix = try readTenant(head, bytes, isOurs: isOurs, port.authentications.tenants)
+        let path = bytes.extracting(head.path(in: bytes))
+        if ReservedPath.isReserved(path) {
+            let name = try ReservedPath.tcpEndpoint(path)
+            tcp = try TCPUpgrade(head, bytes)
+            endpoint = try Self.endpoint(prefix, Array(name.utf8).span, last, port.routes)
+        } else if let range = try EndpointName.endpoint(from: head, bytes: bytes) {
+            endpoint = try Self.endpoint(prefix, bytes.extracting(range), last, port.routes)
+        } else {
+            throw HTTPError(status: 400, reason: "missing endpoint id")
+        }
+    }
+
+    /// Returns the tenant's name and a slash, or nothing.
+    private mutating func readTenant(
+        _ head: borrowing Head, _ bytes: Span<UInt8>, isOurs: Bool, _ tenants: TenantTable
+    ) throws(HTTPError) -> [UInt8] {
+        guard isOurs else {
+            tenant = try tenants.ofClient(head, bytes)
+            return tenant?.prefix ?? []
+        }
+        let claim = try TenantTable.claim(head, bytes)
+        if claim.isEmpty { return [] }
+        guard !claim.contains(EndpointName.separator), let id = ReservedPath.text(claim.span) else { throw TenantTable.unknown }
+        tenant = tenants.named(id)
+        return claim + [EndpointName.separator]
+    }
+
+    private static func endpoint(_ prefix: [UInt8], _ name: Span<UInt8>, _ last: Endpoint?, _ routes: RouteTable) throws(HTTPError)
+        -> Endpoint
+    {
+        if prefix.isEmpty, let last, last.isNamed(name) { return last }
+        let whole = prefix + [UInt8](copying: name)
+        if let last, last.isNamed(whole.span) { return last }
+        guard whole.count <= EndpointName.bytesMax, let text = ReservedPath.text(whole.span) else {
+            throw HTTPError(status: 400, reason: "invalid endpoint id")
+        }
+        return routes.endpoint(named: text)
+    }
+
+    /// Notes what else a client's request could mean. Returns whether `search` must find out.
+    mutating func allowSimilar(_ head: borrowing Head, _ port: ProxyPort) -> Bool {
+        let findsTenant = tenant == nil && port.config.infersTenant && !port.authentications.tenants.isEmpty
+        let isHost = tcp == nil && !head.contains(.xPikoEndpoint)
+        guard isHost || findsTenant, let endpoint else { return false }
+        asked = AskedName(name: endpoint.name, isHost: isHost, findsTenant: findsTenant)
+        exact = endpoint
+        return !endpoint.isKnownServed
+    }
+
+    /// Settles on an endpoint. Returns false if `ask` has sent the supervisor a question: call it again after the answer.
+    mutating func search(_ port: ProxyPort, ask: (Endpoint) -> Bool) -> Bool {
+        guard let asked, let exact = port.routes.known(asked.name) ?? exact else { return true }
+        let tenants = port.authentications.tenants
+        var choice = AskedName.Choice.none
+        if exact.isKnownServed || exact.isWaited(for: port.config.reconnectWait, now: port.context.loop.now) {
+            choice = .endpoint(asked.name)
+        } else if let found = port.routes.found(for: asked.name) {
+            choice = asked.choose(found) { tenants.named($0) != nil }
+        } else if ask(exact.isKnownUnserved ? port.routes.question(for: asked.name) : exact) {
+            return false
+        }
+        var found = exact
+        if case .endpoint(let name) = choice, !name.utf8.elementsEqual(exact.name.utf8) { found = port.routes.endpoint(named: name) }
+        if asked.findsTenant { tenant = tenants.named(String(decoding: found.tenant, as: UTF8.self)) }
+        (endpoint, isRenamed, self.choice) = (found, found !== exact, choice)
+        return true
+    }
+}

@@ -1,0 +1,231 @@
+// The checks that every request of the proxy port passes before it is routed. One cursor walks one list. A phase passes the request on,
+// answers it, or waits. Only the end of the list makes an `Admitted`, and the router takes nothing else.
+//
+// To add a check, add a case to `Phase` and to the switch in `step`.
+
+import PikoAuthentication
+import PikoBase
+import PikoConfig
+import PikoControl
+import PikoMemory
+import PikoReactor
+import PikoTelemetry
+import PikoTransport
+import PikoWire
+
+/// Proof that a request has passed every phase.
+struct Admitted {
+    let endpoint: Endpoint
+    let origin: Origin
+    /// The supervisor has just said that it doesn't know the endpoint.
+    let isUnknown: Bool
+
+    fileprivate init(_ endpoint: Endpoint, _ origin: Origin, isUnknown: Bool) {
+        self.endpoint = endpoint
+        self.origin = origin
+        self.isUnknown = isUnknown
+    }
+}
+
+/// One request's way through the phases. It is made anew for each request.
+struct RequestPhases {
+    /// In the order in which they run.
+    private enum Phase: UInt8 {
+        case method, origin, match, identity, address, quota, ambiguity, pace, localAnswer, end
+    }
+
+    /// Why `run` stopped.
+    enum Outcome {
+        case admitted(Admitted)
+        /// The client is at fault.
+        case refuse(HTTPError)
+        case respond(status: Int, error: StaticString?)
+        case unroutable(RouteRefusal)
+        /// Call `run` again after the supervisor's answer, or after the time.
+        case awaitAnswer
+        case wait(Duration)
+    }
+
+    private var cursor = Phase.method
+    private(set) var origin: Origin
+    private(set) var target = EndpointResolver()
+    /// Nil if the request needs no token, or another process has checked it.
+    private(set) var permission: TokenPermission?
+    /// What the request drew from quotas. Its owner gives it back.
+    var drawn = QuotaHold()
+    private let last: Endpoint?
+    private var mustSearch = false
+    private var hasSearchedAgain = false
+    private var hasPaused = false
+
+    /// `last`: the endpoint of the connection's previous request.
+    init(_ origin: Origin, last: Endpoint? = nil) {
+        self.origin = origin
+        self.origin.hop = .none
+        self.last = last
+    }
+
+    /// The endpoint whose traffic this is. The node that sent a request counts it.
+    var countedEndpoint: Endpoint? { origin.isNode ? nil : target.endpoint }
+
+    /// Runs phases from the cursor on. A phase that waits runs again.
+    mutating func run(_ client: ProxyConnection, _ head: borrowing Head, _ bytes: Span<UInt8>) -> Outcome {
+        do throws(HTTPError) {
+            while true {
+                if let outcome = try step(client, head, bytes) { return outcome }
+                cursor = Phase(rawValue: cursor.rawValue + 1) ?? .end
+            }
+        } catch {
+            return .refuse(error)
+        }
+    }
+
+    /// The agent did not come back, so another endpoint may have the name now. Goes back to `match`, at most once.
+    mutating func searchAgain(_ port: ProxyPort) -> Bool {
+        guard target.asked != nil, !hasSearchedAgain else { return false }
+        (cursor, mustSearch, hasSearchedAgain, hasPaused) = (.match, true, true, false)
+        giveBack(port, withRate: true)
+        return true
+    }
+
+    /// `withRate`: the request will draw again.
+    mutating func giveBack(_ port: ProxyPort, withRate: Bool = false) {
+        if !drawn.isEmpty { port.quotas.giveBack(&drawn, withRate: withRate) }
+    }
+
+    /// Runs one phase. Nil passes the request on.
+    private mutating func step(_ client: ProxyConnection, _ head: borrowing Head, _ bytes: Span<UInt8>) throws(HTTPError) -> Outcome? {
+        let port = client.port
+        switch cursor {
+        case .method:
+            if head.method == .connect { throw HTTPError(status: 501, reason: "CONNECT is not supported") }
+        case .origin:
+            return try findOrigin(head, bytes, port)
+        case .match:
+            if mustSearch, !target.search(port, ask: { client.router.lookUp($0, for: client) }) { return .awaitAnswer }
+        case .identity:
+            if origin.needsAdmission { permission = try checkToken(head, bytes, port, for: target.endpoint) }
+        case .address:
+            guard origin.needsAdmission, let tenant = target.tenant else { break }
+            let access = tenant.proxyAccess
+            guard access.isOpen || access.admits(origin.client(head, bytes, port.entrances).ip) else { throw TenantTable.notAllowed }
+            if tenant.isSuspended { throw TenantTable.suspended(status: 403) }
+        case .quota:
+            guard origin.needsAdmission else { break }
+            let own = permission?.quotas ?? addressQuota(head, bytes, port)
+            if let shared = target.tenant?.requestQuotas, !shared.isEmpty { try draw(own + shared, port) } else { try draw(own, port) }
+        case .ambiguity:
+            guard case .severalTenants? = target.choice else { break }
+            port.telemetry.accessLog.warnOfTenants(target.endpoint?.name ?? "", port.context.loop.now)
+            return .unroutable(.noAgent)
+        case .pace:
+            return try keepPace(client)
+        case .localAnswer:
+            guard origin.needsAdmission, MaxForwards.isSpent(head, bytes) else { break }
+            let status = MaxForwards.status(for: head.method)
+            return .respond(status: status, error: status == 200 ? nil : "Max-Forwards: 0 ends this request here")
+        case .end:
+            guard let endpoint = target.endpoint else { preconditionFailure("the origin phase names an endpoint or throws") }
+            return .admitted(Admitted(endpoint, origin, isUnknown: mustSearch && target.choice == AskedName.Choice.none))
+        }
+        return nil
+    }
+
+    // MARK: Origin
+
+    /// A node's proof covers the endpoint's name, so this phase reads the name too.
+    private mutating func findOrigin(_ head: borrowing Head, _ bytes: Span<UInt8>, _ port: ProxyPort) throws(HTTPError) -> Outcome? {
+        let claimsNode = head.contains(.xPikoNode) || head.contains(.xPikoForward)
+        try readName(head, bytes, isOurs: origin.isRelayed || claimsNode, port)
+        if claimsNode, let endpoint = target.endpoint {
+            origin.hop = port.judgeHop(head, bytes, endpoint, from: origin)
+            // That node has removed the client's token, so only that node can admit the request.
+            if origin.hop == .stale, tokens(port).isEnabled { return .unroutable(.backToNode) }
+            if !origin.isOurs {
+                target = EndpointResolver()
+                try readName(head, bytes, isOurs: false, port)
+            }
+        }
+        mustSearch = !origin.isOurs && target.allowSimilar(head, port)
+        // A search needs a token, unless it must first find the tenant whose keys apply.
+        if mustSearch, target.asked?.findsTenant != true { _ = try checkToken(head, bytes, port, for: nil) }
+        return nil
+    }
+
+    private mutating func readName(_ head: borrowing Head, _ bytes: Span<UInt8>, isOurs: Bool, _ port: ProxyPort) throws(HTTPError) {
+        do throws(HTTPError) {
+            try target.read(head, bytes, isOurs: isOurs, last: last, port)
+        } catch {
+            // Check the token first, so that errors don't leak to unauthenticated clients.
+            if !origin.isRelayed { _ = try checkToken(head, bytes, port, for: nil) }
+            throw error
+        }
+    }
+
+    // MARK: Identity
+
+    private func tokens(_ port: ProxyPort) -> PortAuthentication { target.tenant?.proxy ?? port.authentications.proxy }
+
+    /// Without an endpoint, any valid token passes. A failure counts against the rate of the client's address.
+    private mutating func checkToken(
+        _ head: borrowing Head, _ bytes: Span<UInt8>, _ port: ProxyPort, for endpoint: Endpoint?
+    ) throws(HTTPError) -> TokenPermission? {
+        do throws(HTTPError) {
+            guard let endpoint else {
+                try tokens(port).authenticate(head, bytes, port.authentications)
+                return nil
+            }
+            // A tenant's own tokens name its endpoints without the tenant.
+            let name = target.tenant?.proxy == nil ? endpoint.bytes : endpoint.ownBytes
+            return try tokens(port).authorise(head, bytes, endpoint: name, port.authentications)
+        } catch {
+            try draw(addressQuota(head, bytes, port), port)
+            throw error
+        }
+    }
+
+    // MARK: Quota and pace
+
+    /// The quota of a request without a valid token (`proxy.limits.max_request_rate_per_ip`), or nothing.
+    private func addressQuota(_ head: borrowing Head, _ bytes: Span<UInt8>, _ port: ProxyPort) -> [Quota] {
+        let rate = port.config.strangerRateMax
+        guard rate > 0, !origin.isOurs, let address = origin.client(head, bytes, port.entrances).ip, !port.entrances.isTrusted(address)
+        else { return [] }
+        return [Quota(subject: port.authentications.subject(of: address), limits: QuotaLimits(requestRate: UInt32(rate)))]
+    }
+
+    private mutating func draw(_ quotas: [Quota], _ port: ProxyPort) throws(HTTPError) {
+        if quotas.isEmpty { return }
+        do throws(QuotaRefusal) {
+            drawn = try port.quotas.draw(quotas, now: port.context.loop.now.nanoseconds)
+        } catch {
+            if let endpoint = countedEndpoint { port.telemetry.usage?.add(endpoint, .refusedByQuota) }
+            switch error {
+            case .streams:
+                port.telemetry.refusedByQuota(.refusedQuotaStreams)
+                throw HTTPError(status: 429, reason: "too many streams", cause: .streamLimit)
+            case .requests, .noRoom:
+                port.telemetry.refusedByQuota(.refusedQuotaRequests)
+                throw HTTPError(status: 429, reason: "too many requests", cause: .requestLimit)
+            }
+        }
+    }
+
+    /// Sets the pace of the bodies. The request waits first if its tenant is ahead of its byte rate.
+    private mutating func keepPace(_ client: ProxyConnection) throws(HTTPError) -> Outcome? {
+        guard !origin.isOurs, let rate = target.tenant?.byteRate else {
+            client.pace = nil
+            return nil
+        }
+        let port = client.port
+        let known = (client.pace as? TenantPace).flatMap { $0.rate == rate ? $0 : nil }
+        let pace = known ?? TenantPace(rate, port.quotas, port.context.loop, port.telemetry)
+        client.pace = pace
+        let pause = hasPaused ? .zero : pace.pause
+        guard pause > .zero else { return nil }
+        guard pause <= TenantPace.pauseMax else { throw HTTPError(status: 429, reason: "too many bytes", cause: .byteLimit) }
+        port.telemetry.transferSlowed()
+        hasPaused = true
+        return .wait(pause)
+    }
+}

@@ -1,0 +1,97 @@
+// Counts and logs the requests of one client connection.
+
+import PikoAuthentication
+import PikoBase
+import PikoControl
+import PikoMemory
+import PikoReactor
+import PikoTelemetry
+import PikoTransport
+import PikoWire
+
+/// What counters and the access log need beyond the connection's own summary.
+struct ExchangeReport: ~Copyable {
+    /// Bytes that are already in the tenant's usage.
+    var counted = CountedBytes()
+    /// The request went back to the node that sent it, and that node counts it.
+    var isDeclined = false
+    private var responseHead = Head()
+    private var responseBytes = ByteBuffer()
+
+    mutating func begin() { (counted, isDeclined) = (CountedBytes(), false) }
+
+    /// Keeps the response's head for the access log.
+    mutating func keep(_ head: borrowing Head, _ bytes: Span<UInt8>) {
+        responseHead = copy head
+        responseBytes.removeAll()
+        responseBytes.append(bytes)
+    }
+
+    /// The exchange is over.
+    mutating func finish(_ client: ProxyConnection) {
+        let (telemetry, summary, isNode) = (client.port.telemetry, client.summary, client.request.origin.isNode)
+        // A sibling that relayed the request never learns this reason.
+        if let reason = summary.reason, telemetry.accessLog.refusals.isDue(client.context.loop.now) {
+            telemetry.log.warn(.proxy, "response refused") {
+                if let endpoint = client.request.target.endpoint { $0.field("endpoint-id", endpoint.name) }
+                $0.field("err", reason)
+            }
+        }
+        if client.isRelayed { return }
+        // A request without a response is not in this node's total, so it must not be subtracted from it.
+        if isNode, isDeclined || summary.status != 0 { telemetry.nodeRequest(status: isDeclined ? 0 : summary.status) }
+        if isDeclined { return telemetry.requestMoved() }
+        if !isNode, let cause = summary.failure { telemetry.requestFailed(cause, client.request.target.endpoint) { Self.example(client) } }
+        telemetry.requestFinished(client.head, summary, client.request.countedEndpoint, client.trace, counted: counted)
+        counted = .all
+        guard telemetry.accessLog.isEnabled else { return }
+        let entry = Self.entry(client, summary)
+        if client.request.target.tcp != nil { return telemetry.accessLog.connection(entry, requestID: Self.requestID(client)) }
+        client.withHeadBytes { bytes in
+            telemetry.accessLog.request(entry, client.head, bytes, response: responseHead, responseBytes: responseBytes.span)
+        }
+        responseHead = Head()
+        responseBytes.removeAll()
+    }
+
+    /// Counts a request that becomes a TCP stream, and returns the start of its log line.
+    static func upgraded(_ client: ProxyConnection) -> (entry: AccessEntry, requestID: [UInt8])? {
+        if client.isRelayed { return nil }
+        let telemetry = client.port.telemetry
+        var summary = client.summary
+        summary.status = 101
+        if client.request.origin.isNode { telemetry.nodeRequest(status: 101) }
+        telemetry.requestFinished(client.head, summary, client.request.countedEndpoint)
+        return telemetry.accessLog.isEnabled ? (entry(client, summary), requestID(client)) : nil
+    }
+
+    private static func entry(_ client: ProxyConnection, _ summary: ExchangeSummary) -> AccessEntry {
+        var summary = summary
+        if case .severalTenants? = client.request.target.choice, summary.cause == .ambiguousEndpoint {
+            summary.reason = "several tenants have the endpoint, and the request names none"
+        }
+        return AccessEntry(
+            client: client.clientAddress, endpoint: client.request.target.endpoint, token: client.request.permission?.identity,
+            way: client.router.route.way, trace: client.trace, summary: summary, duration: client.context.loop.now - summary.started,
+            number: client.trace.isKnown ? client.trace.low : client.context.traceNumbers.next(), isHTTP2: client.http2 != nil,
+            grpcStatus: client.http2?.stream.grpcStatus)
+    }
+
+    private static func requestID(_ client: ProxyConnection) -> [UInt8] {
+        guard let range = client.trace.requestID else { return [] }
+        return client.withHeadBytes { [UInt8](copying: $0.extracting(range)) }
+    }
+
+    private static func example(_ client: ProxyConnection) -> FailureExample {
+        let host = client.clientAddress.hostText
+        var example = FailureExample(
+            status: client.summary.status, address: host.isEmpty ? client.clientText : String(decoding: host, as: UTF8.self))
+        func text(_ bytes: Span<UInt8>) -> String { ReservedPath.text(bytes.extracting(first: FailureExample.textBytesMax)) ?? "" }
+        client.withHeadBytes { bytes in
+            example.method = text(bytes.extracting(client.head.methodRange))
+            example.path = text(bytes.extracting(client.head.path(in: bytes)))
+            if let range = client.trace.requestID { example.requestID = text(bytes.extracting(range)) }
+        }
+        return example
+    }
+}

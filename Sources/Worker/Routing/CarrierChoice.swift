@@ -1,0 +1,101 @@
+// Takes a data connection or a stream from one of this worker's agents, for an HTTP request or a TCP client.
+
+import PikoAuthentication
+import PikoBase
+import PikoControl
+import PikoMemory
+import PikoReactor
+import PikoTransport
+
+/// The agent that serves a request.
+struct ServingAgent {
+    /// Nil if the agents' shared table is full, or the agent's session is at another node.
+    let place: AgentPlace?
+    let number: UInt64
+    /// Revoking this token ends the request, even after the agent's session has gone.
+    let token: TokenMarks
+}
+
+/// A connection to an agent.
+struct Carrier {
+    enum Kind {
+        case exchange(HTTPUpstream)
+        case stream(Channel)
+    }
+
+    let kind: Kind
+    let way: RequestWay
+    let agent: ServingAgent
+    /// Whether the agent first reports if it reached its service, so that another agent can have the request.
+    let mayDecline: Bool
+}
+
+/// One attempt to find a carrier.
+struct CarrierChoice {
+    let port: ProxyPort
+    let endpoint: Endpoint
+    let needs: RouteNeeds
+    let origin: Origin
+    let client: PeerAddress
+
+    /// Tries the chosen agent first. Nil if no agent takes a stream now.
+    func take(preferring chosen: ChosenAgent?) -> Carrier? {
+        // A relayed request uses the session, which tells the agent to open more data connections. A retry avoids kept connections.
+        let prefersData = needs.isTCP || !needs.isRetry && !origin.isRelayed
+        if let place = chosen?.place {
+            if prefersData, let carrier = data(of: place.agent) { return carrier }
+            if let carrier = stream(of: endpoint.tunnels.filter { $0.place == place }) { return carrier }
+            if let carrier = data(of: place.agent, isLastResort: true) { return carrier }
+        }
+        let choosesData = prefersData && endpoint.choosesData(workers: port.routes.workerCount)
+        if choosesData, let carrier = data() { return carrier }
+        if needs.isTCP { return stream(of: endpoint.tunnels) }
+        return stream(of: prefersData && !choosesData ? endpoint.plainTunnels : endpoint.tunnels)
+            ?? data(isLastResort: true) ?? stream(of: endpoint.tunnels)
+    }
+
+    /// Whether waiting can help. A TCP client needs an unused data connection, so it never waits for a busy one.
+    var mayOpenLater: Bool { endpoint.tunnels.contains(where: \.isFull) || !needs.isTCP && (endpoint.data?.reusableCount ?? 0) > 0 }
+
+    private func data(of agent: UInt64? = nil, isLastResort: Bool = false) -> Carrier? {
+        guard let pool = endpoint.data,
+            let connection = needs.isTCP
+                ? pool.takeUnused(of: agent) : pool.take(isRepeatable: needs.isRepeatable || isLastResort, of: agent)
+        else { return nil }
+        let number = DataUpstream.number(of: connection.agent)
+        let place = port.agents.place(of: number, endpoint)
+        let mayDecline = mayDecline(place)
+        connection.open(for: client.bytes.span, asks: needs.isTCP && mayDecline)
+        return Carrier(
+            kind: needs.isTCP ? .stream(connection.takeChannel()) : .exchange(connection), way: .data(pool.id),
+            agent: ServingAgent(place: place, number: number, token: connection.token), mayDecline: mayDecline)
+    }
+
+    /// The sessions take turns.
+    private func stream(of tunnels: [Tunnel]) -> Carrier? {
+        let first = endpoint.nextTurn()
+        for step in tunnels.indices {
+            let tunnel = tunnels[(first &+ step) % tunnels.count]
+            let mayDecline = (!needs.isTCP || tunnel.hasPreambles) && mayDecline(tunnel.place)
+            // The peer may just have closed an idle stream, so only a repeatable request gets one (RFC 9112 section 9.3.1).
+            let kind: Carrier.Kind? =
+                needs.isTCP
+                ? tunnel.open(for: client, asks: mayDecline).map { .stream($0) }
+                : tunnel.upstream(fresh: !needs.isRepeatable || needs.isRetry, for: client).map { .exchange($0) }
+            guard let kind else { continue }
+            if needs.isTCP ? endpoint.isDirect : tunnel.agent != nil { port.telemetry.dataShortage() }
+            let agent = ServingAgent(place: tunnel.place, number: tunnel.place?.agent ?? tunnel.number, token: tunnel.token.marks)
+            return Carrier(kind: kind, way: .session(tunnel.id), agent: agent, mayDecline: mayDecline)
+        }
+        return nil
+    }
+
+    private func mayDecline(_ agent: AgentPlace?) -> Bool {
+        // Asking costs a round trip to the agent. Outside a cluster, a sibling knows the same agents as this worker.
+        let senderMayKnowOthers = origin.hop != .none || origin.isRelayed && !port.nodes.isEmpty
+        guard port.agents.agents(of: endpoint).count > 1 || !endpoint.remote.isEmpty || senderMayKnowOthers else { return false }
+        guard let traits = agent.flatMap(port.agents.load)?.traits else { return false }
+        // A TCP listener would never ask for a body that is held back.
+        return traits.contains(.saysUnreached) && (needs.isTCP || !traits.contains(.tcp))
+    }
+}

@@ -1,0 +1,44 @@
+// The router's state for one request. It is made anew for each, so nothing of the previous request can be left in it.
+
+import PikoMemory
+
+/// Where a request has been, and where it is now.
+struct Route {
+    /// Nil until the request has passed its phases.
+    var admitted: (endpoint: Endpoint, origin: Origin)?
+    var machine = RouteMachine()
+    /// What carried it last.
+    var way = RequestWay.none
+    /// The agent whose turn it is, if there are several.
+    var chosen: ChosenAgent?
+    var servedBy: ServingAgent?
+    /// Agents that failed to serve it.
+    var tried: [AgentPlace] = []
+    /// The client's status if no agent reaches its service.
+    var unreachedStatus = 502
+    var nodes = NodeRoute()
+    /// A TCP stream whose agent has not yet said whether it reached its service.
+    var opening: StreamOpening?
+    var waitsAt: Endpoint?
+    /// Whether it waits for the phases' search, and not for its route.
+    var isSearching = false
+    /// Its share of the `WaitingRoom`; nil if it is not in there.
+    var heldBytes: Int?
+}
+
+/// A request's way over other nodes.
+struct NodeRoute {
+    static let triedMax = 5
+
+    /// Nodes that were unreachable or had no agent.
+    var tried: [String] = []
+    /// The node to which it awaits a connection, and the node that has it now.
+    var waiting: PeerNode?
+    var current: PeerNode?
+    /// Whether the current connection has served other requests.
+    var isReused = false
+    /// Set after such a connection broke.
+    var wantsFresh = false
+    /// Whether a node that has the endpoint was unreachable.
+    var isUnreachable = false
+}

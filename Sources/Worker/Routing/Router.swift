@@ -1,0 +1,369 @@
+// Choice, waiting and failover for one client connection. `RouteMachine` decides; the router gathers its facts and carries out its decisions.
+//
+// A request goes to an agent of this worker, to a sibling or to another node. To reach a sibling, the client's socket moves there, or the
+// request is relayed over a socket pair.
+
+import PikoBase
+import PikoConfig
+import PikoControl
+import PikoMemory
+import PikoReactor
+import PikoTransport
+
+/// Places the requests of one client, one at a time.
+final class Router {
+    private let port: ProxyPort
+    /// Set only while a request needs the router, because the client owns the router.
+    #if !DEBUG
+    @safe @exclusivity(unchecked)
+    #endif
+    private var client: (any RouterClient)?
+    #if !DEBUG
+    @safe @exclusivity(unchecked)
+    #endif
+    private(set) var route = Route()
+    /// Whether this worker has served or relayed a request of the client.
+    private var hasServed = false
+    private var relays: [UInt32: HTTPUpstream] = [:]
+    private var login: LoginRoute?
+
+    init(_ port: ProxyPort) { self.port = port }
+
+    // MARK: From the client
+
+    /// Forgets the previous request.
+    func reset() { route = Route() }
+
+    /// Asks the supervisor about a name, for a request that is not admitted yet. Returns false if there are too many questions.
+    func lookUp(_ endpoint: Endpoint, for client: any RouterClient) -> Bool {
+        self.client = client
+        route.isSearching = port.ask(endpoint, for: self)
+        return route.isSearching
+    }
+
+    /// Routes the request. One that is admitted again after a second search keeps its deadline.
+    func start(_ request: Admitted, for client: any RouterClient) {
+        self.client = client
+        if route.admitted == nil {
+            route.machine = RouteMachine(relaying: RelayMark.relaying(request.origin.moves), hop: request.origin.hop)
+        }
+        route.admitted = (request.endpoint, request.origin)
+        route.machine.restart(isAnswered: request.isUnknown)
+        advance(.arrived)
+    }
+
+    /// The service has answered. `dedicated`: the connection on which the client has logged in.
+    func answered(dedicated: HTTPUpstream? = nil) {
+        if let place = route.servedBy?.place { port.agents.answered(place, route.admitted?.endpoint) }
+        login = dedicated.map { LoginRoute($0, route, client: client?.clientAddress.ip) }
+    }
+
+    func timeOver() { if route.opening == nil { advance(.timeOver) } else { unreached(504) } }
+
+    /// The request is over.
+    func finish() {
+        stopWaiting()
+        endService()
+        if let node = route.nodes.waiting.take() { port.nodes.forget(self, at: node) }
+        client = nil
+    }
+
+    /// The client has left this worker.
+    func close() {
+        finish()
+        closeRelays()
+    }
+
+    // MARK: Decisions
+
+    /// Tells the machine what happened, and does what it decides. Nothing else decides where a request goes.
+    private func advance(_ event: RouteEvent) {
+        guard let client, client.isRouting, let (known, origin) = route.admitted else { return }
+        // While the request was elsewhere, the table may have replaced the endpoint with another of the same name.
+        let endpoint = event == .arrived ? known : port.routes.endpoint(named: known.name)
+        if endpoint !== known { route.admitted?.endpoint = endpoint }
+        if route.machine.startsAfresh(event, at: port.context.loop.now) {
+            route.nodes = NodeRoute()
+            route.tried = []
+            if event == .timeOver { port.routes.doubt(endpoint) }
+        }
+        let needs = client.needs
+        var facts = facts(endpoint, needs, origin)
+        if !facts.hasLogin { chooseAgent(endpoint, needs, origin, into: &facts) }
+        let decision = route.machine.next(event, facts, using: &port.routes.random)
+        if case .stay = decision { return }
+        stopWaiting()
+        switch decision {
+        case .stay: break
+        case .serveHere:
+            serveHere(client, CarrierChoice(port: port, endpoint: endpoint, needs: needs, origin: origin, client: client.clientAddress))
+        case .followLogin: followLogin(client, origin)
+        case .ask:
+            client.limitRouting()
+            if !port.ask(endpoint, for: self) { advance(.questionRefused) }
+        case .move(let sibling): client.move(to: sibling)
+        case .relay(let sibling): relay(client, origin, to: sibling)
+        case .sendToNode: sendToNode(client, endpoint, needs)
+        case .waitForStream:
+            wait(for: .stream, at: endpoint)
+            client.limitRouting()
+        case .waitForAgent(let lostAt, let until):
+            endpoint.noteLoss(at: lostAt)
+            waitForAgent(client, endpoint, until: until)
+        case .refuse(let refusal): client.refuse(refusal)
+        }
+    }
+
+    private func facts(_ endpoint: Endpoint, _ needs: RouteNeeds, _ origin: Origin) -> RouteFacts {
+        var facts = port.routes.facts(endpoint)
+        facts.now = port.context.loop.now
+        facts.hasLogin = login?.suits(endpoint, needs, client: client?.clientAddress.ip) ?? false
+        facts.reconnectWait = port.config.reconnectWait
+        facts.isInCluster = !port.nodes.isEmpty
+        // When this node ends, the agent comes back at another, if there is one.
+        facts.isStaying = !port.admission.isDraining || facts.isInCluster
+        facts.hasBody = needs.hasBody
+        facts.canMove = needs.isMovable && origin.moves < RelayMark.movesMax && !needs.isRetry
+        facts.isUnplaced = needs.isMovable && origin.moves == 0 && !hasServed
+        facts.becomesStream = needs.becomesStream
+        facts.areSilent = facts.isInCluster && port.agents.areAll(.silent, endpoint)
+        return facts
+    }
+
+    /// Takes one agent's turn, if the endpoint has several.
+    private func chooseAgent(_ endpoint: Endpoint, _ needs: RouteNeeds, _ origin: Origin, into facts: inout RouteFacts) {
+        let unfit = needs.needsGRPC ? port.agents.withoutGRPC(endpoint) : []
+        // A request that was relayed or has just moved came for an agent of this worker.
+        let isLocal = origin.isRelayed || origin.moves > 0 && !hasServed && route.tried.isEmpty
+        route.chosen = port.agents.choose(
+            endpoint, tried: unfit.isEmpty ? route.tried : route.tried + unfit, isLocal: isLocal, affinity: needs.affinity,
+            isLinked: port.siblings.isLinked)
+        if let agent = route.chosen {
+            facts.agent = agent.worker.map { .at(worker: $0, isDirect: agent.traits.contains(.direct)) } ?? .here
+        } else if port.agents.areAll(.unhealthy, endpoint) {
+            facts.areUnhealthy = true
+            route.unreachedStatus = 503
+        } else if !unfit.isEmpty {
+            facts.areUnhealthy = true
+            if unfit.count == port.agents.agents(of: endpoint).count { route.unreachedStatus = 501 }
+        }
+    }
+
+    private func followLogin(_ client: any RouterClient, _ origin: Origin) {
+        guard let login else { return }
+        if let node = login.route.nodes.current {
+            route.nodes.waiting = node
+            nodeConnected(login.upstream, node)
+        } else if case .sibling(let sibling) = login.route.way {
+            relay(client, origin, to: sibling)
+        } else {
+            beginService(by: login.route.servedBy, login.route.way)
+            port.telemetry.upstreamRequest()
+            client.send(toAgent: login.upstream, mayDecline: false)
+        }
+    }
+
+    // MARK: This worker's agents
+
+    private func serveHere(_ client: any RouterClient, _ choice: CarrierChoice) {
+        let (endpoint, origin) = (choice.endpoint, choice.origin)
+        // Sharing out later clients, and failing over to another node, need to know who else has the endpoint.
+        if endpoint.route == nil, !hasServed && origin.moves == 0 || !port.nodes.isEmpty { port.ask(endpoint, for: nil) }
+        hasServed = true
+        if !relays.isEmpty { closeRelays() }
+        guard let carrier = choice.take(preferring: route.chosen) else { return advance(.noStream(mayOpen: choice.mayOpenLater)) }
+        beginService(by: carrier.agent, carrier.way)
+        switch carrier.kind {
+        case .exchange(let upstream):
+            port.telemetry.upstreamRequest()
+            client.send(toAgent: upstream, mayDecline: carrier.mayDecline)
+            if origin.isRelayed, let sibling = origin.sibling { port.data.giveSpare(of: endpoint, to: sibling) }
+        case .stream(let channel):
+            guard carrier.mayDecline else { return join(.init(channel: channel)) }
+            route.opening = StreamOpening(channel) { [self] in opened(channel, $0) }
+            client.limitRouting()
+        }
+    }
+
+    private func opened(_ channel: Channel, _ outcome: consuming StreamOpening.Outcome) {
+        route.opening = nil
+        switch consume outcome {
+        case .reached(let early):
+            answered()
+            join(.init(channel: channel, early: [UInt8](copying: early.span)))
+        case .refused: unreached(502)
+        case .lost:
+            giveUpAgent()
+            advance(.broke)
+        }
+    }
+
+    private func join(_ service: StreamConnection.End) {
+        port.telemetry.upstreamRequest()
+        let client = client.take()
+        client?.join(service)
+    }
+
+    private func beginService(by agent: ServingAgent?, _ way: RequestWay) {
+        endService()
+        route.way = way
+        route.servedBy = agent
+        if let place = agent?.place { port.agents.begin(place) }
+    }
+
+    private func endService() {
+        if let opening = route.opening.take() { opening.cancel() }
+        if let place = route.servedBy.take()?.place { port.agents.end(place) }
+    }
+
+    // MARK: Siblings
+
+    private func relay(_ client: any RouterClient, _ origin: Origin, to sibling: UInt32) {
+        hasServed = true
+        route.way = .sibling(sibling)
+        if let idle = relays[sibling], idle.isIdle { return client.send(toSibling: idle) }
+        let mark = RelayMark.next(origin.moves, isSecure: client.isSecure)
+        guard let stream = port.siblings.openRelay(to: sibling, client: origin.peer, moves: mark) else {
+            return advance(.siblingUnreachable)
+        }
+        port.telemetry.relayed()
+        let upstream = HTTPUpstream(stream, pool: nil, keepsOpen: true)
+        relays.updateValue(upstream, forKey: sibling)?.retire()
+        client.send(toSibling: upstream)
+    }
+
+    private func closeRelays() {
+        for upstream in relays.values { upstream.retire() }
+        relays = [:]
+    }
+
+    // MARK: Nodes
+
+    private func sendToNode(_ client: any RouterClient, _ endpoint: Endpoint, _ needs: RouteNeeds) {
+        guard route.nodes.tried.count < NodeRoute.triedMax, let node = port.nodes.choose(endpoint.remote, avoiding: route.nodes.tried)
+        else { return advance(.nodesExhausted) }
+        route.nodes.waiting = node
+        port.nodes.connect(self, to: node, isRepeatable: needs.isRepeatable, isFresh: route.nodes.wantsFresh)
+        if route.nodes.waiting != nil { client.limitRouting() }
+    }
+
+    func nodeConnected(_ upstream: HTTPUpstream, _ node: PeerNode) {
+        guard let client, client.isRouting, route.nodes.waiting === node else { return upstream.giveUp() }
+        route.nodes.waiting = nil
+        route.nodes.current = node
+        route.nodes.isReused = upstream.isReused
+        route.way = .node(node.id)
+        port.telemetry.remoteRequest(node)
+        client.send(toNode: upstream)
+    }
+
+    /// No connection to the node could be made.
+    func nodeFailed(_ node: PeerNode) {
+        guard route.nodes.waiting === node else { return }
+        route.nodes.waiting = nil
+        route.nodes.tried.append(node.id)
+        route.nodes.isUnreachable = true
+        port.telemetry.retried()
+        advance(.nodeUnreachable)
+    }
+
+    /// The node declined the request, or its connection broke before any answer.
+    private func leave(_ node: PeerNode, _ endpoint: Endpoint, isBroken: Bool) {
+        port.routes.doubt(endpoint)
+        // A kept connection may have died while it was idle, which says nothing about the node.
+        if isBroken, route.nodes.isReused, !route.nodes.wantsFresh {
+            route.nodes.wantsFresh = true
+            return advance(.broke)
+        }
+        route.nodes.tried.append(node.id)
+        if isBroken { route.nodes.isUnreachable = true }
+        advance(.nodeDeclined)
+    }
+
+    // MARK: Failover
+
+    /// The upstream has answered nothing. Returns whether the request is routed again.
+    func failed(_ failure: UpstreamFailure, attempts: Int) -> Bool {
+        guard let endpoint = route.admitted?.endpoint else { return false }
+        if case .unreached(let status) = failure {
+            unreached(status)
+            return true
+        }
+        giveUpAgent()
+        var isBroken = false
+        if case .broke(let isRepeatable, let stale) = failure {
+            isBroken = true
+            if let stale = stale as? DataUpstream { endpoint.data?.wasStale(stale) }
+            guard isRepeatable else {
+                port.telemetry.upstreamError()
+                return false
+            }
+        }
+        port.telemetry.retried()
+        if let node = route.nodes.current.take() {
+            leave(node, endpoint, isBroken: isBroken)
+        } else {
+            if !isBroken, attempts < RouteMachine.declinesMax { port.routes.changed(endpoint.name) }
+            advance(isBroken ? .broke : .siblingDeclined)
+        }
+        return true
+    }
+
+    /// The agent could not reach its service. Others may reach theirs.
+    private func unreached(_ status: Int) {
+        if let place = route.servedBy?.place, let endpoint = route.admitted?.endpoint {
+            port.agents.failed(place, endpoint)
+            port.telemetry.unreached()
+        }
+        giveUpAgent()
+        port.telemetry.retried()
+        route.unreachedStatus = status
+        if let node = route.nodes.current.take() { route.nodes.tried.append(node.id) }
+        advance(.unreached)
+    }
+
+    /// The agent that had the request does not get it again.
+    private func giveUpAgent() {
+        if let place = route.servedBy?.place ?? route.chosen?.place, route.nodes.current == nil { route.tried.append(place) }
+        endService()
+    }
+
+    // MARK: Waiting
+
+    /// Queues the request at the endpoint. `goOn` follows.
+    func wait(for reason: WaitReason, at endpoint: Endpoint) {
+        stopWaiting()
+        endpoint.waiting.add(self, for: reason)
+        route.waitsAt = endpoint
+    }
+
+    private func waitForAgent(_ client: any RouterClient, _ endpoint: Endpoint, until deadline: Instant) {
+        let held = client.keptBytes
+        guard port.waitingRoom.enter(holding: held) else {
+            port.telemetry.parkRefused()
+            return advance(.waitRefused)
+        }
+        wait(for: .agent, at: endpoint)
+        route.heldBytes = held
+        port.telemetry.parked()
+        client.limitRouting(until: deadline)
+    }
+
+    /// The endpoint has taken the request out of its queue.
+    func goOn(_ reason: WaitReason) {
+        route.waitsAt = nil
+        stopWaiting()
+        guard let client, client.isRouting else { return }
+        switch reason {
+        case .answer: if exchange(&route.isSearching, with: false) { client.lookedUp() } else { advance(.routesKnown) }
+        case .stream: advance(.streamMayOpen)
+        case .agent: advance(.agentMayBeBack)
+        case .connection: break
+        }
+    }
+
+    private func stopWaiting() {
+        route.waitsAt.take()?.waiting.remove(self)
+        if let held = route.heldBytes.take() { port.waitingRoom.leave(holding: held) }
+    }
+}

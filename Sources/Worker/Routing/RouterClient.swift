@@ -1,0 +1,45 @@
+// What the router needs from a client. None of it is an HTTP head.
+
+import PikoBase
+import PikoControl
+import PikoReactor
+import PikoTransport
+
+/// What a request's way depends on.
+struct RouteNeeds {
+    var isTCP = false
+    /// TCP, or any other upgrade.
+    var becomesStream = false
+    var needsGRPC = false
+    /// Whether the request may be sent twice, and whether it has been sent before.
+    var isRepeatable = false
+    var isRetry = false
+    var hasBody = false
+    /// Whether the client's socket can go to another worker.
+    var isMovable = false
+    var affinity = Affinity.none
+}
+
+/// A connection whose requests a `Router` places.
+protocol RouterClient: AnyObject {
+    /// Whether a request still waits for its way.
+    var isRouting: Bool { get }
+    var needs: RouteNeeds { get }
+    var clientAddress: PeerAddress { get }
+    var isSecure: Bool { get }
+    /// The memory that the request holds while it waits.
+    var keptBytes: Int { get }
+    /// Call `Router.timeOver` after the usual time, or at the deadline.
+    func limitRouting()
+    func limitRouting(until deadline: Instant)
+    /// The supervisor has answered `Router.lookUp`.
+    func lookedUp()
+
+    func send(toAgent upstream: HTTPUpstream, mayDecline: Bool)
+    func send(toSibling upstream: HTTPUpstream)
+    func send(toNode upstream: HTTPUpstream)
+    /// Joins a TCP client to its service.
+    func join(_ service: StreamConnection.End)
+    func move(to sibling: UInt32)
+    func refuse(_ refusal: RouteRefusal)
+}
