@@ -25,33 +25,48 @@ from programs import BIN, Node, Program
 BACKENDS = os.environ.get("PIKO_BACKENDS", "io_uring,epoll").split(",")
 TRANSPORTS = os.environ.get("PIKO_TRANSPORTS", "mux,direct").split(",")
 numbers = itertools.count(1)
-ABOVE_THE_LOOP = {
-    "test_access", "test_admin", "test_auth", "test_cluster_membership", "test_cluster_rolling", "test_cluster_security", "test_config",
-    "test_http2_protocol", "test_grpc",
-    "test_connect_proxy", "test_diagnose", "test_differential", "test_edge", "test_logs", "test_quotas", "test_status", "test_tenants", "test_ui_files",
+# The files in which the backend matters: they move bytes, ends and descriptors through the loop.
+ON_BOTH_BACKENDS = {
+    "test_agent", "test_allocations", "test_backends", "test_burst", "test_byte_owners", "test_confinement", "test_departure", "test_direct",
+    "test_direct_edges", "test_direct_faults", "test_exhaustion", "test_large", "test_library", "test_medium_bodies", "test_proxy_http",
+    "test_reload", "test_reload_edges", "test_slow_peers", "test_stale_connections", "test_tcp_forward", "test_tls_records",
+    "test_unix_sockets", "test_upgrade",
 }
 
 
-def pytest_collection_modifyitems(items):
+def everyday_variant(item):
+    """The parameters of the variant that stands for this test in the everyday run. script/soak runs all variants."""
+    values = dict(parameters(item))
+    name = item.path.stem
+    if name == "test_byte_owners":
+        return values
+    is_repeat = values.get("security") == "tls" and item.get_closest_marker("also_tls")
+    if values.get("backend") == "epoll" and "PIKO_BACKENDS" not in os.environ:
+        if name not in ON_BOTH_BACKENDS or is_repeat or values.get("transport") == "mux":
+            values["backend"] = "io_uring"
+    # `direct` has a session beside its data connections, so it covers most of `mux`.
+    if is_repeat and values.get("transport") == "mux" and "PIKO_TRANSPORTS" not in os.environ and values == parameters(item):
+        values["transport"] = "direct"
+    return values
+
+
+def parameters(item):
+    values = item.callspec.params if hasattr(item, "callspec") else {}
+    return {name: values[name] for name in ("backend", "transport", "security") if name in values}
+
+
+def pytest_collection_modifyitems(config, items):
+    chosen = items
     if not programs.SOAK:
-        skip = pytest.mark.skip(reason="long: runs in script/soak")
-        for item in items:
-            if "soak" in item.keywords:
-                item.add_marker(skip)
-        # What these are about lies above the loop, and asks the same of either backend.
-        if "PIKO_BACKENDS" not in os.environ:
-            above = pytest.mark.skip(reason="above the loop: epoll runs in script/soak")
-            for item in items:
-                values = getattr(item, "callspec", None) and item.callspec.params or {}
-                if values.get("backend") == "epoll" and item.path.stem in ABOVE_THE_LOOP:
-                    item.add_marker(above)
-        # Three of the four pairs: epoll carries the same code as io_uring above the loop, and direct has a session beside it.
-        if "PIKO_BACKENDS" not in os.environ and "PIKO_TRANSPORTS" not in os.environ:
-            pair = pytest.mark.skip(reason="epoll with mux alone: runs in script/soak")
-            for item in items:
-                values = getattr(item, "callspec", None) and item.callspec.params or {}
-                if values.get("backend") == "epoll" and values.get("transport") == "mux":
-                    item.add_marker(pair)
+        # A variant is left out only if the one that stands for it exists.
+        variants = {(item.function, *parameters(item).values()) for item in items}
+        chosen = [item for item in items if "soak" not in item.keywords
+                  and ((other := everyday_variant(item)) == parameters(item) or (item.function, *other.values()) not in variants)]
+    if part := os.environ.get("PIKO_PART"):      # "2/5": every fifth test, from the second on
+        number, count = map(int, part.split("/"))
+        chosen = chosen[number - 1::count]
+    config.hook.pytest_deselected(items=list(set(items) - set(chosen)))
+    items[:] = chosen
 
 
 @pytest.hookimpl(hookwrapper=True)

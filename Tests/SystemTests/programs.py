@@ -50,10 +50,11 @@ def descendants(pid):
     for entry in os.listdir("/proc"):
         if entry.isdigit():
             try:
-                fields = Path(f"/proc/{entry}/stat").read_text().rsplit(")", 1)[1].split()
+                with open(f"/proc/{entry}/stat", "rb", buffering=0) as file:
+                    fields = file.read(200).rsplit(b")", 1)[1].split(maxsplit=2)
             except (FileNotFoundError, ProcessLookupError):
                 continue
-            if fields[0] != "Z":
+            if fields[0] != b"Z":
                 children.setdefault(int(fields[1]), []).append(int(entry))
     found, queue = [], [pid]
     while queue:

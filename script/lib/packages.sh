@@ -13,7 +13,8 @@ install_packages() {
         return 1
     fi
     echo "$0: installing ${missing[*]}" >&2
-    local install=(env DEBIAN_FRONTEND=noninteractive RUNLEVEL=1 apt-get install -y -qq --no-install-recommends "${missing[@]}")
+    local install=(env DEBIAN_FRONTEND=noninteractive RUNLEVEL=1
+        apt-get -o DPkg::Lock::Timeout=120 install -y -qq --no-install-recommends "${missing[@]}")
     "${install[@]}" </dev/null >/dev/null 2>&1 || { apt-get update -qq && "${install[@]}" >/dev/null; } </dev/null
 }
 

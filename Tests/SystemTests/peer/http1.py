@@ -330,4 +330,6 @@ def wait_until(condition, timeout=10.0, what="condition", every=0.01):
             return value
         if time.monotonic() > deadline:
             raise AssertionError(f"not within {timeout:g} s: {what() if callable(what) else what}")
-        time.sleep(every)
+        # Polling takes processor time from other tests, so a long wait polls less often.
+        waited = time.monotonic() - (deadline - timeout)
+        time.sleep(max(every, min(waited / 10, 0.1)))
