@@ -199,13 +199,6 @@ public enum TokenKeyKind: UInt8, CaseIterable, Sendable {
     case end = 7
 }
 
-/// Which of the node's ports.
-public enum ListenerKind: UInt8, CaseIterable, Sendable {
-    case proxy = 1
-    case upstream = 2
-    case admin = 3
-}
-
 /// Whose tokens: those of a port, or those of one tenant at a port.
 public struct TokenPort: Hashable, Sendable {
     public var listener: ListenerKind

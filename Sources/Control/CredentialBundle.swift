@@ -5,6 +5,7 @@
 // bytes. The key of a certificate follows it. Reading gives places in the bytes and copies nothing, so that whoever reads knows
 // where secrets are.
 
+public import PikoBase
 public import PikoMemory
 
 /// What an entry holds.

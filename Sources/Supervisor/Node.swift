@@ -298,12 +298,7 @@ final class Node {
     func logServing(_ text: StaticString) {
         log.info(.server, text) {
             for kind in ListenerKind.allCases {
-                let addresses = ports.addresses(kind).map(\.description)
-                switch kind {
-                case .proxy: $0.field("proxy_addr", addresses.joined(separator: " "))
-                case .upstream: $0.field("upstream_addr", addresses.joined(separator: " "))
-                case .admin: $0.field("admin_addr", addresses.joined(separator: " "))
-                }
+                $0.field(kind.addressField, ports.addresses(kind).map(\.description).joined(separator: " "))
             }
             if let cluster { $0.field("gossip_addr", cluster.gossipAddress.description) }
             $0.field("workers", setup.workers)

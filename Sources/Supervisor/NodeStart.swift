@@ -224,10 +224,8 @@ enum NodeStart {
         _ loop: Loop, _ config: ServerConfig, _ activation: ActivationSockets
     ) throws(StartError) -> ListenerTable {
         let ports = ListenerTable(loop)
-        for (kind, key, address) in [
-            (ListenerKind.proxy, "proxy.bind_addr", config.proxy.bindAddress),
-            (.upstream, "upstream.bind_addr", config.upstream.bindAddress), (.admin, "admin.bind_addr", config.admin.bindAddress),
-        ] {
+        for port in config.ports {
+            let kind = port.kind
             // Sockets that the service manager opened for the port take the place of its address.
             let opened = activation.descriptors(named: "\(kind.name)")
             for descriptor in opened {
@@ -239,7 +237,7 @@ enum NodeStart {
             }
             if !opened.isEmpty { continue }
             do throws(BindError) {
-                try ports.bind(kind, key: key, address: address)
+                try ports.bind(kind, key: port.addressKey, address: port.address)
             } catch {
                 throw StartError(error.description)
             }

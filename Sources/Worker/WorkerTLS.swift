@@ -4,6 +4,7 @@
 // A port that is to speak TLS and has no certificates takes no connections: nothing that was meant to be secret is ever carried
 // in the open for want of a file.
 
+import PikoBase
 import PikoConfig
 import PikoControl
 import PikoCrypto
@@ -20,7 +21,7 @@ final class WorkerTLS {
     private var nodeContext: TLSContext?
     /// The name that other nodes' certificates must be for; empty: their address.
     private(set) var nodeName = ""
-    private var isWanted: [ListenerKind: Bool] = [:]
+    private var isWanted: [Bool] = []
 
     /// How a connection of a port begins.
     enum Beginning {
@@ -40,20 +41,18 @@ final class WorkerTLS {
     /// Applies a new configuration. Certificates come separately.
     func configure(_ config: ServerConfig) {
         nodeName = config.proxy.nodeTLS.serverName
-        isWanted = [
-            .proxy: config.proxy.tls.isEnabled, .upstream: config.upstream.tls.isEnabled, .admin: config.admin.tls.isEnabled,
-        ]
+        isWanted = config.ports.map(\.tls.isEnabled)
     }
 
     /// How a connection that comes from outside begins.
     func beginning(_ port: ListenerKind) -> Beginning {
-        guard isWanted[port] ?? false else { return .plain }
+        guard isWanted[port.place] else { return .plain }
         return contexts[port].map { .secure($0) } ?? .refused
     }
 
     /// A connection to that port of another node, which speaks TLS if this node's own port does.
     func channelToNode(_ descriptor: consuming OwnedDescriptor, _ port: ListenerKind) throws -> Channel {
-        guard isWanted[port] ?? false else { return try Stream(engine.loop, adopting: descriptor) }
+        guard isWanted[port.place] else { return try Stream(engine.loop, adopting: descriptor) }
         let context = try nodeContext ?? nodeMaterial?.context()
         guard let context else { throw TLSError(part: .authorities, description: "TLS to other nodes is not configured") }
         nodeContext = context
@@ -86,23 +85,12 @@ final class WorkerTLS {
         }
         var fresh: [ListenerKind: TLSContext] = [:]
         for (port, material) in ports {
-            let context = try material.context(name: port.settingName)
+            let context = try material.context(name: "\(port.name)")
             context.setTicketKeys(tickets)
             fresh[port] = context
         }
         contexts = fresh
         nodeMaterial = nodes
         nodeContext = nil
-    }
-}
-
-extension ListenerKind {
-    /// The port's name in the configuration.
-    var settingName: String {
-        switch self {
-        case .proxy: "proxy"
-        case .upstream: "upstream"
-        case .admin: "admin"
-        }
     }
 }

@@ -1,4 +1,5 @@
 // The bundle of certificates and keys: forth and back, cut at every place, and what is no bundle.
+import PikoBase
 import PikoControl
 import PikoMemory
 import Testing

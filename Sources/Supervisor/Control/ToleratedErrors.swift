@@ -37,13 +37,11 @@ extension Node {
     private func reportOpenPorts() {
         let ports = setup.config.openPorts
         guard !ports.isEmpty else { return }
-        log.log(ports.contains { $0.name != "proxy" } ? .warn : .info, .server, "ports are open to the network without a token") { line in
-            for port in ports { line.field(Self.portFields[port.name] ?? "port", "\(port.address.settingText): anyone can \(port.risk)") }
+        log.log(ports.contains { $0.kind != .proxy } ? .warn : .info, .server, "ports are open to the network without a token") { line in
+            for port in ports { line.field(port.kind.name, "\(port.address.settingText): anyone can \(port.risk)") }
             line.field("hint", "require tokens (piko token --help), or listen on 127.0.0.1 if only this machine needs the port")
         }
     }
-
-    private static let portFields: [String: StaticString] = ["proxy": "proxy", "upstream": "upstream", "admin": "admin"]
 
     /// Logs valid settings that are probably security mistakes.
     func reportWarnings() {

@@ -1,5 +1,6 @@
 // The congestion control of agents' connections. Workers may not choose one, so the listening sockets have it, and what they accept inherits it.
 
+import PikoBase
 import PikoConfig
 import PikoControl
 import PikoReactor

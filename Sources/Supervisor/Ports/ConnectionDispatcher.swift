@@ -6,6 +6,7 @@
 //
 // Invariant: every descriptor is in exactly one batch, or in `waiting`, or sent, or closed.
 
+import PikoBase
 import PikoControl
 import PikoMemory
 import PikoReactor
@@ -77,20 +78,20 @@ final class ConnectionDispatcher: AfterTurn {
 
     private func put(_ connection: Waiting) {
         let workers = processes.workers
-        let chosen = choices[connection.listener.batchIndex].next(count: workers.count) { index in
+        let chosen = choices[connection.listener.place].next(count: workers.count) { index in
             guard workers[index].isServing else { return nil }
             let connections = workers[index].load.connections
             return room.hasRoom(connections, for: connection.listener) ? connections : nil
         }
         guard let chosen else {
             hold(connection)
-            if connection.listener != .admin, workers.contains(where: { $0.isServing }) { becameFull() }
+            if connection.listener.carriesTraffic, workers.contains(where: { $0.isServing }) { becameFull() }
             return
         }
         let worker = workers[chosen]
         worker.passed += 1
         gate.clients.given(worker.worker, connection.listener, connection.peer)
-        let batch = connection.listener.batchIndex
+        let batch = connection.listener.place
         worker.batches[batch].descriptors.append(connection.descriptor)
         worker.batches[batch].peers.append(connection.peer)
         if worker.batches[batch].peers.count == ControlLimits.descriptorsMax { flush(worker, connection.listener) }
@@ -162,7 +163,7 @@ final class ConnectionDispatcher: AfterTurn {
     }
 
     private func flush(_ worker: WorkerProcess, _ listener: ListenerKind) {
-        let index = listener.batchIndex
+        let index = listener.place
         guard !worker.batches[index].peers.isEmpty else { return }
         let message = ControlMessage.accepted(listener: listener, acceptedAt: loop.now, peers: worker.batches[index].peers)
         if worker.link.trySend(message, worker.batches[index].descriptors, taking: true) {
@@ -174,8 +175,8 @@ final class ConnectionDispatcher: AfterTurn {
     }
 
     private func takeBack(_ worker: WorkerProcess, _ listener: ListenerKind) {
-        let batch = worker.batches[listener.batchIndex]
-        worker.batches[listener.batchIndex] = ConnectionBatch()
+        let batch = worker.batches[listener.place]
+        worker.batches[listener.place] = ConnectionBatch()
         for index in batch.descriptors.indices {
             gate.clients.takenBack(worker.worker, listener, batch.peers[index])
             put(Waiting(descriptor: batch.descriptors[index], peer: batch.peers[index], listener: listener))
@@ -184,23 +185,6 @@ final class ConnectionDispatcher: AfterTurn {
 }
 
 extension ListenerKind {
-    fileprivate var batchIndex: Int { Int(rawValue) - 1 }
-
-    /// The label of the port's counters.
-    var label: PortLabel {
-        switch self {
-        case .proxy: .proxy
-        case .upstream: .upstream
-        case .admin: .admin
-        }
-    }
-
-    /// The port's name, for people.
-    var name: StaticString {
-        switch self {
-        case .proxy: "proxy"
-        case .upstream: "upstream"
-        case .admin: "admin"
-        }
-    }
+    /// The label of the port's counters. Both enums list the ports in the same order.
+    var label: PortLabel { PortLabel(rawValue: place)! }
 }

@@ -53,8 +53,8 @@ struct ConnectionGate {
     /// Goes by this configuration from now on. Connections that are there stay.
     mutating func configure(_ config: ServerConfig) {
         let trusted = AddressBlocks(checked: config.trustedProxies.blocks)
-        for kind in ListenerKind.allCases {
-            let entrance = config.entrance(kind)
+        for settings in config.ports {
+            let (kind, entrance) = (settings.kind, settings.entrance)
             var port = Port()
             port.access = AddressAccess(
                 allow: AddressBlocks(checked: entrance.allow), deny: AddressBlocks(checked: entrance.deny))
@@ -188,19 +188,4 @@ struct ClientTable {
 
     /// Whether nothing is counted, for tests.
     var isEmpty: Bool { total.isEmpty && atWorkers.values.allSatisfy(\.isEmpty) }
-}
-
-extension ListenerKind {
-    fileprivate var place: Int { Int(rawValue) - 1 }
-}
-
-extension ServerConfig {
-    /// What a port has about who may come in.
-    func entrance(_ kind: ListenerKind) -> Entrance {
-        switch kind {
-        case .proxy: proxy.entrance
-        case .upstream: upstream.entrance
-        case .admin: admin.entrance
-        }
-    }
 }

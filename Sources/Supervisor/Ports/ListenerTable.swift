@@ -222,14 +222,14 @@ final class ListenerTable {
     }
 
     private func pauseOrResume() {
-        for socket in sockets { socket.setPaused(socket.kind == .admin ? !acceptsAdmin : !acceptsTraffic) }
+        for socket in sockets { socket.setPaused(socket.kind.carriesTraffic ? !acceptsTraffic : !acceptsAdmin) }
     }
 
     /// Closes the ports for clients and agents.
     func closeAllButAdmin() {
         closeLeaving()
-        for socket in sockets where socket.kind != .admin { socket.retire() }
-        sockets.removeAll { $0.kind != .admin }
+        for socket in sockets where socket.kind.carriesTraffic { socket.retire() }
+        sockets.removeAll { $0.kind.carriesTraffic }
     }
 
     /// Takes all sockets out of the loop, for another program: connections that were accepted still come until `done` gets

@@ -108,16 +108,9 @@ struct NodeCredentials {
 extension ServerConfig {
     /// The ports that speak TLS, and their files.
     fileprivate var securePorts: [(ListenerKind, TLSServerFiles)] {
-        let ports: [(ListenerKind, String, PortTLS)] = [
-            (.proxy, "proxy.tls", proxy.tls), (.upstream, "upstream.tls", upstream.tls), (.admin, "admin.tls", admin.tls),
-        ]
-        return ports.filter { $0.2.isEnabled }.map { port, setting, tls in
-            (
-                port,
-                TLSServerFiles(
-                    setting: setting, pairs: tls.pairs.map { TLSFilePair(certificate: $0.certificate, key: $0.key) },
-                    clientAuthorities: tls.clientAuthorities)
-            )
+        ports.filter(\.tls.isEnabled).map { port in
+            let pairs = port.tls.pairs.map { TLSFilePair(certificate: $0.certificate, key: $0.key) }
+            return (port.kind, TLSServerFiles(setting: "\(port.kind.name).tls", pairs: pairs, clientAuthorities: port.tls.clientAuthorities))
         }
     }
 

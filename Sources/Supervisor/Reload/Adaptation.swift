@@ -4,6 +4,7 @@
 // Everything that can fail is done before the first worker is told. If a worker dies meanwhile, its replacement starts with the new
 // configuration.
 
+import PikoBase
 import PikoConfig
 import PikoControl
 import PikoReactor

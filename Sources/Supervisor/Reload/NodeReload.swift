@@ -189,7 +189,7 @@ extension Node {
         var prepared: [ListenerKind: [ListeningSocket]] = [:]
         for port in changedPorts(new.config) {
             guard let plan = plans[port.kind] else { continue }
-            prepared[port.kind] = try ports.prepare(port.kind, key: port.key, address: port.address, plan)
+            prepared[port.kind] = try ports.prepare(port.kind, key: port.addressKey, address: port.address, plan)
         }
         if adapts { return adapt(to: new, prepared, outcome, done) }
         let task = ReloadTask(self, setup: new, ports: prepared, outcome: outcome, done: done)
@@ -240,10 +240,10 @@ extension Node {
 
     /// Looks up what the addresses mean, one after the other.
     private func plan(
-        _ left: [ChangedPort], _ found: [ListenerKind: BindPlan], _ done: @escaping (Result<[ListenerKind: BindPlan], BindError>) -> Void
+        _ left: [PortSettings], _ found: [ListenerKind: BindPlan], _ done: @escaping (Result<[ListenerKind: BindPlan], BindError>) -> Void
     ) {
         guard let port = left.first else { return done(.success(found)) }
-        ports.plan(key: port.key, address: port.address) { [unowned self] answer in
+        ports.plan(key: port.addressKey, address: port.address) { [unowned self] answer in
             switch answer {
             case .failure(let error): done(.failure(error))
             case .success(let plan):
@@ -285,20 +285,7 @@ extension Node {
             .map { "\($0.path): fixed by --\($0.flag)" }
     }
 
-    /// A port whose address changes.
-    private struct ChangedPort {
-        var kind: ListenerKind
-        var key: String
-        var address: BindAddress
-    }
-
-    private func changedPorts(_ config: ServerConfig) -> [ChangedPort] {
-        let old = setup.config
-        let all = [
-            (ListenerKind.proxy, "proxy.bind_addr", old.proxy.bindAddress, config.proxy.bindAddress),
-            (.upstream, "upstream.bind_addr", old.upstream.bindAddress, config.upstream.bindAddress),
-            (.admin, "admin.bind_addr", old.admin.bindAddress, config.admin.bindAddress),
-        ]
-        return all.filter { $0.2 != $0.3 }.map { ChangedPort(kind: $0.0, key: $0.1, address: $0.3) }
+    private func changedPorts(_ config: ServerConfig) -> [PortSettings] {
+        zip(setup.config.ports, config.ports).filter { $0.address != $1.address }.map(\.1)
     }
 }

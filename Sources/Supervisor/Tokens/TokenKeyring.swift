@@ -4,6 +4,7 @@
 // A port whose keys can't be had at start or at a reload is an error of the configuration. Later, the keys from before go on.
 
 import PikoAuthentication
+import PikoBase
 import PikoConfig
 import PikoControl
 import PikoCrypto
@@ -209,9 +210,7 @@ extension TokenPort {
 extension ServerConfig {
     /// The ports, and the tenants at them, that ask for tokens.
     var tokenPorts: [(port: TokenPort, auth: AuthConfig)] {
-        var ports: [(port: TokenPort, auth: AuthConfig)] = [
-            (TokenPort(.proxy), proxy.auth), (TokenPort(.upstream), upstream.auth), (TokenPort(.admin), admin.auth),
-        ]
+        var ports = self.ports.map { (port: TokenPort($0.kind), auth: $0.auth) }
         for tenant in upstream.tenants {
             ports.append((TokenPort(.upstream, tenant: tenant.id), tenant.auth))
             ports.append((TokenPort(.proxy, tenant: tenant.id), tenant.proxyAuth))

@@ -4,6 +4,7 @@
 // shared memory, which a worker that went wild could fill with anything: then it gets more or fewer connections than the
 // others, and nothing worse.
 
+import PikoBase
 import PikoControl
 
 /// The connections of a worker, as far as the choice needs them.
@@ -41,7 +42,7 @@ struct WorkerRoom: Equatable {
     }
 
     func hasRoom(_ connections: UInt64, for listener: ListenerKind) -> Bool {
-        connections < (listener == .admin ? connectionsMaxWithAdmin : connectionsMax)
+        connections < (listener.carriesTraffic ? connectionsMax : connectionsMaxWithAdmin)
     }
 }
 

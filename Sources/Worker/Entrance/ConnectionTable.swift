@@ -1,4 +1,4 @@
-// The connections of this worker's three ports: taken over from the supervisor, which accepted them, or from another worker; given to
+// The connections of this worker's ports: taken over from the supervisor, which accepted them, or from another worker; given to
 // their port; listed until they end, so that a drain finds them.
 
 import PikoBase
@@ -47,7 +47,7 @@ final class ConnectionTable {
     private let admission: Admission
     private let tunnels: TunnelTable
     private let entrances: Entrances
-    /// By the place of their kind.
+    /// The handler of each port, ordered by `ListenerKind.place`.
     var ports: [any Port] = []
     private(set) var all: [any TrackedConnection] = []
     /// Connections that speak HTTP/2. `all` has their streams.
@@ -129,7 +129,7 @@ final class ConnectionTable {
         track(connection)
         connection.start(isKept: arrival.sibling != nil)
         // The admin port answers to the end: that the node drains is read there.
-        if admission.isDraining, arrival.listener != .admin { connection.finishSoon(quiet: Drain.quiet) }
+        if admission.isDraining, arrival.listener.carriesTraffic { connection.finishSoon(quiet: Drain.quiet) }
         if !admission.isDraining, succession.next() != nil, !connection.isRelayed || !tunnels.keepsSessions { connection.moveSoon() }
     }
 

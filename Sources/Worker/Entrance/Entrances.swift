@@ -55,9 +55,8 @@ final class Entrances {
     func configure(_ config: ServerConfig) {
         trusted = AddressBlocks(checked: config.trustedProxies.blocks)
         isJudged = config.trustedProxies.isConfigured
-        ports = ListenerKind.allCases.map { kind in
-            let entrance = config.entrance(kind)
-            let time = kind == .proxy ? config.proxy.http.readHeaderTimeout : Self.headerTime
+        ports = config.ports.map { port in
+            let (entrance, time) = (port.entrance, port.headerTimeout)
             return Port(
                 access: AddressAccess(allow: AddressBlocks(checked: entrance.allow), deny: AddressBlocks(checked: entrance.deny)),
                 isAnnounced: entrance.usesProxyProtocol, countsAddresses: entrance.connectionsPerAddressMax > 0,
@@ -144,7 +143,7 @@ final class Entrances {
     /// The port is to speak TLS, and its certificates did not come.
     func warnOfCertificate(_ listener: ListenerKind) {
         guard certificateWarning.isDue(loop.now) else { return }
-        telemetry.log.error(.server, "no certificate for the port; connections are dropped") { $0.field("port", listener.settingName) }
+        telemetry.log.error(.server, "no certificate for the port; connections are dropped") { $0.field("port", listener.name) }
     }
 
     /// Whether no header is being read, and no TLS put on what had one.
@@ -228,20 +227,6 @@ private final class ClientReport: AfterTurn {
     }
 }
 
-extension ListenerKind {
-    /// Its place in lists of ports.
-    var place: Int { Int(rawValue) - 1 }
-
-    /// The port's name, for people.
-    var name: StaticString {
-        switch self {
-        case .proxy: "proxy"
-        case .upstream: "upstream"
-        case .admin: "admin"
-        }
-    }
-}
-
 extension PeerAddress {
     /// The address as text, for X-Forwarded-For and logs.
     var hostText: [UInt8] { SocketAddress(encoded: bytes.span).map { Array($0.host.utf8) } ?? [] }
@@ -250,16 +235,5 @@ extension PeerAddress {
     init(ip: IPAddress, port: UInt16) {
         let bytes = ip.bytes + [UInt8(truncatingIfNeeded: port >> 8), UInt8(truncatingIfNeeded: port)]
         self = PeerAddress(encoded: bytes.span) ?? .none
-    }
-}
-
-extension ServerConfig {
-    /// What a port has about who may come in.
-    fileprivate func entrance(_ kind: ListenerKind) -> Entrance {
-        switch kind {
-        case .proxy: proxy.entrance
-        case .upstream: upstream.entrance
-        case .admin: admin.entrance
-        }
     }
 }

@@ -1,0 +1,42 @@
+// The table of a node's ports. Binding, reloads, access checks, TLS and token keys all iterate over this table.
+
+public import PikoBase
+
+/// The settings that every port has.
+public struct PortSettings: Sendable {
+    /// Selects the worker's handler for the port's connections.
+    public let kind: ListenerKind
+    public let address: BindAddress
+    public let tls: PortTLS
+    public let entrance: ServerConfig.Entrance
+    public let auth: AuthConfig
+    /// What anyone can do at the port if nothing protects it.
+    let risk: String
+    /// The time limit for a PROXY protocol header. Zero selects the default.
+    public var headerTimeout = Duration.zero
+
+    /// The configuration key of the address.
+    public var addressKey: String { "\(kind.name).bind_addr" }
+}
+
+extension ServerConfig {
+    /// All ports, ordered by `ListenerKind.place`.
+    public var ports: [PortSettings] {
+        ListenerKind.allCases.map { kind in
+            switch kind {
+            case .proxy:
+                PortSettings(
+                    kind: kind, address: proxy.bindAddress, tls: proxy.tls, entrance: proxy.entrance, auth: proxy.auth,
+                    risk: "send requests to every endpoint", headerTimeout: proxy.http.readHeaderTimeout)
+            case .upstream:
+                PortSettings(
+                    kind: kind, address: upstream.bindAddress, tls: upstream.tls, entrance: upstream.entrance, auth: upstream.auth,
+                    risk: "serve any endpoint and receive its requests")
+            case .admin:
+                PortSettings(
+                    kind: kind, address: admin.bindAddress, tls: admin.tls, entrance: admin.entrance, auth: admin.auth,
+                    risk: "see all endpoints, agents and clients")
+            }
+        }
+    }
+}
