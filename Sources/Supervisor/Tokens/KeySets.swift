@@ -20,7 +20,7 @@ final class KeySets {
         /// The newest first; the others until their time.
         var documents: [(bytes: [UInt8], end: Instant)] = []
         var next: Instant
-        var fetch: KeySetFetch?
+        var fetch: HelperProcess?
         var hasTried = false
         /// Whether a port itself uses it, not just a tenant.
         var isOfPort = false
@@ -41,7 +41,7 @@ final class KeySets {
     private var waiting: [() -> Void] = []
     private var patience: CallbackTimer?
     /// The program that fetches, and the user that it becomes.
-    var helper: () -> (path: String, user: UserIdentity?)
+    var helper: () -> HelperProcess.Program
     /// Told when a set has changed.
     var changed: () -> Void = {}
 
@@ -53,7 +53,7 @@ final class KeySets {
     /// How long a start or reload waits for key sets of tenants.
     private static let tenantsTime = Duration.seconds(1)
 
-    init(_ loop: Loop, log: Logger, helper: @escaping () -> (path: String, user: UserIdentity?)) {
+    init(_ loop: Loop, log: Logger, helper: @escaping () -> HelperProcess.Program) {
         self.loop = loop
         self.log = log
         self.helper = helper
@@ -137,17 +137,17 @@ final class KeySets {
     private func start(_ entry: Entry) {
         entry.lastStart = loop.now
         entry.next = loop.now + min(Self.retryAfter, entry.life)
-        let helper = helper()
+        let job = HelperProcess.Job(
+            name: "fetch", arguments: [KeySetHelper.word, entry.url], timeout: entry.timeout, bytesMax: KeyDocument.bytesMax,
+            tooLarge: KeyDocument.Problem.tooLarge.text)
         do throws(SystemError) {
-            entry.fetch = try KeySetFetch(loop, helper: helper.path, user: helper.user, url: entry.url, timeout: entry.timeout) {
-                [unowned self] result in ended(entry, result)
-            }
+            entry.fetch = try HelperProcess(loop, helper(), job) { [unowned self] result in ended(entry, result) }
         } catch {
-            ended(entry, .failure(KeySetFetch.Failure("\(error)")))
+            ended(entry, .failure(HelperProcess.Failure("\(error)")))
         }
     }
 
-    private func ended(_ entry: Entry, _ result: Result<[UInt8], KeySetFetch.Failure>) {
+    private func ended(_ entry: Entry, _ result: Result<[UInt8], HelperProcess.Failure>) {
         entry.fetch = nil
         do {
             let bytes = try result.get()
@@ -179,97 +179,5 @@ final class KeySets {
         }
         entry.hasTried = true
         tellWaiting()
-    }
-}
-
-/// One run of the program that fetches.
-final class KeySetFetch: ChannelDelegate {
-    struct Failure: Error, CustomStringConvertible {
-        var description: String
-        init(_ description: String) { self.description = description }
-    }
-
-    private let stream: Stream
-    private var child: ChildProcess?
-    private var timer: CallbackTimer?
-    private var bytes: [UInt8] = []
-    private var hasEnded = false
-    private var hasExited = false
-    private var done: ((Result<[UInt8], Failure>) -> Void)?
-
-    /// How much longer than the fetch itself the program may take.
-    private static let graceTime = Duration.seconds(2)
-
-    /// `done` is told once, later.
-    init(
-        _ loop: Loop, helper: String, user: UserIdentity?, url: String, timeout: Duration, done: @escaping (Result<[UInt8], Failure>) -> Void
-    ) throws(SystemError) {
-        var pair = try Sockets.pair(.stream)
-        let theirs = pair.takeSecond()
-        stream = try Stream(loop, adopting: pair.takeFirst())
-        self.done = done
-        super.init()
-        stream.delegate = self
-        stream.resumeReading()
-        var description = ProcessDescription(
-            path: helper,
-            arguments: ["piko", KeySetHelper.word, url, "\(timeout.clampedNanoseconds / 1_000_000)", user?.text ?? "-"],
-            environment: ProgramEnvironment.strings)
-        description.descriptors = [theirs.raw]
-        description.diesWithParent = true
-        do throws(SystemError) {
-            // Whatever becomes of the fetch, its program is waited for.
-            child = try ChildProcess.spawn(loop, description) { [self] _ in exited() }
-        } catch {
-            self.done = nil
-            stream.closeNow()
-            throw error
-        }
-        timer = CallbackTimer(loop) { [unowned self] in end(.failure(Failure("it takes too long"))) }
-        timer?.schedule(after: timeout + Self.graceTime)
-    }
-
-    override func channel(_ channel: Channel, received piece: inout MutableSpan<UInt8>) {
-        bytes += [UInt8](copying: piece.span)
-        if bytes.count > KeyDocument.bytesMax + 1 { end(.failure(Failure(KeyDocument.Problem.tooLarge.text))) }
-    }
-
-    override func channelEnded(_ channel: Channel) {
-        hasEnded = true
-        conclude()
-    }
-
-    override func channelFailed(_ channel: Channel, error: ChannelError) {
-        hasEnded = true
-        conclude()
-    }
-
-    private func exited() {
-        hasExited = true
-        child = nil
-        conclude()
-    }
-
-    /// Gives up: nobody is told.
-    func cancel() {
-        done = nil
-        timer = nil
-        child?.signal(EndSignal.kill)
-        stream.closeNow()
-    }
-
-    private func conclude() {
-        guard hasEnded, hasExited else { return }
-        switch bytes.first {
-        case KeySetHelper.found: end(.success(Array(bytes.dropFirst())))
-        case KeySetHelper.failed: end(.failure(Failure(String(decoding: bytes.dropFirst(), as: UTF8.self))))
-        default: end(.failure(Failure("the fetch process exited without output")))
-        }
-    }
-
-    private func end(_ result: Result<[UInt8], Failure>) {
-        guard let told = done else { return }
-        cancel()
-        told(result)
     }
 }
