@@ -1,4 +1,4 @@
-// One server node: performs what the `SupervisorMachine` decides about its workers, and gives each part what others say.
+// One server node. Creates the node's parts, performs the `SupervisorMachine`'s actions and routes the workers' messages.
 //
 // Workers are in Workers/, who serves which endpoint in Routes/, the ports in Ports/, the cluster in Cluster/, changes of configuration and
 // program in Reload/. Everything runs on one loop, and touches no byte of a client or an agent.
@@ -14,56 +14,50 @@ import PikoTelemetry
 final class Node {
     let parts: NodeParts
     let counters: Counters
-    let memory: NodeMemory
-    /// The traffic of endpoints; nil in memory that a program without it made.
-    let traffic: NamedTraffic?
     let registry: Registry
-    private(set) var pool: WorkerPool!
-    private(set) lazy var inquiries = Inquiries(loop)
-    private(set) var machine: SupervisorMachine
-    /// The configurations of the generations that live.
-    var setups: [UInt32: GenerationSetup]
-    let started: UInt64
-    /// Of the credentials for data connections. They end with the node, as the sessions do that they were made for.
-    let directKey: [UInt8]
-    private(set) var tls: NodeTLS!
-    /// Connections to other nodes that are being made.
-    let dials: NodeDialer
-    /// The node as a member of its cluster; nil only in a program that took a node over and could not have the gossip port.
+    let lifecycle: Lifecycle
+    private let identity: NodeIdentity
+    private let memory: NodeMemory
+    /// The traffic of each endpoint. Nil if an older program created the memory.
+    private let traffic: NamedTraffic?
+    /// Set once the gossip port is open. Stays nil if a program that took the node over can't open that port.
     var cluster: Cluster?
     var controlServer: ControlServer?
-    /// Tenants in files of their own, whether their changes wait to be applied, and the errors that were logged.
-    var tenantFolder = TenantFolder()
-    var hasChangedTenants = false
-    /// Whether an update of tenants runs, and the reloads and upgrades that wait for its end.
-    var isUpdatingTenants = false
-    var afterTenants: [() -> Void] = []
-    var reportedTenantProblems: [TenantFolder.Problem] = []
-    /// Tokens that are not accepted any more.
-    var revocations: RevocationList
-    var revocationTimer: CallbackTimer?
-    /// The traffic of the last hour.
-    private(set) var history = LoadHistory()
-    /// Whether one was ever chosen for agents' connections.
-    var hasChosenCongestionControl = false
-    /// What the node is changing into.
-    var change = NodeChange.none
-    /// What it knows of the program before it, and of the one after.
-    var handover = Handover()
-    private var clock: CallbackTimer?
+    private(set) var exitCode: Int32 = 0
     private var publisher: CallbackTimer?
     private var keyTimer: CallbackTimer?
-    /// Key sets that are fetched.
+
+    // Each part depends only on the parts above it.
+    private(set) lazy var pool = WorkerPool(parts, memory, counters: counters, registry: registry, owner: self)
+    private lazy var inquiries = Inquiries(loop)
     private(set) lazy var keySets = KeySets(loop, log: log) { [unowned self] in ("\(parts.folder)/piko", processes.confinement.user) }
-    /// Whether the machine would have the node ready, and whether people took it out of use.
-    private var mayBeReady = false
-    private(set) var isOutOfUse = false
-    /// Whether the node was told to end.
-    private var isEnding = false
-    /// Workers are told to send their agents elsewhere once other nodes know.
-    private var outOfUseTimer: CallbackTimer?
-    /// What the process ends with.
-    private(set) var exitCode: Int32 = 0
+    private(set) lazy var readiness = Readiness(parts, processes: processes, cluster: currentCluster)
+    private(set) lazy var dials = NodeDialer(loop, lifecycle: lifecycle, registry: registry, cluster: currentCluster)
+    private lazy var tls = NodeTLS(loop, log: log, lifecycle: lifecycle, processes: processes)
+    private lazy var keys = TokenKeyWatcher(log: log, lifecycle: lifecycle, processes: processes, keySets: keySets)
+    private lazy var revocations = RevocationWatcher(loop, log: log, lifecycle: lifecycle, processes: processes)
+    private lazy var portUpdater = PortUpdater(log: log, lifecycle: lifecycle, listeners: ports)
+    private lazy var configurator = WorkerConfigurator(
+        lifecycle: lifecycle, identity: identity, memory: memory, registry: registry, tls: tls, keySets: keySets, revocations: revocations)
+    private(set) lazy var tenants = TenantStore(parts, lifecycle: lifecycle, keySets: keySets, configurator: configurator)
+    private lazy var reloader = Reloader(
+        parts, lifecycle: lifecycle, pool: pool, registry: registry, ports: portUpdater, tenants: tenants, keySets: keySets,
+        revocations: revocations, configurator: configurator, cluster: currentCluster,
+        portsMoved: { [unowned self] in logServing("server ports") })
+    private lazy var handover = Handover(
+        parts, lifecycle: lifecycle, identity: identity, memory: memory, registry: registry, pool: pool, keySets: keySets,
+        readiness: readiness, dials: dials, cluster: currentCluster, controlServer: { [unowned self] in controlServer },
+        stopClocks: { [unowned self] in stopClocks() })
+    private(set) lazy var upgrader = Upgrader(
+        parts, lifecycle: lifecycle, handover: handover, reloader: reloader, tenants: tenants, keys: keys, revocations: revocations,
+        cluster: currentCluster)
+    private lazy var status = StatusService(
+        parts, lifecycle: lifecycle, identity: identity, memory: memory, traffic: traffic, registry: registry, inquiries: inquiries,
+        readiness: readiness, cluster: currentCluster)
+    private lazy var disconnects = DisconnectService(
+        log: log, lifecycle: lifecycle, processes: processes, inquiries: inquiries, cluster: currentCluster)
+    private(set) lazy var commands = ControlCommands(
+        lifecycle: lifecycle, readiness: readiness, status: status, reloader: reloader, upgrader: upgrader, disconnects: disconnects)
 
     /// How often the loop's counters are copied to where they are read.
     private static let publishEvery = Duration.seconds(5)
@@ -75,17 +69,15 @@ final class Node {
         let shared = try SharedMemory(name: "piko-counters", size: Counters.memoryBytes(slabs: slabs))
         let region = CounterRegion(formatting: shared.region, layout: Counters.layout, slabs: slabs)
         traffic = NamedTraffic(formatting: shared.region, behind: region)
-        memory = NodeMemory(counters: shared, region: region, quotas: try QuotaMemory(slabs: slabs), agents: try AgentMemory(slabs: slabs),
+        memory = NodeMemory(
+            counters: shared, region: region, quotas: try QuotaMemory(slabs: slabs), agents: try AgentMemory(slabs: slabs),
             usage: try UsageMemory())
         let own = region.slab(0)
         own.owner = 0
         counters = Counters(slab: own)
-        machine = SupervisorMachine(workers: setup.workers, policy: setup.policy)
-        setups = [machine.currentGeneration: setup]
-        revocations = RevocationList(setup.config)
-        dials = NodeDialer(parts.loop)
-        started = SystemClock.unixNanoseconds
-        directKey = Random.bytes(ControlLimits.keyBytes)
+        let machine = SupervisorMachine(workers: setup.workers, policy: setup.policy)
+        lifecycle = Lifecycle(parts.loop, machine, setups: [machine.currentGeneration: setup])
+        identity = NodeIdentity()
         registry = Registry(
             parts.loop, RoutingTable(), processes: ProcessTable(parts.loop, program: parts.program), counters: counters)
         connectParts()
@@ -97,7 +89,7 @@ final class Node {
         self.memory = memory
         traffic = NamedTraffic(opening: memory.counters.region, behind: memory.region)
         counters = Counters(slab: memory.region.slab(0))
-        machine = SupervisorMachine(
+        let machine = SupervisorMachine(
             adopting: state.workers.map {
                 .init(
                     worker: $0.worker, generation: $0.generation, place: $0.place, isLeaving: $0.isLeaving, isCut: $0.isCut,
@@ -105,61 +97,44 @@ final class Node {
             },
             current: state.currentGeneration, nextGeneration: state.nextGeneration, nextWorker: state.nextWorker,
             workers: state.setup.workers, policy: state.setup.policy, now: parts.loop.now)
-        revocations = RevocationList(state.setup.config)
         var setup = state.setup
         setup.credentials = try? NodeCredentials(reading: setup.config)
         // Workers of all generations have the current configuration, if they can apply one.
-        setups = Dictionary(([state.currentGeneration] + state.workers.map(\.generation)).map { ($0, setup) }) { first, _ in first }
+        let setups = Dictionary(([state.currentGeneration] + state.workers.map(\.generation)).map { ($0, setup) }) { first, _ in first }
+        lifecycle = Lifecycle(parts.loop, machine, setups: setups)
         var routes = RoutingTable(taking: state.tunnels, version: state.routesVersion)
         routes.remote.assumeAllAsked()
-        dials = NodeDialer(parts.loop)
-        started = state.started
-        directKey = state.directKey
-        isOutOfUse = state.isOutOfUse
-        mayBeReady = true
+        identity = NodeIdentity(started: state.started, directKey: state.directKey)
         registry = Registry(parts.loop, routes, processes: ProcessTable(parts.loop, program: parts.program), counters: counters)
         connectParts()
+        readiness.resume(isOutOfUse: state.isOutOfUse)
     }
 
     private func connectParts() {
         parts.log.counters = counters
-        pool = WorkerPool(parts, memory, counters: counters, registry: registry, owner: self)
-        registry.nodesChanged = { [unowned pool = pool!] nodes in
+        registry.nodesChanged = { [unowned pool] nodes in
             pool.dispatcher.gate.clients.nodes = Set(nodes.compactMap { $0.proxyAddress?.ip })
         }
-        configureLimits(setup.config)
-        tls = NodeTLS(self)
-        keySets.changed = { [unowned self] in if !handover.isFrozen { refreshTokenKeys() } }
-        clock = CallbackTimer(loop) { [unowned self] in handle(.tick) }
+        pool.configureLimits(setup.config)
+        keySets.changed = { [unowned self] in if !lifecycle.isFrozen { keys.refresh() } }
+        lifecycle.startWorker = { [unowned pool] in pool.start($0, $1, $2, backend: $3.config.server.ioBackend.rawValue) }
+        lifecycle.perform = { [unowned self] in perform($0) }
         publisher = CallbackTimer(loop) { [unowned self] in publishLoop() }
         keyTimer = CallbackTimer(loop) { [unowned self] in
-            refreshTokenKeys()
-            refreshTenants()
+            keys.refresh()
+            tenants.refresh()
             keyTimer?.schedule(after: TokenKeyring.refreshEvery)
         }
-    }
-
-    func configureLimits(_ config: ServerConfig) {
-        pool.dispatcher.gate.configure(config)
-        registry.configure(config)
     }
 
     var loop: Loop { parts.loop }
     var log: Logger { parts.log }
     var ports: ListenerTable { parts.ports }
     var processes: ProcessTable { registry.processes }
-
-    /// The configuration that new connections are served with.
-    var setup: GenerationSetup {
-        guard let setup = setups[machine.currentGeneration] else { preconditionFailure("a generation without its configuration") }
-        return setup
-    }
-
-    /// Whether `/ready` says that the node is.
-    var isReady: Bool { mayBeReady && !isOutOfUse && !(cluster?.join.holdsReadiness ?? false) }
-
-    /// Whether other nodes should choose others.
-    var isLeaving: Bool { isOutOfUse || isEnding }
+    var machine: SupervisorMachine { lifecycle.machine }
+    var setup: GenerationSetup { lifecycle.setup }
+    /// Parts get the cluster through a function, because it is created after them.
+    private var currentCluster: () -> Cluster? { { [unowned self] in cluster } }
 
     // MARK: Life
 
@@ -170,63 +145,48 @@ final class Node {
         cluster?.start()
         keySets.want(setup.config)
         // An agent that comes before the keys would be told that its token is no good.
-        keySets.whenTried { [unowned self] in if !isEnding { handle(.begin) } }
+        keySets.whenTried { [unowned self] in if !readiness.isEnding { lifecycle.handle(.begin) } }
     }
 
     func runClocks() {
         publishLoop()
+        setup.reportTolerated(log)
+        tenants.reportProblems()
+        setup.reportWarnings(log)
+        setup.reportOpenPorts(log)
         tls.start()
         pool.watch()
-        watchRevocations()
-        chooseCongestionControl()
+        revocations.start()
+        portUpdater.chooseCongestionControl()
         keyTimer?.schedule(after: TokenKeyring.refreshEvery)
-        clock?.schedule(at: machine.nextDeadline)
+        lifecycle.clock.schedule(at: machine.nextDeadline)
     }
 
     /// Nothing happens by itself any more: another program takes over.
-    func stopClocks() {
+    private func stopClocks() {
         tls.stop()
         pool.stopWatching()
-        clock?.cancel()
+        lifecycle.clock.cancel()
         publisher?.cancel()
         keyTimer?.cancel()
-        revocationTimer?.cancel()
-    }
-
-    /// Gives an event to the machine and does what it says.
-    func handle(_ event: SupervisorEvent) {
-        if handover.isFrozen { return }
-        var failed: [UInt32] = []
-        for action in machine.handle(event, now: loop.now) where !handover.isFrozen {
-            if case .start(let worker, let generation, let place) = action {
-                guard let setup = setups[generation] else { preconditionFailure("a generation without its configuration") }
-                if !pool.start(worker, generation, place, backend: setup.config.server.ioBackend.rawValue) { failed.append(worker) }
-            } else {
-                perform(action)
-            }
-        }
-        clock?.schedule(at: machine.nextDeadline)
-        for worker in failed { handle(.workerEnded(worker)) }
+        revocations.stop()
     }
 
     /// A signal came.
     func handle(signal: Int32) {
-        if handover.isFrozen {
+        if lifecycle.isFrozen {
             handover.lateSignals.append(signal)
             return
         }
         switch signal {
-        case ChangeSignal.reload: reload { _ in }
-        case ChangeSignal.upgrade: startUpgrade(to: nil) { _ in }
+        case ChangeSignal.reload: reloader.reload { _ in }
+        case ChangeSignal.upgrade: upgrader.start(to: nil) { _ in }
         default: terminate()
         }
     }
 
     /// Ends the node in good order.
-    private func terminate() {
-        machine.announceTime = cluster?.announceTime ?? .zero
-        handle(.terminate)
-    }
+    private func terminate() { lifecycle.terminate(announceTime: cluster?.announceTime ?? .zero) }
 
     /// Ends the node in good order, as one that failed.
     func end(status: Int32) {
@@ -236,10 +196,10 @@ final class Node {
 
     private func perform(_ action: SupervisorAction) {
         switch action {
-        case .start: preconditionFailure("started by handle")
+        case .start: preconditionFailure("started by startWorker")
         case .serve: serve()
         case .switchOver(let generation): switchOver(generation)
-        case .reloadFailed(let failure): if case .reloading(let task) = change { task.failed(failure) }
+        case .reloadFailed(let failure): reloader.generationFailed(failure)
         case .announceReady(let ready): readinessChanged(ready)
         case .stopAccepting: ports.closeAllButAdmin()
         case .retire(let worker, let time): tell(worker, .retire(milliseconds: time.clampedNanoseconds / 1_000_000))
@@ -254,7 +214,7 @@ final class Node {
             pool.stopServing(worker)
             processes[worker]?.child.signal(EndSignal.kill)
         case .generationEnded(let generation):
-            setups[generation] = nil
+            lifecycle.setups[generation] = nil
             log.info(.server, "the last worker of an old generation has ended") { $0.field("generation", UInt64(generation)) }
         case .giveUp:
             log.error(.server, "giving up: workers keep exiting before they are ready; see the log lines above")
@@ -290,12 +250,12 @@ final class Node {
     /// The workers of the generation get all new connections from now on.
     private func switchOver(_ generation: UInt32) {
         pool.switchOver(generation)
-        if let setup = setups[generation] { configureLimits(setup.config) }
-        if case .reloading(let task) = change { task.succeeded() }
+        if let setup = lifecycle.setups[generation] { pool.configureLimits(setup.config) }
+        reloader.generationServes()
         pool.dispatcher.workerServes()
     }
 
-    func logServing(_ text: StaticString) {
+    private func logServing(_ text: StaticString) {
         log.info(.server, text) {
             for kind in ListenerKind.allCases {
                 $0.field(kind.addressField, ports.addresses(kind).map(\.description).joined(separator: " "))
@@ -306,44 +266,15 @@ final class Node {
         }
     }
 
-    // MARK: Readiness
-
     private func readinessChanged(_ ready: Bool) {
-        mayBeReady = ready
-        announceReadiness()
+        readiness.setReady(ready)
         if ready { return }
-        isEnding = true
-        cluster?.setDraining(true)
         parts.services.stopping(status: "draining")
-        if case .upgrading(let task) = change { task.abandon("the node is shutting down") }
+        if case .upgrading(let task) = lifecycle.change { task.abandon("the node is shutting down") }
         log.info(.server, "draining") {
             $0.field("grace_period", setup.config.gracePeriod)
             if setup.config.shutdownDelay > .zero { $0.field("shutdown_delay", setup.config.shutdownDelay) }
         }
-    }
-
-    /// Tells the workers whether the node is ready.
-    func announceReadiness() {
-        for worker in processes.workers where worker.isLinked { worker.link.send(.ready(isReady)) }
-    }
-
-    /// Takes the node out of use, or back into it.
-    func setOutOfUse(_ isOut: Bool) {
-        guard isOut != isOutOfUse else { return }
-        isOutOfUse = isOut
-        log.info(.server, isOut ? "taken out of use" : "back in use")
-        announceReadiness()
-        cluster?.setDraining(isLeaving)
-        outOfUseTimer = nil
-        // Other nodes choose others before an agent leaves.
-        guard isOut, let time = cluster?.announceTime, time > .zero else { return admitTunnels() }
-        let timer = CallbackTimer(loop) { [unowned self] in admitTunnels() }
-        timer.schedule(after: time)
-        outOfUseTimer = timer
-    }
-
-    private func admitTunnels() {
-        for worker in processes.workers where worker.isLinked { worker.link.send(.admitTunnels(!isOutOfUse)) }
     }
 
     private func publishLoop() {
@@ -356,7 +287,7 @@ final class Node {
             pipeShortages: loop.pipeShortages, pumps: loop.pumps, pipes: loop.pipes)
         counters.set(.loopTurn, self.loop.turnTimes.counts)
         saveUsage()
-        if history.isDue(self.loop.now) { history.note(clientTotals, at: self.loop.now, SystemClock.unixNanoseconds) }
+        status.sample()
         publisher?.schedule(after: Self.publishEvery)
     }
 
@@ -366,39 +297,31 @@ final class Node {
     }
 }
 
+extension Node: ClusterOwner {
+    var isReady: Bool { readiness.isReady }
+    var isLeaving: Bool { readiness.isLeaving }
+    func announceReadiness() { readiness.announce() }
+    func carryOut(_ order: String, from other: String) { disconnects.carryOut(order, from: other) }
+}
+
 // MARK: - What workers say
 
-extension Node: WorkerPoolOwner, ClusterOwner {
+extension Node: WorkerPoolOwner {
     func workerEnded(_ process: WorkerProcess, _ status: ExitStatus) {
         let worker = process.worker
         dials.workerEnded(worker)
         inquiries.workerEnded(worker)
-        if case .reloading(let task) = change { task.workerEnded(worker, status) }
-        if case .adapting(let task) = change { task.settled(worker) }
-        if handover.isFrozen {
+        reloader.workerEnded(worker, status)
+        if case .adapting(let task) = lifecycle.change { task.settled(worker) }
+        if lifecycle.isFrozen {
             handover.workerEnded(worker)
             return
         }
         pool.changed()
-        handle(.workerEnded(worker))
+        lifecycle.handle(.workerEnded(worker))
     }
 
-    func linkGreeted(_ link: WorkerLink) {
-        guard let process = processes[link.worker], let setup = setups[process.generation] else { return }
-        tls.give(setup, to: link)
-        link.send(.configure(message(setup, for: process)), lending: [memory.counters.descriptor, memory.quotas.descriptor, memory.agents.descriptor, memory.usage.descriptor])
-        for tenant in setup.config.upstream.tenants { link.send(tenant.message) }
-        for message in setup.tokenKeys.messages(keySets) { link.send(message) }
-        for message in revocations.messages(for: setup.config) { link.send(message) }
-        link.send(.apply(generation: process.generation))
-    }
-
-    /// The configuration without its tenants, and the worker's place.
-    func message(_ setup: GenerationSetup, for process: WorkerProcess) -> WorkerSetup {
-        WorkerSetup(
-            index: UInt32(process.place), generation: process.generation, worker: process.worker, slab: UInt32(process.slab),
-            nodeStart: started, directKey: directKey, nodeID: registry.nodeID, clusterKeys: setup.clusterKeys, settings: setup.settings)
-    }
+    func linkGreeted(_ link: WorkerLink) { configurator.configure(link) }
 
     func linkFailed(_ link: WorkerLink, reason: String) {
         guard let process = processes[link.worker] else { return }
@@ -419,8 +342,8 @@ extension Node: WorkerPoolOwner, ClusterOwner {
         guard machine.isStarting(process.worker) else { return }
         pool.becameReady(process)
         process.link.send(.ready(isReady))
-        if isOutOfUse { process.link.send(.admitTunnels(false)) }
-        handle(.workerReady(process.worker))
+        if readiness.isOutOfUse { process.link.send(.admitTunnels(false)) }
+        lifecycle.handle(.workerReady(process.worker))
         ProcessorTurns.hurry(process.child.pid)
         if process.isServing { pool.dispatcher.workerServes() }
     }
@@ -436,23 +359,24 @@ extension Node: WorkerPoolOwner, ClusterOwner {
         case .release(let tunnel): registry.routes.release(worker: process.worker, tunnel: tunnel)
         case .unregister(let tunnel, let endpoint): registry.unregister(process, tunnel, endpoint)
         case .lookup(let endpoint): registry.answer(link, lookup: endpoint)
-        case .dial(let request, let id): dial(link, request, id)
-        case .dialAdmin(let request, let id): dialAdmin(link, request, id)
-        case .reportRequest(let request, let path): report(link, request, path)
-        case .statusRequest(let request, let kind): answer(link, request, kind)
+        case .dial(let request, let id): dials.dial(link, request, id)
+        case .dialAdmin(let request, let id): dials.dialAdmin(link, request, id)
+        case .reportRequest(let request, let path): status.report(link, request, path)
+        case .statusRequest(let request, let kind): status.answer(link, request, kind)
         case .inquiryPage(let request, let bytes, let last): inquiries.page(from: process.worker, request, bytes, isLast: last)
         case .drained:
-            if handover.isFrozen { process.hasDrained = true } else { handle(.workerDrained(process.worker)) }
+            if lifecycle.isFrozen { process.hasDrained = true } else { lifecycle.handle(.workerDrained(process.worker)) }
         case .pong: break
-        case .applied(let generation): if case .adapting(let task) = change, generation == process.generation { task.settled(process.worker) }
-        case .keyMissing(let port):
-            if !handover.isFrozen, let url = setup.tokenKeys.fetchedURL(port) { keySets.keyIsMissing(url) }
+        case .applied(let generation):
+            if case .adapting(let task) = lifecycle.change, generation == process.generation { task.settled(process.worker) }
+        case .keyMissing(let port): keys.keyIsMissing(at: port)
         case .clients(let listener, let came, let went):
             pool.dispatcher.gate.clients.changed(process.worker, listener, came: came, went: went)
         case .hello, .configure, .settings, .tenant, .apply, .revoked, .accepted, .sibling, .siblingGone, .routes, .routeChanged,
             .registered, .refused,
             .statusPage, .ready, .drain, .shutdown, .retire, .siblingRetires, .admitTunnels, .ping, .node,
-            .nodeGone, .dialed, .dialFailed, .shed, .reportPage, .inquire, .tokenKeys, .credentials, .move, .moveData, .agentLeft, .moveStreams, .moveSession, .sessionTaken,
+            .nodeGone, .dialed, .dialFailed, .shed, .reportPage, .inquire, .tokenKeys, .credentials, .move, .moveData, .agentLeft,
+            .moveStreams, .moveSession, .sessionTaken,
             .noMore:
             preconditionFailure("decoded as a worker's message")
         }

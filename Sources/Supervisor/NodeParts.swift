@@ -28,4 +28,17 @@ struct NodeParts {
         let path = startedAs.flatMap { ProgramEnvironment.realPath($0) } ?? own.path
         return path.lastIndex(of: "/").map { String(path[..<$0]) } ?? "."
     }
+
+    /// Reads the configuration again, without the tenants folder.
+    func readConfig() throws(ConfigError) -> ServerConfig {
+        try ServerConfig(invocation.strictly, environment: ProgramEnvironment.variables, read: FileContents.read)
+    }
+}
+
+/// Values that are chosen when the node starts and survive upgrades.
+struct NodeIdentity {
+    /// The start time, in nanoseconds since 1970.
+    var started = SystemClock.unixNanoseconds
+    /// Signs the credentials of data connections, so they expire with the node.
+    var directKey = Random.bytes(ControlLimits.keyBytes)
 }

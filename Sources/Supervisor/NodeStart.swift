@@ -70,10 +70,9 @@ enum NodeStart {
                     serviceSettings: surroundings.services, startedAs: surroundings.startedAs),
                 setup: setup)
         }
-        let controlServer = try makeControlServer(loop, config, log: log) { [unowned made] in made.answer($0, $1) }
+        let controlServer = try makeControlServer(loop, config, log: log) { [unowned made] in made.commands.answer($0, $1) }
         made.processes.confinement = confinement
-        made.tenantFolder = tenants
-        made.tenantFolder.saveOwners(config, log: log)
+        made.tenants.adopt(tenants)
         do throws(SystemError) {
             made.cluster = try Cluster(made, config, gossip)
         } catch {
@@ -129,7 +128,7 @@ enum NodeStart {
         let controlServer = try state.control.map { control throws(StartError) in
             try orFail("control socket") { () throws(SystemError) in
                 try ControlServer(loop, path: control.path, adopting: OwnedDescriptor(control.descriptor)) { [unowned made] in
-                    made.answer($0, $1)
+                    made.commands.answer($0, $1)
                 }
             }
         }

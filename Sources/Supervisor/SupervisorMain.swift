@@ -74,9 +74,9 @@ enum SupervisorMain {
                 log.error(.main, "cannot take over") { $0.field("err", "\(error)") }
                 if takeOver.mode == .back { return 1 }
                 // Nothing was begun yet: what was left to this program is as it was.
-                Node.execute(
+                Handover.execute(
                     state.supervisorProgram, .back, "\(error)", state, arguments: words,
-                    environment: Node.inherited(services, startedAs: startedAs))
+                    environment: Handover.inherited(services, startedAs: startedAs))
             }
         } catch {
             say("piko-supervisor: cannot take over: \(error)\n", on: 2)

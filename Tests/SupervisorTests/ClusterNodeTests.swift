@@ -86,17 +86,17 @@ private func member(_ loop: Loop, _ config: ServerConfig) throws -> Node {
         socket.delegate = inbox
         // Its name was looked up when it came.
         _ = loop.turn(within: .milliseconds(300)) { false }
-        here.dialAdmin(link, 1, "b")
+        here.dials.dialAdmin(link, 1, "b")
         #expect(loop.turn { inbox.codes == [111] })
-        here.dialAdmin(link, 2, "c")
+        here.dials.dialAdmin(link, 2, "c")
         #expect(loop.turn { inbox.codes == [111, 0] })
-        here.handover.isFrozen = true
-        here.dialAdmin(link, 3, "b")
+        here.lifecycle.isFrozen = true
+        here.dials.dialAdmin(link, 3, "b")
         #expect(loop.turn { inbox.codes == [111, 0, DialCode.notNow] })
-        here.handover.isFrozen = false
+        here.lifecycle.isFrozen = false
         there.cluster?.reconfigure(try config("b", admin: "no-such-host.invalid:5"))
         #expect(loop.turn { here.cluster?.known["b"]?.adminAddress == "no-such-host.invalid:5" })
-        here.dialAdmin(link, 4, "b")
+        here.dials.dialAdmin(link, 4, "b")
         #expect(loop.turn { inbox.codes == [111, 0, DialCode.notNow, DialCode.unreachable] })
         link.close()
         withExtendedLifetime((here, there, owner)) {}
@@ -106,7 +106,7 @@ private func member(_ loop: Loop, _ config: ServerConfig) throws -> Node {
         let loop = try Loop(backend: .epoll)
         let config = try config("a")
         let node = try node(loop, config)
-        node.setOutOfUse(true)
+        node.readiness.setOutOfUse(true)
         let taken = TakenState.Cluster(nodeID: "a", datagrams: -1, listener: -1, snapshot: -1, hasJoined: true, isDraining: true)
         let sockets = try GossipSockets.bind(loop, node.ports, config.cluster.gossip.bindAddress)
         let cluster = try Cluster(node, config, sockets, taking: taken, snapshot: [])

@@ -1,8 +1,10 @@
 // What the supervisor knows of other nodes, and the connections that it makes to them for workers.
 
 import PikoBase
+import PikoConfig
 import PikoControl
 import PikoReactor
+import PikoTelemetry
 import TestKit
 import Testing
 
@@ -148,14 +150,17 @@ private let address = SocketAddress(address: "10.0.0.2", port: 8_000)
         let door = Door()
         let listener = try Listener(loop, adopting: descriptor, delegate: door)
         let shut = try closedPort()
-        let dialer = NodeDialer(loop)
-        dialer.dial(link, 1, open)
+        let machine = SupervisorMachine(workers: 1, policy: GenerationSetup(ServerConfig()).policy)
+        let processes = ProcessTable(loop, program: try HeldProgram(running: "piko-worker"))
+        let registry = Registry(loop, RoutingTable(), processes: processes, counters: Counters())
+        let dialer = NodeDialer(loop, lifecycle: Lifecycle(loop, machine, setups: [:]), registry: registry) { nil }
+        dialer.connect(link, 1, open)
         #expect(loop.turn { inbox.messages.contains(.dialed(request: 1)) && door.count == 1 })
         #expect(inbox.descriptors.count == 1 && SocketAddress.peer(of: inbox.descriptors[0].raw) == open)
-        dialer.dial(link, 2, shut)
+        dialer.connect(link, 2, shut)
         #expect(loop.turn { inbox.messages.contains(.dialFailed(request: 2, code: 111)) })
         // More than one worker may have under way are refused at once, and nobody hears of them when the worker is gone.
-        for request in UInt64(10)..<UInt64(10 + NodeDialer.dialsMax + 1) { dialer.dial(link, request, shut) }
+        for request in UInt64(10)..<UInt64(10 + NodeDialer.dialsMax + 1) { dialer.connect(link, request, shut) }
         #expect(loop.turn { inbox.messages.contains(.dialFailed(request: UInt64(10 + NodeDialer.dialsMax), code: DialCode.notNow)) })
         dialer.workerEnded(3)
         link.close()

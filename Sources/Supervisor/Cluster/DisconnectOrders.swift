@@ -1,13 +1,9 @@
 // `piko server disconnect` over the whole cluster: this node's workers carry the order out, and other nodes read it in gossip, where the last few
 // orders stand among what this node says of itself.
 
-import PikoAuthentication
-import PikoBase
-import PikoConfig
 import PikoControl
 import PikoGossip
 import PikoReactor
-import PikoTelemetry
 
 /// The last orders of this node, for the others.
 final class DisconnectOrders {
@@ -46,78 +42,5 @@ final class DisconnectOrders {
         tell(GossipAttribute.orders[next], queue.removeFirst().text)
         next = (next + 1) % GossipAttribute.orders.count
         forgetting?.schedule(after: Self.life)
-    }
-}
-
-extension Node {
-    /// Carries out a request to disconnect agents and clients, here and at all other nodes.
-    func disconnect(_ request: JSONValue, _ reply: @escaping (JSONValue) -> Void) {
-        func fail(_ text: String) { reply(.object([JSONMember("error", .string(text))])) }
-        let names = ["tenant", "endpoint", "agent_id", "sub", "jti"]
-        if let empty = names.first(where: { request[$0] != nil && request[$0]?.string?.isEmpty ?? true }) {
-            return fail("\(empty) is empty")
-        }
-        func mark(_ name: String, _ digest: ([UInt8]) -> UInt64) -> UInt64 { request[name]?.string.map { digest(Array($0.utf8)) } ?? 0 }
-        var order = DisconnectOrder(number: Random.number())
-        order.tenant = request["tenant"]?.string ?? ""
-        order.agent = request["agent_id"]?.string ?? ""
-        if let name = request["endpoint"]?.string {
-            // With tenants, an endpoint is shown as TENANT/ENDPOINT.
-            let parts = name.split(separator: "/", omittingEmptySubsequences: false)
-            guard parts.count <= 2, !parts.contains(where: \.isEmpty) else { return fail("\"\(name)\" is not a valid endpoint name") }
-            if parts.count == 2 {
-                guard order.tenant.isEmpty || order.tenant == parts[0] else {
-                    return fail("\"\(name)\" is not an endpoint of tenant \"\(order.tenant)\"")
-                }
-                order.tenant = String(parts[0])
-            }
-            order.endpoint = TokenDigest.endpoint(Array(parts[parts.count - 1].utf8))
-        }
-        order.subject = mark("sub", TokenDigest.subject)
-        order.id = mark("jti", TokenDigest.id)
-        if order.isForAll { return fail("nothing to disconnect; give an endpoint, a tenant, an agent or a token") }
-        // What is plain text in an order must not say anything else.
-        guard DisconnectOrder(order.text) == order, order.text.utf8.count <= GossipLimits.textBytesMax else {
-            return fail("the tenant name or agent ID is not valid")
-        }
-        guard machine.isServing, !handover.isFrozen else { return fail("the node is \(machine.stateName)") }
-        guard cluster?.orders.hasRoom ?? true else {
-            return fail("too many disconnects are waiting to reach the other nodes; try again in a second")
-        }
-        cluster?.orders.publish(order)
-        let others = cluster?.activeNodes ?? []
-        carryOut(order) { agents, clients, isWhole in
-            reply(
-                .object([
-                    JSONMember("agents", .integer(agents)), JSONMember("clients", .integer(clients)),
-                    JSONMember("complete", .bool(isWhole)),
-                    JSONMember("told_nodes", .array(others.map { .string($0) })),
-                ]))
-        }
-    }
-
-    /// Another node was asked to disconnect them.
-    func carryOut(_ text: String, from other: String) {
-        guard let order = DisconnectOrder(text) else {
-            return log.warn(.cluster, "cannot parse a disconnect request from another node") {
-                $0.field("other_node", other)
-            }
-        }
-        carryOut(order) { _, _, _ in }
-    }
-
-    private func carryOut(_ order: DisconnectOrder, _ done: @escaping (_ agents: Int64, _ clients: Int64, _ isWhole: Bool) -> Void) {
-        let isAsked = inquiries.ask(order.question, processes.workers) { [log, processes] answer in
-            let counts = ((try? JSONValue.parse((Array("[".utf8) + answer.elements + Array("]".utf8)).span))?.array ?? [])
-            func sum(_ name: String) -> Int64 { counts.reduce(0) { $0 + ($1[name]?.integer ?? 0) } }
-            let isWhole = answer.isWhole && processes.workers.allSatisfy(\.takesSettings)
-            log.info(.server, "disconnected on request") {
-                $0.field("agents", Int(sum("agents")))
-                $0.field("clients", Int(sum("clients")))
-                if !isWhole { $0.field("hint", "workers from before the upgrade don't support this") }
-            }
-            done(sum("agents"), sum("clients"), isWhole)
-        }
-        if !isAsked { done(0, 0, false) }
     }
 }

@@ -10,16 +10,42 @@ import PikoReactor
 /// What is being connected.
 final class NodeDialer {
     private let loop: Loop
+    private let lifecycle: Lifecycle
+    private let registry: Registry
+    private let cluster: () -> Cluster?
     private var underway: [UInt32: [UInt64: NodeDial]] = [:]
 
     /// Connections that one worker may have under way, and how long one may take.
     static let dialsMax = 512
     static let dialTime = Duration.seconds(5)
 
-    init(_ loop: Loop) { self.loop = loop }
+    init(_ loop: Loop, lifecycle: Lifecycle, registry: Registry, cluster: @escaping () -> Cluster?) {
+        self.loop = loop
+        self.lifecycle = lifecycle
+        self.registry = registry
+        self.cluster = cluster
+    }
+
+    /// Connects to another node's proxy port for a worker.
+    func dial(_ link: WorkerLink, _ request: UInt64, _ id: String) {
+        let fail = { (code: UInt32) in _ = link.send(.dialFailed(request: request, code: code)) }
+        guard let node = registry.routes.remote.node(id) else { return fail(DialCode.unknownNode) }
+        guard !lifecycle.isFrozen else { return fail(DialCode.notNow) }
+        guard let address = node.proxyAddress else { return fail(DialCode.unreachable) }
+        connect(link, request, address)
+    }
+
+    /// Connects to another node's admin port for a worker.
+    func dialAdmin(_ link: WorkerLink, _ request: UInt64, _ id: String) {
+        let fail = { (code: UInt32) in _ = link.send(.dialFailed(request: request, code: code)) }
+        guard let cluster = cluster(), cluster.knows(id) else { return fail(DialCode.unknownNode) }
+        guard !lifecycle.isFrozen else { return fail(DialCode.notNow) }
+        guard let address = cluster.adminAddress(of: id) else { return fail(DialCode.unreachable) }
+        connect(link, request, address)
+    }
 
     /// Connects for the worker, and sends it what came of it.
-    func dial(_ link: WorkerLink, _ request: UInt64, _ address: SocketAddress) {
+    func connect(_ link: WorkerLink, _ request: UInt64, _ address: SocketAddress) {
         let worker = link.worker
         guard underway[worker]?[request] == nil, underway[worker]?.count ?? 0 < Self.dialsMax else {
             link.send(.dialFailed(request: request, code: DialCode.notNow))
@@ -109,24 +135,4 @@ private final class NodeDial: ChannelDelegate {
     }
 
     private static let reset: UInt32 = 104
-}
-
-extension Node {
-    /// Connects to another node's proxy port for a worker.
-    func dial(_ link: WorkerLink, _ request: UInt64, _ id: String) {
-        let fail = { (code: UInt32) in _ = link.send(.dialFailed(request: request, code: code)) }
-        guard let node = registry.routes.remote.node(id) else { return fail(DialCode.unknownNode) }
-        guard !handover.isFrozen else { return fail(DialCode.notNow) }
-        guard let address = node.proxyAddress else { return fail(DialCode.unreachable) }
-        dials.dial(link, request, address)
-    }
-
-    /// Connects to another node's admin port for a worker.
-    func dialAdmin(_ link: WorkerLink, _ request: UInt64, _ id: String) {
-        let fail = { (code: UInt32) in _ = link.send(.dialFailed(request: request, code: code)) }
-        guard let cluster, cluster.knows(id) else { return fail(DialCode.unknownNode) }
-        guard !handover.isFrozen else { return fail(DialCode.notNow) }
-        guard let address = cluster.adminAddress(of: id) else { return fail(DialCode.unreachable) }
-        dials.dial(link, request, address)
-    }
 }

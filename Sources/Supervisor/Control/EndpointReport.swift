@@ -6,22 +6,13 @@ import PikoMemory
 import PikoReactor
 import PikoTelemetry
 
-extension Node {
-    /// The node's totals with only the bytes of its own clients, so that sums over a cluster count each byte once.
-    var clientTotals: NodeTotals {
-        var totals: NodeTotals = NodeTotals(memory.region.read())
-        let entries: [TrafficEntry] = traffic?.endpoints.read() ?? []
-        totals.bytesIn = entries.reduce(0) { $0 &+ $1[.bytesIn] }
-        totals.bytesOut = entries.reduce(0) { $0 &+ $1[.bytesOut] }
-        return totals
-    }
-
+enum EndpointReport {
     /// What `/status/endpoints` answers.
-    var endpointReport: JSONValue {
+    static func json(_ routes: RoutingTable, _ traffic: NamedTraffic?, now: Instant) -> JSONValue {
         var endpoints: [ExactName: EndpointState] = [:]
-        for entry in registry.routes.endpoints { endpoints[entry.name, default: EndpointState()].agents = entry.value }
-        for (name, at) in registry.routes.offline(at: loop.now) {
-            endpoints[name, default: EndpointState()].lostNode = registry.routes.lostNodes[name]
+        for entry in routes.endpoints { endpoints[entry.name, default: EndpointState()].agents = entry.value }
+        for (name, at) in routes.offline(at: now) {
+            endpoints[name, default: EndpointState()].lostNode = routes.lostNodes[name]
             endpoints[name, default: EndpointState()].offlineSince =
                 SystemClock.unixNanoseconds - min(at.clampedNanoseconds, SystemClock.unixNanoseconds)
         }

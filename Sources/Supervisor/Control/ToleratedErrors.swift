@@ -4,10 +4,10 @@ import PikoBase
 import PikoConfig
 import PikoTelemetry
 
-extension Node {
+extension GenerationSetup {
     /// Logs each mistake. What came out empty and guards something was closed when the configuration was read.
-    func reportTolerated() {
-        for error in setup.config.tolerated {
+    func reportTolerated(_ log: Logger) {
+        for error in config.tolerated {
             let text: StaticString =
                 if !error.tenant.isEmpty {
                     "tenant disabled until its configuration is fixed"
@@ -22,20 +22,17 @@ extension Node {
                 $0.field("err", error.message)
             }
         }
-        for problem in setup.tokenKeys.problemsOfTenants {
+        for problem in tokenKeys.problemsOfTenants {
             log.error(.server, "tenant disabled until its configuration is fixed") {
                 $0.field("tenant-id", problem.tenant)
                 $0.field("err", problem.text)
             }
         }
-        reportTenantProblems()
-        reportWarnings()
-        reportOpenPorts()
     }
 
     /// Names the ports that anyone on the network can use. A proxy port alone is open on purpose, most often.
-    private func reportOpenPorts() {
-        let ports = setup.config.openPorts
+    func reportOpenPorts(_ log: Logger) {
+        let ports = config.openPorts
         guard !ports.isEmpty else { return }
         log.log(ports.contains { $0.kind != .proxy } ? .warn : .info, .server, "ports are open to the network without a token") { line in
             for port in ports { line.field(port.kind.name, "\(port.address.settingText): anyone can \(port.risk)") }
@@ -44,8 +41,8 @@ extension Node {
     }
 
     /// Logs valid settings that are probably security mistakes.
-    func reportWarnings() {
-        for warning in setup.config.warnings.prefix(Self.warningsMax) {
+    func reportWarnings(_ log: Logger) {
+        for warning in config.warnings.prefix(Self.warningsMax) {
             log.warn(.server, "insecure setting") {
                 $0.field("key", warning.key)
                 $0.field("err", warning.message)

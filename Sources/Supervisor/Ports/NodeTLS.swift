@@ -124,7 +124,9 @@ extension ServerConfig {
 
 /// The keys of tickets, and the watch over files that change.
 final class NodeTLS {
-    private unowned let node: Node
+    private let log: Logger
+    private let lifecycle: Lifecycle
+    private let processes: ProcessTable
     private var ticketKeys: [SecretBytes] = []
     private var rotation: CallbackTimer?
     private var watch: CallbackTimer?
@@ -136,17 +138,18 @@ final class NodeTLS {
     private static let keysMax = 3
     private static let lookEvery = Duration.seconds(5)
 
-    init(_ node: Node) {
-        self.node = node
+    init(_ loop: Loop, log: Logger, lifecycle: Lifecycle, processes: ProcessTable) {
+        self.log = log
+        self.lifecycle = lifecycle
+        self.processes = processes
         addKey()
-        rotation = CallbackTimer(node.loop) { [unowned self] in rotate() }
-        watch = CallbackTimer(node.loop) { [unowned self] in look() }
+        rotation = CallbackTimer(loop) { [unowned self] in rotate() }
+        watch = CallbackTimer(loop) { [unowned self] in look() }
     }
 
     /// From now on keys change, and files are watched.
     func start() {
-        node.reportTolerated()
-        stamps = node.setup.config.filesOfTLS.map { FileStamp(of: $0) }
+        stamps = lifecycle.setup.config.filesOfTLS.map { FileStamp(of: $0) }
         rotation?.schedule(after: Self.rotateEvery)
         watch?.schedule(after: Self.lookEvery)
     }
@@ -164,14 +167,14 @@ final class NodeTLS {
             let file = try credentials.file(tickets: ticketKeys, bytes: &length)
             link.send(.credentials(bytes: length), taking: [file.take()])
         } catch {
-            node.log.error(.server, "cannot hand certificates to a worker") { $0.field("err", error.description) }
+            log.error(.server, "cannot hand certificates to a worker") { $0.field("err", error.description) }
         }
     }
 
     private func giveAll() {
-        guard !node.change.isUpgrade, !node.handover.isFrozen else { return }
-        for process in node.processes.workers where process.generation == node.machine.currentGeneration && process.link.hasGreeted {
-            give(node.setup, to: process.link)
+        guard !lifecycle.change.isUpgrade, !lifecycle.isFrozen else { return }
+        for process in processes.workers where process.generation == lifecycle.machine.currentGeneration && process.link.hasGreeted {
+            give(lifecycle.setup, to: process.link)
         }
     }
 
@@ -190,19 +193,19 @@ final class NodeTLS {
     /// Reads the files again when one of them is another than before.
     private func look() {
         watch?.schedule(after: Self.lookEvery)
-        guard node.change.isNone, !node.handover.isFrozen, node.setup.credentials != nil else { return }
-        let now = node.setup.config.filesOfTLS.map { FileStamp(of: $0) }
+        guard lifecycle.change.isNone, !lifecycle.isFrozen, lifecycle.setup.credentials != nil else { return }
+        let now = lifecycle.setup.config.filesOfTLS.map { FileStamp(of: $0) }
         guard now != stamps else { return }
         stamps = now
         do throws(ConfigError) {
-            guard let fresh = try NodeCredentials(reading: node.setup.config) else { return }
-            if let old = node.setup.credentials, fresh.isSame(as: old) { return }
-            node.setups[node.machine.currentGeneration]?.credentials = fresh
+            guard let fresh = try NodeCredentials(reading: lifecycle.setup.config) else { return }
+            if let old = lifecycle.setup.credentials, fresh.isSame(as: old) { return }
+            lifecycle.setups[lifecycle.machine.currentGeneration]?.credentials = fresh
             giveAll()
-            node.log.info(.server, "certificates read again")
+            log.info(.server, "certificates read again")
         } catch {
             // A file was replaced and the other is about to be, most likely.
-            node.log.warn(.server, "changed certificates can't be used; keeping the previous ones") { $0.field("err", error.message) }
+            log.warn(.server, "changed certificates can't be used; keeping the previous ones") { $0.field("err", error.message) }
         }
     }
 }

@@ -46,6 +46,16 @@ struct TakeOver {
 
     static let bytesMax = 268_435_456
 
+    static func clusterSnapshot(_ descriptor: Int32) throws(StateError) -> [UInt8] {
+        var bytes = ByteBuffer()
+        do throws(SystemError) {
+            try MemoryFile.read(descriptor, bytesMax: TakeOver.bytesMax, into: &bytes)
+        } catch {
+            throw StateError("cannot read the cluster's state: \(error)")
+        }
+        return [UInt8](copying: bytes.span)
+    }
+
     // MARK: Rehearsal
 
     /// Tries everything that a take-over needs, on copies, and reports. The exit status.
@@ -90,7 +100,7 @@ private final class Rehearsal: WorkerLinkOwner {
         _ = RoutingTable(taking: state.tunnels, version: state.routesVersion)
         if state.cluster != nil {
             _ = try GossipMachine(
-                snapshot: try Node.clusterSnapshot(TakeOverMode.rehearsalSnapshot), configuration: Cluster.configuration(config.cluster),
+                snapshot: try TakeOver.clusterSnapshot(TakeOverMode.rehearsalSnapshot), configuration: Cluster.configuration(config.cluster),
                 seed: 1, now: SystemClock.now)
         }
         let loop = try NodeStart.makeLoop(config)
@@ -144,25 +154,10 @@ private final class Rehearsal: WorkerLinkOwner {
 // MARK: - The node, taken over
 
 extension Node {
-    /// ESRCH.
-    private static let noSuchProcess: Int32 = 3
-
     /// Takes up the workers, the ports and what waits, and serves.
     func resume(_ state: TakenState, _ controlServer: ControlServer?) throws(SystemError) {
         self.controlServer = controlServer
-        var lost: [UInt32] = []
-        for taken in state.workers {
-            do throws(SystemError) {
-                try pool.adopt(taken)
-                processes[taken.worker]?.version = taken.version ?? state.writtenBy
-            } catch {
-                sayLost(taken, error)
-                lost.append(taken.worker)
-            }
-        }
-        for worker in lost { registry.remove(worker: worker) }
-        pool.foldLost()
-        registry.publish()
+        let lost = pool.adoptWorkers(of: state)
         keySets.take(state.keySets)
         keySets.want(setup.config)
         takeUpCluster(state)
@@ -170,9 +165,9 @@ extension Node {
         pool.changed()
         runClocks()
         parts.services.ready(status: "serving")
-        for worker in lost { handle(.workerEnded(worker)) }
-        handle(.begin)
-        for taken in state.workers where taken.hasDrained { handle(.workerDrained(taken.worker)) }
+        for worker in lost { lifecycle.handle(.workerEnded(worker)) }
+        lifecycle.handle(.begin)
+        for taken in state.workers where taken.hasDrained { lifecycle.handle(.workerDrained(taken.worker)) }
         pool.dispatcher.take(waiting: state.waiting)
     }
 
@@ -180,19 +175,19 @@ extension Node {
     private func takeUpCluster(_ state: TakenState) {
         var config = state.setup.config
         // What that program did not know stands in the file alone.
-        if state.cluster == nil, let file = try? readConfig() {
+        if state.cluster == nil, let file = try? parts.readConfig() {
             config.cluster = file.cluster
             var known = state.setup.config
             known.cluster = file.cluster
-            let credentials = setups[machine.currentGeneration]?.credentials
-            setups[machine.currentGeneration] = GenerationSetup(known)
-            setups[machine.currentGeneration]?.credentials = credentials
+            let credentials = lifecycle.setups[machine.currentGeneration]?.credentials
+            lifecycle.setups[machine.currentGeneration] = GenerationSetup(known)
+            lifecycle.setups[machine.currentGeneration]?.credentials = credentials
         }
         do {
             if let taken = state.cluster {
                 let sockets = GossipSockets(
                     datagrams: OwnedDescriptor(taken.datagrams), listener: OwnedDescriptor(taken.listener))
-                let snapshot = (try? Self.clusterSnapshot(taken.snapshot)) ?? []
+                let snapshot = (try? TakeOver.clusterSnapshot(taken.snapshot)) ?? []
                 _ = OwnedDescriptor(taken.snapshot)
                 cluster = try Cluster(self, config, sockets, taking: taken, snapshot: snapshot)
             } else {
@@ -204,71 +199,10 @@ extension Node {
         }
     }
 
-    static func clusterSnapshot(_ descriptor: Int32) throws(StateError) -> [UInt8] {
-        var bytes = ByteBuffer()
-        do throws(SystemError) {
-            try MemoryFile.read(descriptor, bytesMax: TakeOver.bytesMax, into: &bytes)
-        } catch {
-            throw StateError("cannot read the cluster's state: \(error)")
-        }
-        return [UInt8](copying: bytes.span)
-    }
-
-    private func sayLost(_ taken: TakenState.Worker, _ error: SystemError) {
-        // Programs before this one name workers that ended while they wrote.
-        if error.code == Self.noSuchProcess {
-            return log.log(taken.isLeaving ? .info : .warn, .server, "worker ended") {
-                $0.field("ended_worker", UInt64(taken.worker))
-                $0.field("pid", Int(taken.pid))
-            }
-        }
-        log.error(.server, "a worker can't be taken over") {
-            $0.field("lost_worker", UInt64(taken.worker))
-            $0.field("err", error.description)
-        }
-    }
-
-    /// Answers those who wait for the outcome: at once when the node was taken back, else when workers of this program serve.
+    /// Finishes the upgrade or rollback, then handles the signals that arrived during the handover.
     func settle(_ state: TakenState, _ takeOver: TakeOver, before: HeldProgram, workersBefore: HeldProgram) {
-        defer { for signal in state.signals { handle(signal: signal) } }
         let answers = state.askers.compactMap { controlServer?.adopt(asker: OwnedDescriptor($0)) }
-        func tell(_ answer: JSONValue) { for give in answers { give(answer) } }
-        if takeOver.mode == .back {
-            log.error(.server, "not upgraded; everything goes on as before") { $0.field("err", takeOver.reason) }
-            return tell(.object([JSONMember("error", .string(takeOver.reason))]))
-        }
-        log.info(.server, "took the node over") { $0.field("from_version", state.writtenBy) }
-        handover.programsBefore = (before, workersBefore)
-        handover.settingsBefore = state.settings
-        handover.nextKnowsClusters = state.cluster != nil
-        handover.nextKnowsQuotas = state.quotas != nil
-        handover.nextKnowsAgents = state.agents != nil
-        handover.nextKnowsUsage = state.usage != nil
-        let goBack = { [unowned self] (reason: String) in
-            replace(with: before.description, .back, reason: reason)
-        }
-        do throws(ConfigError) {
-            begin(try readConfigWithTenants(), .ofNewProgram, ReloadOutcome()) { [self] outcome in
-                if let failure = outcome.failure {
-                    // A node that was told to end meanwhile ends as this program.
-                    if machine.isServing { goBack(failure) } else { tell(.object([JSONMember("error", .string(failure))])) }
-                    return
-                }
-                handover.programsBefore = nil
-                handover.nextKnowsQuotas = false
-                handover.nextKnowsAgents = false
-                handover.nextKnowsUsage = false
-                handover.settingsBefore = nil
-                parts.services.ready(status: "serving, version \(BuildInfo.version)")
-                log.info(.server, "upgraded") { $0.field("version", BuildInfo.version) }
-                tell(
-                    .object([
-                        JSONMember("version", .string(BuildInfo.version)), JSONMember("from_version", .string(state.writtenBy)),
-                        JSONMember("generation", .integer(Int64(outcome.generation))),
-                    ]))
-            }
-        } catch {
-            goBack(error.description)
-        }
+        upgrader.settle(state, takeOver, before: before, workersBefore: workersBefore, answers: answers)
+        for signal in state.signals { handle(signal: signal) }
     }
 }

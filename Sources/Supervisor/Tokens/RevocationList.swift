@@ -114,36 +114,56 @@ extension RevokedToken {
     }
 }
 
-extension Node {
+/// Keeps the list up to date and sends it to the workers.
+final class RevocationWatcher {
+    private let loop: Loop
+    private let log: Logger
+    private let lifecycle: Lifecycle
+    private let processes: ProcessTable
+    private(set) var list: RevocationList
+    private var timer: CallbackTimer?
+
+    init(_ loop: Loop, log: Logger, lifecycle: Lifecycle, processes: ProcessTable) {
+        self.loop = loop
+        self.log = log
+        self.lifecycle = lifecycle
+        self.processes = processes
+        list = RevocationList(lifecycle.setup.config)
+    }
+
     /// Looks at the file every second, if there is one.
-    func watchRevocations() {
-        guard revocations.isUsed else { return revocationTimer = nil }
-        let timer = CallbackTimer(loop) { [unowned self] in
-            if !handover.isFrozen, revocations.refresh(log) || revocations.isUntold { tellRevocations() }
-            revocations.copy.save(setup.config, log: log)
-            revocationTimer?.schedule(after: RevocationList.refreshEvery)
+    func start() {
+        guard list.isUsed else { return timer = nil }
+        timer = CallbackTimer(loop) { [unowned self] in
+            if !lifecycle.isFrozen, list.refresh(log) || list.isUntold { tellWorkers() }
+            list.copy.save(lifecycle.setup.config, log: log)
+            timer?.schedule(after: RevocationList.refreshEvery)
         }
-        timer.schedule(after: .zero)
-        revocationTimer = timer
+        timer?.schedule(after: .zero)
     }
 
-    /// Goes over to the list of another configuration.
-    func followRevocations(of config: ServerConfig) {
-        if revocations.isOf(config) { return }
-        revocations = RevocationList(config)
-        tellRevocations()
-        watchRevocations()
+    func stop() { timer?.cancel() }
+
+    /// Takes the list that a reload has just read.
+    func take(_ config: ServerConfig) { list.take(config) }
+
+    /// Switches to the list of another configuration.
+    func follow(_ config: ServerConfig) {
+        if list.isOf(config) { return }
+        list = RevocationList(config)
+        tellWorkers()
+        start()
     }
 
-    private func tellRevocations() {
-        revocations.isUntold = false
+    private func tellWorkers() {
+        list.isUntold = false
         var unheard = 0
         for process in processes.workers where process.link.hasGreeted {
             guard process.takesSettings else {
                 unheard += 1
                 continue
             }
-            for message in revocations.messages { process.link.send(message) }
+            for message in list.messages { process.link.send(message) }
         }
         if unheard > 0 {
             log.warn(.server, "workers from before the upgrade don't apply the list of revoked tokens") { $0.field("workers", unheard) }

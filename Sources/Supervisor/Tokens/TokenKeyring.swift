@@ -218,19 +218,3 @@ extension ServerConfig {
         return ports.filter(\.auth.isEnabled)
     }
 }
-
-extension Node {
-    /// Whether the worker has the current configuration.
-    private func hears(_ process: WorkerProcess) -> Bool {
-        process.generation == machine.currentGeneration || process.generation < machine.currentGeneration && process.takesSettings
-    }
-
-    /// Reads files with keys again, now and then, and tells the workers of the configuration what has changed.
-    func refreshTokenKeys() {
-        keySets.tick()
-        let changes = setup.tokenKeys.refresh(log, keySets)
-        for process in processes.workers where process.isLinked && hears(process) {
-            for message in changes { process.link.send(message) }
-        }
-    }
-}

@@ -4,6 +4,7 @@
 // Invariant: a living worker has a counter slab that is nobody else's; what it counted is kept when it ends.
 
 import PikoBase
+import PikoConfig
 import PikoControl
 import PikoMemory
 import PikoReactor
@@ -60,6 +61,15 @@ final class WorkerPool {
         heartbeat = CallbackTimer(loop) { [unowned self] in askAll() }
     }
 
+    /// The number of processes that the counter memory has room for.
+    var slabCount: Int { memory.region.slabCount }
+
+    /// Applies the limits on connections and tunnels.
+    func configureLimits(_ config: ServerConfig) {
+        dispatcher.gate.configure(config)
+        registry.configure(config)
+    }
+
     /// Workers are asked from now on whether they are there.
     func watch() { heartbeat?.schedule(after: Self.pingEvery) }
 
@@ -96,8 +106,43 @@ final class WorkerPool {
         }
     }
 
+    /// Adopts the previous program's workers. Returns the workers that were lost.
+    func adoptWorkers(of state: TakenState) -> [UInt32] {
+        var lost: [UInt32] = []
+        for taken in state.workers {
+            do throws(SystemError) {
+                try adopt(taken)
+                processes[taken.worker]?.version = taken.version ?? state.writtenBy
+            } catch {
+                sayLost(taken, error)
+                lost.append(taken.worker)
+            }
+        }
+        for worker in lost { registry.remove(worker: worker) }
+        foldLost()
+        registry.publish()
+        return lost
+    }
+
+    /// ESRCH.
+    private static let noSuchProcess: Int32 = 3
+
+    private func sayLost(_ taken: TakenState.Worker, _ error: SystemError) {
+        // Programs before this one name workers that ended while they wrote.
+        if error.code == Self.noSuchProcess {
+            return log.log(taken.isLeaving ? .info : .warn, .server, "worker ended") {
+                $0.field("ended_worker", UInt64(taken.worker))
+                $0.field("pid", Int(taken.pid))
+            }
+        }
+        log.error(.server, "a worker can't be taken over") {
+            $0.field("lost_worker", UInt64(taken.worker))
+            $0.field("err", error.description)
+        }
+    }
+
     /// Takes up a worker that another program started. When that fails its link is closed, and it ends by that.
-    func adopt(_ taken: TakenState.Worker) throws(SystemError) {
+    private func adopt(_ taken: TakenState.Worker) throws(SystemError) {
         let socket = OwnedDescriptor(taken.link)
         guard slabs.take(taken.slab) else { throw SystemError(code: 22, call: "find the worker's counters") }
         do throws(SystemError) {
@@ -124,7 +169,7 @@ final class WorkerPool {
     }
 
     /// Keeps what workers counted that did not come along from the program before (most were not READY yet).
-    func foldLost() {
+    private func foldLost() {
         for slab in 1..<memory.region.slabCount {
             guard let worker = memory.region.slab(slab).owner, slabs.take(slab) else { continue }
             putAway(slab, of: UInt32(truncatingIfNeeded: worker))

@@ -1,5 +1,4 @@
-// What the node says of itself on the admin port: its numbers, its workers, and what these have. Made here, for only the supervisor
-// sees all of it, and served by a worker.
+// Status reports for the admin port and the control socket. The supervisor builds them, because no worker sees the whole node.
 
 import PikoBase
 import PikoConfig
@@ -8,7 +7,34 @@ import PikoMemory
 import PikoReactor
 import PikoTelemetry
 
-extension Node {
+/// Reports on the node, its workers and its traffic.
+final class StatusService {
+    private let parts: NodeParts
+    private let lifecycle: Lifecycle
+    private let identity: NodeIdentity
+    private let memory: NodeMemory
+    private let traffic: NamedTraffic?
+    private let registry: Registry
+    private let inquiries: Inquiries
+    private let readiness: Readiness
+    private let cluster: () -> Cluster?
+    private var history = LoadHistory()
+
+    init(
+        _ parts: NodeParts, lifecycle: Lifecycle, identity: NodeIdentity, memory: NodeMemory, traffic: NamedTraffic?, registry: Registry,
+        inquiries: Inquiries, readiness: Readiness, cluster: @escaping () -> Cluster?
+    ) {
+        self.parts = parts
+        self.lifecycle = lifecycle
+        self.identity = identity
+        self.memory = memory
+        self.traffic = traffic
+        self.registry = registry
+        self.inquiries = inquiries
+        self.readiness = readiness
+        self.cluster = cluster
+    }
+
     /// Sends the report at the path ("cluster/nodes", say) to the worker, now or when the workers have answered.
     func report(_ link: WorkerLink, _ request: UInt64, _ path: String) {
         if link.waitingCount > Report.waitingMax {
@@ -17,21 +43,22 @@ extension Node {
         switch path {
         case "node": send(Report(.object(status)), to: link, request)
         case "workers": ask("loop", "loops", [JSONMember("workers", workers)], link, request)
-        case "upstream/tunnels": ask("tunnels", "tunnels", [], isShort: registry.routes.tunnelCount > ControlLimits.tunnelsToldMax, link, request)
+        case "upstream/tunnels":
+            ask("tunnels", "tunnels", [], isShort: registry.routes.tunnelCount > ControlLimits.tunnelsToldMax, link, request)
         case "upstream/traffic": send(Report(trafficReport), to: link, request)
-        case "endpoints": send(Report(endpointReport), to: link, request)
+        case "endpoints": send(Report(EndpointReport.json(registry.routes, traffic, now: parts.loop.now)), to: link, request)
         case "failures": ask("failures", "failures", [], link, request)
         case "history": send(Report(history.report(node: registry.nodeID)), to: link, request)
         case "usage": send(Report(usageReport), to: link, request)
         case "debug/loops": ask("loop", "loops", [], link, request)
         case "debug/connections":
-            let isShort = processes.workers.contains { $0.load.connections > ControlLimits.connectionsToldMax }
+            let isShort = registry.processes.workers.contains { $0.load.connections > ControlLimits.connectionsToldMax }
             ask("connections", "connections", [], isShort: isShort, link, request)
         case "metrics":
-            var report = cluster?.report(path) ?? Report(status: 200)
+            var report = cluster()?.report(path) ?? Report(status: 200)
             if report.status == 200 { report.body += processMetrics }
             send(report, to: link, request)
-        default: send(cluster?.report(path) ?? .failure(503, "this node is in no cluster"), to: link, request)
+        default: send(cluster()?.report(path) ?? .failure(503, "this node is in no cluster"), to: link, request)
         }
     }
 
@@ -40,8 +67,8 @@ extension Node {
         _ question: String, _ name: String, _ members: [JSONMember], isShort: Bool = false, _ link: WorkerLink, _ request: UInt64
     ) {
         let worker = link.worker
-        let isAsked = inquiries.ask(question, processes.workers) { [unowned self] answer in
-            guard let process = processes[worker], process.isLinked else { return }
+        let isAsked = inquiries.ask(question, registry.processes.workers) { [unowned self] answer in
+            guard let process = registry.processes[worker], process.isLinked else { return }
             let head = members + [JSONMember("node", .string(registry.nodeID)), JSONMember("complete", .bool(answer.isWhole && !isShort))]
             var text = ByteBuffer()
             JSONValue.object(head).write(into: &text)
@@ -68,7 +95,78 @@ extension Node {
         } while start < report.body.count
     }
 
+    /// Answers a worker's question about numbers, in pages.
+    func answer(_ link: WorkerLink, _ request: UInt64, _ kind: StatusKind) {
+        let entries = registry.routes.endpoints
+        var start = 0
+        repeat {
+            let end = min(start + ControlLimits.statusEntriesMax, entries.count)
+            let page = Array(entries[start..<end])
+            link.send(.statusPage(request: request, kind: kind, entries: page, last: end == entries.count))
+            start = end
+        } while start < entries.count
+    }
+
     // MARK: The node
+
+    /// Adds a sample to the traffic history if one is due.
+    func sample() {
+        if history.isDue(parts.loop.now) { history.note(clientTotals, at: parts.loop.now, SystemClock.unixNanoseconds) }
+    }
+
+    /// The node's totals with only the bytes of its own clients, so that sums over a cluster count each byte once.
+    private var clientTotals: NodeTotals {
+        var totals = NodeTotals(memory.region.read())
+        let entries = traffic?.endpoints.read() ?? []
+        totals.bytesIn = entries.reduce(0) { $0 &+ $1[.bytesIn] }
+        totals.bytesOut = entries.reduce(0) { $0 &+ $1[.bytesOut] }
+        return totals
+    }
+
+    var info: [JSONMember] {
+        [
+            JSONMember("version", .string(BuildInfo.version)),
+            JSONMember("pid", .integer(Int64(System.processIdentifier))),
+            JSONMember("state", .string("\(lifecycle.machine.stateName)")),
+            JSONMember("ready", .bool(readiness.isReady)),
+            JSONMember("generation", .integer(Int64(lifecycle.machine.currentGeneration))),
+            JSONMember("io_backend", .string(parts.loop.backendDescription)),
+            JSONMember("endpoints", .integer(Int64(registry.routes.endpointCount))),
+            JSONMember("upstreams", .integer(Int64(registry.routes.tunnelCount))),
+            JSONMember("node_id", .string(registry.nodeID)),
+            JSONMember("nodes", .integer(Int64((cluster()?.known.count ?? 0) + 1))),
+            JSONMember("listeners", listeners),
+            JSONMember("workers", workers),
+        ]
+    }
+
+    private var listeners: JSONValue {
+        func listener(_ name: String, _ address: SocketAddress) -> JSONValue {
+            .object([JSONMember("name", .string(name)), JSONMember("address", .string(address.description))])
+        }
+        return .array(
+            ListenerKind.allCases.flatMap { kind in parts.ports.addresses(kind).map { listener("\(kind.name)", $0) } }
+                + (cluster().map { [listener("gossip", $0.gossipAddress)] } ?? []))
+    }
+
+    var workers: JSONValue {
+        .array(
+            registry.processes.workers.map { worker in
+                let figures = ProcessFigures.read(worker.child.pid)
+                return .object([
+                    JSONMember("pid", .integer(Int64(worker.child.pid))),
+                    JSONMember("id", .integer(Int64(worker.worker))),
+                    JSONMember("generation", .integer(Int64(worker.generation))),
+                    JSONMember("place", .integer(Int64(worker.place))),
+                    JSONMember("state", .string("\(lifecycle.machine.stateName(of: worker.worker))")),
+                    JSONMember("connections", .integer(Int64(clamping: worker.load.connections))),
+                    JSONMember("cpu_seconds", .number(Double(figures?.processorNanoseconds ?? 0) / 1e9)),
+                    JSONMember("memory_bytes", .integer(Int64(clamping: figures?.residentBytes ?? 0))),
+                    JSONMember("version", .string(worker.version)),
+                    JSONMember("age_seconds", .integer(figures?.ageSeconds ?? 0)),
+                ])
+            })
+    }
 
     private var status: [JSONMember] {
         let totals = NodeTotals(memory.region.read())
@@ -76,9 +174,9 @@ extension Node {
         let names = ["other", "2xx", "3xx", "4xx", "5xx"]
         func number(_ value: UInt64) -> JSONValue { .integer(Int64(clamping: value)) }
         return info.filter { $0.name != "pid" && $0.name != "listeners" && $0.name != "workers" } + [
-            JSONMember("started", .string(Timestamp.text(unixNanoseconds: started))),
+            JSONMember("started", .string(Timestamp.text(unixNanoseconds: identity.started))),
             JSONMember("now", .string(Timestamp.text(unixNanoseconds: SystemClock.unixNanoseconds))),
-            JSONMember("uptime_seconds", number((SystemClock.unixNanoseconds &- started) / 1_000_000_000)),
+            JSONMember("uptime_seconds", number((SystemClock.unixNanoseconds &- identity.started) / 1_000_000_000)),
             JSONMember("connections", .object(PortLabel.allCases.map { JSONMember("\($0)", number(totals.connections[$0.rawValue])) })),
             JSONMember(
                 "requests",
@@ -118,7 +216,7 @@ extension Node {
 
     /// The totals of tenants. Without tenants, this doesn't touch the memory, so that it takes no space.
     private var usageTotals: [TenantUsage] {
-        let upstream = setup.config.upstream
+        let upstream = lifecycle.setup.config.upstream
         return upstream.tenants.isEmpty && upstream.tenantsFolder.isEmpty ? [] : memory.usage.totals
     }
 
@@ -131,7 +229,8 @@ extension Node {
                     JSONMember("tenant", .string(usage.tenant)), JSONMember("requests", number(usage.requests)),
                     JSONMember("errors", number(usage[.status5xx])), JSONMember("refused", number(usage[.refusedByQuota])),
                     JSONMember("connections", number(usage[.connections])), JSONMember("bytes_in", number(usage[.bytesIn])),
-                    JSONMember("bytes_out", number(usage[.bytesOut])), JSONMember("tunnel_seconds", number(usage[.tunnelMilliseconds] / 1_000)),
+                    JSONMember("bytes_out", number(usage[.bytesOut])),
+                    JSONMember("tunnel_seconds", number(usage[.tunnelMilliseconds] / 1_000)),
                 ])
             })
     }
@@ -142,7 +241,7 @@ extension Node {
     private var processFigures: ProcessFigures {
         var sum = ProcessFigures.read(System.processIdentifier) ?? ProcessFigures()
         sum.processorNanoseconds &+= ProcessFigures.endedChildrenNanoseconds
-        for worker in processes.workers {
+        for worker in registry.processes.workers {
             guard let figures = ProcessFigures.read(worker.child.pid) else { continue }
             sum.processorNanoseconds &+= figures.processorNanoseconds
             sum.residentBytes &+= figures.residentBytes
@@ -156,17 +255,19 @@ extension Node {
         let sum = processFigures
         metrics.family("process_cpu_seconds_total", .counter, "Processor time of all processes of the node.")
         metrics.seconds(sum.processorNanoseconds)
-        metrics.gauge("process_resident_memory_bytes", "Memory of all processes of the node; what they share counts for each.", sum.residentBytes)
+        metrics.gauge(
+            "process_resident_memory_bytes", "Memory of all processes of the node; what they share counts for each.", sum.residentBytes)
         metrics.gauge("process_virtual_memory_bytes", "Address space of all processes of the node.", sum.virtualBytes)
         metrics.gauge(
-            "process_open_fds", "Descriptors that the supervisor has open.", UInt64(ProcessFigures.openDescriptors(System.processIdentifier) ?? 0))
+            "process_open_fds", "Descriptors that the supervisor has open.",
+            UInt64(ProcessFigures.openDescriptors(System.processIdentifier) ?? 0))
         metrics.gauge("process_max_fds", "Descriptors that a process may have open.", UInt64(System.raiseDescriptorLimit()))
         metrics.family("process_start_time_seconds", .gauge, "When the node started, in seconds since 1970.")
-        metrics.seconds(started)
+        metrics.seconds(identity.started)
         MetricsText.render(usageTotals, into: &metrics)
         metrics.family("piko_generation", .gauge, "The generation that gets new connections.")
-        metrics.value(UInt64(machine.currentGeneration))
-        let workers = processes.workers.map { worker in
+        metrics.value(UInt64(lifecycle.machine.currentGeneration))
+        let workers = registry.processes.workers.map { worker in
             (worker, [("worker", "\(worker.worker)"), ("generation", "\(worker.generation)")], ProcessFigures.read(worker.child.pid))
         }
         metrics.family("piko_worker_cpu_seconds_total", .counter, "Processor time of a worker.")

@@ -1,0 +1,126 @@
+// The steps of an upgrade. The old program checks that it can upgrade, runs a trial (`UpgradeTask`) and hands the node over (`Handover`).
+// The new program then starts its own workers, and rolls back if they fail.
+
+import PikoBase
+import PikoConfig
+import PikoReactor
+import PikoTelemetry
+
+/// Runs upgrades.
+final class Upgrader {
+    private let parts: NodeParts
+    private let lifecycle: Lifecycle
+    private let handover: Handover
+    private let reloader: Reloader
+    private let tenants: TenantStore
+    private let keys: TokenKeyWatcher
+    private let revocations: RevocationWatcher
+    private let cluster: () -> Cluster?
+
+    init(
+        _ parts: NodeParts, lifecycle: Lifecycle, handover: Handover, reloader: Reloader, tenants: TenantStore, keys: TokenKeyWatcher,
+        revocations: RevocationWatcher, cluster: @escaping () -> Cluster?
+    ) {
+        self.parts = parts
+        self.lifecycle = lifecycle
+        self.handover = handover
+        self.reloader = reloader
+        self.tenants = tenants
+        self.keys = keys
+        self.revocations = revocations
+        self.cluster = cluster
+    }
+
+    /// Upgrades to the programs at `path`, which names `piko` or its folder. The default is the folder that the node started from.
+    /// `reply` receives only failures; the new program reports success.
+    func start(to path: String?, reply: @escaping (JSONValue) -> Void) {
+        if tenants.isUpdating { return tenants.afterUpdate { [unowned self] in start(to: path, reply: reply) } }
+        guard lifecycle.change.isNone, lifecycle.machine.mayReload else {
+            return sayNotUpgraded(lifecycle.change.hindrance(forUpgrade: true) ?? "the node is \(lifecycle.machine.stateName)", reply)
+        }
+        do throws(StartError) {
+            try reloader.checkRoom(lifecycle.setup.policy)
+        } catch {
+            return sayNotUpgraded(error.description, reply)
+        }
+        // The new program would read the file and know nothing of the last good list.
+        if let problem = revocations.list.problem { return sayNotUpgraded("server.revoked_tokens_file: \(problem)", reply) }
+        keys.refresh()
+        if let problem = lifecycle.setup.tokenKeys.problemOfKeptKeys { return sayNotUpgraded(problem, reply) }
+        parts.services.status("upgrading")
+        parts.log.info(.server, "upgrading") { $0.field("version", BuildInfo.version) }
+        do throws(SystemError) {
+            let folder = try Self.folder(of: path) ?? parts.folder
+            let (supervisor, worker) = (try Self.program("\(folder)/piko-supervisor"), try Self.program("\(folder)/piko-worker"))
+            let task = UpgradeTask(parts, supervisor: supervisor, worker: worker) { [unowned self] result in
+                switch result {
+                case .failure(let error): upgradeFailed(error.description, reply)
+                case .success(let report):
+                    parts.log.info(.server, "the new program passed its trial run and takes over now") {
+                        $0.field("new_version", report["version"]?.string ?? "?")
+                    }
+                    handover.upgrade(to: supervisor, worker: worker, report: report)
+                }
+            }
+            lifecycle.change = .upgrading(task)
+            try task.start(handover.state(), cluster())
+        } catch {
+            upgradeFailed("\(error)", reply)
+        }
+    }
+
+    private func upgradeFailed(_ reason: String, _ reply: (JSONValue) -> Void) {
+        lifecycle.change = .none
+        sayNotUpgraded(reason, reply)
+    }
+
+    private func sayNotUpgraded(_ reason: String, _ reply: (JSONValue) -> Void) {
+        if lifecycle.machine.isServing { parts.services.status("serving; not upgraded: \(reason)") }
+        parts.log.error(.server, "not upgraded; everything goes on as before") { $0.field("err", reason) }
+        reply(.object([JSONMember("error", .string(reason))]))
+    }
+
+    private static func folder(of path: String?) throws(SystemError) -> String? {
+        guard let path else { return nil }
+        if FileContents.isDirectory(path) { return path }
+        guard let slash = path.lastIndex(of: "/") else { return "." }
+        return slash == path.startIndex ? "" : String(path[..<slash])
+    }
+
+    private static func program(_ path: String) throws(SystemError) -> HeldProgram {
+        try FileContents.checkExecutable(path)
+        return try HeldProgram(path: path)
+    }
+
+    /// Finishes the upgrade after the exec. Answers at once after a rollback, and otherwise when this program's workers serve.
+    func settle(_ state: TakenState, _ takeOver: TakeOver, before: HeldProgram, workersBefore: HeldProgram, answers: [(JSONValue) -> Void])
+    {
+        func tell(_ answer: JSONValue) { for give in answers { give(answer) } }
+        if takeOver.mode == .back {
+            parts.log.error(.server, "not upgraded; everything goes on as before") { $0.field("err", takeOver.reason) }
+            return tell(.object([JSONMember("error", .string(takeOver.reason))]))
+        }
+        parts.log.info(.server, "took the node over") { $0.field("from_version", state.writtenBy) }
+        handover.keepForRollback(state, supervisor: before, worker: workersBefore)
+        let goBack = { [handover] (reason: String) in handover.replace(with: before.description, .back, reason: reason) }
+        do throws(ConfigError) {
+            reloader.begin(try tenants.readConfigWithTenants(), .ofNewProgram, ReloadOutcome()) { [self] outcome in
+                if let failure = outcome.failure {
+                    // A node that was told to end meanwhile ends as this program.
+                    if lifecycle.machine.isServing { goBack(failure) } else { tell(.object([JSONMember("error", .string(failure))])) }
+                    return
+                }
+                handover.commit()
+                parts.services.ready(status: "serving, version \(BuildInfo.version)")
+                parts.log.info(.server, "upgraded") { $0.field("version", BuildInfo.version) }
+                tell(
+                    .object([
+                        JSONMember("version", .string(BuildInfo.version)), JSONMember("from_version", .string(state.writtenBy)),
+                        JSONMember("generation", .integer(Int64(outcome.generation))),
+                    ]))
+            }
+        } catch {
+            goBack(error.description)
+        }
+    }
+}

@@ -1,0 +1,121 @@
+// Watches `upstream.tenants_dir` and applies changed files to the running workers.
+
+import PikoConfig
+import PikoReactor
+import PikoTelemetry
+
+/// The tenants that have files of their own.
+final class TenantStore {
+    private let parts: NodeParts
+    private let lifecycle: Lifecycle
+    private let keySets: KeySets
+    private let configurator: WorkerConfigurator
+    private var folder = TenantFolder()
+    /// Whether the folder has changes that the workers don't have yet.
+    private var hasChanges = false
+    private var reportedProblems: [TenantFolder.Problem] = []
+    private(set) var isUpdating = false
+    private var postponed: [() -> Void] = []
+
+    init(_ parts: NodeParts, lifecycle: Lifecycle, keySets: KeySets, configurator: WorkerConfigurator) {
+        self.parts = parts
+        self.lifecycle = lifecycle
+        self.keySets = keySets
+        self.configurator = configurator
+    }
+
+    /// Takes the folder as it was read when the node started.
+    func adopt(_ folder: TenantFolder) {
+        self.folder = folder
+        self.folder.saveOwners(lifecycle.setup.config, log: parts.log)
+    }
+
+    /// Postpones a reload or upgrade until the running update ends.
+    func afterUpdate(_ body: @escaping () -> Void) { postponed.append(body) }
+
+    /// A reload has applied the folder's current contents.
+    func reloaded() {
+        hasChanges = false
+        reportProblems()
+        folder.saveOwners(lifecycle.setup.config, log: parts.log)
+    }
+
+    /// The invocation's configuration with the tenants of its folder.
+    func readConfigWithTenants() throws(ConfigError) -> ServerConfig {
+        let config = try parts.readConfig()
+        // After an upgrade this program hasn't read the folder yet.
+        folder.remember(lifecycle.setup.config.upstream.tenants, besides: config)
+        refreshFolder(config)
+        return folder.adding(to: config)
+    }
+
+    /// Reads changed files of tenants.
+    private func refreshFolder(_ config: ServerConfig) {
+        let environment = parts.invocation.expandsEnvironment ? ProgramEnvironment.variables : nil
+        if folder.refresh(config.upstream.tenantsFolder, environment: environment, config) { hasChanges = true }
+    }
+
+    /// Looks at the folder, and applies what has changed. Runs every few seconds.
+    func refresh() {
+        guard lifecycle.change.isNone, lifecycle.machine.mayReload, !lifecycle.isFrozen else { return }
+        defer { folder.saveOwners(lifecycle.setup.config, log: parts.log) }
+        refreshFolder(lifecycle.setup.config)
+        guard hasChanges else { return }
+        hasChanges = false
+        var base = lifecycle.setup.config
+        base.upstream.tenants.removeAll(where: \.isFromFile)
+        let new = folder.adding(to: base)
+        reportProblems()
+        guard new.upstream.tenants != lifecycle.setup.config.upstream.tenants else { return }
+        isUpdating = true
+        lifecycle.change = .preparing
+        keySets.want(lifecycle.setup.config, new)
+        keySets.whenTried { [unowned self] in
+            guard lifecycle.machine.mayReload, !lifecycle.isFrozen else { return endUpdate() }
+            var next = GenerationSetup(new, after: lifecycle.setup) { _ in true }
+            next.credentials = lifecycle.setup.credentials
+            apply(next)
+        }
+    }
+
+    private func apply(_ new: GenerationSetup) {
+        let changes = TenantChanges(from: lifecycle.setup.config.upstream.tenants, to: new.config.upstream.tenants)
+        let (told, _) = configurator.tellWorkers(new, changed: []) { _ in true }
+        lifecycle.change = .adapting(
+            Adaptation(parts.loop, waitingFor: told) { [unowned self] _ in
+                keySets.want(new.config)
+                parts.log.info(.server, "tenants updated") {
+                    $0.field("changed", changes.changed.prefix(Self.namesLoggedMax).map(\.id))
+                    $0.field("removed", Array(changes.gone.prefix(Self.namesLoggedMax)))
+                    $0.field("tenants", new.config.upstream.tenants.count)
+                }
+                endUpdate()
+            })
+    }
+
+    private func endUpdate() {
+        lifecycle.change = .none
+        isUpdating = false
+        let waiting = postponed
+        postponed = []
+        for run in waiting { run() }
+    }
+
+    private static let namesLoggedMax = 20
+
+    /// Logs the errors in files of tenants, each once. An error without a tenant concerns the whole folder.
+    func reportProblems() {
+        let problems = folder.problems
+        for problem in problems where !reportedProblems.contains(problem) {
+            let text: StaticString =
+                problem.tenant.isEmpty
+                ? "folder of tenants can't be read; its tenants stay in effect"
+                : "tenant's file rejected; its last good version stays in effect"
+            parts.log.error(.server, text) {
+                if !problem.tenant.isEmpty { $0.field("tenant-id", problem.tenant) }
+                $0.field("err", problem.text)
+            }
+        }
+        reportedProblems = problems
+    }
+}

@@ -1,0 +1,108 @@
+// Sends the configuration to workers: all of it to a new worker, and only the changes to a running one.
+
+import PikoConfig
+import PikoControl
+import PikoReactor
+
+/// What a worker needs to know to get from one configuration to another.
+private struct SettingsDifference {
+    let hasOtherSettings: Bool
+    let hasOtherCredentials: Bool
+    let tenants: TenantChanges
+    /// Ports with changed keys for tokens.
+    let ports: Set<TokenPort>
+
+    init(from old: GenerationSetup, to new: GenerationSetup) {
+        hasOtherSettings = old.settings != new.settings || old.clusterKeys != new.clusterKeys
+        hasOtherCredentials = new.credentials.map { fresh in old.credentials.map { !fresh.isSame(as: $0) } ?? true } ?? false
+        tenants = TenantChanges(from: old.config.upstream.tenants, to: new.config.upstream.tenants)
+        ports = new.tokenKeys.changes(since: old.tokenKeys)
+    }
+}
+
+/// Sends settings, tenants, keys and certificates to workers.
+final class WorkerConfigurator {
+    private let lifecycle: Lifecycle
+    private let identity: NodeIdentity
+    private let memory: NodeMemory
+    private let registry: Registry
+    private let tls: NodeTLS
+    private let keySets: KeySets
+    private let revocations: RevocationWatcher
+
+    init(
+        lifecycle: Lifecycle, identity: NodeIdentity, memory: NodeMemory, registry: Registry, tls: NodeTLS, keySets: KeySets,
+        revocations: RevocationWatcher
+    ) {
+        self.lifecycle = lifecycle
+        self.identity = identity
+        self.memory = memory
+        self.registry = registry
+        self.tls = tls
+        self.keySets = keySets
+        self.revocations = revocations
+    }
+
+    /// Configures a worker that has just sent its greeting.
+    func configure(_ link: WorkerLink) {
+        guard let process = registry.processes[link.worker], let setup = lifecycle.setups[process.generation] else { return }
+        tls.give(setup, to: link)
+        link.send(
+            .configure(message(setup, for: process)),
+            lending: [memory.counters.descriptor, memory.quotas.descriptor, memory.agents.descriptor, memory.usage.descriptor])
+        for tenant in setup.config.upstream.tenants { link.send(tenant.message) }
+        for message in setup.tokenKeys.messages(keySets) { link.send(message) }
+        for message in revocations.list.messages(for: setup.config) { link.send(message) }
+        link.send(.apply(generation: process.generation))
+    }
+
+    /// The configuration without its tenants, and the worker's place.
+    private func message(_ setup: GenerationSetup, for process: WorkerProcess) -> WorkerSetup {
+        WorkerSetup(
+            index: UInt32(process.place), generation: process.generation, worker: process.worker, slab: UInt32(process.slab),
+            nodeStart: identity.started, directKey: identity.directKey, nodeID: registry.nodeID, clusterKeys: setup.clusterKeys,
+            settings: setup.settings)
+    }
+
+    /// Sends the changes. They take effect together, with the final `apply`.
+    private func tell(_ process: WorkerProcess, _ new: GenerationSetup, _ difference: SettingsDifference) {
+        let link = process.link
+        if difference.hasOtherCredentials { tls.give(new, to: link) }
+        if difference.hasOtherSettings { link.send(.settings(message(new, for: process))) }
+        for tenant in difference.tenants.changed { link.send(tenant.message) }
+        for id in difference.tenants.gone { link.send(.tenant(id: id, settings: [])) }
+        let changed = Set(difference.tenants.changed.map(\.id))
+        let keys = new.tokenKeys.messages(keySets) {
+            difference.ports.contains($0) || ($0.tenant.isEmpty ? difference.hasOtherSettings : changed.contains($0.tenant))
+        }
+        for message in keys { link.send(message) }
+        link.send(.apply(generation: process.generation))
+    }
+
+    /// Sends the changes to workers. Also returns what workers from before an upgrade can't apply.
+    func tellWorkers(
+        _ new: GenerationSetup, changed: [String], _ isMeant: (WorkerProcess) -> Bool
+    ) -> (told: Set<UInt32>, unheard: [String]) {
+        var differences: [UInt32: SettingsDifference] = [:]
+        var told: Set<UInt32> = []
+        var unheard: [String] = []
+        for process in registry.processes.workers
+        where process.link.hasGreeted && !lifecycle.machine.isLeaving(process.worker) && isMeant(process) {
+            guard process.takesSettings, let old = lifecycle.setups[process.generation] else {
+                if !changed.isEmpty {
+                    unheard.append(
+                        "worker \(process.worker), started before the upgrade, keeps the old values of \(changed.joined(separator: ", "))")
+                }
+                continue
+            }
+            let difference = differences[process.generation] ?? SettingsDifference(from: old, to: new)
+            differences[process.generation] = difference
+            tell(process, new, difference)
+            told.insert(process.worker)
+        }
+        for generation in lifecycle.setups.keys where generation <= lifecycle.machine.currentGeneration {
+            lifecycle.setups[generation] = new
+        }
+        return (told, unheard)
+    }
+}
