@@ -85,6 +85,9 @@ public final class Loop {
     #endif
     public private(set) var now: Instant
 
+    /// How far `advanceTime` has moved `now` ahead of the system clock.
+    package private(set) var skippedNanoseconds: UInt64 = 0
+
     let core: OpaquePointer
     let timers = TimerHeap()
     /// Children that a `ChildProcess` of this loop reaps.
@@ -157,13 +160,22 @@ public final class Loop {
         isInTurn = true
         defer { isInTurn = false }
         let deadline = tasks.isEmpty ? min(limit, timers.nextDeadline) : Instant(nanoseconds: 0)
-        let count = unsafe cio_loop_turn(core, deadline.nanoseconds, events, UInt32(Loop.eventsMax))
+        let skipped = skippedNanoseconds
+        let systemDeadline = deadline == .never ? deadline.nanoseconds : max(deadline.nanoseconds, skipped) - skipped
+        let count = unsafe cio_loop_turn(core, systemDeadline, events, UInt32(Loop.eventsMax))
         precondition(count >= 0, "cio_loop_turn failed")
-        now = Instant(nanoseconds: unsafe cio_loop_now(core))
+        now = Instant(nanoseconds: unsafe cio_loop_now(core) &+ skipped)
         for index in 0..<Int(count) { unsafe dispatch(events + index) }
         timers.fire(until: now)
         runTasks()
-        turnTimes.add(cio_clock_monotonic() &- now.nanoseconds)
+        turnTimes.add(cio_clock_monotonic() &+ skipped &- now.nanoseconds)
+    }
+
+    /// For tests: moves `now` forward, so that timers fire in the next turn without a wait. `SystemClock` and the C core keep real time.
+    package func advanceTime(by duration: Duration) {
+        precondition(!isInTurn, "time can only be advanced between turns")
+        skippedNanoseconds += duration.clampedNanoseconds
+        now = now + duration
     }
 
     /// Queues a task for the end of this turn. Queued while the tasks of a turn run, it runs at the end of the next turn,

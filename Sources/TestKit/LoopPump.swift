@@ -10,7 +10,19 @@ extension Loop {
         let deadline = SystemClock.now + time
         while !condition() {
             if SystemClock.now >= deadline { return false }
-            runTurn(until: min(deadline, SystemClock.now + .milliseconds(50)))
+            runTurn(until: min(deadline, SystemClock.now + .milliseconds(50)) + .nanoseconds(skippedNanoseconds))
+        }
+        return true
+    }
+
+    /// Like `turn`, but skips the time instead of waiting. Use it when the condition depends only on this loop's timers and sockets.
+    public func skip(upTo time: Duration = .seconds(10), until condition: () -> Bool) -> Bool {
+        let deadline = now + time
+        while !condition() {
+            if now >= deadline { return false }
+            let events = counters.events
+            runTurn(until: now)
+            if counters.events == events { advanceTime(by: .milliseconds(5)) }
         }
         return true
     }

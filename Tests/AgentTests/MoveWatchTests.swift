@@ -38,14 +38,14 @@ import Testing
             if let answer = answers.isEmpty ? [new] : answers.removeFirst() { watch?.note(answer) }
             completion()
         }
-        #expect(!harness.loop.turn(within: .milliseconds(150)) { looks > 0 })
+        #expect(!harness.loop.skip(upTo: .milliseconds(150)) { looks > 0 })
         watch?.connectionOpened()
-        #expect(harness.loop.turn { looks == 2 })
+        #expect(harness.loop.skip { looks == 2 })
         // A look-up that fails says nothing.
         #expect(watch?.hasLeft(old.ip) == false)
-        #expect(harness.loop.turn { looks == 3 })
+        #expect(harness.loop.skip { looks == 3 })
         #expect(watch?.hasLeft(old.ip) == true && watch?.hasLeft(new.ip) == false)
         watch?.connectionEnded()
-        #expect(!harness.loop.turn(within: .milliseconds(150)) { looks > 3 })
+        #expect(!harness.loop.skip(upTo: .milliseconds(150)) { looks > 3 })
     }
 }

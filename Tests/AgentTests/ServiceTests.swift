@@ -164,9 +164,9 @@ private let ok = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
         channel.write(Array(get().utf8).span)
         #expect(harness.loop.turn { user.text == ok })
         listener.stop()
-        #expect(harness.loop.turn { user.hasEnded })
+        #expect(harness.loop.skip { user.hasEnded })
         channel.close()
-        #expect(harness.loop.turn(within: .seconds(2)) { isFinished })
+        #expect(harness.loop.skip(upTo: .seconds(2)) { isFinished })
         #expect(harness.loop.turn { service.connections[0].hasEnded })
     }
 }

@@ -110,7 +110,7 @@ import PikoTransport
         #expect(harness.loop.turn { user.text == "still here" })
         running.finish()
         service.connections[0].stream.finish()
-        #expect(harness.loop.turn { server.sessions[0].isOver })
+        #expect(harness.loop.skip { server.sessions[0].isOver })
         #expect(!server.sessions[1].isOver)
     }
 
@@ -128,12 +128,12 @@ import PikoTransport
         #expect(harness.loop.turn { service.connections.first?.text == "x" })
         listener.stop()
         #expect(harness.loop.turn { server.user.goneAway == 1 })
-        #expect(!harness.loop.turn(within: .milliseconds(400)) { isFinished })
+        #expect(!harness.loop.skip(upTo: .milliseconds(400)) { isFinished })
         service.connections[0].send("answer")
         #expect(harness.loop.turn { user.text == "answer" })
         running.finish()
         service.connections[0].stream.finish()
-        #expect(harness.loop.turn { isFinished && server.user.ended == 1 })
+        #expect(harness.loop.skip { isFinished && server.user.ended == 1 })
     }
 
     @Test func abandonEndsAtOnce() throws {

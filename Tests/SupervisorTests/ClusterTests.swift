@@ -189,7 +189,7 @@ private func addresses(_ texts: [String]) -> [SocketAddress] {
         let loop = try Loop(backend: .epoll)
         let seen = Seen()
         let join = join(loop, ["127.0.0.2"], seen)
-        let isAgain = loop.turn { seen.found.count == 2 }
+        let isAgain = loop.skip { seen.found.count == 2 }
         #expect(isAgain)
         join.change([BindAddress(host: "127.0.0.3", port: 7)])
         let isChanged = loop.turn { seen.found.last == [SocketAddress(address: "127.0.0.3", port: 7)!] }

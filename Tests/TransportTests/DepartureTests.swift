@@ -107,13 +107,13 @@ extension DepartureTests {
         connection.start()
         client.write(Array("GET / HTTP/1.1\r\nHost: e.f\r\n\r\n".utf8).span)
         #expect(loop.turn { !serviceUser.text.isEmpty })
-        let began = SystemClock.now
+        let began = loop.now
         client.finish()
         let ends = isFromOurs || !allowsHalfClose
-        let ended = loop.turn(within: ends ? .seconds(10) : .milliseconds(1_500)) { serviceUser.hasEnded || serviceUser.failure != nil }
+        let ended = loop.skip(upTo: ends ? .seconds(10) : .milliseconds(1_500)) { serviceUser.hasEnded || serviceUser.failure != nil }
         #expect(ended == ends)
         #expect(connection.outcomes == (ended ? [.client] : []))
-        if ended, !isFromOurs { #expect(SystemClock.now - began >= Departure.patience) }
+        if ended, !isFromOurs { #expect(loop.now - began >= Departure.patience) }
         connection.close()
     }
 }
