@@ -36,7 +36,7 @@ public struct CompactToken: Sendable {
             firstIndex(of: dot, in: text, range: second + 1..<text.count) == text.count
         else { throw .invalid(.form) }
         guard first <= Self.headerBytesMax else { throw .invalid(.tooLarge) }
-        guard let bytes = Base64URL.decode(text.extracting(0..<first)) else { throw .invalid(.form) }
+        guard let bytes = Base64.url.decode(text.extracting(0..<first)) else { throw .invalid(.form) }
         guard let header = try? JSONValue.parse(bytes.span), case .object = header else { throw .invalid(.header) }
         // RFC 7515 section 4.1.11: extensions that must be understood. We understand none. `b64` (RFC 7797) changes what is signed.
         guard header["crit"] == nil, header["b64"] == nil else { throw .invalid(.critical) }

@@ -144,7 +144,7 @@ public struct KeyDocument: Sendable {
 
     /// The bytes of a member in base64url.
     private static func number(_ entry: JSONValue, _ name: String) throws(Skip) -> [UInt8] {
-        guard let text = entry[name]?.string, let bytes = Base64URL.decode(text.utf8Span.span), !bytes.isEmpty else {
+        guard let text = entry[name]?.string, let bytes = Base64.url.decode(text.utf8Span.span), !bytes.isEmpty else {
             throw Skip("'\(name)' is missing or not base64url")
         }
         return bytes

@@ -3,6 +3,7 @@
 // says nothing. `docs/tokens.md` has the table of what becomes of which value.
 
 public import PikoBase
+import PikoMemory
 import PikoTelemetry
 
 /// The claims of a token.
@@ -46,7 +47,7 @@ public struct TokenClaims: Equatable, Sendable {
     /// The claims of a token that nobody has proven to be good: for whoever holds it and looks for a fault, and for nothing else.
     public static func unproven(of token: Span<UInt8>) throws(AuthenticationError) -> TokenClaims {
         let compact = try CompactToken(token)
-        guard let bytes = Base64URL.decode(token.extracting(compact.claims)) else { throw .invalid(.form) }
+        guard let bytes = Base64.url.decode(token.extracting(compact.claims)) else { throw .invalid(.form) }
         return try TokenClaims(bytes.span)
     }
 

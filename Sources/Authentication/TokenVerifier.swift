@@ -3,6 +3,7 @@
 
 public import PikoBase
 import PikoCrypto
+import PikoMemory
 
 /// What the configuration of a port asks of tokens.
 public struct TokenPolicy: Equatable, Sendable {
@@ -89,11 +90,11 @@ public struct TokenVerifier: Sendable {
     func signedBytes(of text: Span<UInt8>) throws(AuthenticationError) -> ([UInt8], TokenKey) {
         let token = try CompactToken(text)
         let candidates = try keys.candidates(for: token)
-        guard let signature = Base64URL.decode(text.extracting(token.signature)) else { throw .invalid(.form) }
+        guard let signature = Base64.url.decode(text.extracting(token.signature)) else { throw .invalid(.form) }
         guard let key = Self.signer(of: text.extracting(0..<token.signedCount), signature, by: token.algorithm, candidates) else {
             throw .invalid(.signature)
         }
-        guard let bytes = Base64URL.decode(text.extracting(token.claims)) else { throw .invalid(.form) }
+        guard let bytes = Base64.url.decode(text.extracting(token.claims)) else { throw .invalid(.form) }
         return (bytes, key)
     }
 

@@ -23,14 +23,14 @@ public struct NewToken: Equatable, Sendable {
         let header = JSONValue.object([JSONMember("alg", .string(key.algorithm.rawValue)), JSONMember("typ", .string("JWT"))])
         var text = Self.encoded(header) + [UInt8(ascii: ".")] + Self.encoded(claims)
         let signature = key.signature(of: text.span)
-        text += [UInt8(ascii: ".")] + Base64URL.encode(signature)
+        text += [UInt8(ascii: ".")] + Base64.url.encode(signature)
         return String(decoding: text, as: UTF8.self)
     }
 
     private static func encoded(_ value: JSONValue) -> [UInt8] {
         var text = ByteBuffer()
         value.write(into: &text)
-        return Base64URL.encode([UInt8](copying: text.span))
+        return Base64.url.encode([UInt8](copying: text.span))
     }
 
     private var claims: JSONValue {
@@ -51,13 +51,13 @@ public struct NewToken: Equatable, Sendable {
 
 extension NewToken {
     /// Random bytes as the text of a secret.
-    public static func secret(of bytes: [UInt8]) -> String { String(decoding: Base64URL.encode(bytes), as: UTF8.self) }
+    public static func secret(of bytes: [UInt8]) -> String { String(decoding: Base64.url.encode(bytes), as: UTF8.self) }
 }
 
 extension CompactToken {
     /// Whether the key has signed the token.
     public static func isSigned(_ text: Span<UInt8>, by key: VerificationKey) -> Bool {
-        guard let token = try? CompactToken(text), let signature = Base64URL.decode(text.extracting(token.signature)) else { return false }
+        guard let token = try? CompactToken(text), let signature = Base64.url.decode(text.extracting(token.signature)) else { return false }
         return key.isValid(signature, by: token.algorithm, for: text.extracting(0..<token.signedCount))
     }
 }

@@ -1,6 +1,7 @@
 // The attacks of docs/dev/attacks.md on the form, the keys and the signature of a token; each test has its number in its name.
 
 import PikoCrypto
+import PikoMemory
 import Testing
 
 @testable import PikoAuthentication
@@ -86,7 +87,7 @@ import Testing
         let verifier = try published()
         let parts = Vectors.es256.split(separator: ".").map(String.init)
         let text = Array(parts[2].utf8)
-        let decoded = Base64URL.decode(text.span)
+        let decoded = Base64.url.decode(text.span)
         let signature = try #require(decoded)
         for changed in [signature.dropLast() + [], signature + [0], [0] + signature, signature[..<32] + [0] + signature[32...]] {
             #expect(verifier.payload("\(parts[0]).\(parts[1]).\(encoded(changed))") == nil)
@@ -136,7 +137,7 @@ import Testing
         let verifier = try verifier(jwks: Vectors.set(key), from: .file)
         let parts = Vectors.hs256.split(separator: ".")
         let text = Array(Vectors.secret.split(separator: "\"")[7].utf8)
-        let decoded = Base64URL.decode(text.span)
+        let decoded = Base64.url.decode(text.span)
         let secret = try #require(decoded)
         #expect(parts.count == 3)
         #expect(verifier.refusal(signed(header: #"{"alg":"HS256","kid":"two"}"#, "{}", secret: secret)) == nil)
@@ -217,7 +218,7 @@ import Testing
         for bits in 1...3 { #expect(verifier.refusal(String(token.dropLast()) + String(alphabet[at + bits])) == .invalid(.form)) }
         for text in ["A", "AAAAA", "AB", "AAB", "A=", "AA==", "+A", "/A", "A A", "é"] {
             let bytes = Array(text.utf8)
-            let decoded = Base64URL.decode(bytes.span)
+            let decoded = Base64.url.decode(bytes.span)
             #expect(decoded == nil, "\(text)")
         }
     }

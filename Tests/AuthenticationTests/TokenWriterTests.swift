@@ -2,6 +2,7 @@
 
 import PikoBase
 import PikoCrypto
+import PikoMemory
 import Testing
 
 @testable import PikoAuthentication
@@ -40,7 +41,7 @@ import Testing
     @Test func base64URLComesBack() {
         for count in 0..<70 {
             let bytes = (0..<count).map { UInt8(truncatingIfNeeded: $0 * 37 + count) }
-            #expect(Base64URL.decode(Base64URL.encode(bytes).span) == bytes)
+            #expect(Base64.url.decode(Base64.url.encode(bytes).span) == bytes)
         }
         #expect(NewToken.secret(of: [0xff, 0xef]) == "_-8")
     }

@@ -119,7 +119,7 @@ import Testing
             let signature = code(signed.span)
             var text = ByteBuffer()
             let whole = body + signature.prefix(16)
-            Base64.encode(whole.span, into: &text)
+            Base64.standard.encode(whole.span, into: &text)
             if let credential = read(bytes(of: text)) {
                 #expect(27 + credential.endpoint.count + credential.tenant.count == body.count)
             }
@@ -132,10 +132,8 @@ import Testing
             ("Z===", nil), ("====", nil), ("Zm9vZg==Zm9v", nil), ("Zm 9v", nil), ("Zm9\n", nil),
         ]
         for (text, wanted) in rows {
-            var buffer = ByteBuffer()
-            let isGood = Base64.decode(text.utf8Span.span, into: &buffer)
-            #expect(isGood == (wanted != nil), "\(text)")
-            if let wanted { #expect(bytes(of: buffer) == Array(wanted.utf8)) }
+            let decoded = Base64.standard.decode(text.utf8Span.span)
+            #expect(decoded == wanted.map { Array($0.utf8) }, "\(text)")
         }
     }
 

@@ -36,9 +36,9 @@ import Testing
         ]
         for (text, expected) in rows {
             var buffer = ByteBuffer()
-            Base64.encode(text.utf8Span.span, into: &buffer)
+            Base64.standard.encode(text.utf8Span.span, into: &buffer)
             #expect(bytes(of: buffer) == Array(expected.utf8))
-            let encodes = (0..<10).filter { Base64.isEncoding(expected.utf8Span.span, ofByteCount: $0) }
+            let encodes = (0..<10).filter { Base64.standard.decode(expected.utf8Span.span)?.count == $0 }
             #expect(encodes == [text.utf8.count])
         }
     }

@@ -2,7 +2,6 @@
 
 internal import PikoMemory
 internal import PikoTelemetry
-internal import PikoWire
 
 extension JSONValue {
     static func of(_ members: KeyValuePairs<String, JSONValue>) -> JSONValue { .object(members.map { JSONMember($0.key, $0.value) }) }
@@ -24,16 +23,11 @@ extension JSONValue {
 
 extension [UInt8] {
     init?(base64 text: String) {
-        var buffer: ByteBuffer = ByteBuffer()
-        guard Base64.decode(text.utf8Span.span, into: &buffer) else { return nil }
-        self.init(copying: buffer.span)
+        guard let bytes = Base64.standard.decode(text.utf8Span.span) else { return nil }
+        self = bytes
     }
 
-    var base64: String {
-        var buffer: ByteBuffer = ByteBuffer()
-        Base64.encode(span, into: &buffer)
-        return String(decoding: [UInt8](copying: buffer.span), as: UTF8.self)
-    }
+    var base64: String { String(decoding: Base64.standard.encode(self), as: UTF8.self) }
 }
 
 /// The part of a URL after the question mark.

@@ -78,7 +78,7 @@ public struct DirectCredential: Equatable, Sendable {
         }
         let signature = code(bytes.span)
         bytes.append(signature.span.extracting(first: Self.codeBytes))
-        Base64.encode(bytes.span.extracting(start..<bytes.count), into: &buffer)
+        Base64.standard.encode(bytes.span.extracting(start..<bytes.count), into: &buffer)
     }
 
     private static func append(_ number: UInt64, to bytes: inout ByteBuffer) {
@@ -98,7 +98,8 @@ public struct DirectCredential: Equatable, Sendable {
         var bytes = ByteBuffer()
         bytes.append(Self.purpose)
         let start = bytes.count
-        guard Base64.decode(text, into: &bytes) else { return nil }
+        guard let decoded = Base64.standard.decode(text) else { return nil }
+        bytes.append(decoded.span)
         let all = bytes.span
         guard all.count >= start + Self.fixedBytes, (Self.version...Self.tokenVersion).contains(all[start]) else { return nil }
         let signed = all.count - Self.codeBytes

@@ -21,7 +21,7 @@ public struct ConnectRequest: Sendable {
         buffer.append("CONNECT \(target) HTTP/1.1\r\nHost: \(target)\r\n")
         if let credentials {
             buffer.append("Proxy-Authorization: Basic ")
-            Base64.encode(Array(credentials.utf8).span, into: &buffer)
+            Base64.standard.encode(Array(credentials.utf8).span, into: &buffer)
             buffer.append("\r\n")
         }
         buffer.append("\r\n")

@@ -49,7 +49,7 @@ public enum WebSocketHandshake {
     /// Appends a new key (`Sec-WebSocket-Key`), made of sixteen fresh random bytes.
     public static func makeKey(random: Span<UInt8>, into buffer: inout ByteBuffer) {
         precondition(random.count == keyRandomBytes, "a WebSocket key is sixteen bytes")
-        Base64.encode(random, into: &buffer)
+        Base64.standard.encode(random, into: &buffer)
     }
 
     /// Appends the text that accepts the key (`Sec-WebSocket-Accept`).
@@ -58,12 +58,12 @@ public enum WebSocketHandshake {
         text.append(key)
         text.append("258EAFA5-E914-47DA-95CA-C5AB0DC85B11")
         let digest = SecureHash1.digest(text.span)
-        Base64.encode(digest.span, into: &buffer)
+        Base64.standard.encode(digest.span, into: &buffer)
     }
 
     /// Whether the key is one that a client may send.
     public static func isValidKey(_ key: Span<UInt8>) -> Bool {
-        Base64.isEncoding(key, ofByteCount: keyRandomBytes)
+        Base64.standard.decode(key)?.count == keyRandomBytes
     }
 
     /// Judges a GET request for one of our own endpoints; nil when it is good. `hasUpgradeOption` says whether `Connection`
