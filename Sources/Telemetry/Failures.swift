@@ -17,19 +17,12 @@ extension MetricsText {
     private static let ports: [(PortLabel, StaticString)] = [(.proxy, "proxy"), (.upstream, "upstream")]
 
     /// Appends the failures. Agents are rejected for a few causes alone; the others have no series.
-    static func failures(_ snapshot: CounterSnapshot, _ text: inout ByteBuffer) {
+    static func failures(_ snapshot: CounterSnapshot, _ metrics: inout MetricsWriter) {
         let name: StaticString = "piko_failures_total"
-        head(name, "counter", "Requests that failed (port proxy) and agents that were rejected (port upstream), by cause.", &text)
+        metrics.family(name, .counter, "Requests that failed (port proxy) and agents that were rejected (port upstream), by cause.")
         for (port, portName) in ports {
             for cause in FailureCause.allCases where port == .proxy ? cause != .tunnelLimit && cause != .draining : cause.rejectsAgents {
-                text.append(name)
-                text.append("{cause=\"" as StaticString)
-                text.append(cause.name)
-                text.append("\",port=\"" as StaticString)
-                text.append(portName)
-                text.append("\"} " as StaticString)
-                text.appendDecimal(slot(snapshot, Counters.slot(cause, port)))
-                text.append("\n" as StaticString)
+                metrics.value(slot(snapshot, Counters.slot(cause, port)), [("cause", "\(cause.name)"), ("port", "\(portName)")])
             }
         }
     }

@@ -23,20 +23,17 @@ extension Counters {
 }
 
 extension MetricsText {
-    static func http2(_ snapshot: CounterSnapshot, _ text: inout ByteBuffer) {
+    static func http2(_ snapshot: CounterSnapshot, _ metrics: inout MetricsWriter) {
         let plain: [(HTTP2Counter, name: StaticString, help: StaticString)] = [
             (.connections, "piko_http2_connections_total", "HTTP/2 connections from clients."),
             (.streams, "piko_http2_streams_total", "Requests that came over HTTP/2."),
             (.protocolErrors, "piko_http2_protocol_errors_total", "HTTP/2 streams and connections ended for a protocol error."),
         ]
-        for (counter, name, help) in plain {
-            head(name, "counter", help, &text)
-            text.append("\(name) \(slot(snapshot, counter.slot))\n")
-        }
+        for (counter, name, help) in plain { metrics.counter(name, help, slot(snapshot, counter.slot)) }
         let name: StaticString = "piko_http2_limits_reached_total"
-        head(name, "counter", "Times that an HTTP/2 client reached a limit, by limit.", &text)
+        metrics.family(name, .counter, "Times that an HTTP/2 client reached a limit, by limit.")
         for limit in HTTP2Limit.allCases {
-            text.append("\(name){limit=\"\(limit.name)\"} \(slot(snapshot, HTTP2Counter.limit(limit).slot))\n")
+            metrics.value(slot(snapshot, HTTP2Counter.limit(limit).slot), [("limit", "\(limit.name)")])
         }
     }
 }

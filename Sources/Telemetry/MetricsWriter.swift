@@ -1,4 +1,4 @@
-// Metrics with labels that are known only while the program runs, in the Prometheus text format.
+// Writes the Prometheus text format, for both the server and the agent.
 
 public import PikoMemory
 
@@ -7,6 +7,8 @@ public struct MetricsWriter: ~Copyable {
     /// What was written.
     public var text = ByteBuffer()
     private var name: StaticString = ""
+
+    public typealias Labels = [(name: String, value: String)]
 
     /// What a family's values mean.
     public enum Kind: Sendable {
@@ -38,38 +40,53 @@ public struct MetricsWriter: ~Copyable {
     public mutating func histogram(_ name: StaticString, _ help: StaticString, _ bounds: [UInt64], _ counts: [UInt64]) {
         precondition(counts.count == bounds.count + 2, "a count for each bucket, one beyond, and the sum")
         family(name, .histogram, help)
-        MetricsText.histogram(name, bounds, counts, &text)
+        buckets(bounds.map(Self.secondsText), counts, sum: Self.secondsText(counts[bounds.count + 1]))
     }
 
-    /// A value of the family. Labels' names are plain; their values may be anything.
-    public mutating func value(_ value: UInt64, _ labels: [(name: String, value: String)] = []) {
-        begin(labels)
-        text.appendDecimal(value)
-        text.append("\n" as StaticString)
+    /// Writes one series of a histogram family. `counts` starts with one count for each bound and one for larger values.
+    public mutating func buckets(_ bounds: [String], _ counts: [UInt64], sum: String, _ labels: Labels = []) {
+        var bucketLabels = labels + [("le", "")]
+        var total: UInt64 = 0
+        for bucket in 0...bounds.count {
+            total &+= counts[bucket]
+            bucketLabels[labels.count].value = bucket < bounds.count ? bounds[bucket] : "+Inf"
+            sample(String(total), bucketLabels, suffix: "_bucket")
+        }
+        sample(sum, labels, suffix: "_sum")
+        sample(String(total), labels, suffix: "_count")
+    }
+
+    /// Writes a value of the family. Label values are escaped; label names are not.
+    public mutating func value(_ value: UInt64, _ labels: Labels = []) { sample(String(value), labels) }
+
+    /// Writes a value whose labels are already in the text format.
+    mutating func value(_ value: UInt64, formattedLabels labels: StaticString) {
+        sample(String(value), [], suffix: labels.utf8CodeUnitCount == 0 ? "" : "{\(labels)}")
     }
 
     /// Nanoseconds as a value in seconds.
-    public mutating func seconds(_ nanoseconds: UInt64, _ labels: [(name: String, value: String)] = []) {
-        begin(labels)
-        MetricsText.seconds(nanoseconds, &text)
-        text.append("\n" as StaticString)
+    public mutating func seconds(_ nanoseconds: UInt64, _ labels: Labels = []) { sample(Self.secondsText(nanoseconds), labels) }
+
+    /// Formats nanoseconds as seconds, without rounding or trailing zeros.
+    static func secondsText(_ nanoseconds: UInt64) -> String {
+        var fraction = String(nanoseconds % 1_000_000_000 + 1_000_000_000).dropFirst()
+        while fraction.last == "0" { fraction.removeLast() }
+        return "\(nanoseconds / 1_000_000_000)\(fraction.isEmpty ? "" : ".")\(fraction)"
     }
 
-    private mutating func begin(_ labels: [(name: String, value: String)]) {
+    private mutating func sample(_ value: String, _ labels: Labels, suffix: String = "") {
         text.append(name)
-        if !labels.isEmpty {
-            var mark = "{"
-            for label in labels {
-                text.append(mark)
-                text.append(label.name)
-                text.append("=\"" as StaticString)
-                for byte in label.value.utf8 { escape(byte) }
-                text.append("\"" as StaticString)
-                mark = ","
-            }
-            text.append("}" as StaticString)
+        text.append(suffix)
+        for (index, label) in labels.enumerated() {
+            text.append(UInt8(ascii: index == 0 ? "{" : ","))
+            text.append(label.name)
+            text.append("=\"" as StaticString)
+            for byte in label.value.utf8 { escape(byte) }
+            text.append("\"" as StaticString)
         }
-        text.append(" " as StaticString)
+        text.append((labels.isEmpty ? " " : "} ") as StaticString)
+        text.append(value)
+        text.append("\n" as StaticString)
     }
 
     /// A gauge of one value.

@@ -106,9 +106,9 @@ public enum OpenMetricsText {
             output.append(UInt8(digit < 10 ? 48 + digit : 87 + digit))
         }
         output.append("\"} " as StaticString)
-        MetricsText.seconds(exemplar.nanoseconds, &output)
+        output.append(MetricsWriter.secondsText(exemplar.nanoseconds))
         output.append(" " as StaticString)
-        MetricsText.seconds(exemplar.at, &output)
+        output.append(MetricsWriter.secondsText(exemplar.at))
     }
 
     private static func begins(_ line: Span<UInt8>, _ text: [UInt8]) -> Bool {

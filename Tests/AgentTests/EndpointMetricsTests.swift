@@ -1,5 +1,6 @@
 // What the agent counts, and its text.
 import PikoMemory
+import PikoTelemetry
 import Testing
 import PikoWire
 
@@ -7,11 +8,9 @@ import PikoWire
 
 @Suite struct EndpointMetricsTests {
     private func text(_ metrics: [EndpointMetrics]) -> String {
-        var buffer = ByteBuffer()
-        AgentMetricsText.write(metrics, into: &buffer)
-        var bytes: [UInt8] = []
-        for index in 0..<buffer.count { bytes.append(buffer.span[index]) }
-        return String(decoding: bytes, as: UTF8.self)
+        var writer = MetricsWriter()
+        AgentMetricsText.write(metrics, into: &writer)
+        return String(decoding: [UInt8](copying: writer.text.span), as: UTF8.self)
     }
 
     @Test func textHasTheNamesThatDashboardsQuery() {
@@ -50,6 +49,6 @@ import PikoWire
     }
 
     @Test func labelsAreEscaped() {
-        #expect(AgentMetricsText.escaped("a\"b\\c\nd") == "a\\\"b\\\\c\\nd")
+        #expect(text([EndpointMetrics(endpoint: "a\"b\\c\nd")]).contains("{endpoint=\"a\\\"b\\\\c\\nd\"}"))
     }
 }

@@ -5,7 +5,7 @@
 // kept apart for a listener, and what does not fit is counted under method `other`, status 0.
 
 internal import PikoBase
-internal import PikoMemory
+internal import PikoTelemetry
 internal import PikoTunnels
 internal import PikoWire
 
@@ -88,92 +88,44 @@ final class EndpointMetrics {
 /// The text of `/metrics`.
 enum AgentMetricsText {
     /// Appends the metrics of all listeners.
-    static func write(_ endpoints: [EndpointMetrics], into text: inout ByteBuffer) {
-        writeHead(
-            "piko_agent_requests_in_flight", "gauge", "Requests that are being served.", into: &text)
+    static func write(_ endpoints: [EndpointMetrics], into metrics: inout MetricsWriter) {
+        metrics.family("piko_agent_requests_in_flight", .gauge, "Requests that are being served.")
+        for endpoint in endpoints { metrics.value(UInt64(clamping: endpoint.requestsInFlight), [("endpoint", endpoint.endpoint)]) }
+        metrics.family("piko_agent_requests_total", .counter, "Requests that were served.")
         for endpoint in endpoints {
-            writeSample("piko_agent_requests_in_flight", [("endpoint", endpoint.endpoint)], "\(endpoint.requestsInFlight)", into: &text)
+            for series in endpoint.series { metrics.value(series.latency.count, labels(endpoint, series)) }
         }
-        writeHead("piko_agent_requests_total", "counter", "Requests that were served.", into: &text)
+        metrics.family("piko_agent_request_latency_seconds", .histogram, "Time to serve a request.")
         for endpoint in endpoints {
-            for series in endpoint.series {
-                writeSample(
-                    "piko_agent_requests_total", labels(endpoint, series), "\(series.latency.count)", into: &text)
-            }
+            for series in endpoint.series { write(series.latency, labels(endpoint, series), into: &metrics) }
         }
-        writeHead("piko_agent_request_latency_seconds", "histogram", "Time to serve a request.", into: &text)
-        for endpoint in endpoints {
-            for series in endpoint.series {
-                writeHistogram(
-                    "piko_agent_request_latency_seconds", labels(endpoint, series), series.latency, into: &text)
-            }
-        }
-        writeHead("piko_agent_request_size_bytes", "histogram", "Size of request bodies.", into: &text)
-        for endpoint in endpoints {
-            writeHistogram(
-                "piko_agent_request_size_bytes", [("endpoint", endpoint.endpoint)], endpoint.requestSize, into: &text)
-        }
-        writeHead("piko_agent_response_size_bytes", "histogram", "Size of response bodies.", into: &text)
-        for endpoint in endpoints {
-            writeHistogram(
-                "piko_agent_response_size_bytes", [("endpoint", endpoint.endpoint)], endpoint.responseSize, into: &text)
-        }
+        metrics.family("piko_agent_request_size_bytes", .histogram, "Size of request bodies.")
+        for endpoint in endpoints { write(endpoint.requestSize, [("endpoint", endpoint.endpoint)], into: &metrics) }
+        metrics.family("piko_agent_response_size_bytes", .histogram, "Size of response bodies.")
+        for endpoint in endpoints { write(endpoint.responseSize, [("endpoint", endpoint.endpoint)], into: &metrics) }
     }
 
-    /// Appends how the listeners stand with the server.
-    static func write(_ connections: [ConnectionMetrics], into text: inout ByteBuffer) {
-        func write(_ name: String, _ kind: String, _ help: String, _ value: (ConnectionMetrics) -> String) {
-            writeHead(name, kind, help, into: &text)
-            for one in connections { writeSample(name, [("endpoint", one.endpoint)], value(one), into: &text) }
-        }
-        write("piko_agent_connected", "gauge", "Tunnels of the endpoint's listeners that stand.") { "\($0.connected)" }
-        write("piko_agent_connects_total", "counter", "Connections to the server that were made.") { "\($0.connects)" }
-        write("piko_agent_connect_failures_total", "counter", "Connections to the server that could not be made.") { "\($0.failures)" }
+    /// Appends the metrics of the listeners' connections to the server.
+    static func write(_ connections: [ConnectionMetrics], into metrics: inout MetricsWriter) {
+        metrics.family("piko_agent_connected", .gauge, "Tunnels of the endpoint's listeners that stand.")
+        for one in connections { metrics.value(UInt64(clamping: one.connected), [("endpoint", one.endpoint)]) }
+        metrics.family("piko_agent_connects_total", .counter, "Connections to the server that were made.")
+        for one in connections { metrics.value(UInt64(one.connects), [("endpoint", one.endpoint)]) }
+        metrics.family("piko_agent_connect_failures_total", .counter, "Connections to the server that could not be made.")
+        for one in connections { metrics.value(UInt64(one.failures), [("endpoint", one.endpoint)]) }
     }
 
-    private static func labels(_ endpoint: EndpointMetrics, _ series: EndpointMetrics.Series) -> [(String, String)] {
+    private static func labels(_ endpoint: EndpointMetrics, _ series: EndpointMetrics.Series) -> MetricsWriter.Labels {
         let method = series.method == .other ? "other" : "\(series.method.name)"
         return [("status", "\(series.status)"), ("method", method), ("endpoint", endpoint.endpoint)]
     }
 
-    private static func writeHead(_ name: String, _ kind: String, _ help: String, into text: inout ByteBuffer) {
-        text.append("# HELP \(name) \(help)\n# TYPE \(name) \(kind)\n")
-    }
-
-    private static func writeHistogram(
-        _ name: String, _ labels: [(String, String)], _ histogram: Histogram, into text: inout ByteBuffer
-    ) {
-        var cumulative: UInt64 = 0
-        for (bound, count) in zip(histogram.bounds, histogram.counts) {
-            cumulative += count
-            writeSample("\(name)_bucket", labels + [("le", number(bound))], "\(cumulative)", into: &text)
-        }
-        writeSample("\(name)_bucket", labels + [("le", "+Inf")], "\(histogram.count)", into: &text)
-        writeSample("\(name)_sum", labels, number(histogram.sum), into: &text)
-        writeSample("\(name)_count", labels, "\(histogram.count)", into: &text)
-    }
-
-    private static func writeSample(_ name: String, _ labels: [(String, String)], _ value: String, into text: inout ByteBuffer) {
-        let list = labels.map { "\($0)=\"\(escaped($1))\"" }.joined(separator: ",")
-        text.append("\(name){\(list)} \(value)\n")
+    private static func write(_ histogram: Histogram, _ labels: MetricsWriter.Labels, into metrics: inout MetricsWriter) {
+        metrics.buckets(histogram.bounds.map(number), histogram.counts, sum: number(histogram.sum), labels)
     }
 
     /// A number without a needless fraction: "1", "0.005".
     private static func number(_ value: Double) -> String {
         value == value.rounded() && value.magnitude < 1e15 ? "\(Int64(value))" : "\(value)"
-    }
-
-    /// A label's value as the text format wants it.
-    static func escaped(_ value: String) -> String {
-        var result = ""
-        for character in value.unicodeScalars {
-            switch character {
-            case "\\": result += "\\\\"
-            case "\"": result += "\\\""
-            case "\n": result += "\\n"
-            default: result.unicodeScalars.append(character)
-            }
-        }
-        return result
     }
 }

@@ -2,6 +2,7 @@
 
 internal import PikoMemory
 internal import PikoReactor
+internal import PikoTelemetry
 internal import PikoTransport
 internal import PikoWire
 
@@ -81,10 +82,10 @@ private final class MetricsConnection: HTTPConnection {
             respondError(status: 405, "method not allowed")
             return
         }
-        var text = ByteBuffer()
-        AgentMetricsText.write(server.registry.endpoints, into: &text)
-        AgentMetricsText.write(server.registry.connections, into: &text)
-        respond(status: 200, contentType: "text/plain; version=0.0.4; charset=utf-8", body: text.span)
+        var metrics = MetricsWriter()
+        AgentMetricsText.write(server.registry.endpoints, into: &metrics)
+        AgentMetricsText.write(server.registry.connections, into: &metrics)
+        respond(status: 200, contentType: MetricsText.contentType, body: metrics.text.span)
     }
 
     override func connectionClosed() { server.connections[ObjectIdentifier(self)] = nil }
