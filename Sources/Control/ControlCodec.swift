@@ -1,13 +1,13 @@
 // Control messages to bytes; ControlDecoder.swift has the way back. docs/dev/protocol-control.md is the specification;
 // Tests/Golden/control holds recorded bytes of each message.
 
-import PikoBase
+public import PikoBase
 public import PikoMemory
 
 /// Every bound of the protocol.
 public enum ControlLimits {
     /// The protocol's version, and the oldest that workers from before an upgrade may speak: the one of the first release.
-    public static let protocolVersion: UInt32 = 7
+    public static let protocolVersion: UInt32 = 8
     public static let protocolVersionMin: UInt32 = 6
     /// The first version whose workers can apply a new configuration while they run.
     public static let settingsVersion: UInt32 = 7
@@ -61,7 +61,7 @@ public enum ControlLimits {
 }
 
 /// Why bytes are no message.
-public enum ControlError: Error, Equatable {
+public enum ControlError: ByteReadError, Equatable {
     /// Fewer bytes than the header or its length says.
     case truncated
     /// More bytes than the length says, or than the message's fields take up.
@@ -76,6 +76,8 @@ public enum ControlError: Error, Equatable {
     case invalidValue
     /// Text that is not UTF-8.
     case invalidText
+    /// A field that the receiver must understand but does not know.
+    case unknownField(UInt8)
 }
 
 /// The type numbers on the wire: 1…63 from the supervisor, 64…127 from a worker, 128… between workers. Never reused.
@@ -149,16 +151,19 @@ let flagLast: UInt16 = 1
 let flagInMemory: UInt16 = 1
 /// Flag of `moveData`: the connection was used.
 let flagUsed: UInt16 = 1
+/// Flag of any message: tagged fields precede the body.
+let flagFields: UInt16 = 0x8000
 
 // MARK: - Encoding
 
 extension ControlMessage {
     /// Appends the message's bytes. Traps when a limit is exceeded: senders check what comes from outside before.
-    public func encode(into buffer: inout ByteBuffer) {
+    public func encode(into buffer: inout ByteBuffer, fields: ControlFields = ControlFields()) {
         let start = buffer.count
         buffer.append(type.rawValue)
-        buffer.append(flags)
+        buffer.append(fields.isEmpty ? flags : flags | flagFields)
         buffer.append(UInt32(0))
+        if !fields.isEmpty { fields.encode(into: &buffer) }
         encodeBody(into: &buffer)
         let length = buffer.count - start
         precondition(length <= ControlLimits.messageBytesMax, "control message over its limit")
@@ -478,7 +483,7 @@ extension ControlMessage {
 }
 
 extension ByteBuffer {
-    fileprivate mutating func append(_ number: UInt16) { appendLittleEndian(UInt64(number), bytes: 2) }
+    mutating func append(_ number: UInt16) { appendLittleEndian(UInt64(number), bytes: 2) }
     fileprivate mutating func append(_ number: UInt32) { appendLittleEndian(UInt64(number), bytes: 4) }
     fileprivate mutating func append(_ number: UInt64) { appendLittleEndian(number, bytes: 8) }
 

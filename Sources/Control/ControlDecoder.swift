@@ -7,8 +7,15 @@ import PikoBase
 internal import PikoMemory
 
 extension ControlMessage {
-    /// Reads one whole message that `sender` sent. Every byte must belong to it.
+    /// Reads one whole message and discards its tagged fields.
     public static func decode(_ bytes: Span<UInt8>, from sender: ControlParty) throws(ControlError) -> ControlMessage {
+        try decodeWithFields(bytes, from: sender).message
+    }
+
+    /// Reads one whole message that `sender` sent. Every byte must belong to it.
+    public static func decodeWithFields(
+        _ bytes: Span<UInt8>, from sender: ControlParty
+    ) throws(ControlError) -> (message: ControlMessage, fields: ControlFields) {
         guard bytes.count <= ControlLimits.messageBytesMax else { throw .oversized }
         var cursor = Cursor()
         let rawType = try cursor.u16(bytes)
@@ -26,13 +33,14 @@ extension ControlMessage {
             case .moveData: flagUsed
             default: 0
             }
-        guard flags & ~allowedFlags == 0 else { throw .invalidValue }
+        guard flags & ~(allowedFlags | flagFields) == 0 else { throw .invalidValue }
+        let fields = flags & flagFields == 0 ? ControlFields() : try ControlFields(bytes, &cursor)
         let message =
             rawType < 64
             ? try fromSupervisor(type, flags: flags, bytes, &cursor)
             : try fromWorker(type, flags: flags, bytes, &cursor)
         guard cursor.offset == bytes.count else { throw .trailingBytes }
-        return message
+        return (message, fields)
     }
 
     private static func fromSupervisor(
@@ -328,30 +336,12 @@ extension ControlMessage {
     }
 }
 
-/// A place in a message. It never moves past the end.
-private struct Cursor {
-    private(set) var offset = 0
+typealias Cursor = ByteReader<ControlError>
 
-    /// The next `length` bytes.
-    mutating func take(_ length: Int, of bytes: Span<UInt8>) throws(ControlError) -> Range<Int> {
-        guard bytes.count - offset >= length else { throw .truncated }
-        defer { offset += length }
-        return offset..<(offset + length)
-    }
-
-    private mutating func number(_ bytes: Span<UInt8>, length: Int) throws(ControlError) -> UInt64 {
-        var value: UInt64 = 0
-        let range = try take(length, of: bytes)
-        for index in range { value |= UInt64(bytes[index]) << (8 * UInt64(index - range.lowerBound)) }
-        return value
-    }
-
+/// Reads the value types of the control protocol.
+extension Cursor {
     mutating func array(_ bytes: Span<UInt8>, count: Int) throws(ControlError) -> [UInt8] {
         [UInt8](copying: bytes.extracting(try take(count, of: bytes)))
-    }
-
-    mutating func u8(_ bytes: Span<UInt8>) throws(ControlError) -> UInt8 {
-        UInt8(truncatingIfNeeded: try number(bytes, length: 1))
     }
 
     mutating func truth(_ bytes: Span<UInt8>) throws(ControlError) -> Bool {
@@ -360,37 +350,16 @@ private struct Cursor {
         return value == 1
     }
 
-    mutating func u16(_ bytes: Span<UInt8>) throws(ControlError) -> UInt16 {
-        UInt16(truncatingIfNeeded: try number(bytes, length: 2))
-    }
-
-    mutating func u32(_ bytes: Span<UInt8>) throws(ControlError) -> UInt32 {
-        UInt32(truncatingIfNeeded: try number(bytes, length: 4))
-    }
-
     /// A number, or all ones for none.
     mutating func limit(_ bytes: Span<UInt8>) throws(ControlError) -> UInt32? {
         let value = try u32(bytes)
         return value == .max ? nil : value
     }
 
-    mutating func u64(_ bytes: Span<UInt8>) throws(ControlError) -> UInt64 {
-        try number(bytes, length: 8)
-    }
-
     mutating func text(_ bytes: Span<UInt8>, max: Int) throws(ControlError) -> String {
         let length = Int(try u16(bytes))
         guard length <= max else { throw .oversized }
         return try text(bytes, length: length)
-    }
-
-    mutating func text(_ bytes: Span<UInt8>, length: Int) throws(ControlError) -> String {
-        let range = try take(length, of: bytes)
-        do {
-            return String(copying: try UTF8Span(validating: bytes.extracting(range)))
-        } catch {
-            throw .invalidText
-        }
     }
 
     /// An endpoint's name: never empty.

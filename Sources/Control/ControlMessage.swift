@@ -23,7 +23,7 @@ public enum DialCode {
 public enum ControlMessage: Equatable, Sendable {
     // Both ways, before anything else.
 
-    /// Who speaks. Another protocol version than one's own ends the connection.
+    /// Identifies the sender and announces its features. The first one must have the receiver's protocol version.
     case hello(protocolVersion: UInt32, binaryVersion: String)
 
     // Supervisor to worker.

@@ -64,20 +64,14 @@ public enum CredentialBundle {
     /// The entries of a whole bundle.
     public static func entries(_ bytes: Span<UInt8>) throws(ControlError) -> [CredentialEntry] {
         var entries: [CredentialEntry] = []
-        var offset = 0
-        while offset < bytes.count {
-            guard bytes.count - offset >= headerBytes else { throw .truncated }
+        var cursor = Cursor()
+        while cursor.offset < bytes.count {
+            let (rawKind, number, length) = (try cursor.u8(bytes), try cursor.u8(bytes), Int(try cursor.u32(bytes)))
             guard entries.count < entriesMax else { throw .oversized }
-            guard let kind = CredentialKind(rawValue: bytes[offset]) else { throw .invalidValue }
-            let number = bytes[offset + 1]
+            guard let kind = CredentialKind(rawValue: rawKind) else { throw .invalidValue }
             let port = ListenerKind(rawValue: number)
             guard number == 0 || port != nil else { throw .invalidValue }
-            var length = 0
-            for index in 0..<4 { length |= Int(bytes[offset + 2 + index]) << (8 * index) }
-            let start = offset + headerBytes
-            guard length <= bytes.count - start else { throw .truncated }
-            entries.append(CredentialEntry(kind: kind, port: port, range: start..<start + length))
-            offset = start + length
+            entries.append(CredentialEntry(kind: kind, port: port, range: try cursor.take(length, of: bytes)))
         }
         return entries
     }

@@ -32,17 +32,6 @@ public struct DisconnectOrder: Equatable, Sendable {
         return parts.joined(separator: ";")
     }
 
-    /// As a question to a worker, whose answer is an object with the numbers of `agents` and `clients` that it ended.
-    public var question: String { Self.questionPrefix + text }
-
-    private static let questionPrefix = "disconnect "
-
-    /// The order in a question; nil: it asks for something else.
-    public init?(question: String) {
-        guard question.hasPrefix(Self.questionPrefix) else { return nil }
-        self.init(question.dropFirst(Self.questionPrefix.count))
-    }
-
     /// Nil if the text says anything that this version doesn't know: it would end too much.
     public init?(_ text: some StringProtocol) {
         let parts = text.split(separator: ";", omittingEmptySubsequences: false)

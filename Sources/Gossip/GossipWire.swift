@@ -3,8 +3,10 @@
 // Numbers of fixed width are little-endian. A varint has seven bits a byte, the lowest first, and no more bytes than it needs,
 // so that there is one way only to write a number. A text is its length in bytes as a varint, and UTF-8.
 
+import PikoBase
+
 /// Why bytes are no message.
-enum GossipWireError: Error, Equatable {
+enum GossipWireError: ByteReadError, Equatable {
     /// They end too early.
     case truncated
     /// A number is longer than it must be, or out of its range; a part twice or of no known kind.
@@ -65,39 +67,33 @@ struct GossipWriter {
 /// Reads numbers and texts.
 struct GossipReader {
     private let bytes: [UInt8]
-    private(set) var offset: Int
+    private var reader: ByteReader<GossipWireError>
     private let end: Int
 
     init(_ bytes: [UInt8], _ range: Range<Int>) {
         self.bytes = bytes
-        offset = range.lowerBound
+        reader = ByteReader(at: range.lowerBound)
         end = range.upperBound
     }
 
     init(_ bytes: [UInt8]) { self.init(bytes, 0..<bytes.count) }
 
+    var offset: Int { reader.offset }
     var isAtEnd: Bool { offset == end }
 
     mutating func byte() throws(GossipWireError) -> UInt8 {
-        guard offset < end else { throw .truncated }
-        defer { offset += 1 }
-        return bytes[offset]
+        let bytes = bytes
+        return try reader.u8(bytes.span.extracting(first: end))
     }
 
     mutating func number32() throws(GossipWireError) -> UInt32 {
-        guard end - offset >= 4 else { throw .truncated }
-        var number: UInt32 = 0
-        for index in 0..<4 { number |= UInt32(bytes[offset + index]) << (8 * UInt32(index)) }
-        offset += 4
-        return number
+        let bytes = bytes
+        return try reader.u32(bytes.span.extracting(first: end))
     }
 
     mutating func number64() throws(GossipWireError) -> UInt64 {
-        guard end - offset >= 8 else { throw .truncated }
-        var number: UInt64 = 0
-        for index in 0..<8 { number |= UInt64(bytes[offset + index]) << (8 * UInt64(index)) }
-        offset += 8
-        return number
+        let bytes = bytes
+        return try reader.u64(bytes.span.extracting(first: end))
     }
 
     mutating func varint() throws(GossipWireError) -> UInt64 {
@@ -126,9 +122,7 @@ struct GossipReader {
     /// A text of at most so many bytes.
     mutating func text(bytesMax: Int) throws(GossipWireError) -> String {
         let length = Int(try varint(most: UInt64(bytesMax)))
-        guard end - offset >= length else { throw .truncated }
-        guard let text = String(validating: bytes[offset..<offset + length], as: UTF8.self) else { throw .invalidText }
-        offset += length
-        return text
+        let bytes = bytes
+        return try reader.text(bytes.span.extracting(first: end), length: length)
     }
 }

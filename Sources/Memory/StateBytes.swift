@@ -1,6 +1,8 @@
 // The state of a machine as bytes, for another process of the same node: written and read in the same order, numbers
 // little-endian in eight bytes each, byte strings behind their length. No format for strangers: it says only whether it fits.
 
+public import PikoBase
+
 /// Writes a state.
 public struct StateWriter: ~Copyable {
     /// What was written.
@@ -23,23 +25,20 @@ public struct StateWriter: ~Copyable {
 }
 
 /// The state does not fit what reads it.
-public struct StateReadError: Error, Equatable {
+public struct StateReadError: ByteReadError, Equatable {
+    public static let truncated = StateReadError()
+    public static let invalidText = StateReadError()
+
     public init() {}
 }
 
 /// Reads a state. The bytes are given to each call, as a reader can't hold them.
 public struct StateReader {
-    private var offset = 0
+    private var reader = ByteReader<StateReadError>()
 
     public init() {}
 
-    public mutating func number(_ bytes: Span<UInt8>) throws(StateReadError) -> UInt64 {
-        guard bytes.count - offset >= 8 else { throw StateReadError() }
-        var number: UInt64 = 0
-        for shift in 0..<8 { number |= UInt64(bytes[offset + shift]) << (8 * UInt64(shift)) }
-        offset += 8
-        return number
-    }
+    public mutating func number(_ bytes: Span<UInt8>) throws(StateReadError) -> UInt64 { try reader.u64(bytes) }
 
     public mutating func integer<Number: FixedWidthInteger>(_ bytes: Span<UInt8>) throws(StateReadError) -> Number {
         guard let value = Number(exactly: try number(bytes)) else { throw StateReadError() }
@@ -53,17 +52,15 @@ public struct StateReader {
     }
 
     public mutating func string(_ bytes: Span<UInt8>, into buffer: inout ByteBuffer) throws(StateReadError) {
-        let length = try number(bytes)
-        guard length <= UInt64(bytes.count - offset) else { throw StateReadError() }
-        buffer.append(bytes.extracting(offset..<offset + Int(length)))
-        offset += Int(length)
+        let length: Int = try integer(bytes)
+        buffer.append(bytes.extracting(try reader.take(length, of: bytes)))
     }
 
     /// Whether everything was read.
-    public func isAtEnd(_ bytes: Span<UInt8>) -> Bool { offset == bytes.count }
+    public func isAtEnd(_ bytes: Span<UInt8>) -> Bool { reader.offset == bytes.count }
 
     /// Throws unless everything was read.
     public func end(_ bytes: Span<UInt8>) throws(StateReadError) {
-        guard offset == bytes.count else { throw StateReadError() }
+        guard reader.offset == bytes.count else { throw StateReadError() }
     }
 }

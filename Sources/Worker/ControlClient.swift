@@ -27,7 +27,8 @@ final class ControlClient: MessageDelegate {
         super.init()
         supervisor = SupervisorLink(MessageBacklog(socket)) { [unowned self] in end($0) }
         socket.delegate = self
-        supervisor.send(.hello(protocolVersion: ControlLimits.protocolVersion, binaryVersion: BuildInfo.version))
+        supervisor.send(
+            .hello(protocolVersion: ControlLimits.protocolVersion, binaryVersion: BuildInfo.version), fields: ControlFields(announcing: .own))
     }
 
     private func end(_ reason: String?) {
@@ -42,8 +43,9 @@ final class ControlClient: MessageDelegate {
 
     override func message(_ socket: MessageSocket, bytes: Span<UInt8>, descriptors: inout DescriptorList) {
         let message: ControlMessage
+        let fields: ControlFields
         do {
-            message = try ControlMessage.decode(bytes, from: .supervisor)
+            (message, fields) = try ControlMessage.decodeWithFields(bytes, from: .supervisor)
         } catch {
             end("control socket: \(error)")
             return
@@ -55,7 +57,9 @@ final class ControlClient: MessageDelegate {
             return
         }
         if case .hello(let version, let binary) = message {
-            hasGreeted = version == ControlLimits.protocolVersion
+            supervisor.features = fields.features
+            // A supervisor greets again around an upgrade, possibly with another version.
+            hasGreeted = hasGreeted || version == ControlLimits.protocolVersion
             if !hasGreeted { end("the supervisor (\(binary)) speaks control protocol \(version), not \(ControlLimits.protocolVersion)") }
             return
         }
@@ -84,10 +88,10 @@ final class ControlClient: MessageDelegate {
             end("control socket: no configuration")
             return
         }
-        handle(message, &descriptors, worker)
+        handle(message, fields, &descriptors, worker)
     }
 
-    private func handle(_ message: ControlMessage, _ descriptors: inout DescriptorList, _ worker: Worker) {
+    private func handle(_ message: ControlMessage, _ fields: ControlFields, _ descriptors: inout DescriptorList, _ worker: Worker) {
         switch message {
         case .accepted(let listener, _, let peers):
             for peer in peers {
@@ -100,7 +104,7 @@ final class ControlClient: MessageDelegate {
             }
         case .sibling(let id, let generation, let version):
             guard let descriptor = descriptors.take(.messageSocket) else { return }
-            worker.siblings.add(id, generation: generation, protocolVersion: version, descriptor)
+            worker.siblings.add(id, generation: generation, protocolVersion: version, features: fields.features, descriptor)
             worker.data.siblingJoined(id)
             worker.retirement.giveAway()
         case .siblingGone(let id):

@@ -9,6 +9,8 @@ final class SupervisorLink {
     private let output: MessageBacklog
     private let failed: (String) -> Void
     private var nextNumber: UInt64 = 1
+    /// The tagged fields that the supervisor understands. An upgrade changes them. A worker starts under its own build.
+    var features = ControlFeatures.own
 
     /// `failed` is told why the supervisor can't be told anything any more.
     init(_ output: MessageBacklog, failed: @escaping (String) -> Void) {
@@ -17,9 +19,9 @@ final class SupervisorLink {
     }
 
     /// While the supervisor is busy, the message waits: this worker has connections to carry.
-    func send(_ message: ControlMessage) {
+    func send(_ message: ControlMessage, fields: ControlFields = ControlFields()) {
         var bytes = ByteBuffer()
-        message.encode(into: &bytes)
+        message.encode(into: &bytes, fields: fields.limited(to: features))
         do {
             try output.send(bytes.span)
         } catch {

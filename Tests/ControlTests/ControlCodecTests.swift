@@ -12,6 +12,7 @@ private struct Row: CustomTestStringConvertible, Sendable {
     var name: String
     var sender: ControlParty
     var message: ControlMessage
+    var fields = ControlFields()
     var testDescription: String { name }
 }
 
@@ -20,7 +21,17 @@ private func peer(_ seed: UInt8) -> PeerAddress {
     return PeerAddress(encoded: bytes.span)!
 }
 
+private let requiredField: ControlFields = {
+    var fields = ControlFields()
+    fields.set(.features, bytes: [7, 8], mustUnderstand: true)
+    return fields
+}()
+
 private let rows: [Row] = [
+    Row(
+        name: "hello-features", sender: .worker, message: .hello(protocolVersion: 8, binaryVersion: "1.2.3"),
+        fields: ControlFields(announcing: ControlFeatures(rawValue: 0x0105))),
+    Row(name: "required-field", sender: .supervisor, message: .revoked([], last: true), fields: requiredField),
     Row(name: "hello", sender: .supervisor, message: .hello(protocolVersion: 1, binaryVersion: "1.2.3")),
     Row(
         name: "configure", sender: .supervisor,
@@ -157,9 +168,9 @@ private let rows: [Row] = [
     Row(name: "agent-left", sender: .sibling, message: .agentLeft(endpoint: "my-endpoint", agent: Array(1...16))),
 ]
 
-private func encoded(_ message: ControlMessage) -> [UInt8] {
+private func encoded(_ message: ControlMessage, _ fields: ControlFields = ControlFields()) -> [UInt8] {
     var buffer = ByteBuffer()
-    message.encode(into: &buffer)
+    message.encode(into: &buffer, fields: fields)
     let span = buffer.span
     return (0..<span.count).map { span[$0] }
 }
@@ -175,7 +186,8 @@ private func failure(_ bytes: [UInt8], from sender: ControlParty) -> ControlErro
 
 @Suite struct ControlCodecTests {
     @Test(arguments: rows) private func comesBackAsItWas(_ row: Row) throws {
-        #expect(try ControlMessage.decode(encoded(row.message).span, from: row.sender) == row.message)
+        let decoded = try ControlMessage.decodeWithFields(encoded(row.message, row.fields).span, from: row.sender)
+        #expect(decoded.message == row.message && decoded.fields == row.fields)
     }
 
     /// The bytes of every message as first recorded. A change is a new protocol version.
@@ -184,7 +196,7 @@ private func failure(_ bytes: [UInt8], from sender: ControlParty) -> ControlErro
         let folder = URL(filePath: #filePath).deletingLastPathComponent().deletingLastPathComponent()
             .appending(path: "Golden/control")
         let file = folder.appending(path: row.name + ".hex")
-        let hex = encoded(row.message).map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }
+        let hex = encoded(row.message, row.fields).map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }
         if ProcessInfo.processInfo.environment["PIKO_RECORD_GOLDEN"] != nil, (try? file.checkResourceIsReachable()) != true {
             let lines = stride(from: 0, to: hex.count, by: 16).map { hex[$0..<min($0 + 16, hex.count)].joined(separator: " ") }
             try (lines.joined(separator: "\n") + "\n").write(to: file, atomically: true, encoding: .utf8)
@@ -194,7 +206,7 @@ private func failure(_ bytes: [UInt8], from sender: ControlParty) -> ControlErro
     }
 
     @Test(arguments: rows) private func refusesEveryPrefix(_ row: Row) {
-        let bytes = encoded(row.message)
+        let bytes = encoded(row.message, row.fields)
         for length in 0..<bytes.count {
             #expect(failure(Array(bytes[..<length]), from: row.sender) == .truncated)
         }
@@ -202,7 +214,7 @@ private func failure(_ bytes: [UInt8], from sender: ControlParty) -> ControlErro
 
     /// A shorter body with a length to match must not decode either: each field is needed.
     @Test(arguments: rows) private func refusesShortenedBodies(_ row: Row) {
-        let bytes = encoded(row.message)
+        let bytes = encoded(row.message, row.fields)
         for length in ControlLimits.headerBytes..<max(ControlLimits.headerBytes, bytes.count) {
             var shorter = Array(bytes[..<length])
             setLength(&shorter)
@@ -243,7 +255,7 @@ private func failure(_ bytes: [UInt8], from sender: ControlParty) -> ControlErro
     }
 
     @Test(arguments: rows) private func refusesTrailingBytes(_ row: Row) {
-        var bytes = encoded(row.message) + [0]
+        var bytes = encoded(row.message, row.fields) + [0]
         #expect(failure(bytes, from: row.sender) == .trailingBytes)
         setLength(&bytes)
         #expect(failure(bytes, from: row.sender) != nil)
@@ -252,14 +264,14 @@ private func failure(_ bytes: [UInt8], from sender: ControlParty) -> ControlErro
     @Test(arguments: rows) private func refusesOtherSenders(_ row: Row) {
         for sender in [ControlParty.supervisor, .worker, .sibling] where sender != row.sender {
             if case .hello = row.message { continue }
-            let bytes = encoded(row.message)
+            let bytes = encoded(row.message, row.fields)
             #expect(failure(bytes, from: sender) == .unexpectedType(UInt16(bytes[0])))
         }
     }
 
     @Test(arguments: rows) private func refusesUnknownFlags(_ row: Row) {
-        for bit in 1..<16 {
-            var bytes = encoded(row.message)
+        for bit in 1..<15 {
+            var bytes = encoded(row.message, row.fields)
             let flags = (UInt16(bytes[3]) << 8 | UInt16(bytes[2])) | 1 << UInt16(bit)
             bytes[2] = UInt8(truncatingIfNeeded: flags)
             bytes[3] = UInt8(flags >> 8)
@@ -269,13 +281,13 @@ private func failure(_ bytes: [UInt8], from sender: ControlParty) -> ControlErro
 
     /// Every single byte changed in every way: no trap, and what decodes encodes again.
     @Test(arguments: rows) private func survivesAnyChangedByte(_ row: Row) {
-        let bytes = encoded(row.message)
+        let bytes = encoded(row.message, row.fields)
         for index in bytes.indices {
             for value in UInt8.min...UInt8.max {
                 var changed = bytes
                 changed[index] = value
-                if let message = try? ControlMessage.decode(changed.span, from: row.sender) {
-                    #expect(encoded(message) == changed)
+                if let (message, fields) = try? ControlMessage.decodeWithFields(changed.span, from: row.sender) {
+                    #expect(encoded(message, fields) == changed)
                 }
             }
         }
@@ -306,6 +318,24 @@ private func failure(_ bytes: [UInt8], from sender: ControlParty) -> ControlErro
         #expect(failure([67, 0, 0, 0, 2, 0, 0, 0, 0, 0], from: .worker) == .invalidValue)
         #expect(failure([67, 0, 0, 0, 3, 0, 0, 0, 1, 0, 0xff], from: .worker) == .invalidText)
         #expect(failure([63, 0, 0, 0, 0, 0, 0, 0], from: .supervisor) == .unknownType(63))
+    }
+
+    @Test func skipsUnknownFieldsUnlessTheyMustBeUnderstood() {
+        let cases: [([UInt8], ControlError?)] = [
+            ([1, 63, 1, 0, 9], nil), ([1, 0x80 | 63, 1, 0, 9], .unknownField(63)), ([0], .invalidValue), ([1, 64, 0, 0], .invalidValue),
+            ([2, 5, 0, 0, 5, 0, 0], .invalidValue), ([2, 5, 0, 0, 4, 0, 0], .invalidValue), ([1, 5, 2, 0, 9], .truncated),
+        ]
+        for (fields, expected) in cases {
+            let header: [UInt8] = [69, 0, 0, 0x80, UInt8(fields.count), 0, 0, 0]
+            #expect(failure(header + fields, from: .worker) == expected)
+        }
+    }
+
+    @Test func sendsOptionalFieldsOnlyToPeersThatAnnouncedThem() {
+        let fields = ControlFields(announcing: .own)
+        #expect(fields.limited(to: .own).features == .own)
+        #expect(encoded(.drained, fields.limited(to: [])) == encoded(.drained))
+        #expect(requiredField.limited(to: []) == requiredField)
     }
 
     @Test func carriesTheLargestMove() throws {

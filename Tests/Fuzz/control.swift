@@ -23,16 +23,18 @@ enum ControlFuzz {
     private static func framed(_ short: [UInt8]) -> [UInt8] {
         guard short.count >= 2 else { return short }
         let length = short.count - 2
-        return [short[0], 0, short[1], 0] + (0..<4).map { UInt8(truncatingIfNeeded: length >> (8 * $0)) } + short[2...]
+        let start: [UInt8] = [short[0], 0, short[1] & 0x7f, short[1] & 0x80]
+        return start + (0..<4).map { UInt8(truncatingIfNeeded: length >> (8 * $0)) } + short[2...]
     }
 
     private static func decoded(_ bytes: [UInt8], from sender: ControlParty) -> Result<ControlMessage, ControlError> {
         do throws(ControlError) { return .success(try ControlMessage.decode(bytes.span, from: sender)) } catch { return .failure(error) }
     }
 
-    private static func encoded(_ message: ControlMessage) -> [UInt8] {
+    private static func rewritten(_ bytes: [UInt8], from sender: ControlParty) -> [UInt8] {
+        let decoded = try? ControlMessage.decodeWithFields(bytes.span, from: sender)
         var buffer = ByteBuffer()
-        message.encode(into: &buffer)
+        if let decoded { decoded.message.encode(into: &buffer, fields: decoded.fields) }
         return [UInt8](copying: buffer.span)
     }
 
@@ -40,7 +42,7 @@ enum ControlFuzz {
         guard case .success(let message) = decoded(bytes, from: parties[sender]) else { return nil }
         if !(0...ControlLimits.descriptorsMax).contains(message.descriptorCount) { return "\(message.descriptorCount) descriptors" }
         return failureOfOthers(message, bytes, from: sender) ?? failureOfLength(bytes, from: parties[sender])
-            ?? (encoded(message) == bytes ? nil : "written, it is another")
+            ?? (rewritten(bytes, from: parties[sender]) == bytes ? nil : "written, it is another")
     }
 
     /// Each type has one sender, but for the greeting.

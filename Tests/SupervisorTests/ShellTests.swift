@@ -37,11 +37,14 @@ private final class LinkOwner: WorkerLinkOwner {
 /// The worker's end of a link.
 private final class WorkerEnd: MessageDelegate {
     var messages: [ControlMessage] = []
+    var announced: [ControlFeatures] = []
     var hasEnded = false
 
     override func message(_ socket: MessageSocket, bytes: Span<UInt8>, descriptors: inout DescriptorList) {
         do {
-            messages.append(try ControlMessage.decode(bytes, from: .supervisor))
+            let (message, fields) = try ControlMessage.decodeWithFields(bytes, from: .supervisor)
+            messages.append(message)
+            if !fields.isEmpty { announced.append(fields.features) }
         } catch {
             Issue.record("\(error)")
         }
@@ -72,9 +75,9 @@ private final class LinkPair {
         socket!.delegate = end
     }
 
-    func send(_ message: ControlMessage, descriptors: [Int32] = []) throws {
+    func send(_ message: ControlMessage, fields: ControlFields = ControlFields(), descriptors: [Int32] = []) throws {
         var buffer = ByteBuffer()
-        message.encode(into: &buffer)
+        message.encode(into: &buffer, fields: fields)
         try socket!.send(buffer.span, descriptors: descriptors)
     }
 
@@ -83,6 +86,25 @@ private final class LinkPair {
 }
 
 @Suite struct WorkerLinkTests {
+    @Test(arguments: [true, false]) func withdrawsItsFeaturesDuringAnUpgrade(workerConfirms: Bool) throws {
+        let pair = try LinkPair()
+        try pair.connect()
+        try pair.send(LinkPair.hello, fields: ControlFields(announcing: ControlFeatures(rawValue: 3)))
+        run(pair.loop, "the greeting") { pair.link.hasGreeted }
+        var descriptor: Int32?
+        pair.link.detach { descriptor = $0 }
+        run(pair.loop, "the inquiry") { pair.end.messages.last == .inquire(request: .max, path: "") }
+        #expect(descriptor == nil && pair.end.announced == [.own, []])
+        if workerConfirms { try pair.send(.inquiryPage(request: .max, bytes: [], last: true)) } else { pair.loop.advanceTime(by: .seconds(1)) }
+        run(pair.loop, "the socket") { descriptor != nil }
+        let socket = try #require(descriptor)
+        let next = try WorkerLink(
+            pair.loop, worker: 7, adopting: OwnedDescriptor(socket), greeted: 8, features: pair.link.features, held: [], owner: pair.owner)
+        run(pair.loop, "the next greeting") { pair.end.announced == [.own, [], .own] }
+        #expect(pair.owner.messages.isEmpty && pair.owner.failures.isEmpty)
+        next.close()
+    }
+
     @Test func greetsAndPassesMessagesOn() throws {
         let pair = try LinkPair()
         try pair.connect()

@@ -126,7 +126,7 @@ final class Handover {
                 pid: process.child.pid, link: -1, protocolVersion: process.link.protocolVersion, passed: process.passed,
                 pinged: process.pinged, held: [], isLeaving: lifecycle.machine.isLeaving(process.worker),
                 isCut: lifecycle.machine.isCut(process.worker), isParting: lifecycle.machine.isParting(process.worker),
-                deadline: lifecycle.machine.deadline(of: process.worker), version: process.version)
+                deadline: lifecycle.machine.deadline(of: process.worker), version: process.version, features: process.link.features)
         }
         return state
     }

@@ -16,7 +16,10 @@ import PikoReactor
 import PikoTelemetry
 
 /// Why a state can't be taken over.
-struct StateError: Error, Equatable, CustomStringConvertible {
+struct StateError: ByteReadError, Equatable, CustomStringConvertible {
+    static let truncated = StateError("the state is truncated")
+    static let invalidText = StateError("the state contains invalid text")
+
     var description: String
     init(_ description: String) { self.description = description }
 }
@@ -48,6 +51,8 @@ struct TakenState {
         /// When its time is over, and its program's version. Version 0.1.0 writes neither.
         var deadline: Instant?
         var version: String?
+        /// The features that the worker announced. Version 0.1.0 drops them, and the worker then gets no tagged fields.
+        var features: ControlFeatures = []
 
         fileprivate var optionalMembers: [JSONMember] {
             [deadline.map { JSONMember("deadline", .integer(Int64(bitPattern: $0.nanoseconds))) }, version.map { JSONMember("version", .string($0)) }]
@@ -240,7 +245,7 @@ struct TakenState {
                 JSONMember("pinged", number(worker.pinged)),
                 JSONMember("leaving", .bool(worker.isLeaving)), JSONMember("cut", .bool(worker.isCut)),
                 JSONMember("parting", .bool(worker.isParting)),
-                JSONMember("drained", .bool(worker.hasDrained)),
+                JSONMember("drained", .bool(worker.hasDrained)), JSONMember("features", number(worker.features.rawValue)),
             ] + worker.optionalMembers)
         }
         var members = [
@@ -284,44 +289,36 @@ struct TakenState {
     // MARK: Reading
 
     init(reading bytes: Span<UInt8>) throws(StateError) {
-        func number(at offset: Int, bytes count: Int) throws(StateError) -> UInt64 {
-            guard offset + count <= bytes.count else { throw StateError("the state is truncated") }
-            var value: UInt64 = 0
-            for index in 0..<count { value |= UInt64(bytes[offset + index]) << (8 * UInt64(index)) }
-            return value
-        }
-        guard try number(at: 0, bytes: 8) == Self.magic else { throw StateError("this is not a node's saved state") }
-        let version = try number(at: 8, bytes: 4)
+        var reader = ByteReader<StateError>()
+        guard try reader.u64(bytes) == Self.magic else { throw StateError("this is not a node's saved state") }
+        let version = try reader.u32(bytes)
         guard version == Self.version else {
             throw StateError("the state is of version \(version), this program knows \(Self.version)")
         }
-        let length = Int(try number(at: 12, bytes: 4))
-        guard 16 + length <= bytes.count else { throw StateError("the state is truncated") }
+        let length = Int(try reader.u32(bytes))
+        let document = try reader.take(length, of: bytes)
         let json: JSONValue
         do throws(JSONError) {
-            json = try JSONValue.parse(bytes.extracting(16..<16 + length))
+            json = try JSONValue.parse(bytes.extracting(document))
         } catch {
             throw StateError("the state is not JSON: \(error.reason) at byte \(error.offset)")
         }
         try self.init(json)
-        var offset = 16 + length
         for _ in 0..<(try Fields(json).number("tunnels") as UInt32) {
-            let worker = UInt32(try number(at: offset, bytes: 4))
-            let size = Int(try number(at: offset + 4, bytes: 2))
-            guard offset + 6 + size <= bytes.count,
+            let worker = try reader.u32(bytes)
+            let size = Int(try reader.u16(bytes))
+            guard let message = try? reader.take(size, of: bytes),
                 case .register(let tunnel, let endpoint, let kind, let drawn)? =
-                    try? ControlMessage.decode(bytes.extracting(offset + 6..<offset + 6 + size), from: .worker)
+                    try? ControlMessage.decode(bytes.extracting(message), from: .worker)
             else { throw StateError("the state's tunnels are broken") }
             tunnels.append(RegisteredTunnel(worker: worker, tunnel: tunnel, endpoint: endpoint, kind: kind, quotas: drawn.quotas))
-            offset += 6 + size
         }
-        while offset < bytes.count {
-            let worker = UInt32(try number(at: offset, bytes: 4))
-            let size = Int(try number(at: offset + 4, bytes: 4))
-            guard offset + 8 + size <= bytes.count, let index = workers.firstIndex(where: { $0.worker == worker })
+        while reader.offset < bytes.count {
+            let worker = try reader.u32(bytes)
+            let size = Int(try reader.u32(bytes))
+            guard let message = try? reader.take(size, of: bytes), let index = workers.firstIndex(where: { $0.worker == worker })
             else { throw StateError("the state's messages are broken") }
-            workers[index].held.append([UInt8](copying: bytes.extracting(offset + 8..<offset + 8 + size)))
-            offset += 8 + size
+            workers[index].held.append([UInt8](copying: bytes.extracting(message)))
         }
     }
 
@@ -394,7 +391,8 @@ struct TakenState {
             pinged: UInt64(bitPattern: try fields.integer("pinged")), held: [],
             isLeaving: json["leaving"] == .bool(true), isCut: json["cut"] == .bool(true), isParting: json["parting"] == .bool(true),
             hasDrained: json["drained"] == .bool(true),
-            deadline: json["deadline"]?.integer.map { Instant(nanoseconds: UInt64(bitPattern: $0)) }, version: json["version"]?.string)
+            deadline: json["deadline"]?.integer.map { Instant(nanoseconds: UInt64(bitPattern: $0)) }, version: json["version"]?.string,
+            features: ControlFeatures(rawValue: UInt64(bitPattern: json["features"]?.integer ?? 0)))
     }
 
     init(

@@ -35,6 +35,12 @@ final class WorkerLink: MessageDelegate {
     private var scratch = ByteBuffer()
     /// The version of the control protocol that the worker speaks; known once it greeted.
     private(set) var protocolVersion = ControlLimits.protocolVersion
+    /// The tagged fields that the worker understands.
+    private(set) var features: ControlFeatures = []
+    /// The tagged fields of the message that the owner is handling.
+    private(set) var receivedFields = ControlFields()
+    /// Runs while `detach` waits for the worker to stop sending tagged fields.
+    private var withdrawal: CallbackTimer?
     /// How many messages waited for the worker when the last one was sent.
     var waitingCount: Int { messagesWaiting }
     private(set) var hasGreeted = false
@@ -51,24 +57,28 @@ final class WorkerLink: MessageDelegate {
     static let waitingMax = 512
     /// How long they are collected before the next try.
     static let retryAfter = Duration.milliseconds(5)
+    /// The number of the empty inquiry whose answer confirms a withdrawal. Every build ignores a late answer to an inquiry.
+    private static let withdrawalRequest = UInt64.max
 
     /// The link to a worker that was just started.
     convenience init(
         _ loop: Loop, worker: UInt32, adopting descriptor: consuming OwnedDescriptor, owner: any WorkerLinkOwner
     ) throws(SystemError) {
         self.init(owner, worker, try MessageSocket(loop, adopting: descriptor))
-        send(.hello(protocolVersion: ControlLimits.protocolVersion, binaryVersion: BuildInfo.version))
+        greet(announcing: .own)
     }
 
     /// Takes over the link to a worker from another program, with the messages that it held.
     convenience init(
         _ loop: Loop, worker: UInt32, adopting descriptor: consuming OwnedDescriptor, greeted protocolVersion: UInt32,
-        held: [[UInt8]], owner: any WorkerLinkOwner
+        features: ControlFeatures, held: [[UInt8]], owner: any WorkerLinkOwner
     ) throws(SystemError) {
         self.init(owner, worker, try MessageSocket(loop, adopting: descriptor))
         self.protocolVersion = protocolVersion
+        self.features = features
         hasGreeted = true
         do throws(SystemError) {
+            if maySendFields { try sendHeld(Self.greeting(.own)) }
             for bytes in held { try sendHeld(bytes) }
         } catch {
             close()
@@ -88,6 +98,20 @@ final class WorkerLink: MessageDelegate {
         socket.delegate = self
     }
 
+    private static func greeting(_ features: ControlFeatures) -> [UInt8] {
+        var bytes = ByteBuffer()
+        ControlMessage.hello(protocolVersion: ControlLimits.protocolVersion, binaryVersion: BuildInfo.version)
+            .encode(into: &bytes, fields: ControlFields(announcing: features))
+        return [UInt8](copying: bytes.span)
+    }
+
+    private func greet(announcing features: ControlFeatures) {
+        do { try sendHeld(Self.greeting(features)) } catch { fail("\(error)") }
+    }
+
+    /// Whether the worker knows any field that it could send after its greeting.
+    private var maySendFields: Bool { !features.isSubset(of: ControlFeatures(field: .features)) }
+
     /// Sends what another program held; news of routes wait when the socket is full.
     private func sendHeld(_ bytes: [UInt8]) throws(SystemError) {
         do throws(SystemError) {
@@ -105,32 +129,44 @@ final class WorkerLink: MessageDelegate {
     func detach(_ done: @escaping (Int32?) -> Void) {
         guard !hasFailed else { return done(nil) }
         timer.cancel()
+        if maySendFields {
+            // The next supervisor may be an older build, so it must not find tagged fields in the socket.
+            greet(announcing: [])
+            send(.inquire(request: Self.withdrawalRequest, path: ""))
+        }
         guard socket.isOpen, !hasFailed else { return done(nil) }
         isHolding = true
         for (endpoint, version) in changes { send(.routeChanged(endpoint: endpoint.text, version: version)) }
         changes = [:]
         detached = done
+        guard maySendFields else { return detachSocket() }
+        withdrawal = CallbackTimer(socket.loop) { [unowned self] in detachSocket() }
+        withdrawal?.schedule(after: .seconds(1))
+    }
+
+    private func detachSocket() {
+        withdrawal = nil
         output.whenEmpty { [unowned self] in socket.detach() }
     }
 
     /// Sends a message, and closes the descriptors once they are sent. False when the worker is lost.
     @discardableResult
-    func send(_ message: ControlMessage, taking descriptors: [Int32] = []) -> Bool {
-        if trySend(message, descriptors, taking: true) { return true }
+    func send(_ message: ControlMessage, fields: ControlFields = ControlFields(), taking descriptors: [Int32] = []) -> Bool {
+        if trySend(message, descriptors, taking: true, fields: fields) { return true }
         for descriptor in descriptors { _ = OwnedDescriptor(descriptor) }
         return false
     }
 
     /// Sends a message with descriptors that stay the caller's.
-    func send(_ message: ControlMessage, lending descriptors: [Int32]) {
-        _ = trySend(message, descriptors, taking: false)
+    func send(_ message: ControlMessage, fields: ControlFields = ControlFields(), lending descriptors: [Int32]) {
+        _ = trySend(message, descriptors, taking: false, fields: fields)
     }
 
     /// Sends a message; when it can't, the descriptors stay the caller's.
-    func trySend(_ message: ControlMessage, _ descriptors: [Int32], taking: Bool) -> Bool {
+    func trySend(_ message: ControlMessage, _ descriptors: [Int32], taking: Bool, fields: ControlFields = ControlFields()) -> Bool {
         guard isHolding || socket.isOpen, !hasFailed else { return false }
         scratch.removeAll()
-        message.encode(into: &scratch)
+        message.encode(into: &scratch, fields: fields.limited(to: features))
         if isHolding {
             guard descriptors.isEmpty else { return false }
             held.append([UInt8](copying: scratch.span))
@@ -167,6 +203,7 @@ final class WorkerLink: MessageDelegate {
     /// Closes the socket.
     func close() {
         hasFailed = true
+        withdrawal = nil
         timer.cancel()
         changes = [:]
         output.close()
@@ -189,11 +226,12 @@ final class WorkerLink: MessageDelegate {
 
     override func message(_ socket: MessageSocket, bytes: Span<UInt8>, descriptors: inout DescriptorList) {
         do throws(ControlError) {
-            let message = try ControlMessage.decode(bytes, from: .worker)
+            let (message, fields) = try ControlMessage.decodeWithFields(bytes, from: .worker)
             guard descriptors.count == message.descriptorCount else {
                 fail("unexpected descriptors")
                 return
             }
+            receivedFields = fields
             take(message)
         } catch {
             fail("control message: \(error)")
@@ -208,7 +246,10 @@ final class WorkerLink: MessageDelegate {
             }
             hasGreeted = true
             protocolVersion = version
+            features = receivedFields.features
             owner.linkGreeted(self)
+        } else if withdrawal != nil, case .inquiryPage(Self.withdrawalRequest, _, _) = message {
+            detachSocket()
         } else if hasGreeted {
             owner.link(self, received: message)
         } else {

@@ -149,7 +149,8 @@ final class WorkerPool {
             let worker = taken.worker
             let child = try ChildProcess.adopt(loop, pid: taken.pid) { [unowned self] status in ended(worker, status) }
             let link = try WorkerLink(
-                loop, worker: worker, adopting: socket, greeted: taken.protocolVersion, held: taken.held, owner: owner)
+                loop, worker: worker, adopting: socket, greeted: taken.protocolVersion, features: taken.features, held: taken.held,
+                owner: owner)
             let process = WorkerProcess(
                 worker: worker, generation: taken.generation, place: taken.place, slab: taken.slab, child: child, link: link,
                 counters: Counters(slab: memory.region.slab(taken.slab)))
@@ -215,8 +216,12 @@ final class WorkerPool {
     private func connect(_ one: WorkerProcess, _ other: WorkerProcess) {
         do throws(SystemError) {
             var pair = try MessageSocket.pair()
-            one.link.send(.sibling(of: other, for: one), taking: [pair.takeFirst().take()])
-            other.link.send(.sibling(of: one, for: other), taking: [pair.takeSecond().take()])
+            one.link.send(
+                .sibling(of: other, for: one), fields: ControlFields(announcing: other.link.features),
+                taking: [pair.takeFirst().take()])
+            other.link.send(
+                .sibling(of: one, for: other), fields: ControlFields(announcing: one.link.features),
+                taking: [pair.takeSecond().take()])
         } catch {
             log.warn(.server, "cannot connect two workers; their clients are not moved") { $0.field("err", error.description) }
         }

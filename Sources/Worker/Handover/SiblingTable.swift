@@ -79,9 +79,14 @@ final class SiblingTable {
     /// Sends a message without descriptors.
     func tell(_ sibling: UInt32, _ message: ControlMessage) {
         guard let link = links[sibling] else { return }
-        scratch.removeAll()
-        message.encode(into: &scratch)
+        encode(message, for: link)
         sendScratch(link)
+    }
+
+    /// Puts the message into `scratch`, with the fields that the sibling understands.
+    private func encode(_ message: ControlMessage, fields: ControlFields = ControlFields(), for link: SiblingLink) {
+        scratch.removeAll()
+        message.encode(into: &scratch, fields: fields.limited(to: link.features))
     }
 
     /// One that has ended needs no telling.
@@ -96,10 +101,13 @@ final class SiblingTable {
         }
     }
 
-    func add(_ sibling: UInt32, generation: UInt32, protocolVersion: UInt32, _ descriptor: consuming OwnedDescriptor) {
+    func add(
+        _ sibling: UInt32, generation: UInt32, protocolVersion: UInt32, features: ControlFeatures, _ descriptor: consuming OwnedDescriptor
+    ) {
         remove(sibling)
         do {
             links[sibling] = try SiblingLink(self, sibling: sibling, generation: generation, protocolVersion: protocolVersion, descriptor)
+            links[sibling]?.features = features
             routes.workerCount = links.count + 1
         } catch {
             telemetry.log.error(.server, "no connection to sibling worker") { $0.field("error", error.description) }
@@ -131,8 +139,7 @@ final class SiblingTable {
         if isInline {
             moved = .inline([UInt8](copying: input))
         }
-        scratch.removeAll()
-        ControlMessage.move(listener: listener, client: client, moves: moves, bytes: moved).encode(into: &scratch)
+        encode(.move(listener: listener, client: client, moves: moves, bytes: moved), for: link)
         var descriptors = [descriptor.take()]
         if !isInline {
             guard let memory = try? MemoryFile.make(name: "piko-moved", holding: input) else {
@@ -158,9 +165,8 @@ final class SiblingTable {
         _ descriptor: consuming OwnedDescriptor, to sibling: UInt32, endpoint: String, agent: [UInt8], isUsed: Bool, token: TokenMarks
     ) {
         guard let link = links[sibling] else { return }
-        scratch.removeAll()
         let token = link.knowsTokens ? token : TokenMarks()
-        ControlMessage.moveData(endpoint: endpoint, agent: agent, isUsed: isUsed, token: token).encode(into: &scratch)
+        encode(.moveData(endpoint: endpoint, agent: agent, isUsed: isUsed, token: token), for: link)
         if send(link, [descriptor.take()]) { telemetry.dataConnectionMoved() }
     }
 
@@ -178,20 +184,16 @@ final class SiblingTable {
         while !left.isEmpty {
             let batch = Array(left.prefix(ControlLimits.descriptorsMax))
             left = left.dropFirst(batch.count)
-            scratch.removeAll()
-            ControlMessage.moveStreams(handover: handover, count: UInt8(batch.count)).encode(into: &scratch)
+            encode(.moveStreams(handover: handover, count: UInt8(batch.count)), for: link)
             guard send(link, batch) else { return false }
         }
-        scratch.removeAll()
-        ControlMessage.moveSession(handover: handover, endpoint: endpoint, stateBytes: UInt64(state.count)).encode(into: &scratch)
+        encode(.moveSession(handover: handover, endpoint: endpoint, stateBytes: UInt64(state.count)), for: link)
         return send(link, [descriptor.take(), memory.take()])
     }
 
     /// Tells every sibling that an agent takes no new streams.
     func tellAgentLeft(_ endpoint: String, _ agent: [UInt8]) {
-        scratch.removeAll()
-        ControlMessage.agentLeft(endpoint: endpoint, agent: agent).encode(into: &scratch)
-        for link in links.values { sendScratch(link) }
+        for sibling in links.keys { tell(sibling, .agentLeft(endpoint: endpoint, agent: agent)) }
     }
 
     /// A connection to the sibling that it serves as a plain client's, for a client that stays here. `moves` tells it so.
@@ -217,6 +219,8 @@ private final class SiblingLink: MessageDelegate {
     private let sibling: UInt32
     let generation: UInt32
     let knowsTokens: Bool
+    /// The tagged fields that the sibling understands.
+    var features: ControlFeatures = []
     /// It is sent nothing more.
     var isParted = false
     /// It sends nothing more.

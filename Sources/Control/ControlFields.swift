@@ -1,0 +1,93 @@
+// Tagged fields extend any control message without a new protocol version. To add one, declare it in `ControlField`, set it where the
+// message is sent, and read it where the message is handled. See docs/dev/protocol-control.md.
+
+import PikoBase
+import PikoMemory
+
+/// The fields that this build knows. The raw value (0 to 63) is both the field's tag and its feature bit. Never reuse one.
+public enum ControlField: UInt8, CaseIterable, Sendable {
+    /// The feature bits of the sender (in `hello`) or of the other worker (in `sibling`).
+    case features = 0
+}
+
+/// The fields that a process has announced. Processes with protocol 6 or 7 announce none.
+public struct ControlFeatures: OptionSet, Sendable {
+    public let rawValue: UInt64
+
+    public static let own = ControlFeatures(ControlField.allCases.map { ControlFeatures(field: $0) })
+
+    public init(rawValue: UInt64) { self.rawValue = rawValue }
+    public init(field: ControlField) { rawValue = 1 << field.rawValue }
+}
+
+/// The tagged fields of one message.
+public struct ControlFields: Equatable, Sendable {
+    private struct Entry: Equatable {
+        let tag: UInt8
+        let mustUnderstand: Bool
+        let value: [UInt8]
+    }
+
+    private static let tagMax: UInt8 = 63
+    private static let mustUnderstandBit: UInt8 = 0x80
+
+    /// Sorted by tag, without duplicates.
+    private var entries: [Entry] = []
+
+    public init() {}
+
+    public init(announcing features: ControlFeatures) { set(.features, number: features.rawValue) }
+
+    public var isEmpty: Bool { entries.isEmpty }
+    public var features: ControlFeatures { ControlFeatures(rawValue: number(.features) ?? 0) }
+
+    public func bytes(_ field: ControlField) -> [UInt8]? { entries.first { $0.tag == field.rawValue }?.value }
+
+    /// Returns nil if the field is missing or is not a u64.
+    public func number(_ field: ControlField) -> UInt64? {
+        guard let value = bytes(field), value.count == 8 else { return nil }
+        var cursor = Cursor()
+        return try? cursor.u64(value.span)
+    }
+
+    /// Sets a value of at most 65,535 bytes. Check the peer's features before you use `mustUnderstand`: if the peer does not know the
+    /// field, it rejects the whole message.
+    public mutating func set(_ field: ControlField, bytes: [UInt8], mustUnderstand: Bool = false) {
+        entries.removeAll { $0.tag == field.rawValue }
+        entries.append(Entry(tag: field.rawValue, mustUnderstand: mustUnderstand, value: bytes))
+        entries.sort { $0.tag < $1.tag }
+    }
+
+    public mutating func set(_ field: ControlField, number: UInt64, mustUnderstand: Bool = false) {
+        set(field, bytes: (0..<8).map { UInt8(truncatingIfNeeded: number >> (8 * $0)) }, mustUnderstand: mustUnderstand)
+    }
+
+    /// Drops the optional fields that the peer has not announced.
+    public func limited(to peer: ControlFeatures) -> ControlFields {
+        var fields = ControlFields()
+        fields.entries = entries.filter { $0.mustUnderstand || peer.contains(ControlFeatures(rawValue: 1 << $0.tag)) }
+        return fields
+    }
+
+    func encode(into buffer: inout ByteBuffer) {
+        buffer.append(UInt8(entries.count))
+        for entry in entries {
+            let value = entry.value
+            buffer.append(entry.mustUnderstand ? entry.tag | Self.mustUnderstandBit : entry.tag)
+            buffer.append(UInt16(value.count))
+            buffer.append(value.span)
+        }
+    }
+
+    init(_ bytes: Span<UInt8>, _ cursor: inout Cursor) throws(ControlError) {
+        for _ in 0..<(try cursor.u8(bytes)) {
+            let first = try cursor.u8(bytes)
+            let (tag, mustUnderstand) = (first & ~Self.mustUnderstandBit, first & Self.mustUnderstandBit != 0)
+            guard tag <= Self.tagMax, entries.allSatisfy({ $0.tag < tag }) else { throw .invalidValue }
+            if mustUnderstand, ControlField(rawValue: tag) == nil { throw .unknownField(tag) }
+            let length = Int(try cursor.u16(bytes))
+            entries.append(Entry(tag: tag, mustUnderstand: mustUnderstand, value: try cursor.array(bytes, count: length)))
+        }
+        if isEmpty { throw .invalidValue }
+    }
+}
