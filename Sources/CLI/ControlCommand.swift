@@ -63,9 +63,7 @@ enum ControlCommand {
         var question = ByteBuffer()
         JSONValue.object([JSONMember("command", .string(command))] + members).write(into: &question)
         question.append(UInt8(ascii: "\n"))
-        var words: [UInt8] = []
-        for index in 0..<question.count { words.append(question.span[index]) }
-        return try Questioner(within: time).ask(.unix(path: path), words) { $0[$0.count - 1] == UInt8(ascii: "\n") }
+        return try Questioner(within: time).ask([UInt8](copying: question.span), at: path)
     }
 
     /// The path from the root.

@@ -34,23 +34,9 @@ enum KeySetFetchCommand {
 
     private static func fetch(_ text: String, within time: Duration) throws(CommandFailure) -> [UInt8] {
         guard let url = FetchURL(text) else { throw CommandFailure("not an http or https URL") }
-        let request = """
-            GET \(url.target) HTTP/1.1\r
-            Host: \(url.server.authority)\r
-            User-Agent: piko/\(BuildInfo.version)\r
-            Accept: application/json\r
-            Connection: close\r
-            \r
-
-            """
         // Room for the head, too.
         let questioner = try Questioner(within: time, answerBytesMax: KeySetHelper.bytesMax + 65_536)
-        let target = QuestionTarget.tcp(host: url.server.host, port: url.server.port, try secure(url))
-        let bytes = try questioner.ask(target, Array(request.utf8)) { bytes in
-            // What is wrong is said below, once for all.
-            (try? HTTPAnswer.decode(bytes, hasEnded: false)) != nil
-        }
-        guard let answer = try HTTPAnswer.decode(bytes.span, hasEnded: true) else { throw CommandFailure("the answer is cut short") }
+        let answer = try questioner.get(url.target, from: url.server, secure: try secure(url))
         guard answer.status == 200 else { throw CommandFailure("status \(answer.status)") }
         guard answer.body.count <= KeySetHelper.bytesMax else { throw CommandFailure("larger than \(KeySetHelper.bytesMax) bytes") }
         return answer.body

@@ -1,17 +1,12 @@
 // One question over one connection, waited for: the commands that ask a server do nothing else meanwhile, so they drive
 // a loop of their own until the answer is there or the time is over.
 internal import PikoBase
+internal import PikoConfig
 internal import PikoCrypto
 internal import PikoMemory
 internal import PikoReactor
 internal import PikoTransport
-
-/// Where a question goes.
-enum QuestionTarget {
-    /// With TLS, where there are settings for it.
-    case tcp(host: String, port: UInt16, TLSContext? = nil)
-    case unix(path: String)
-}
+internal import PikoWire
 
 /// Asks questions, each within the same time.
 struct Questioner {
@@ -35,57 +30,56 @@ struct Questioner {
         deadline = loop.now + time
     }
 
-    /// Sends the question and returns what came back once `isWhole` finds the answer complete, or the peer has ended;
-    /// `isWhole` is asked after each piece with all bytes so far.
-    func ask(
-        _ target: QuestionTarget, _ question: [UInt8], isWhole: (Span<UInt8>) -> Bool
-    ) throws(CommandFailure) -> [UInt8] {
-        switch target {
-        case .unix(let path):
-            let answer = Answer()
-            do throws(SystemError) {
-                let stream = try Stream(loop, connectToUnix: path)
-                stream.delegate = answer
-                return try collect(answer, from: stream, question, isWhole: isWhole)
-            } catch {
-                throw CommandFailure("\(error)")
+    /// Requests a JSON document, over TLS if `secure` is set.
+    func get(_ target: String, from server: ServerURL, secure: TLSContext?, fields: [String] = []) throws(CommandFailure) -> ClientResponse {
+        let fields = ["User-Agent: piko/\(BuildInfo.version)", "Accept: application/json"] + fields
+        let stream = try connect(server.host, server.port)
+        var tls: TLSChannel?
+        if let secure { tls = try handshake(stream, secure, server.host) }
+        defer { if let tls { tls.close() } else { stream.closeNow() } }
+        do throws(HTTPClient.Failure) {
+            return try HTTPClient(loop, deadline: deadline, bytesMax: answerBytesMax)
+                .wait(for: ClientRequest(.get, target, host: server.authority, fields: fields), over: tls as Channel? ?? stream)
+        } catch {
+            let code: Int32
+            switch error {
+            case .endedEarly: throw CommandFailure("the answer is cut short")
+            case .invalid: throw CommandFailure(error.description)
+            case .timedOut: code = Self.timedOut
+            case .tooLarge: code = Self.messageTooLong
+            case .broken(let cause): code = cause.systemCode
             }
-        case .tcp(let host, let port, let secure):
-            var failure = SystemError(code: 0, call: "connect")
-            // A name often has an IPv6 and an IPv4 address, and only one of them is listened on.
-            for address in try resolve(host, port) {
-                let answer = Answer()
-                do throws(SystemError) {
-                    let stream = try Stream(loop, connectTo: address)
-                    stream.delegate = answer
-                    if secure == nil { return try collect(answer, from: stream, question, isWhole: isWhole) }
-                    try connect(stream, answer)
-                } catch {
-                    if answer.isConnected { throw CommandFailure("\(error)") }
-                    failure = error
-                    continue
-                }
-                guard let secure, let stream = answer.stream else { continue }
-                let channel = try handshake(stream, secure, host)
-                channel.delegate = answer
-                do throws(SystemError) {
-                    return try collect(answer, from: channel, question, isWhole: isWhole)
-                } catch {
-                    throw CommandFailure(channel.failure.isEmpty ? "\(error)" : channel.failure)
-                }
-            }
-            throw CommandFailure("\(failure); does a server listen there?")
+            if let tls, !tls.failure.isEmpty { throw CommandFailure(tls.failure) }
+            throw CommandFailure("\(SystemError(code: code, call: "read"))")
         }
     }
 
-    /// Waits for the connection, with nothing sent yet.
-    private func connect(_ stream: Stream, _ answer: Answer) throws(SystemError) {
-        while !answer.isConnected, loop.now < deadline {
-            loop.runTurn(until: deadline)
-            if let failure = answer.failure { throw failure }
+    /// Sends a line to a Unix socket and returns the line that comes back.
+    func ask(_ line: [UInt8], at path: String) throws(CommandFailure) -> [UInt8] {
+        do throws(SystemError) {
+            let stream = try Stream(loop, connectToUnix: path)
+            defer { stream.closeNow() }
+            stream.write(line.span)
+            stream.resumeReading()
+            return try wait(on: stream) { $0.hasEnded || $0.bytes.last == UInt8(ascii: "\n") }.bytes
+        } catch {
+            throw CommandFailure("\(error)")
         }
-        guard answer.isConnected else { throw SystemError(code: Self.timedOut, call: "connect") }
-        answer.stream = stream
+    }
+
+    /// Tries each address in turn. A name often has an IPv6 and an IPv4 address, and the server listens on only one.
+    private func connect(_ host: String, _ port: UInt16) throws(CommandFailure) -> Stream {
+        var failure = SystemError(code: 0, call: "connect")
+        for address in try resolve(host, port) {
+            do throws(SystemError) {
+                let stream = try Stream(loop, connectTo: address)
+                _ = try wait(on: stream) { $0.isConnected }
+                return stream
+            } catch {
+                failure = error
+            }
+        }
+        throw CommandFailure("\(failure); does a server listen there?")
     }
 
     private func handshake(_ stream: Stream, _ secure: TLSContext, _ host: String) throws(CommandFailure) -> TLSChannel {
@@ -115,22 +109,17 @@ struct Questioner {
         }
     }
 
-    private func collect(
-        _ answer: Answer, from channel: Channel, _ question: [UInt8], isWhole: (Span<UInt8>) -> Bool
-    ) throws(SystemError) -> [UInt8] {
-        channel.write(question.span)
-        channel.resumeReading()
-        defer { if let stream = channel as? Stream { stream.closeNow() } else { channel.close() } }
-        var seen = 0
+    private func wait(on stream: Stream, until isDone: (Answer) -> Bool) throws(SystemError) -> Answer {
+        let answer = Answer()
+        stream.delegate = answer
         while loop.now < deadline {
             loop.runTurn(until: deadline)
-            let bytes = answer.bytes
-            if bytes.count > answerBytesMax { throw SystemError(code: Self.messageTooLong, call: "read") }
-            if answer.hasEnded { return bytes }
-            if bytes.count > seen && isWhole(bytes.span) { return bytes }
+            if answer.bytes.count > answerBytesMax { throw SystemError(code: Self.messageTooLong, call: "read") }
+            // A complete line counts even if the connection broke after it.
+            if isDone(answer), answer.failure == nil || !answer.bytes.isEmpty { return answer }
             if let failure = answer.failure { throw failure }
-            seen = bytes.count
         }
+        stream.closeNow()
         throw SystemError(code: Self.timedOut, call: answer.isConnected ? "read" : "connect")
     }
 
@@ -143,8 +132,6 @@ struct Questioner {
 private final class Answer: ChannelDelegate {
     var bytes: [UInt8] = []
     var isConnected = false
-    /// Connected, for TLS to be put on it.
-    var stream: Stream?
     var hasEnded = false
     var failure: SystemError?
 
@@ -157,14 +144,11 @@ private final class Answer: ChannelDelegate {
     override func channelEnded(_ channel: Channel) { hasEnded = true }
 
     override func channelFailed(_ channel: Channel, error: ChannelError) {
-        let call = isConnected ? "read" : "connect"
-        if case .system(let code) = error {
-            failure = SystemError(code: code, call: call)
-        } else {
-            failure = SystemError(code: Self.connectionReset, call: call)
-        }
+        failure = SystemError(code: error.systemCode, call: isConnected ? "read" : "connect")
     }
+}
 
-    /// ECONNRESET.
-    private static let connectionReset: Int32 = 104
+extension ChannelError {
+    /// The errno, or ECONNRESET if there is none.
+    fileprivate var systemCode: Int32 { if case .system(let code) = self { code } else { 104 } }
 }

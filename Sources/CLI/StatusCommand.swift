@@ -112,24 +112,8 @@ enum StatusCommand {
     static func get(_ path: String, _ config: StatusConfig) throws(CommandFailure) -> JSONValue {
         let url = config.url
         let query = config.forward.isEmpty ? "" : "?forward=\(config.forward)"
-        let token = config.token.isEmpty ? "" : "Authorization: Bearer \(config.token)\r\n"
-        let request = """
-            GET \(url.pathPrefix)\(path)\(query) HTTP/1.1\r
-            Host: \(url.authority)\r
-            User-Agent: piko/\(BuildInfo.version)\r
-            Accept: application/json\r
-            \(token)Connection: close\r
-            \r
-
-            """
-        let target = QuestionTarget.tcp(host: url.host, port: url.port, try secure(config))
-        let bytes = try Questioner().ask(target, Array(request.utf8)) { bytes in
-            // What is wrong is said below, once for all.
-            (try? HTTPAnswer.decode(bytes, hasEnded: false)) != nil
-        }
-        guard let answer = try HTTPAnswer.decode(bytes.span, hasEnded: true) else {
-            throw CommandFailure("the answer is cut short")
-        }
+        let fields = config.token.isEmpty ? [] : ["Authorization: Bearer \(config.token)"]
+        let answer = try Questioner().get(url.pathPrefix + path + query, from: url, secure: try secure(config), fields: fields)
         if answer.status == 404 { throw notFound(path, config) }
         let value: JSONValue
         do throws(JSONError) {
@@ -141,57 +125,6 @@ enum StatusCommand {
             throw CommandFailure("status \(answer.status): \(value["error"]?.string ?? "no reason given")")
         }
         return value
-    }
-}
-
-/// A response to a GET, read whole.
-struct HTTPAnswer: Equatable {
-    var status: Int
-    var body: [UInt8]
-
-    /// The response at the start of the bytes, or nil while it is not whole. `hasEnded`: no more bytes will come.
-    static func decode(_ bytes: Span<UInt8>, hasEnded: Bool) throws(CommandFailure) -> HTTPAnswer? {
-        do throws(HTTPError) {
-            var head = Head()
-            var parser = HeadParser(kind: .response)
-            guard try parser.parse(bytes, into: &head) == .complete else { return nil }
-            let rest = bytes.extracting(head.length..<bytes.count)
-            switch try BodyFraming.response(head, to: .get) {
-            case .none:
-                return HTTPAnswer(status: head.status, body: [])
-            case .length(let length):
-                guard UInt64(rest.count) >= length else { return nil }
-                return HTTPAnswer(status: head.status, body: copy(rest.extracting(0..<Int(length))))
-            case .chunked:
-                return try decodeChunks(rest).map { HTTPAnswer(status: head.status, body: $0) }
-            case .untilClose:
-                return hasEnded ? HTTPAnswer(status: head.status, body: copy(rest)) : nil
-            case .tunnel:
-                throw HTTPError(status: 502, reason: "an upgrade that was not asked for")
-            }
-        } catch {
-            throw CommandFailure("the answer is not HTTP: \(error.reason)")
-        }
-    }
-
-    private static func decodeChunks(_ bytes: Span<UInt8>) throws(HTTPError) -> [UInt8]? {
-        var decoder = ChunkedDecoder()
-        var offset = 0
-        var body: [UInt8] = []
-        while true {
-            switch try decoder.next(bytes, at: &offset) {
-            case .needMore: return nil
-            case .data(let range): body += copy(bytes.extracting(range))
-            case .end: return body
-            }
-        }
-    }
-
-    private static func copy(_ bytes: Span<UInt8>) -> [UInt8] {
-        var copy: [UInt8] = []
-        copy.reserveCapacity(bytes.count)
-        for index in bytes.indices { copy.append(bytes[index]) }
-        return copy
     }
 }
 

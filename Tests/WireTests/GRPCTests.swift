@@ -31,10 +31,12 @@ import Testing
     ]
 
     @Test(arguments: answers)
-    func healthIsJudgedAtTheLastByte(rest: String, expected: GRPCHealth.Verdict) {
+    func healthIsJudgedAtTheLastByte(rest: String, expected: GRPCHealth.Verdict) throws {
         let bytes = Array("HTTP/1.1 200 OK\r\ncontent-type: application/grpc\r\n\(rest)".utf8)
         for count in 0...bytes.count {
-            let verdict = GRPCHealth.verdict(bytes.span.extracting(first: count))
+            var reader = ResponseReader(to: .post)
+            try reader.read(bytes.span.extracting(first: count))
+            let verdict = reader.response.flatMap(GRPCHealth.verdict)
             #expect(verdict == (count == bytes.count ? expected : nil))
         }
     }

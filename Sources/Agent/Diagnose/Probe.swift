@@ -131,13 +131,16 @@ struct Probe {
 
     /// The status of `HEAD` at the path: nil and why there is none.
     func head(_ channel: Channel, host: String, path: String) -> (status: Int?, failure: String) {
-        let reader = HeadReader()
-        channel.delegate = reader
-        channel.write("HEAD \(path) HTTP/1.1\r\nHost: \(host)\r\nUser-Agent: piko-diagnose\r\nConnection: close\r\n\r\n".utf8Span.span)
-        channel.resumeReading()
-        wait(limit) { reader.status != nil || !reader.failure.isEmpty }
-        close(channel)
-        return (reader.status, reader.failure.isEmpty ? "no answer to HEAD \(path) in time: timed out" : reader.failure)
+        let client = HTTPClient(context.loop, deadline: SystemClock.now + limit)
+        let request = ClientRequest(.head, path, host: host, fields: ["User-Agent: piko-diagnose"])
+        client.isEnough = { _ in true }
+        defer { close(channel) }
+        do {
+            return (try client.wait(for: request, over: channel).status, "")
+        } catch {
+            if case .timedOut = error { return (nil, "no answer to HEAD \(path) in time: timed out") }
+            return (nil, error.description)
+        }
     }
 
     /// Whether the peer answers the preface of HTTP/2 with its settings. Closes the channel.

@@ -2,18 +2,16 @@
 
 internal import Glibc
 internal import PikoBase
-internal import PikoMemory
 internal import PikoReactor
 internal import PikoTelemetry
+internal import PikoTransport
 internal import PikoWire
 
 /// Sends one request at a time.
-final class InspectorClient: ChannelDelegate {
+final class InspectorClient {
     private let loop: Loop
     private let address: SocketAddress
     private let password: String
-    private var input: [UInt8] = []
-    private var hasEnded: Bool = false
 
     init(_ address: SocketAddress, password: String) throws(ProgramError) {
         self.address = address
@@ -27,15 +25,10 @@ final class InspectorClient: ChannelDelegate {
 
     /// Sends a GET request, or a POST request if there is a body.
     func ask(_ target: String, _ json: JSONValue? = nil) throws(ProgramError) -> JSONValue {
-        let body: [UInt8] = json?.bytes ?? []
-        let head: String = """
-            \(json == nil ? "GET" : "POST") \(target) HTTP/1.1\r\nHost: \(address)\r\nAuthorization: Basic \(Array(":\(password)".utf8).base64)\r\n\
-            Content-Type: application/json\r\nContent-Length: \(body.count)\r\nConnection: close\r\n\r\n
-            """
-        exchange(head.latin1 + body)
-        let response: [UInt8] = input
-        guard let answer: Head = try? Head(validating: response, .response),
-            let value: JSONValue = try? JSONValue.parse(response.span.extracting(droppingFirst: answer.length))
+        let fields = ["Authorization: Basic \(Array(":\(password)".utf8).base64)", "Content-Type: application/json"]
+        let answer = send(ClientRequest(json == nil ? .get : .post, target, host: "\(address)", fields: fields, body: json?.bytes ?? []))
+        let body = answer?.body ?? []
+        guard let answer, let value = try? JSONValue.parse(body.span)
         else { throw ProgramError("no inspector answers at \(address); start the agent with --inspect, or set --inspect.addr") }
         guard answer.status == 200 else {
             throw ProgramError(TerminalText.safe(value["msg"]?.string ?? "\(address) answered \(answer.status)"))
@@ -46,18 +39,9 @@ final class InspectorClient: ChannelDelegate {
     /// Waits between two polls.
     func pause() { usleep(200_000) }
 
-    private func exchange(_ request: [UInt8]) {
-        (input, hasEnded) = ([], false)
-        guard let stream: Stream = try? Stream(loop, connectTo: address) else { return }
-        stream.delegate = self
-        stream.write(request.span)
-        stream.resumeReading()
-        let deadline: Instant = SystemClock.now + .seconds(30)
-        while !hasEnded, input.count <= JSONValue.bytesMax, SystemClock.now < deadline { loop.runTurn(until: deadline) }
-        stream.closeNow()
+    private func send(_ request: ClientRequest) -> ClientResponse? {
+        guard let stream = try? Stream(loop, connectTo: address) else { return nil }
+        defer { stream.closeNow() }
+        return try? HTTPClient(loop, deadline: SystemClock.now + .seconds(30)).wait(for: request, over: stream)
     }
-
-    override func channel(_ channel: Channel, received bytes: inout MutableSpan<UInt8>) { input += [UInt8](copying: bytes.span) }
-    override func channelEnded(_ channel: Channel) { hasEnded = true }
-    override func channelFailed(_ channel: Channel, error: ChannelError) { hasEnded = true }
 }

@@ -3,7 +3,6 @@
 
 internal import PikoBase
 internal import PikoConfig
-internal import PikoMemory
 internal import PikoReactor
 internal import PikoTransport
 internal import PikoTunnels
@@ -20,6 +19,7 @@ final class HealthCheck {
     private var timer: CallbackTimer?
     private var dial: ChannelDial?
     private var channel: Channel?
+    /// Covers both the dial and the request, so the HTTP client needs no deadline of its own.
     private var deadline: CallbackTimer?
     /// Told when the service is healthy or not any more, and why not.
     private let changed: (_ isHealthy: Bool, _ isFirst: Bool, _ reason: String) -> Void
@@ -67,22 +67,28 @@ final class HealthCheck {
     }
 
     private func call(_ stream: Channel) {
-        stream.delegate = GRPCHealthReader { [unowned self] in finish($0) }
-        let request = GRPCHealth.request(host: host, service: config.grpcService)
-        stream.write(request.span)
-        stream.resumeReading()
+        let client = HTTPClient(dialer.loop, deadline: .never, bytesMax: GRPCHealth.responseBytesMax)
+        client.isEnough = { GRPCHealth.verdict($0) != nil }
+        client.send(GRPCHealth.request(host: host, service: config.grpcService), over: stream) { [unowned self] outcome in
+            switch outcome.map(GRPCHealth.verdict) {
+            case .success(.serving?): finish(nil)
+            case .success(.failed(let reason)?): finish(reason)
+            case .failure(.invalid(let error)): finish("the answer is not valid: \(error.reason)")
+            case .failure(.broken), .success(nil): finish("no answer over HTTP/2; is this a gRPC service?")
+            case .failure(let failure): finish(failure.description)
+            }
+        }
     }
 
     private func ask(_ channel: Channel) {
-        let reader = HeadReader()
-        reader.done = { [unowned self, unowned reader] in
-            guard let status = reader.status else { return finish(reader.failure) }
-            finish((200..<400).contains(status) ? nil : "status \(status)")
+        let client = HTTPClient(dialer.loop, deadline: .never)
+        client.isEnough = { _ in true }
+        client.send(ClientRequest(.get, config.path, host: host, fields: ["User-Agent: piko-health"]), over: channel) { [unowned self] in
+            switch $0 {
+            case .success(let response): finish((200..<400).contains(response.status) ? nil : "status \(response.status)")
+            case .failure(let failure): finish(failure.description)
+            }
         }
-        channel.delegate = reader
-        channel.write(
-            "GET \(config.path) HTTP/1.1\r\nHost: \(host)\r\nUser-Agent: piko-health\r\nConnection: close\r\n\r\n".utf8Span.span)
-        channel.resumeReading()
     }
 
     /// `failure`: why the check is bad; nil: it is good.

@@ -43,7 +43,7 @@ extension HeadWriter {
 
     /// Writes a whole response with `body`.
     public static func writeResponse(_ response: LocalResponse, body: Span<UInt8>, into output: inout ByteBuffer) {
-        writeHead(response, bodyLength: body.count, into: &output)
+        writeHead(response, bodyLength: response.status == 204 ? nil : body.count, into: &output)
         if !response.omitsBody { output.append(body) }
     }
 
