@@ -103,6 +103,7 @@ final class Node {
         let setups = Dictionary(([state.currentGeneration] + state.workers.map(\.generation)).map { ($0, setup) }) { first, _ in first }
         lifecycle = Lifecycle(parts.loop, machine, setups: setups)
         var routes = RoutingTable(taking: state.tunnels, version: state.routesVersion)
+        routes.take(state.losses)
         routes.remote.assumeAllAsked()
         identity = NodeIdentity(started: state.started, directKey: state.directKey)
         registry = Registry(parts.loop, routes, processes: ProcessTable(parts.loop, program: parts.program), counters: counters)

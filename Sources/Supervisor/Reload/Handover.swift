@@ -115,6 +115,7 @@ final class Handover {
             settings: previous?.settings ?? lifecycle.setup.config.differing, counters: memory.counters.descriptor,
             supervisorProgram: parts.own.description, workerProgram: parts.program.description)
         state.tunnels = registry.routes.tunnels
+        state.losses = registry.routes.losses
         if nextKnows.quotas { state.quotas = memory.quotas.descriptor }
         if nextKnows.agents { state.agents = memory.agents.descriptor }
         if nextKnows.usage { state.usage = memory.usage.descriptor }

@@ -114,6 +114,7 @@ struct TakenState {
     /// The totals of tenants, likewise.
     var usage: Int32?
     var tunnels: [RegisteredTunnel] = []
+    var losses: [EndpointLoss] = []
     /// Signals that came too late for the program that wrote it.
     var signals: [Int32] = []
     /// The supervisor and the worker program that the state comes from, to go back to.
@@ -264,6 +265,7 @@ struct TakenState {
         if let usage { members.append(JSONMember("usage", number(usage))) }
         if let nextWorkerProgram { members.append(JSONMember("next_worker_program", program(nextWorkerProgram))) }
         if !signals.isEmpty { members.append(JSONMember("signals", .array(signals.map { number($0) }))) }
+        if !losses.isEmpty { members.append(JSONMember("losses", .array(losses.map { .array([.string($0.endpoint), number($0.at.nanoseconds)]) }))) }
         if !keySets.isEmpty {
             let sets = keySets.map { set in
                 JSONValue.object([
@@ -348,6 +350,10 @@ struct TakenState {
         if json["control"] != nil { control = try Self.program(try fields.object("control")) }
         if json["cluster"] != nil { cluster = try Self.cluster(try fields.object("cluster"), json["cluster"]) }
         signals = Self.signals(json)
+        for loss in json["losses"]?.array ?? [] {
+            guard let endpoint = loss.array?.first?.string, let at = loss.array?.last?.integer else { continue }
+            losses.append(EndpointLoss(endpoint: endpoint, at: Instant(nanoseconds: UInt64(clamping: at))))
+        }
         for set in json["key_sets"]?.array ?? [] {
             if let url = set["url"]?.string, let text = set["text"]?.string { keySets.append((url, Array(text.utf8))) }
         }

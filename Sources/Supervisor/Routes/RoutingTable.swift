@@ -35,6 +35,12 @@ struct RegisteredTunnel: Equatable {
     var quotas: [Quota] = []
 }
 
+/// An endpoint that has lost its last agent.
+struct EndpointLoss {
+    var endpoint: String
+    var at: Instant
+}
+
 /// What came of a registration.
 enum Registration: Equatable {
     /// The route changed; this is its version now.
@@ -236,6 +242,18 @@ struct RoutingTable {
             tunnels.map { RegisteredTunnel(worker: worker, tunnel: $0.key, endpoint: $0.value.endpoint, kind: $0.value.kind, quotas: $0.value.quotas) }
         }
     }
+
+    /// The latest losses, for another program that takes the table over. Its state has room for only some.
+    var losses: [EndpointLoss] {
+        var room = 65_536
+        return offline.endpoints.map { EndpointLoss(endpoint: $0.key.text, at: $0.value) }.sorted { $0.at > $1.at }.prefix {
+            room -= $0.endpoint.utf8.count + 24
+            return room > 0
+        }
+    }
+
+    /// Requests go on waiting for agents that left just before an upgrade.
+    mutating func take(_ losses: [EndpointLoss]) { for loss in losses.sorted(by: { $0.at < $1.at }) { noteLoss(loss.endpoint, loss.at) } }
 
     /// The number of the last change.
     var lastVersion: UInt64 { version }

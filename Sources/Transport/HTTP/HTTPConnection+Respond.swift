@@ -85,9 +85,10 @@ extension HTTPConnection {
     private func writeLocal(
         status: Int, contentType: StaticString, fields: StaticString, body: Span<UInt8>, omitsBody: Bool
     ) {
-        let response = LocalResponse(
+        var response = LocalResponse(
             status: status, connection: connectionMode, unixSeconds: Int64(SystemClock.unixNanoseconds / 1_000_000_000), omitsBody: omitsBody,
             noSniff: status >= 500, contentType: contentType, fields: fields, cause: summary.cause)
+        if state != .readingHead { response.computedFields = responseFields }
         HeadWriter.writeResponse(response, body: body, into: &context.scratch)
         context.flush(to: channel)
     }

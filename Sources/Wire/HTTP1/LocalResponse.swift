@@ -16,6 +16,8 @@ public struct LocalResponse: Sendable {
     public var contentType: StaticString
     /// More field lines, each with its CRLF.
     public var fields: StaticString
+    /// More whole field lines, computed for this response.
+    public var computedFields: [UInt8] = []
     /// Why the request failed; written if clients may know it.
     public var cause: FailureCause?
 
@@ -65,6 +67,7 @@ extension HeadWriter {
         }
         if response.noSniff { output.append("X-Content-Type-Options: nosniff\r\n") }
         output.append(response.fields)
+        output.append(response.computedFields.span)
         if let cause = response.cause, cause.isPublic {
             output.append("x-piko-cause: ")
             output.append(cause.name)
