@@ -1,4 +1,4 @@
-// The kinds of port that a node listens on. `ServerConfig.ports` holds each port's address, TLS and access rules.
+// The kinds of port that a node listens on. `PortSettings.table` holds each port's address, TLS and access rules.
 //
 // A new kind needs a case here, a row in that table, counters in `PortLabel` and a handler in `Worker.openPorts`.
 

@@ -223,7 +223,7 @@ enum NodeStart {
         _ loop: Loop, _ config: ServerConfig, _ activation: ActivationSockets
     ) throws(StartError) -> ListenerTable {
         let ports = ListenerTable(loop)
-        for port in config.ports {
+        for port in PortSettings.table(config) {
             let kind = port.kind
             // Sockets that the service manager opened for the port take the place of its address.
             let opened = activation.descriptors(named: "\(kind.name)")

@@ -41,7 +41,7 @@ final class WorkerTLS {
     /// Applies a new configuration. Certificates come separately.
     func configure(_ config: ServerConfig) {
         nodeName = config.proxy.nodeTLS.serverName
-        isWanted = config.ports.map(\.tls.isEnabled)
+        isWanted = PortSettings.table(config).map(\.tls.isEnabled)
     }
 
     /// How a connection that comes from outside begins.

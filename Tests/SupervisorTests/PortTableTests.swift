@@ -14,8 +14,8 @@ import Testing
 
     @Test func everyPortHasItsPlaceCountersAndAddress() throws {
         let config = ServerConfig()
-        try #require(config.ports.count == PortLabel.allCases.count)
-        for (place, port) in config.ports.enumerated() {
+        try #require(PortSettings.table(config).count == PortLabel.allCases.count)
+        for (place, port) in PortSettings.table(config).enumerated() {
             #expect(port.kind.place == place)
             #expect("\(port.kind.label)" == "\(port.kind.name)")
             #expect(config.flattened.contains { $0 == (port.addressKey, port.address.settingText) })

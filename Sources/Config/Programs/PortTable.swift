@@ -17,12 +17,11 @@ public struct PortSettings: Sendable {
 
     /// The configuration key of the address.
     public var addressKey: String { "\(kind.name).bind_addr" }
-}
 
-extension ServerConfig {
     /// All ports, ordered by `ListenerKind.place`.
-    public var ports: [PortSettings] {
-        ListenerKind.allCases.map { kind in
+    public static func table(_ config: ServerConfig) -> [PortSettings] {
+        let (proxy, upstream, admin) = (config.proxy, config.upstream, config.admin)
+        return ListenerKind.allCases.map { kind in
             switch kind {
             case .proxy:
                 PortSettings(

@@ -335,7 +335,7 @@ public struct ServerConfig: Configuration {
         try TenantConfig.validate(upstream.tenants, "upstream.tenants")
         if upstream.tenantLimits.hasZero { throw ConfigError("upstream.tenant_defaults.limits: a limit of 0 would stop all tenants; remove it") }
         try trustedProxies.validate()
-        for (path, entrance) in ports.map({ ("\($0.kind)", $0.entrance) }) {
+        for (path, entrance) in PortSettings.table(self).map({ ("\($0.kind)", $0.entrance) }) {
             try entrance.validate(path, hasTrusted: !trustedProxies.blocks.isEmpty)
         }
         // It must fit into one message to a worker. Each tenant has its own message.

@@ -53,7 +53,7 @@ struct ConnectionGate {
     /// Goes by this configuration from now on. Connections that are there stay.
     mutating func configure(_ config: ServerConfig) {
         let trusted = AddressBlocks(checked: config.trustedProxies.blocks)
-        for settings in config.ports {
+        for settings in PortSettings.table(config) {
             let (kind, entrance) = (settings.kind, settings.entrance)
             var port = Port()
             port.access = AddressAccess(

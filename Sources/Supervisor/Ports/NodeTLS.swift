@@ -108,7 +108,7 @@ struct NodeCredentials {
 extension ServerConfig {
     /// The ports that speak TLS, and their files.
     fileprivate var securePorts: [(ListenerKind, TLSServerFiles)] {
-        ports.filter(\.tls.isEnabled).map { port in
+        PortSettings.table(self).filter(\.tls.isEnabled).map { port in
             let pairs = port.tls.pairs.map { TLSFilePair(certificate: $0.certificate, key: $0.key) }
             return (port.kind, TLSServerFiles(setting: "\(port.kind.name).tls", pairs: pairs, clientAuthorities: port.tls.clientAuthorities))
         }

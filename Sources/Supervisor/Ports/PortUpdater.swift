@@ -24,7 +24,8 @@ final class PortUpdater {
 
     /// Resolves the addresses that differ from the current ones, one at a time.
     func plan(_ config: ServerConfig, _ done: @escaping (Result<Plans, BindError>) -> Void) {
-        plan(zip(lifecycle.setup.config.ports, config.ports).filter { $0.address != $1.address }.map(\.1), [], done)
+        let pairs = zip(PortSettings.table(lifecycle.setup.config), PortSettings.table(config))
+        plan(pairs.filter { $0.address != $1.address }.map(\.1), [], done)
     }
 
     private func plan(_ left: [PortSettings], _ found: Plans, _ done: @escaping (Result<Plans, BindError>) -> Void) {

@@ -210,7 +210,7 @@ extension TokenPort {
 extension ServerConfig {
     /// The ports, and the tenants at them, that ask for tokens.
     var tokenPorts: [(port: TokenPort, auth: AuthConfig)] {
-        var ports = self.ports.map { (port: TokenPort($0.kind), auth: $0.auth) }
+        var ports = PortSettings.table(self).map { (port: TokenPort($0.kind), auth: $0.auth) }
         for tenant in upstream.tenants {
             ports.append((TokenPort(.upstream, tenant: tenant.id), tenant.auth))
             ports.append((TokenPort(.proxy, tenant: tenant.id), tenant.proxyAuth))

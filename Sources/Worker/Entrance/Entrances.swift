@@ -55,7 +55,7 @@ final class Entrances {
     func configure(_ config: ServerConfig) {
         trusted = AddressBlocks(checked: config.trustedProxies.blocks)
         isJudged = config.trustedProxies.isConfigured
-        ports = config.ports.map { port in
+        ports = PortSettings.table(config).map { port in
             let (entrance, time) = (port.entrance, port.headerTimeout)
             return Port(
                 access: AddressAccess(allow: AddressBlocks(checked: entrance.allow), deny: AddressBlocks(checked: entrance.deny)),
