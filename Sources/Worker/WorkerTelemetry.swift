@@ -406,11 +406,6 @@ private final class TurnFlush: AfterTurn {
 }
 
 extension PortLabel {
-    init(_ listener: ListenerKind) {
-        switch listener {
-        case .proxy: self = .proxy
-        case .upstream: self = .upstream
-        case .admin: self = .admin
-        }
-    }
+    /// Both lists have the same order.
+    init(_ listener: ListenerKind) { self.init(rawValue: listener.place)! }
 }

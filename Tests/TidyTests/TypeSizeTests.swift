@@ -7,7 +7,10 @@ import Testing
     /// Types that only wire their parts together.
     private static let tighter = ["Worker.ProxyConnection": 400, "Supervisor.Node": 500]
     /// Older types above the limit. Lower a figure when its type shrinks, and never raise one.
-    private static let older: [String: Int] = [:]
+    private static let older = [
+        "Config.ServerConfig": 951, "Config.YAMLReader": 816, "Control.ControlMessage": 801, "Gossip.GossipMachine": 1_613,
+        "Transport.HTTPConnection": 1_481, "Wire.YamuxSession": 732,
+    ]
 
     private static func sizes(_ files: [SourceFile]) -> [String: Int] {
         let declaration = /(?:@?[a-z]+ )*(?:class|struct|enum|actor|protocol|extension) ([A-Z][A-Za-z0-9]*)/

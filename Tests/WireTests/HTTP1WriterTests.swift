@@ -131,6 +131,15 @@ import PikoWire
         #expect(try Self.rewrittenResponse(response + "\r\n", to: method, connection) == expected + "\r\n")
     }
 
+    @Test func aLocalResponseCarriesComputedFields() {
+        var output = ByteBuffer()
+        var response = LocalResponse(status: 302, connection: .close, unixSeconds: 0)
+        response.computedFields = Array("Location: /login\r\n".utf8)
+        HeadWriter.writeError("moved", response, into: &output)
+        let written = text(output)
+        #expect(written.contains("\r\nLocation: /login\r\n"))
+    }
+
     @Test func errorsOfOurOwn() {
         var output = ByteBuffer()
         var written: String

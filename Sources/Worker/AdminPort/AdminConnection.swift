@@ -240,7 +240,7 @@ final class AdminConnection: HTTPConnection, TrackedConnection {
             return respondError(status: 502, "upstream unreachable")
         }
         let proof = port.hopProof.adminFields(path: path, now: SystemClock.unixSeconds)
-        forward = AdminForward(channel, path: path, fields: proof) { [unowned self] answer in
+        forward = AdminForward(context.loop, channel, path: path, fields: proof) { [unowned self] answer in
             forward = nil
             endWaiting()
             guard isRouting else { return }

@@ -5,6 +5,7 @@
 import PikoBase
 import PikoMemory
 import PikoReactor
+import PikoTransport
 import PikoWire
 
 /// What another node answered.
@@ -15,93 +16,36 @@ struct ForwardedAnswer {
 }
 
 /// One request at another node.
-final class AdminForward: ChannelDelegate {
+final class AdminForward {
     private let node: Channel
-    private var input = ByteBuffer()
     private var done: ((ForwardedAnswer?) -> Void)?
 
     private static let answerBytesMax = 24 << 20
+    private static let types: [StaticString] = [
+        "application/json; charset=utf-8", "text/plain; version=0.0.4; charset=utf-8", "application/json", "text/plain",
+    ]
 
-    /// Asks for the path, with these field lines. `done` is told the answer once, or nil when there is none.
-    init(_ node: Channel, path: String, fields: [UInt8], done: @escaping (ForwardedAnswer?) -> Void) {
+    /// Asks for the path, with these field lines. Calls `done` once, with nil if there is no answer. The caller keeps the deadline.
+    init(_ loop: Loop, _ node: Channel, path: String, fields: [UInt8], done: @escaping (ForwardedAnswer?) -> Void) {
         self.node = node
         self.done = done
-        super.init()
-        node.delegate = self
-        node.resumeReading()
-        let request = "GET \(path) HTTP/1.1\r\nHost: \(node.peer?.description ?? "node")\r\nConnection: close\r\n"
-        node.write((Array(request.utf8) + fields + Array("\r\n".utf8)).span)
+        let lines = fields.split { $0 == 0x0D || $0 == 0x0A }.map { String(decoding: $0, as: UTF8.self) }
+        let request = ClientRequest(.get, path, host: node.peer?.description ?? "node", fields: lines)
+        HTTPClient(loop, deadline: .never, bytesMax: Self.answerBytesMax).send(request, over: node) { [weak self] outcome in
+            let done = self?.done
+            self?.close()
+            done?((try? outcome.get()).map { ForwardedAnswer(status: $0.status, contentType: Self.contentType($0), body: $0.body) })
+        }
     }
 
-    /// Gives up; nobody is told.
+    /// Cancels the request.
     func close() {
         done = nil
         node.abort()
     }
 
-    private func end(_ answer: ForwardedAnswer?) {
-        let told = done
-        close()
-        told?(answer)
-    }
-
-    override func channel(_ channel: Channel, received bytes: inout MutableSpan<UInt8>) {
-        input.append(bytes.span)
-        if input.count > Self.answerBytesMax { return end(nil) }
-        advance(hasEnded: false)
-    }
-
-    override func channelEnded(_ channel: Channel) {
-        advance(hasEnded: true)
-        end(nil)
-    }
-
-    override func channelFailed(_ channel: Channel, error: ChannelError) { end(nil) }
-
-    private func advance(hasEnded: Bool) {
-        guard done != nil else { return }
-        do throws(HTTPError) {
-            if let answer = try Self.decode(input.span, hasEnded: hasEnded) { end(answer) }
-        } catch {
-            end(nil)
-        }
-    }
-
-    /// The answer when it is whole. Nodes give the length of their admin pages.
-    private static func decode(_ bytes: Span<UInt8>, hasEnded: Bool) throws(HTTPError) -> ForwardedAnswer? {
-        var head = Head()
-        var parser = HeadParser(kind: .response)
-        guard try parser.parse(bytes, into: &head) == .complete else { return nil }
-        let rest = bytes.extracting(head.length..<bytes.count)
-        var type: StaticString = "application/octet-stream"
-        let fields = head.fields
-        for index in fields.indices where isContentType(bytes.extracting(fields[index].name)) {
-            type = contentType(bytes.extracting(fields[index].value))
-        }
-        switch try BodyFraming.response(head, to: .get) {
-        case .none: return ForwardedAnswer(status: head.status, contentType: type, body: [])
-        case .length(let length):
-            guard UInt64(rest.count) >= length else { return nil }
-            return ForwardedAnswer(status: head.status, contentType: type, body: [UInt8](copying: rest.extracting(0..<Int(length))))
-        case .untilClose:
-            return hasEnded ? ForwardedAnswer(status: head.status, contentType: type, body: [UInt8](copying: rest)) : nil
-        case .chunked, .tunnel: throw HTTPError(status: 502, reason: "not an admin page")
-        }
-    }
-
-    private static let types: [StaticString] = [
-        "application/json; charset=utf-8", "text/plain; version=0.0.4; charset=utf-8", "application/json", "text/plain",
-    ]
-
-    private static func isContentType(_ name: Span<UInt8>) -> Bool {
-        let wanted = Array("content-type".utf8)
-        guard name.count == wanted.count else { return false }
-        for index in name.indices where name[index] | 0x20 != wanted[index] | 0x20 { return false }
-        return true
-    }
-
-    private static func contentType(_ value: Span<UInt8>) -> StaticString {
-        let text = [UInt8](copying: value)
-        return types.first { $0.description.utf8.elementsEqual(text) } ?? "text/plain"
+    private static func contentType(_ response: ClientResponse) -> StaticString {
+        guard let value = response.head.firstValue(of: .contentType) else { return "application/octet-stream" }
+        return types.first { $0.description.utf8.elementsEqual(response.headBytes[value]) } ?? "text/plain"
     }
 }

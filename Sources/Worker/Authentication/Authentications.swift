@@ -13,27 +13,17 @@ import PikoTelemetry
 /// Who may use this worker's ports.
 final class Authentications {
     private struct Ports {
-        let proxy: PortAuthentication
-        let upstream: PortAuthentication
-        let admin: PortAuthentication
+        private let all: [PortAuthentication]
         let hasTenantsFolder: Bool
         let publicURL: String
 
         init(_ config: ServerConfig, subjectKey: [UInt8]) {
-            proxy = PortAuthentication(.proxy, config.proxy.auth, subjectKey: subjectKey)
-            upstream = PortAuthentication(.upstream, config.upstream.auth, subjectKey: subjectKey)
-            admin = PortAuthentication(.admin, config.admin.auth, subjectKey: subjectKey)
+            all = PortSettings.table(config).map { PortAuthentication($0.kind, $0.auth, subjectKey: subjectKey) }
             hasTenantsFolder = !config.upstream.tenantsFolder.isEmpty
             publicURL = config.proxy.publicURL
         }
 
-        subscript(listener: ListenerKind) -> PortAuthentication {
-            switch listener {
-            case .proxy: proxy
-            case .upstream: upstream
-            case .admin: admin
-            }
-        }
+        subscript(listener: ListenerKind) -> PortAuthentication { all[listener.place] }
     }
 
     private var ports: Ports
@@ -60,9 +50,9 @@ final class Authentications {
         tenants.publicURL = ports.publicURL
     }
 
-    var proxy: PortAuthentication { ports.proxy }
-    var upstream: PortAuthentication { ports.upstream }
-    var admin: PortAuthentication { ports.admin }
+    var proxy: PortAuthentication { ports[.proxy] }
+    var upstream: PortAuthentication { ports[.upstream] }
+    var admin: PortAuthentication { ports[.admin] }
 
     /// Whether an agent's data connections end with its session, whatever ended that. Where agents need a token, what it opened is gone
     /// with it: a session that ended may be one that is not let in any more, and its quota is free for others.

@@ -53,7 +53,7 @@ final class Drain {
         tunnels.askAllToLeave()
         routes.closeData()
         entrances.close()
-        for connection in connections.all where connection.listener != .admin { connection.finishSoon(quiet: Self.quiet) }
+        for connection in connections.all where connection.listener.carriesTraffic { connection.finishSoon(quiet: Self.quiet) }
         for client in connections.http2.values { client.goAway() }
         // In a cluster agents have another node to go to, and other nodes may just be sending something.
         earliest = loop.now + (nodes.isEmpty ? Self.timeMin : Self.quiet)
@@ -68,7 +68,7 @@ final class Drain {
     /// Something ended: it may have been the last.
     func check() {
         guard end != nil, connections.relayCount == 0, connections.http2.isEmpty,
-            !connections.all.contains(where: { $0.listener == .proxy })
+            !connections.all.contains(where: { $0 is any EndpointClient })
         else { return }
         guard retirement.isSent, loop.now >= earliest, tunnels.open.isEmpty || loop.now >= agentsLeaveBy else {
             again?.schedule(after: Self.step)
