@@ -38,6 +38,8 @@ public struct AgentTraits: OptionSet, Equatable, Sendable {
     public static let silent = AgentTraits(rawValue: 32)
     /// It is a TCP listener, which passes HTTP on without reading it.
     public static let tcp = AgentTraits(rawValue: 64)
+    /// The upper half of its number stays the same when it reconnects.
+    public static let hasStableID = AgentTraits(rawValue: 128)
 }
 
 /// What is known of an agent at one moment. Times are nanoseconds of the clock that all processes of the node share.

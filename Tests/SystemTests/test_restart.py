@@ -81,6 +81,18 @@ def test_a_rejected_edit_gives_up_no_domain(start, folder, edit, remembers):
     assert "shop.example.com" in start(*flags, remembers=remembers).wait_log("file rejected", **{"tenant-id": "acme"})["err"]
 
 
+def test_neither_a_dispute_nor_a_comment_holds_another_domain(start, agent, folder, endpoint):
+    flags = ["--upstream.tenants-dir", folder.path]
+    folder.write("beta", DOMAIN)
+    start(*flags).stop()
+    folder.write("beta", "domains: [disputed.example.com]")
+    folder.write("beta", "domains: [disputed.example.com # like shop.example.com", name="broken")
+    folder.write("acme", DOMAIN)
+    node = start(*flags)
+    agent(node, "acme")
+    assert served_by(node, [], host=f"{endpoint}.shop.example.com") == "acme"
+
+
 @pytest.mark.parametrize("damage", ["", "# export failed\n", "- jti: [", None])
 def test_the_last_good_revocations_survive(start, tmp_path, damage):
     path = tmp_path / "revoked.yaml"

@@ -1,11 +1,13 @@
 """A TLS session can't move, so its agent reconnects to the new workers. Old workers keep only what was running."""
 
+import contextlib
 import time
 
 import pytest
 from clusters import status
 from peer import agent as agents
 from peer.http1 import Connection, request, wait_until
+from peer.websocket import Refused
 from programs import SLOW, metric, scaled
 from test_auth import SECRET, bearer, token
 from test_reload import Load, changed, command, configure, demo, wait_for_generations  # noqa: F401 (demo is a fixture)
@@ -143,6 +145,11 @@ def test_an_agent_that_stays_counts_for_its_quota_again(new_node, tunnel):
     wait_until(lambda: greedy.session.ended, 40 * SLOW, "the end of the extra tunnel", 0.2)
     assert not honest.session.ended and request(node.proxy, host="only.example.com").status == 200
 
+    def comes_late():
+        with contextlib.suppress(Refused):
+            return connect("honest", "only")
+    wait_until(comes_late, 10 * SLOW, "the late agent's new tunnel", 0.2)
+
 
 @pytest.mark.parametrize("affinity", ["cookie", "address"])
 def test_sticky_clients_keep_their_agent(new_node, real_agent, service, endpoint, host, affinity):
@@ -196,3 +203,25 @@ def test_requests_wait_for_an_agent_that_left_just_before_an_upgrade(new_node, r
         wait_until(lambda: metric(node, "piko_proxy_reconnect_waits_total"), 10 * SLOW, "a waiting request")
         real_agent(node.upstream, "http", endpoint, demo[0])
         assert client.read_response().status == 200
+
+
+@pytest.mark.parametrize("transport", ["direct"])
+def test_streams_of_an_earlier_tunnel_do_not_distort_load_sharing(new_node, real_agent, service, endpoint, host):
+    async def hold(stream):
+        await stream.read()
+        await stream.write(b"HTTP/1.1 200 OK\r\n\r\n")
+        await stream.read()
+    node, second = new_node(arguments=["--grace-period", "1s"]), service(hold)
+    agent = real_agent(node.upstream, "http", endpoint, service(hold).port, "--grace-period", "1s")
+    clients = [event_stream(node, host) for _ in range(20)]
+    for times in (1, 2):
+        changed(node, "new workers")
+        reconnected(agent, times)
+    for client in clients:
+        client.reset()
+    wait_for_generations(node, 1)
+    real_agent(node.upstream, "http", endpoint, second.port, "--grace-period", "1s")
+    clients = [event_stream(node, host) for _ in range(20)]
+    assert 8 <= len(second.open) <= 12
+    for client in clients:
+        client.reset()

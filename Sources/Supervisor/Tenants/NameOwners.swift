@@ -21,6 +21,9 @@ struct NameOwners: Equatable {
         var other: String
         var isOwned: Bool
 
+        /// A dispute closes only its domain. With `infer_tenant`, that domain's requests would still find the tenant.
+        func rejectsFile(_ config: ServerConfig) -> Bool { name.kind == .tenant || isOwned || config.proxy.infersTenant }
+
         var message: String {
             switch (name.kind, isOwned) {
             case (.tenant, _): "another tenant has the name \"\(name.text)\"; remove this file or \(other)"
@@ -44,20 +47,20 @@ struct NameOwners: Equatable {
     func file(ofTenant id: String) -> String? { files[Name(kind: .tenant, text: id)] }
 
     /// Frees the names that their owners have given up, and returns what each file can't have. A rejected file gives up nothing.
-    /// `claims`: the tenant in each file. `broken`: the words of each invalid file, which count as claims on domains. `fixed`: the
-    /// tenants of the main file.
-    mutating func judge(_ claims: [String: TenantConfig], broken: [String: Set<String>], fixed: [TenantConfig]) -> [String: [Refusal]] {
+    /// `claims`: the tenant in each file. `broken`: the words of each invalid file, which count as claims on domains. `config`: the main file.
+    mutating func judge(_ claims: [String: TenantConfig], broken: [String: Set<String>], _ config: ServerConfig) -> [String: [Refusal]] {
         var claimants: [Name: Set<String>] = [:]
         for (file, tenant) in claims { for name in Self.names(of: tenant) { claimants[name, default: []].insert(file) } }
         for (file, words) in broken { for word in words { claimants[Name(kind: .domain, text: word)]?.insert(file) } }
         let rivals = claimants.filter { $0.value.count > 1 }.mapValues { $0.sorted() }
         let before = files
-        var rejected = Set(broken.keys).union(fixed.flatMap(Self.names).flatMap { claimants[$0] ?? [] })
+        var rejected = Set(broken.keys).union(config.upstream.tenants.flatMap(Self.names).flatMap { claimants[$0] ?? [] })
         while true {
             files = before.filter { name, owner in rejected.contains(owner) || claimants[name]?.contains(owner) == true }
             let refusals = refusals(of: claims, rivals)
-            if rejected.isSuperset(of: refusals.keys) { return refusals }
-            rejected.formUnion(refusals.keys)
+            let failing = refusals.filter { $0.value.contains { $0.rejectsFile(config) } }.keys
+            if rejected.isSuperset(of: failing) { return refusals }
+            rejected.formUnion(failing)
         }
     }
 

@@ -61,6 +61,7 @@ struct TenantFolder {
 
     private static func words(in path: String) -> Set<String> {
         let text = String(decoding: (try? FileContents.readFile(path, bytesMax: 262_144)) ?? [], as: UTF8.self).lowercased()
+            .split(whereSeparator: \.isNewline).map { $0.prefix { $0 != "#" } }.joined(separator: " ")
         return Set(text.split { !$0.isLetter && !$0.isNumber && !".-_".contains($0) }.filter { $0.contains(".") }.map(String.init))
     }
 
@@ -141,8 +142,7 @@ struct TenantFolder {
             guard let entry = entries[name], var tenant = entry.tenant, tenant != entry.accepted else { continue }
             let refused = refusals[name] ?? []
             var problem = refused.first.map { "\(path(name)): \($0.message)" }
-            // A dispute closes only its domain. With `infer_tenant`, that domain's requests would still find the tenant.
-            var isAdded = refused.allSatisfy { $0.name.kind == .domain && !$0.isOwned && !config.proxy.infersTenant }
+            var isAdded = !refused.contains { $0.rejectsFile(config) }
             tenant.domains.removeAll { domain in refused.contains { $0.name.text == domain.lowercased() } }
             if isAdded, let error = whole.add(tenant, path(name)) { (problem, isAdded) = (error.message, false) }
             if let problem { conflicts.append(Problem(tenant: tenant.id, text: problem)) }
@@ -164,7 +164,7 @@ struct TenantFolder {
         grantAccepted()
         let broken = entries.filter { $0.value.tenant == nil }.mapValues(\.words)
         let claims = entries.compactMapValues(\.tenant)
-        return owners?.judge(claims, broken: broken, fixed: config.upstream.tenants) ?? [:]
+        return owners?.judge(claims, broken: broken, config) ?? [:]
     }
 
     private mutating func grantAccepted() {

@@ -127,6 +127,7 @@ open class HTTPUpstream: ChannelDelegate {
 
     /// Ends an exchange in good order: the connection waits for the next one.
     final func release() {
+        if isDedicated, let connection { idleSince = connection.context.loop.now }
         connection = nil
         input.removeAll()
         input.releaseIfEmpty()

@@ -27,7 +27,7 @@ final class AgentMigration {
     private static let agentsPerStep = 10
     /// Agents back off from a server that sends them away sooner after they have connected.
     private static let delay = Duration.seconds(1)
-    /// How long a tunnel may serve outside its quotas. Our agents try at least twice in that time.
+    /// How long a tunnel may serve outside its quotas.
     private static let releaseTime = Duration.seconds(20)
 
     init(_ loop: Loop, tunnels: TunnelTable, admission: Admission, succession: Succession) {
@@ -53,7 +53,10 @@ final class AgentMigration {
         if hasSuccessor { askNext() }
         while let (tunnel, quotas, due) = released.first, due <= loop.now {
             released.removeFirst()
-            if isServing(tunnel) { tunnels.reclaim(quotas, for: tunnel) }
+            guard isServing(tunnel) else { continue }
+            // This ends the tunnel if another one has taken its place. Otherwise the agent is just late, and is asked again.
+            tunnels.reclaim(quotas, for: tunnel)
+            waiting.append((tunnel, loop.now + Self.delay))
         }
         resetting.removeAll { $0.tunnel.session?.isOver != false }
         for index in resetting.indices {
@@ -66,7 +69,7 @@ final class AgentMigration {
         if !waiting.isEmpty || !released.isEmpty || !resetting.isEmpty { timer?.schedule(after: Self.step) }
     }
 
-    private func isServing(_ tunnel: Tunnel) -> Bool { tunnel.session.map { !$0.isOver && !$0.isGoingAway } ?? false }
+    private func isServing(_ tunnel: Tunnel) -> Bool { tunnel.endpoint.tunnels.contains { $0 === tunnel } }
 
     private func askNext() {
         let stepsLeft = deadline == .never ? Int.max : deadline <= loop.now ? 1 : 1 + Int((deadline - loop.now) / Self.step)

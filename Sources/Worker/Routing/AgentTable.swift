@@ -79,7 +79,8 @@ final class AgentTable {
             for place in agents { if let load = candidate(place) { choice.weigh(load) } }
             for (index, place) in agents.enumerated() {
                 guard let load = candidate(place) else { continue }
-                choice.consider(index, load, affinity: affinity.weight(of: place.agent))
+                let identity = load.traits.contains(.hasStableID) ? place.agent & ~0xffff_ffff : place.agent
+                choice.consider(index, load, affinity: affinity.weight(of: identity))
             }
             guard let best = choice.best, let load = region.load(agents[best]) else { return nil }
             let place = agents[best]

@@ -209,7 +209,7 @@ final class Tunnel: MuxSessionDelegate {
         session?.noteUse()
         guard let channel = session?.open() else {
             // Streams that only wait for requests make room, for whoever waits.
-            if isFull, !isMoving { (pool.take() ?? logins.values.first(where: \.isIdle))?.closeIfIdle() }
+            if isFull, !isMoving { (pool.take() ?? logins.values.filter(\.isIdle).min { $0.idleSince < $1.idleSince })?.closeIfIdle() }
             return nil
         }
         if hasPreambles {

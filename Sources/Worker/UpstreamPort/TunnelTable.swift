@@ -28,7 +28,7 @@ struct TunnelTerms {
     /// Whom its token stands for.
     var token = TokenIdentity()
     var origin = TunnelOrigin()
-    /// The agent's number, if it stays the same when the agent reconnects.
+    /// The agent's number, if it has the trait `hasStableID`.
     var number: UInt64?
 }
 

@@ -87,17 +87,19 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
             traits: offeredTraits, quotas: quotas, token: permission?.identity ?? TokenIdentity(), origin: origin)
         if let number = stableNumber(name) {
             terms.number = number
+            terms.traits.insert(.hasStableID)
             terms.agent?.replaceSubrange(0..<8, with: (0..<8).map { UInt8(truncatingIfNeeded: number >> (56 - 8 * $0)) })
         }
         tunnel = port.tunnels.register(self, endpoint: name, terms)
     }
 
-    /// An agent whose session can't move reconnects at each upgrade. It keeps its number, so that it keeps its sticky clients.
+    /// An agent whose session can't move reconnects at each upgrade. It keeps the upper half of its number, and so its sticky clients.
+    /// The lower half tells its sessions apart.
     private func stableNumber(_ endpoint: String) -> UInt64? {
         withHeadBytes { bytes in
             guard !canMove, let field = head.fields.first(where: { equalsIgnoringCase(bytes, $0.name, "x-piko-listener") }) else { return nil }
             let name = [UInt8](copying: bytes.extracting(field.value)) + endpoint.utf8
-            return AgentRegion.key(name.span)
+            return AgentRegion.key(name.span) & ~0xffff_ffff | Random.number() >> 32
         }
     }
 
