@@ -27,6 +27,10 @@ BIN = Path(os.environ.get("PIKO_BIN", ROOT / ".build" / "debug"))
 SOAK = os.environ.get("PIKO_SOAK") == "1"
 LIBC = ctypes.CDLL(None, use_errno=True)
 PR_SET_PDEATHSIG = 1
+DIES_WITH_US = [shutil.which("setpriv"), "--pdeathsig", "KILL", "--"]
+# The tests may run under nohup, which the programs would inherit and respect. A handler is not inherited.
+if signal.getsignal(signal.SIGHUP) == signal.SIG_IGN:
+    signal.signal(signal.SIGHUP, lambda *_: None)
 # Sanitizers make everything slower; deadlines grow with this factor.
 SLOW = float(os.environ.get("PIKO_SLOW", "1"))
 # They take more memory as well: they keep what is freed for a while.
@@ -121,15 +125,16 @@ class Program:
 
         def prepare():
             LIBC.prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
-            # The tests may run under nohup, which the programs would respect.
-            signal.signal(signal.SIGHUP, signal.SIG_DFL)
             if descriptors_max:
                 import resource
                 resource.setrlimit(resource.RLIMIT_NOFILE, (descriptors_max, descriptors_max))
             if before_exec:
                 before_exec()
-        self.process = subprocess.Popen(self.arguments, stdin=stdin or subprocess.DEVNULL, stdout=self.stdout_file,
-                                        stderr=subprocess.PIPE, pass_fds=inherits, env={**ENVIRONMENT, **(environment or {})}, preexec_fn=prepare)
+        # With preexec_fn, Python copies this whole process for each program. setpriv costs a tenth of that.
+        is_plain = not (descriptors_max or before_exec or environment)
+        self.process = subprocess.Popen(DIES_WITH_US * is_plain + self.arguments, stdin=stdin or subprocess.DEVNULL, stdout=self.stdout_file,
+                                        stderr=subprocess.PIPE, pass_fds=inherits, env={**ENVIRONMENT, **(environment or {})},
+                                        preexec_fn=None if is_plain else prepare)
         self.pid = self.process.pid
         self.reader = threading.Thread(target=self._read, daemon=True)
         self.reader.start()
