@@ -22,14 +22,18 @@ EARLIER = ["1215afe8f9bfbd86050cc6d6479b12387685bae7", "21491d6e01c735d135744802
 
 @pytest.fixture(scope="session", params=EARLIER)
 def earlier(request):
+    return built(request.param)
+
+
+def built(commit):
     """The folder of the programs of an earlier commit, built once."""
-    folder = ROOT / ".build" / "earlier" / request.param
+    folder = ROOT / ".build" / "earlier" / commit
     found = folder / ".build" / "debug"
     if not (found / "piko-worker").exists():
         folder.mkdir(parents=True, exist_ok=True)
-        archive = subprocess.run(["git", "-C", ROOT, "archive", request.param], capture_output=True)
+        archive = subprocess.run(["git", "-C", ROOT, "archive", commit], capture_output=True)
         if archive.returncode != 0:
-            pytest.skip(f"the history does not reach back to {request.param}")
+            pytest.skip(f"the history does not reach back to {commit}")
         subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)
         subprocess.run(["swift", "build", "--package-path", folder], check=True, stdout=subprocess.DEVNULL)
     return found
@@ -155,3 +159,30 @@ def test_failures_are_counted_in_the_earlier_memory(new_node, real_agent, endpoi
     assert row(node, endpoint)["errors"] == 2
     assert http1.request(node.upstream, target=f"/piko/v1/upstream/{endpoint}", host="x").status >= 400
     assert metric(node, "piko_failures_total", cause="invalid_request", port="upstream") == 1
+
+
+@pytest.mark.soak
+@pytest.mark.timeout(1_200)
+@pytest.mark.parametrize("security", ["tls"])
+def test_a_cluster_of_all_builds(new_node, real_agent, demo, monkeypatch):
+    """Each node has an agent of another build, and gets requests for all of them. Then each earlier node upgrades, and goes back."""
+    builds = [*map(built, EARLIER), BIN]
+    cluster, nodes = clusters.Clusters(new_node), []
+    for folder in builds:
+        monkeypatch.setattr(programs, "BIN", folder)
+        nodes.append(cluster.node(join=nodes[:1], arguments=["--proxy.access-log.disable"]))
+    names = [f"web{number}" for number in range(len(builds))]
+    for node, name, folder in zip(nodes, names, builds[1:] + builds[:1]):
+        monkeypatch.setattr(conftest, "BIN", folder)
+        real_agent(node.upstream, "http", name, demo[0], "--access-log.disable")
+    http1.wait_until(lambda: all(http1.request(node.proxy, host=f"{name}.example.com").status == 200 for node in nodes for name in names),
+                     30 * programs.SLOW, "all routes")
+    loads = [Load(node, ",".join(names), kept=6, fresh=1, websockets=3, bodies="0,100,70000") for node in nodes]
+    for node, folder in zip(nodes, builds[:-1]):
+        for target in (BIN, folder):
+            mark = metric(nodes[-1], "piko_proxy_requests_total")
+            http1.wait_until(lambda: metric(nodes[-1], "piko_proxy_requests_total") > mark + 1_000, 60 * programs.SLOW, "requests", 0.2)
+            status, said = command(node, "upgrade", "--binary", target / "piko")
+            assert status == 0, said
+    for report in [load.stop() for load in loads]:
+        assert report["failures"] == 0, report["first"]
