@@ -142,8 +142,7 @@ static void stream_discard(cio_loop *loop, struct slot *slot) {
     while (length < 0 && errno == EINTR);
     loop->counters.system_calls++;
     if (length > 0) {
-        slot->output.discarded += (size_t)length;
-        if (slot->output.discarded > LINGER_BYTES_MAX) slot_close(loop, slot);
+        linger_discarded(loop, slot);
         return;
     }
     slot->flags &= ~(uint32_t)SLOT_READABLE;

@@ -206,9 +206,17 @@ static void stream_linger(cio_loop *loop, struct slot *slot) {
     slot->flags |= SLOT_CLOSED | SLOT_LINGERING | SLOT_FINISHING | SLOT_READING;
     loop->counters.handles_lingering++;
     if (slot->flags & (SLOT_SENDING | SLOT_BLOCKED)) (void)linger_peer_moved(slot);
-    slot->timed_since = loop->now;
+    slot->timed_since = slot->output.closed_at = loop->now;
     list_add(loop, LIST_LINGER_SEND, slot);
     slot_touch(loop, slot);
+}
+
+/* Many clients send a whole upload before they read the response. A reset would destroy that response, so the stream waits longer. */
+void linger_discarded(cio_loop *loop, struct slot *slot) {
+    if (!(slot->flags & SLOT_LINGER_FIN) || loop->now - slot->output.closed_at > LINGER_SEND_NS - LINGER_FIN_NS) return;
+    list_remove(loop, LIST_LINGER_FIN, slot);
+    slot->timed_since = loop->now;
+    list_add(loop, LIST_LINGER_FIN, slot);
 }
 
 /* What was written in the turn of a reset goes out before it, as far as the socket takes it at once: a relay passes on the
@@ -370,7 +378,7 @@ void stream_send_failed(cio_loop *loop, struct slot *slot, int error) {
 bool stream_received(cio_loop *loop, struct slot *slot, uint8_t *data, size_t length) {
     if (stream_is_over(slot)) return false;
     if (slot->flags & SLOT_CLOSED) {
-        slot->output.discarded += length;
+        linger_discarded(loop, slot);
         return false;
     }
     slot->output.expects_body = false;
