@@ -27,8 +27,14 @@ static bool name_expect(ctls_session *session, const char *name) {
     if (is_address(name)) {
         return session->context->trusts_everyone || X509_VERIFY_PARAM_set1_ip_asc(parameters, name) == 1;
     }
-    if (SSL_set_tlsext_host_name(session->ssl, name) != 1) return false;
-    return session->context->trusts_everyone || X509_VERIFY_PARAM_set1_host(parameters, name, 0) == 1;
+    /* Neither SNI (RFC 6066 section 3) nor a certificate has the final dot of a name. */
+    char host[256] = {0};
+    size_t length = strlen(name);
+    if (length > 1 && name[length - 1] == '.') length--;
+    if (length >= sizeof host) return false;
+    memcpy(host, name, length);
+    if (SSL_set_tlsext_host_name(session->ssl, host) != 1) return false;
+    return session->context->trusts_everyone || X509_VERIFY_PARAM_set1_host(parameters, host, 0) == 1;
 }
 
 static bool client_prepare(ctls_session *session, const char *name) {

@@ -38,8 +38,22 @@ public struct AgentTraits: OptionSet, Equatable, Sendable {
     public static let silent = AgentTraits(rawValue: 32)
     /// It is a TCP listener, which passes HTTP on without reading it.
     public static let tcp = AgentTraits(rawValue: 64)
-    /// The upper half of its number stays the same when it reconnects.
-    public static let hasStableID = AgentTraits(rawValue: 128)
+    /// Its service has dropped one, two or three requests since its last answer.
+    public static let droppedOne = AgentTraits(rawValue: 128)
+    public static let droppedTwo = AgentTraits(rawValue: 256)
+    public static let droppedThree = AgentTraits(rawValue: 512)
+    static let drops: AgentTraits = [.droppedOne, .droppedTwo, .droppedThree]
+
+    /// The remaining bits hold `listener`. As traits, they move with a session, even through workers that don't know them.
+    private static let listenerShift: UInt32 = 10
+
+    /// A number that the agent keeps when it reconnects; 0: it has none.
+    public var listener: UInt32 { rawValue >> Self.listenerShift }
+
+    /// The traits that hold a number for the listener with that name.
+    public static func listener(_ name: Span<UInt8>) -> AgentTraits {
+        AgentTraits(rawValue: max(UInt32(truncatingIfNeeded: AgentRegion.key(name)) >> listenerShift, 1) << listenerShift)
+    }
 }
 
 /// What is known of an agent at one moment. Times are nanoseconds of the clock that all processes of the node share.
@@ -263,6 +277,18 @@ public final class AgentRegion {
         }
         unsafe words[Word.failures].store(failures, ordering: .relaxed)
         return pause
+    }
+
+    /// The agent's service closed a connection in place of an answer. Returns whether it has done nothing else lately.
+    public func dropped(_ place: AgentPlace) -> Bool {
+        guard let traits = load(place)?.traits else { return false }
+        set(traits.contains(.droppedTwo) ? .droppedThree : traits.contains(.droppedOne) ? .droppedTwo : .droppedOne, of: place, to: true)
+        return traits.contains(.droppedTwo)
+    }
+
+    public func forgetDrops(_ place: AgentPlace) {
+        let word = unsafe words(place.slot)[Word.worker].load(ordering: .relaxed)
+        if word >> 32 & UInt64(AgentTraits.drops.rawValue) != 0 { set(.drops, of: place, to: false) }
     }
 
     /// The agent's session is silent, and may be dead: others get its requests until it `answered`, or its session has ended for good. Whether that

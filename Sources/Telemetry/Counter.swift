@@ -172,6 +172,8 @@ public enum Counter: Int, CaseIterable, Sendable {
     case delayedBytes = 100
     /// Refusals that were answered late, since the connection had many before.
     case delayedRefusals = 101
+    /// Cookies that a tenant's service set for other tenants too.
+    case sharedCookies = 103
 
     // TLS. 112 … 119 are for it.
 
@@ -326,6 +328,10 @@ extension Counter {
         case .remoteRequests, .nodeRequests, .nodeRequestsDeclined, .nodeProofsRefused, .nodeConnectionsOpen, .nodeDialFailures,
             .nodeRequestErrors:
             nodesDescription
+        case .sharedCookies:
+            .init(
+                name: "piko_proxy_shared_cookies_total", kind: .counter,
+                help: "Cookies that a tenant's service set for a domain that other tenants share.")
         case .tokensRefused:
             .init(
                 name: "piko_auth_requests_refused_total", kind: .counter, help: "Requests without a token that permits them, on any port.")

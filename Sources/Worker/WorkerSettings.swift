@@ -14,7 +14,9 @@ extension HTTPSettings {
         responseHeadLimits = HeadLimits(bytesMax: http.responseHeadBytesMax, fieldsMax: http.responseHeadersMax).withLinesOfOurs
         headTimeout = http.readHeaderTimeout
         idleTimeout = http.idleTimeout
-        responseTimeout = config.proxy.timeout
+        responseTimeout = config.proxy.timeout.forResponse
+        routingTimeout = config.proxy.timeout.forRouting
+        errorPage = ErrorPage(template: config.proxy.visitors.errorPage)
         readTimeout = http.readTimeout
         bodyRateMin = http.bodyRateMin
         writeTimeout = http.writeTimeout

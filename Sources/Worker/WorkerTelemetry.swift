@@ -172,6 +172,7 @@ final class WorkerTelemetry {
 
     func tunnelMoved() { counters.add(.sessionsMoved) }
     func parked() { counters.add(.reconnectWaits) }
+    func sharedCookie() { counters.add(.sharedCookies) }
     func unreached() { counters.add(.unreached) }
     func parkRefused() { counters.add(.refusedByLimit) }
 

@@ -13,7 +13,7 @@ import Testing
         let name = text.filter { $0.isLetter }
         let port = UInt16(text.filter { $0.isNumber })!
         var listener = ListenerConfig(endpointID: name, address: ServiceAddress(host: "localhost", port: port))
-        if text.contains("!") { listener.timeout = .seconds(3) }
+        if text.contains("!") { listener.timeout = ResponseTimeout(.seconds(3)) }
         if text.contains("~") { listener.accessLog.isDisabled = true }
         return listener
     }

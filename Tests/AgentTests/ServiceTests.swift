@@ -105,7 +105,7 @@ private let ok = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
     @Test func serviceIsSlow() throws {
         let harness = try Harness()
         let service = try TestService(harness.loop)
-        let (server, listener) = try harness.tunnel(harness.httpService(service.port) { $0.timeout = .milliseconds(50) })
+        let (server, listener) = try harness.tunnel(harness.httpService(service.port) { $0.responseTimeout = .milliseconds(50) })
         let answer = try ask(harness, server, get())
         #expect(answer.hasPrefix("HTTP/1.1 504 "))
         #expect(answer.hasSuffix("{\"error\":\"upstream timeout\"}"))

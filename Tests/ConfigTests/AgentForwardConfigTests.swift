@@ -47,9 +47,9 @@ import Testing
         let config = try load(AgentConfig.self, "agent start --config.path f", Self.text)
         #expect(config.listeners.count == 2)
         #expect(config.listeners[0] == ListenerConfig(endpointID: "my-endpoint", address: ServiceAddress(host: "localhost", port: 3000)))
-        #expect(config.listeners[0].timeout == .seconds(10))
+        #expect(config.listeners[0].timeout.forResponse == .seconds(120) && config.listeners[0].timeout.forConnecting == .seconds(10))
         var second = ListenerConfig(endpointID: "second", address: ServiceAddress(host: "10.0.0.7", port: 5432), protocol: .tcp)
-        second.timeout = .seconds(1)
+        second.timeout = ResponseTimeout(.seconds(1))
         second.accessLog.level = .debug
         second.accessLog.isDisabled = true
         second.accessLog.requestHeaders.allowList = ["a", "b"]
@@ -90,10 +90,10 @@ import Testing
         #expect(config.listeners.count == 1)
         #expect(config.listeners[0].endpointID == "e" && config.listeners[0].protocol == .http)
         #expect(config.listeners[0].address == ServiceAddress(host: "a", port: 1, pathPrefix: "/b", isURL: true))
-        #expect(config.listeners[0].timeout == .zero && config.listeners[0].accessLog.level == .error)
+        #expect(config.listeners[0].timeout.forResponse == .zero && config.listeners[0].accessLog.level == .error)
         #expect(config.connect.url.host == "c" && config.connect.timeout == .seconds(4))
         let tcp = try load(AgentConfig.self, "agent tcp e 5432 --timeout=2s")
-        #expect(tcp.listeners[0].protocol == .tcp && tcp.listeners[0].timeout == .seconds(2))
+        #expect(tcp.listeners[0].protocol == .tcp && tcp.listeners[0].timeout.forConnecting == .seconds(2))
     }
 
     static let refusals: [(String, String?, String)] = [
@@ -194,7 +194,7 @@ import Testing
     ])
     func replaces(text: String, timeout: String) throws {
         let config = try load(ServerConfig.self, "server --config.path f --config.expand-env", text, environment: Self.environment)
-        #expect(config.proxy.timeout == GoDuration.parse(timeout))
+        #expect(config.proxy.timeout.value == GoDuration.parse(timeout))
     }
 
     @Test func isOffByDefault() throws {

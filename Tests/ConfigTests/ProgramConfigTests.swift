@@ -41,7 +41,7 @@ func refusal<Value: Configuration>(
         #expect(config.proxy.bindAddress == BindAddress(host: "", port: 8000))
         #expect(config.upstream.bindAddress == BindAddress(host: "", port: 8001))
         #expect(config.admin.bindAddress == BindAddress(host: "", port: 8002))
-        #expect(config.proxy.timeout == .seconds(30))
+        #expect(config.proxy.timeout.forResponse == .seconds(120) && config.proxy.timeout.forRouting == .seconds(30))
         #expect(config.proxy.http.readHeaderTimeout == .seconds(10))
         #expect(config.proxy.http.idleTimeout == .seconds(300))
         #expect(config.proxy.http.headBytesMax == 1_048_576)
@@ -199,9 +199,9 @@ func refusal<Value: Configuration>(
         expected.upstream.tunnelsMax = 22
         expected.upstream.streamsMax = 23
         expected.proxy.bindAddress = BindAddress(host: "127.0.0.1", port: 1)
-        expected.proxy.timeout = .seconds(90)
+        expected.proxy.timeout = ResponseTimeout(.seconds(90))
         expected.proxy.reconnectWait = .seconds(9)
-        expected.proxy.affinity = .cookie
+        expected.proxy.visitors.affinity = .cookie
         expected.proxy.accessLog.level = .warn
         expected.proxy.accessLog.isDisabled = true
         expected.proxy.accessLog.form = .combined
@@ -383,7 +383,7 @@ func refusal<Value: Configuration>(
             ServerConfig.self,
             "server --proxy.timeout=2s --config.path f --log.subsystems c,d --log.subsystems=e --io-backend io_uring", text)
         #expect(config.proxy.bindAddress.port == 1)
-        #expect(config.proxy.timeout == .seconds(2))
+        #expect(config.proxy.timeout.forResponse == .seconds(2) && config.proxy.timeout.forRouting == .seconds(2))
         #expect(config.log.level == .error)
         #expect(config.log.subsystems == ["c", "d", "e"])
         #expect(config.server.ioBackend == .ioUring)

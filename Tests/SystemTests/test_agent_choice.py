@@ -278,7 +278,7 @@ def test_affinity_by_cookie(new_node, replicas, endpoint, workers):
     for _ in range(12):
         first = request(node.proxy, host="x", headers=fields)
         cookie = first.get("set-cookie")
-        assert cookie.startswith("piko-agent=") and "; Path=/; HttpOnly; SameSite=Lax" in cookie
+        assert cookie.startswith("piko-agent-") and "; Path=/; HttpOnly; SameSite=Lax" in cookie
         owners[first.body] += 1
         mine = [*fields, ("Cookie", f"a=b; {cookie.split(';')[0]}; c=d")]
         for _ in range(4):

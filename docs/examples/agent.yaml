@@ -8,7 +8,7 @@ listeners:
   # HTTP requests for the endpoint "web" go to port 3000 of this machine.
   - endpoint_id: web
     addr: 3000
-    timeout: 30s
+    timeout: 2m
     access_log:
       request_headers:
         block_list: [Authorization, Cookie]

@@ -6,7 +6,7 @@ proxy:
   # Where clients' requests arrive. Without a host: all addresses, IPv6 and IPv4.
   bind_addr: :8000
   # How long a service may take to the head of its response; bodies may take any time.
-  timeout: 30s
+  timeout: 2m
   access_log:
     level: info
     # json, or combined: Apache's format.

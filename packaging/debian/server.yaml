@@ -11,7 +11,7 @@ proxy:
   # Where clients' requests arrive. ":8000" means all addresses of this machine.
   bind_addr: 127.0.0.1:8000
   # How long a service may take to the head of its response; bodies may take any time.
-  #timeout: 30s
+  #timeout: 2m
   # The log of requests goes to the journal: journalctl -u piko-server
   #access_log:
     #disable: false

@@ -15,8 +15,9 @@ internal import PikoWire
 
 /// How an HTTP listener reaches its service.
 struct HTTPServiceSettings {
-    /// To connect, and again from the request to the response's head; zero: no limit.
+    /// To connect, and from the request to the response's head; zero: no limit.
     var timeout: Duration = .seconds(10)
+    var responseTimeout: Duration = .seconds(120)
     /// Between the probes of TCP keep-alive; zero: no probes.
     var keepAliveInterval: Duration = .seconds(30)
     /// How long a connection to the service may wait for its next request; zero: without limit.
@@ -78,7 +79,9 @@ final class HTTPService: TunnelService {
         http.responseHeadLimits = settings.responseHeadLimits
         http.countsForwards = false
         http.announcesDedication = false
-        http.responseTimeout = settings.timeout
+        http.responseTimeout = settings.responseTimeout
+        http.routingTimeout = settings.timeout
+        http.timeoutError = .listenerTimeout
         http.targetPrefix = Array(settings.pathPrefix.utf8)
         http.hostHeader = Array(settings.hostHeader.utf8)
         http.missingHost = Array(settings.missingHost.utf8)
@@ -221,6 +224,7 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
         var early = ByteBuffer()
         early.append(stream.early.span)
         super.init(service.context, channel: channel, clientHost: host, input: early)
+        isReplay = channel is Replay
         owner.add(self)
     }
 
@@ -271,7 +275,7 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
     private func sendOverHTTP1() {
         // A long body can't be sent again when a kept connection turns out to be dead.
         let isFresh = service.pool.next.map { context.loop.now - $0.idleSince < HTTPUpstream.doubtAfter } ?? false
-        if head.method.isIdempotent || !hasLongBody || isFresh, let kept = service.pool.take() {
+        if head.method.isIdempotent || !hasLongBody || isFresh, runs < RunCount.max - 1, let kept = service.pool.take() {
             usedKeptConnection = true
             proceed(with: kept)
         } else {
@@ -308,9 +312,9 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
             $0.field("err", error.description)
         }
         if case .timedOut = error {
-            respondUnreached(status: 504, "upstream timeout", cause: .serviceTimeout)
+            respondUnreached(.connectTimeout)
         } else {
-            respondUnreached(status: 502, "upstream unreachable", cause: .serviceUnreachable)
+            respondUnreached(HTTPError(status: 502, reason: "upstream unreachable", cause: .serviceUnreachable))
         }
     }
 
@@ -324,7 +328,7 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
             proceedWithNewConnection()
         } else {
             // Another agent may have more luck.
-            respondUnreached(status: 502, "upstream unreachable", cause: .serviceDisconnected)
+            respondUnreached(HTTPError(status: 502, reason: "upstream unreachable", cause: .serviceDisconnected))
         }
         return true
     }
@@ -353,7 +357,7 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
             method: head.method, status: summary.status, latency: duration, requestBytes: summary.requestBodyBytes,
             responseBytes: summary.responseBodyBytes)
         capture?.finish(summary, after: duration)
-        service.watch?.screen?.requestEnded(on: self, after: duration, isReplay: channel is Replay)
+        service.watch?.screen?.requestEnded(on: self, after: duration, isReplay: isReplay)
         writeAccessLog(duration)
         log.finish()
         if owner.isRetired { finishSoon() }

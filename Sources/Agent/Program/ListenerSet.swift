@@ -436,7 +436,8 @@ extension AccessLogSettings {
 
 extension HTTPServiceSettings {
     init(_ listener: ListenerConfig) {
-        timeout = listener.timeout
+        timeout = listener.timeout.forConnecting
+        responseTimeout = listener.timeout.forResponse
         keepAliveInterval = listener.httpClient.keepAliveTimeout
         idleTimeout = listener.httpClient.idleConnectionTimeout
         idleMax = listener.httpClient.idleConnectionsMax < 0 ? .max : listener.httpClient.idleConnectionsMax
@@ -456,7 +457,7 @@ extension HTTPServiceSettings {
 extension TCPServiceSettings {
     init(_ listener: ListenerConfig) {
         self.init()
-        timeout = listener.timeout
+        timeout = listener.timeout.forConnecting
         switch listener.proxyProtocol {
         case .off: break
         case .v1: proxyProtocol = .one

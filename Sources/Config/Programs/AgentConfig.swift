@@ -214,8 +214,7 @@ public struct ListenerConfig: Equatable, Sendable {
     public var address: ServiceAddress
     public var `protocol` = ListenerProtocol.http
     public var accessLog = AccessLogConfig()
-    /// HTTP: the time to the head of a response. TCP: the time to connect to the service. Zero means no limit.
-    public var timeout = Duration.seconds(10)
+    public var timeout = ResponseTimeout()
     public var httpClient = HTTPClient()
     public var httpVersion = HTTPVersionChoice.auto
     /// For a service with an https URL.
@@ -263,10 +262,10 @@ public struct ListenerConfig: Equatable, Sendable {
         Setting.group("access_log", \.accessLog, AccessLogConfig.settings)
         + [
             Setting(
-                "timeout", \.timeout, check: Rule.notNegative,
+                "timeout", \.timeout,
                 """
-                HTTP: how long to wait for the service's response headers before answering 504. TCP: the timeout for connecting to \
-                the service. 0 means no limit.
+                How long to wait for a connection to the service, and then for its HTTP response headers, before answering 504. \
+                Defaults to 10s and 2m. The server's proxy.timeout applies too. 0 means no limit.
                 """),
             Setting("http_version", \.httpVersion, HTTPVersionChoice.help),
             Setting(

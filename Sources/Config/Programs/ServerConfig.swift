@@ -8,8 +8,7 @@ public struct ServerConfig: Configuration {
         public var advertiseAddress = AdvertiseAddress()
         /// Where clients reach endpoints; "*" stands for the endpoint. Empty: unknown.
         public var publicURL = ""
-        /// The time to the head of a response; zero means no limit.
-        public var timeout = Duration.seconds(30)
+        public var timeout = ResponseTimeout()
         /// How long a request waits for an agent to come back; zero means not at all.
         public var reconnectWait = Duration.seconds(2)
         public var accessLog = AccessLogConfig()
@@ -29,8 +28,7 @@ public struct ServerConfig: Configuration {
         public var auth = AuthConfig()
         /// Whether a request without a tenant reaches an endpoint that only one tenant serves.
         public var infersTenant = false
-        /// Whether a client's requests go to the same agent each time.
-        public var affinity = AffinityChoice.off
+        public var visitors = VisitorConfig()
 
         public init() {}
     }
@@ -163,6 +161,7 @@ public struct ServerConfig: Configuration {
 
     public static let schema = Schema<ServerConfig>(
         Setting.group("proxy", \.proxy, Proxy.settings)
+            + Setting.group("proxy", \.proxy.visitors, VisitorConfig.settings)
             + Setting.group("proxy", \.proxy.entrance, Entrance.settings)
             + [
                 Setting(
@@ -176,7 +175,7 @@ public struct ServerConfig: Configuration {
                     "The maximum number of tunnels on this node. Extra agents get 503 and retry."),
                 Setting(
                     "upstream.limits.max_streams", \.upstream.streamsMax, check: Rule.within(1...1_048_576),
-                    "The maximum number of concurrent streams per tunnel. Extra requests wait for up to proxy.timeout."),
+                    "The maximum number of concurrent streams per tunnel. Extra requests wait for 30s, or proxy.timeout if it is set."),
             ]
             + [
                 Setting(
@@ -248,6 +247,7 @@ public struct ServerConfig: Configuration {
         _ read: (_ path: String, _ bytesMax: Int) throws(Failure) -> [UInt8]
     ) throws(ConfigError) {
         try cluster.gossip.readKeys(read)
+        try proxy.visitors.readFiles(read)
         try proxy.auth.readFiles("proxy.auth", read)
         try upstream.auth.readFiles("upstream.auth", read)
         try admin.auth.readFiles("admin.auth", read)
@@ -366,16 +366,10 @@ extension ServerConfig.Proxy {
                 Agents show it when they connect. It does not affect routing.
                 """),
             Setting(
-                "timeout", \.timeout, check: Rule.notNegative,
+                "timeout", \.timeout,
                 """
-                How long to wait for the response headers before returning 504. Does not limit bodies, event streams or upgraded \
-                connections. 0 means no limit.
-                """),
-            Setting(
-                "affinity", \.affinity,
-                """
-                Send a client's requests to the same agent while that agent's service responds. Clients are recognized by their \
-                address, or by a piko-agent cookie that the first response sets. off spreads requests evenly.
+                How long to wait for a free stream, and then for the response headers, before returning 504. Defaults to 30s and 2m. \
+                Does not limit bodies, event streams or upgraded connections. 0 means no limit.
                 """),
             Setting(
                 "reconnect_wait", \.reconnectWait, check: Rule.notNegative,

@@ -37,6 +37,10 @@ struct Exchange: ~Copyable {
     var bodyWasSent = false
     /// Upstream connections that broke before any answer and had been kept before: they say nothing of whether another attempt is worth it.
     var staleUpstreams = 0
+    /// How often the request may have reached a service (`RunCount`).
+    var runs = 0
+    /// Whether the upstream's peer is taken for dead, but the request can't be sent again.
+    var isGivenUp = false
     /// Whether the process of ours that holds the body back was told that it may come.
     var saidContinue = false
     /// The deadline of a gRPC call, which may be `never`; nil for other requests.
@@ -60,4 +64,7 @@ struct Exchange: ~Copyable {
     var hasResponded: Bool { stage != .awaited }
     var keepsBody: Bool { retention == .kept }
     var holdsBody: Bool { retention == .held }
+
+    /// How long the response's head may take.
+    func headTimeout(_ settings: HTTPSettings) -> Duration { isGivenUp ? settings.routingTimeout : settings.responseTimeout }
 }

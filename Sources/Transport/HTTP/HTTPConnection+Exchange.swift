@@ -7,7 +7,7 @@
 // A request may be sent again, on another upstream connection, as long as no byte of a response came and its body is still there: when its
 // method is idempotent (RFC 9110 section 9.2.2), or nothing of it was taken.
 
-public import PikoBase
+internal import PikoBase
 internal import PikoMemory
 internal import PikoReactor
 public import PikoWire
@@ -29,6 +29,7 @@ extension HTTPConnection {
         exchange.mayBeDeclined = mayBeDeclined || passage.isOurs
         exchange.retention = retention(upstream)
         if head.isGRPC { exchange.callDeadline = callDeadline(upstream) }
+        exchange.isGivenUp = false
         summary.attempts += 1
         summary.outcome = .completed
         summary.firstByte = nil
@@ -75,6 +76,7 @@ extension HTTPConnection {
         let settings = context.settings
         rewrite.keepsAuthorization = settings.keepsAuthorization
         rewrite.keepsEndpoint = settings.keepsEndpoint
+        rewrite.keepsReplay = isReplay
         rewrite.forwarding = forwarding
         rewrite.isSecure = isSecure
         if settings.makesTraces { rewrite.trace = trace }
@@ -93,6 +95,7 @@ extension HTTPConnection {
             rewrite.fields = fields
         }
         if exchange.holdsBody { rewrite.fields += Self.expectField }
+        if exchange.runs > 0, exchange.mayBeDeclined { rewrite.fields += RunCount.field(exchange.runs) }
         if dedicated != nil, settings.announcesDedication { rewrite.fields += ConnectionLogin.dedicatedField }
         rewrite.connection = exchange.wantsUpgrade ? .upgrade : .keepAlive
         rewrite.framing = exchange.framing
@@ -288,8 +291,7 @@ extension HTTPConnection {
                 guard self.upstream === upstream else { return bytes.count }
             } else if upstream.head.status < 200 {
                 forwardInterim(head, upstream)
-            } else if upstream.head.status > 500, let refusal = refusal(upstream.head, head) {
-                declined(refusal, keeping: upstream.head.contentLength == 0)
+            } else if upstream.head.status > 500, takeError(head, upstream) {
                 return bytes.count
             } else {
                 try beginResponse(head, upstream)
@@ -301,31 +303,25 @@ extension HTTPConnection {
         return used + (try forwardResponse(bytes.extracting(used..<bytes.count)))
     }
 
-    /// What the response says when it is none: that the request may go elsewhere.
-    private func refusal(_ head: borrowing Head, _ bytes: Span<UInt8>) -> UpstreamFailure? {
-        guard exchange.mayBeDeclined, (501...504).contains(head.status), let field = head.firstValue(of: .xPikoNode) else { return nil }
-        if equalsIgnoringCase(bytes, field, Self.unreachedWord) { return .unreached(status: head.status) }
-        if case .node = exchange.passage { return .declined }
-        return nil
+    /// Handles an error that an agent, sibling or node reports. Returns false if the client gets the response as it is.
+    private func takeError(_ bytes: Span<UInt8>, _ upstream: HTTPUpstream) -> Bool {
+        if exchange.mayBeDeclined, let refusal = UpstreamVerdict.refusal(upstream.head, bytes, exchange.passage) {
+            declined(refusal, keeping: upstream.head.contentLength == 0)
+            return true
+        }
+        let cause = UpstreamVerdict.cause(upstream.head, bytes, exchange.passage)
+        guard let error = ErrorResponse.replacing(status: upstream.head.status, cause: cause, for: self) else { return false }
+        respondError(error, by: .service)
+        return true
     }
 
-    private static let unreachedWord: StaticString = "unreached"
-
-    /// The cause that an error response names. Services can only blame themselves.
-    private func statedCause(_ head: borrowing Head, _ bytes: Span<UInt8>) -> FailureCause? {
-        guard let field = head.firstValue(of: .xPikoCause) else { return nil }
-        let cause = FailureCause.allCases.first { equalsIgnoringCase(bytes, field, $0.name) }
-        return exchange.passage.isOurs || head.status >= 500 && cause?.isOfService == true ? cause : nil
-    }
-
-    /// Answers the routed request, which the service could not be reached for: it got nothing of it. Whoever sent the request may have
-    /// another one.
-    public final func respondUnreached(status: Int, _ message: StaticString, cause: FailureCause? = nil) {
+    /// Answers the routed request, which no service has answered. Whoever sent the request may have another agent for it.
+    public final func respondUnreached(_ error: HTTPError) {
         if summary.outcome == .completed { summary.outcome = .service }
-        summary.cause = cause
-        var body = ByteBuffer()
-        ErrorBody.write(message, into: &body)
-        respond(status: status, contentType: "application/json", fields: "x-piko-node: unreached\r\n", body: body.span)
+        summary.cause = error.cause
+        let response = ErrorResponse(error)
+        responseEdits.fields += response.fields
+        respond(status: error.status, contentType: response.contentType, fields: "x-piko-node: unreached\r\n", body: response.body.span)
     }
 
     /// 100 (Continue), 103 (Early Hints) and the like go on to clients that know them (RFC 9110 section 15.2).
@@ -370,13 +366,12 @@ extension HTTPConnection {
         decideOnConnection()
         forgetBody()
         summary.status = upstream.head.status
-        summary.cause = summary.status < 400 ? nil : statedCause(upstream.head, bytes)
+        summary.cause = summary.status < 400 ? nil : UpstreamVerdict.cause(upstream.head, bytes, exchange.passage)
         willRespond(status: upstream.head.status, head: upstream.head, bytes: bytes)
-        var rewrite = ResponseRewrite()
+        var rewrite = responseEdits
         rewrite.keepsCause = summary.cause != nil
         rewrite.framing = outgoing
         rewrite.connection = connectionMode
-        rewrite.fields = responseFields
         rewrite.hostRestoration = hostRestoration
         HeadWriter.writeResponse(upstream.head, bytes, rewrite: rewrite, into: &context.scratch)
         context.flush(to: channel)
@@ -456,7 +451,9 @@ extension HTTPConnection {
         }
         summary.outcome = .service
         let attempts = summary.attempts - min(exchange.staleUpstreams, Self.staleUpstreamsMax)
-        let repeatable = (head.method.isIdempotent || isUntouched) && attempts < context.settings.attemptsMax && rewindBody()
+        if !isUntouched { exchange.runs += 1 }
+        let hasAttempts = attempts < context.settings.attemptsMax && exchange.runs < RunCount.max
+        let repeatable = (head.method.isIdempotent || isUntouched) && hasAttempts && rewindBody()
         state = .routing
         setTimer(after: .zero)
         if upstreamFailed(.broke(isRepeatable: repeatable, stale: stale)) { return }
@@ -493,16 +490,19 @@ extension HTTPConnection {
         let isWhole = rewindBody()
         state = .routing
         setTimer(after: .zero)
-        if !isWhole || !upstreamFailed(refusal) { respondError(status: 502, "upstream unreachable", cause: .serviceUnreachable) }
+        var cause = FailureCause.serviceUnreachable
+        if case .dropped = refusal { (exchange.runs, cause) = (RunCount.afterDrop(exchange.runs), .serviceDisconnected) }
+        if isWhole, exchange.runs < RunCount.max, upstreamFailed(refusal) { return }
+        respondError(status: 502, "upstream unreachable", cause: cause)
     }
 
     /// The upstream connection is of no more use, as somebody else found out: a request that waits on it for an answer, and may be
-    /// sent again, is.
+    /// sent again, is. Any other request doesn't wait as long as it would for a slow service.
     final func upstreamGivenUp(_ upstream: HTTPUpstream) {
-        guard state == .exchanging, self.upstream === upstream, exchange.stage == .awaited, head.method.isIdempotent,
-            !exchange.bodyWasSent || exchange.keepsBody
-        else { return }
-        upstreamLost()
+        guard state == .exchanging, self.upstream === upstream, exchange.stage == .awaited else { return }
+        if head.method.isIdempotent, !exchange.bodyWasSent || exchange.keepsBody { return upstreamLost() }
+        exchange.isGivenUp = true
+        awaitHead()
     }
 
     private func badResponse(_ error: HTTPError) {
@@ -510,18 +510,10 @@ extension HTTPConnection {
         discardUpstream()
         if exchange.hasResponded {
             cut(by: .service)
-        } else if error.cause == .notHTTP {
-            if summary.outcome == .completed { summary.outcome = .service }
-            summary.cause = .notHTTP
-            respond(status: 502, contentType: "application/json", body: Self.notHTTPBody.span)
         } else {
-            respondError(status: 502, "upstream unreachable", by: .service, cause: .invalidResponse)
+            respondError(status: 502, "upstream unreachable", by: .service, cause: error.cause == .notHTTP ? .notHTTP : .invalidResponse)
         }
     }
-
-    /// Scripts match `error`, so the explanation is a member of its own.
-    private static let notHTTPBody: [UInt8] = Array(
-        #"{"error":"upstream unreachable","hint":"the service does not speak HTTP; use piko forward for a TCP endpoint"}"#.utf8)
 
     /// Ends the request or byte stream: the client may not use the endpoint any more. False: there is none.
     public final func revoke(_ error: HTTPError) -> Bool {
@@ -594,7 +586,7 @@ extension HTTPConnection {
         summary.status = 101
         summary.wasUpgraded = true
         willRespond(status: 101, head: upstream.head, bytes: bytes)
-        var rewrite = ResponseRewrite()
+        var rewrite = responseEdits
         rewrite.connection = .upgrade
         rewrite.hostRestoration = hostRestoration
         HeadWriter.writeResponse(upstream.head, bytes, rewrite: rewrite, into: &context.scratch)
@@ -642,7 +634,7 @@ extension HTTPConnection {
         if let deadline = exchange.callDeadline { return awaitCall(deadline) }
         let settings = context.settings
         let judged = exchange.request.isDone || settings.readTimeout == .zero ? nil : context.loop.now + settings.readTimeout
-        let due = settings.responseTimeout == .zero ? nil : lastProgress + settings.responseTimeout
+        let due = settings.responseTimeout == .zero ? nil : lastProgress + exchange.headTimeout(settings)
         switch (judged, due) {
         case (let judged?, let due?): setTimer(at: min(judged, due))
         case (let only?, nil), (nil, let only?): setTimer(at: only)
@@ -672,7 +664,7 @@ extension HTTPConnection {
 
     private func callTimer(_ deadline: Instant) {
         guard context.loop.now >= deadline else { return upstream?.isUnanswered == true ? upstreamLost() : awaitCall(deadline) }
-        _ = revoke(HTTPError(status: 504, reason: "upstream timeout", cause: .serviceTimeout))
+        _ = revoke(HTTPError(status: 504, reason: "upstream timeout", cause: .serviceTimeout, hint: "the call's grpc-timeout is over"))
     }
 
     final func exchangeTimer() {
@@ -697,12 +689,12 @@ extension HTTPConnection {
                 upstreamLost()
                 return
             }
-            if settings.responseTimeout == .zero || now < lastProgress + settings.responseTimeout {
+            if settings.responseTimeout == .zero || now < lastProgress + exchange.headTimeout(settings) {
                 awaitHead()
                 return
             }
             discardUpstream()
-            if exchange.hasResponded { cut(by: .gateway) } else { respondError(status: 504, "upstream timeout", cause: .serviceTimeout) }
+            if exchange.hasResponded { cut(by: .gateway) } else { respondError(settings.timeoutError) }
             return
         }
         if clientTakes(), !stalled, !isSlow {

@@ -11,17 +11,19 @@ extension HTTPConnection {
     public final func respondError(
         status: Int, _ message: StaticString, by outcome: ExchangeOutcome = .gateway, cause: FailureCause? = nil
     ) {
-        if summary.outcome == .completed { summary.outcome = outcome }
-        summary.cause = cause
-        willRefuse(HTTPError(status: status, reason: message, cause: cause))
-        var body = ByteBuffer()
-        ErrorBody.write(message, into: &body)
-        respond(
-            status: status, contentType: "application/json", fields: Self.fields(of: status), body: body.span)
+        respondError(HTTPError(status: status, reason: message, cause: cause), by: outcome)
     }
 
-    /// Answers the routed request with what was wrong with it.
-    public final func respondError(_ error: HTTPError) { respondError(status: error.status, error.reason, cause: error.cause) }
+    /// Answers the routed request with an error.
+    public final func respondError(_ error: HTTPError, by outcome: ExchangeOutcome = .gateway) {
+        guard state == .routing || state == .exchanging else { return }
+        if summary.outcome == .completed { summary.outcome = outcome }
+        summary.cause = error.cause
+        willRefuse(error)
+        let response = ErrorResponse(error, for: self)
+        responseEdits.fields += response.fields
+        respond(status: error.status, contentType: response.contentType, body: response.body.span)
+    }
 
     /// Answers the routed request.
     public final func respond(
@@ -47,25 +49,12 @@ extension HTTPConnection {
     /// Answers a request that could not be understood, and closes.
     final func refuse(_ error: HTTPError) {
         willRefuse(error)
-        var body = ByteBuffer()
-        ErrorBody.write(error.reason, into: &body)
+        let response = ErrorResponse(error)
         keepsAlive = false
-        writeLocal(
-            status: error.status, contentType: "application/json", fields: Self.fields(of: error.status), body: body.span,
-            omitsBody: false)
+        responseEdits.fields = response.fields
+        writeLocal(status: error.status, contentType: response.contentType, fields: "", body: response.body.span, omitsBody: false)
         happened(.headRefused(status: error.status))
         close()
-    }
-
-    /// Fields that go with a status of ours.
-    private static func fields(of status: Int) -> StaticString {
-        switch status {
-        case 401: "WWW-Authenticate: Bearer\r\n"
-        case 405: "Allow: GET\r\n"
-        case 429: "Retry-After: 1\r\n"
-        case 426: "Upgrade: websocket\r\nSec-WebSocket-Version: 13\r\n"
-        default: ""
-        }
     }
 
     /// Whether the connection goes on behind the response whose head is about to go out.
@@ -88,7 +77,7 @@ extension HTTPConnection {
         var response = LocalResponse(
             status: status, connection: connectionMode, unixSeconds: Int64(SystemClock.unixNanoseconds / 1_000_000_000), omitsBody: omitsBody,
             noSniff: status >= 500, contentType: contentType, fields: fields, cause: summary.cause)
-        if state != .readingHead { response.computedFields = responseFields }
+        response.computedFields = responseEdits.fields
         HeadWriter.writeResponse(response, body: body, into: &context.scratch)
         context.flush(to: channel)
     }

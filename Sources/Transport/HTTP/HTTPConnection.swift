@@ -29,6 +29,8 @@ public enum UpstreamFailure {
     case declined
     /// An agent could not reach its service, which got nothing of it: the same holds. The status is for the client when there is no other.
     case unreached(status: Int)
+    /// The service took the request and closed the connection. The request may run once more.
+    case dropped
 }
 
 /// What counters and logs are told.
@@ -67,8 +69,12 @@ open class HTTPConnection: ChannelDelegate {
     public internal(set) final var head = Head()
     /// What it is known by.
     public internal(set) final var trace = RequestTrace()
-    /// Field lines that its response gets; to be set by `willRespond` at the latest.
-    public final var responseFields: [UInt8] = []
+    /// Fields to add to its response, and cookies to drop; to be set by `willRespond` at the latest.
+    public final var responseEdits = ResponseRewrite()
+    /// Whether the inspector sent it.
+    public final var isReplay = false
+    /// How often it may have reached a service.
+    public final var runs: Int { exchange.runs }
     /// What became of it so far.
     #if !DEBUG
         @safe @exclusivity(unchecked)
@@ -197,11 +203,10 @@ open class HTTPConnection: ChannelDelegate {
     /// `moveAway` or `moveSoon` is done: the socket and every byte read from it that was not yet served.
     open func movedAway(descriptor: consuming OwnedDescriptor, input: Span<UInt8>) {}
 
-    /// The decision about the routed request takes a while: when it takes longer than the response's head may, the request is
-    /// answered with 504.
+    /// The decision about the routed request takes a while: after `routingTimeout`, the request is answered with 504.
     public final func limitRouting() {
-        guard state == .routing, context.settings.responseTimeout != .zero else { return }
-        setTimer(at: lastProgress + context.settings.responseTimeout)
+        guard state == .routing, context.settings.routingTimeout != .zero else { return }
+        setTimer(at: lastProgress + context.settings.routingTimeout)
     }
 
     /// The decision may take until then; `routingTimedOut` follows.
@@ -210,7 +215,7 @@ open class HTTPConnection: ChannelDelegate {
     }
 
     /// The time for the decision is over.
-    open func routingTimedOut() { respondError(status: 504, "upstream timeout", cause: .serviceTimeout) }
+    open func routingTimedOut() { respondError(.routingTimeout) }
 
     /// Bytes that were read and are kept.
     public final var keptBytes: Int { input.count }
@@ -459,7 +464,7 @@ open class HTTPConnection: ChannelDelegate {
     }
 
     private func beginRequest() {
-        responseFields = []
+        if !responseEdits.fields.isEmpty || !responseEdits.droppedCookies.isEmpty { responseEdits = ResponseRewrite() }
         summary = ExchangeSummary()
         summary.started = context.loop.now
         trace = RequestTrace(head, input.span.extracting(0..<head.length))
@@ -467,6 +472,7 @@ open class HTTPConnection: ChannelDelegate {
         lastProgress = context.loop.now
         keepsAlive = keepsAlive && head.isPersistent
         exchange = Exchange(framing: BodyFraming.request(head), wantsUpgrade: head.upgradePresent, at: context.loop.now)
+        exchange.runs = RunCount.stated(head, input.span)
         state = .routing
         timer?.cancel()
         if input.count - head.length > context.settings.pipelineBytesMax, !isReadPaused {

@@ -16,7 +16,13 @@ public struct HTTPSettings: Sendable {
     /// Between two requests of a connection.
     public var idleTimeout: Duration = .seconds(300)
     /// From the request's last progress to the response's head.
-    public var responseTimeout: Duration = .seconds(30)
+    public var responseTimeout: Duration = .seconds(120)
+    /// The client's error when that time is over.
+    public var timeoutError = HTTPError.serverTimeout
+    /// How long a request may wait for an upstream, or for one that is known to be dead.
+    public var routingTimeout: Duration = .seconds(30)
+    /// What browsers get in place of a JSON error; nil: JSON.
+    public var errorPage: ErrorPage?
     /// The longest a request's body may stand still while we wait for it.
     public var readTimeout: Duration = .seconds(60)
     /// The bytes a second that a request's body has to bring, counted over stretches of `readTimeout`; zero: one byte in each will do.

@@ -30,6 +30,12 @@ public enum EndpointName {
         return nil
     }
 
+    /// The host's name in lower case, without its port or a final dot. Empty if the host is an address.
+    public static func host(from head: Head, bytes: Span<UInt8>) -> [UInt8] {
+        guard let range = head.hostRange, let name = HostName(bytes, range), name.kind == .name else { return [] }
+        return CookieDomain.normalised(bytes.extracting(name.host))
+    }
+
     /// The place of the host's domain: what follows its first label. nil when the host is none of several labels.
     public static func domain(from head: Head, bytes: Span<UInt8>) -> Range<Int>? {
         guard let range = head.hostRange, let name = HostName(bytes, range), name.kind == .name else { return nil }

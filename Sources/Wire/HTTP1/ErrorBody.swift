@@ -26,6 +26,11 @@ public enum ErrorBody {
         output.append("\"}")
     }
 
+    /// The body for a service that doesn't speak HTTP. Scripts match `error`, so the explanation is a member of its own.
+    public static func writeNotHTTP(into output: inout ByteBuffer) {
+        output.append(#"{"error":"upstream unreachable","hint":"the service does not speak HTTP; use piko forward for a TCP endpoint"}"#)
+    }
+
     private static func writeEscaped(_ byte: UInt8, into output: inout ByteBuffer) {
         switch byte {
         case 0x22: output.append("\\\"")

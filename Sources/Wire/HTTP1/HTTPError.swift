@@ -12,7 +12,11 @@ public struct HTTPError: Error, Sendable, CustomStringConvertible {
     /// The cause for logs and metrics; nil: the status says enough.
     public var cause: FailureCause?
 
-    public init(status: Int, reason: StaticString, cause: FailureCause? = nil) {
+    /// What the service's owner can do about it. Scripts match `reason`, so the hint travels in `x-piko-hint`.
+    public var hint: StaticString?
+
+    public init(status: Int, reason: StaticString, cause: FailureCause? = nil, hint: StaticString? = nil) {
+        self.hint = hint
         self.status = status
         self.reason = reason
         self.cause = cause
@@ -20,6 +24,19 @@ public struct HTTPError: Error, Sendable, CustomStringConvertible {
 
     /// A message that cannot be understood in exactly one way.
     static func malformed(_ reason: StaticString) -> HTTPError { HTTPError(status: 400, reason: reason) }
+
+    /// The 504 of each time limit, which names its setting.
+    public static let serverTimeout = timeout("no response within the server's proxy.timeout")
+    public static let listenerTimeout = timeout("no response within the timeout of the agent's listener (--timeout)")
+    public static let connectTimeout = timeout("no connection to the service within the timeout of the agent's listener (--timeout)")
+    public static let routingTimeout = timeout("no agent took the request within the server's proxy.timeout")
+
+    private static func timeout(_ hint: StaticString) -> HTTPError {
+        HTTPError(status: 504, reason: "upstream timeout", cause: .serviceTimeout, hint: hint)
+    }
+
+    /// The same error with another cause.
+    public func with(_ cause: FailureCause) -> HTTPError { HTTPError(status: status, reason: reason, cause: cause, hint: hint) }
 
     public var description: String { "\(status) \(reason)" }
 }

@@ -35,6 +35,8 @@ public struct RequestRewrite: Sendable {
     public var keepsAuthorization = false
     /// Whether `x-piko-endpoint` goes along.
     public var keepsEndpoint = false
+    /// Whether `x-piko-replay` goes along. Only the inspector may set it.
+    public var keepsReplay = false
     /// A path without a slash at its end, put in front of the target's; `*` and the target of CONNECT have no path and
     /// stay as they are.
     public var targetPrefix: [UInt8] = []
@@ -59,6 +61,8 @@ public struct ResponseRewrite: Sendable {
     public var hostRestoration: HostRestoration?
     /// Field lines of ours.
     public var fields: [UInt8] = []
+    /// The Set-Cookie fields to leave out, by the offset of their names.
+    public var droppedCookies: [Int] = []
     /// Whether `x-piko-cause` is passed on. The next worker or node trusts it.
     public var keepsCause = true
 
@@ -93,6 +97,7 @@ public enum HeadWriter {
                 rewrite.client.isEmpty || rewrite.forwarding.keeps(field.known)
             case .xPikoAuthorization: rewrite.keepsAuthorization
             case .xPikoEndpoint: rewrite.keepsEndpoint
+            case .xPikoReplay: rewrite.keepsReplay
             case .upgrade: rewrite.connection == .upgrade
             case .expect: head.expectContinue
             case .traceparent, .tracestate, .xRequestID: !field.isConnectionNamed && rewrite.trace?.keeps(field.known) ?? true
@@ -124,7 +129,8 @@ public enum HeadWriter {
             // A word between nodes, which no service may say.
             case .contentLength, .xPikoNode: false
             case .xPikoCause: rewrite.keepsCause && !field.isConnectionNamed
-            case .location, .setCookie: rewrite.hostRestoration == nil && !field.isConnectionNamed
+            case .location, .setCookie:
+                rewrite.hostRestoration == nil && !field.isConnectionNamed && !rewrite.droppedCookies.contains(field.name.lowerBound)
             case .upgrade: rewrite.connection == .upgrade
             default: !field.isConnectionNamed && !field.known.isHopByHop
             }

@@ -13,7 +13,7 @@ struct HostName {
     static let bytesMax = 255 + 6
 
     let kind: Kind
-    /// The host without its port, brackets included.
+    /// The host without its port and without a final dot, brackets included.
     let host: Range<Int>
     /// nil: none, or an empty one (`name:`), which is the same (RFC 3986 section 3.2.3).
     let port: Int?
@@ -28,12 +28,13 @@ struct HostName {
             guard end < range.upperBound, Self.isAddress6(bytes, range.lowerBound + 1..<end) else { return nil }
             end += 1
             kind = .address6
+            host = range.lowerBound..<end
         } else {
             while end < range.upperBound, CharacterClass.isUnreserved(bytes[end]) { end += 1 }
             guard end > range.lowerBound, end - range.lowerBound <= 255 else { return nil }
-            kind = Self.isAddress4(bytes, range.lowerBound..<end) ? .address4 : .name
+            host = range.lowerBound..<(bytes[end - 1] == 0x2e ? end - 1 : end)
+            kind = Self.isAddress4(bytes, host) ? .address4 : .name
         }
-        host = range.lowerBound..<end
         guard range.upperBound - end > 1 else {
             guard end == range.upperBound || bytes[end] == 0x3a else { return nil }
             port = nil

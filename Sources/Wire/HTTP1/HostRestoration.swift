@@ -125,9 +125,7 @@ private struct HostAndPort: Sendable {
                 break
             }
         }
-        for index in 0..<colon { host.append(lowercased(text[index])) }
+        host = CookieDomain.normalised(text.extracting(0..<colon))
         for index in min(colon + 1, text.count)..<text.count { port.append(text[index]) }
     }
-
-    private func lowercased(_ byte: UInt8) -> UInt8 { (65...90).contains(byte) ? byte | 0x20 : byte }
 }

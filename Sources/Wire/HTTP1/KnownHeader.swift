@@ -11,7 +11,7 @@ public enum KnownHeader: UInt8, Sendable, CaseIterable {
     case traceparent, tracestate, xRequestID
     case forwarded, xForwardedFor, xForwardedHost, xForwardedProto, xRealIP
     case xPikoEndpoint, xPikoAuthorization, xPikoForward, xPikoTenant, xPikoNode, xPikoExpect, xPikoCause
-    case xPikoTransport, xPikoPool, xPikoCredential
+    case xPikoTransport, xPikoPool, xPikoCredential, xPikoReplay
     case secWebSocketKey, secWebSocketVersion, secWebSocketAccept, secWebSocketProtocol, secWebSocketExtensions
     // Recognised because a trailer section may not carry them (RFC 9110 section 6.5.1).
     case cacheControl, contentEncoding, contentRange, cookie, setCookie, location, maxForwards, pragma, range, wwwAuthenticate
@@ -57,6 +57,7 @@ public enum KnownHeader: UInt8, Sendable, CaseIterable {
         case .xPikoTransport: "x-piko-transport"
         case .xPikoPool: "x-piko-pool"
         case .xPikoCredential: "x-piko-credential"
+        case .xPikoReplay: "x-piko-replay"
         case .secWebSocketKey: "sec-websocket-key"
         case .secWebSocketVersion: "sec-websocket-version"
         case .secWebSocketAccept: "sec-websocket-accept"
@@ -110,6 +111,7 @@ public enum KnownHeader: UInt8, Sendable, CaseIterable {
         case 12 where matches(.xRequestID): self = .xRequestID
         case 12 where matches(.xPikoCause): self = .xPikoCause
         case 13 where matches(.xPikoExpect): self = .xPikoExpect
+        case 13 where matches(.xPikoReplay): self = .xPikoReplay
         case 13 where matches(.authorization): self = .authorization
         case 13 where matches(.cacheControl): self = .cacheControl
         case 13 where matches(.contentRange): self = .contentRange
@@ -154,7 +156,7 @@ public enum KnownHeader: UInt8, Sendable, CaseIterable {
         switch self {
         case .host, .contentLength, .authorization, .forwarded, .xForwardedFor, .xForwardedHost, .xForwardedProto, .xRealIP,
             .xPikoEndpoint, .xPikoAuthorization, .xPikoForward, .xPikoTenant, .xPikoNode, .xPikoExpect, .xPikoTransport, .xPikoPool,
-            .xPikoCredential, .cacheControl, .expect, .date,
+            .xPikoCredential, .xPikoReplay, .cacheControl, .expect, .date,
             .trailer, .contentType, .contentEncoding, .contentRange:
             true
         default: false

@@ -31,7 +31,7 @@ final class Tenant {
     /// Where clients reach its endpoints; "*" stands for the endpoint. Empty: unknown.
     let publicURL: String
     /// In small letters.
-    fileprivate let domains: [[UInt8]]
+    let domains: [[UInt8]]
 
     init(_ config: TenantConfig, subjectKey: [UInt8]) {
         id = config.id
@@ -62,6 +62,7 @@ final class Tenant {
 final class TenantTable {
     private var byID: [[UInt8]: Tenant] = [:]
     private var byDomain: [[UInt8]: Tenant] = [:]
+    private(set) var domains = SharedDomains()
 
     /// Replaces tenants by name; nil removes one.
     func change(_ changes: [String: Tenant?]) {
@@ -69,10 +70,12 @@ final class TenantTable {
         for id in changes.keys {
             guard let old = byID.removeValue(forKey: Array(id.utf8)) else { continue }
             for domain in old.domains where byDomain[domain] === old { byDomain[domain] = nil }
+            for domain in old.domains { domains.remove(domain) }
         }
         for case (let id, let tenant?) in changes {
             byID[Array(id.utf8)] = tenant
             for domain in tenant.domains { byDomain[domain] = tenant }
+            for domain in tenant.domains { domains.add(domain) }
         }
     }
 

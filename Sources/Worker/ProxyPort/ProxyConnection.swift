@@ -122,12 +122,7 @@ final class ProxyConnection: HTTPConnection, TrackedConnection, EndpointClient, 
             isTCP: isTCP, becomesStream: isTCP || head.upgradePresent,
             needsGRPC: head.isGRPC && withHeadBytes { Direct.names(head, $0, .xPikoTransport, GRPC.offer) },
             isRepeatable: head.method.isIdempotent, isRetry: summary.attempts > 0, hasBody: hasBodyToSend, isMovable: isMovable,
-            affinity: affinity)
-    }
-
-    private var affinity: Affinity {
-        guard port.config.affinity != .off else { return .none }
-        return withHeadBytes { bytes in Affinity(port.config.affinity, head, bytes, client: clientAddress) }
+            affinity: AffinityCookie.affinity(of: self))
     }
 
     func send(toAgent upstream: HTTPUpstream, mayDecline: Bool) {
@@ -194,22 +189,10 @@ final class ProxyConnection: HTTPConnection, TrackedConnection, EndpointClient, 
                 request.target.choice == .severalTenants ? .ambiguousEndpoint : route.nodes.isUnreachable ? .nodeUnreachable : .noAgent
             respondError(status: 502, "no available upstreams", cause: cause)
         case .timedOut:
-            respondError(status: 504, "upstream timeout", cause: route.nodes.waiting != nil ? .nodeUnreachable : .agentBusy)
+            respondError(HTTPError.routingTimeout.with(route.nodes.waiting != nil ? .nodeUnreachable : .agentBusy))
         case .unreached:
-            let status = route.unreachedStatus
-            let (text, cause): (StaticString, FailureCause) =
-                switch status {
-                case 501: (FailureCause.noGRPC.text, .noGRPC)
-                case 503: ("no healthy upstream", .serviceUnhealthy)
-                case 504: ("upstream timeout", .serviceTimeout)
-                default: ("upstream unreachable", .serviceUnreachable)
-                }
             // The sibling or node that sent the request may know other agents.
-            if comesFromOurs {
-                respondUnreached(status: status, text, cause: cause)
-            } else {
-                respondError(status: status, text, by: .service, cause: cause)
-            }
+            if comesFromOurs { respondUnreached(route.unreachedError) } else { respondError(route.unreachedError, by: .service) }
         case .backToSibling: decline()
         case .backToNode:
             report.isDeclined = true
@@ -221,13 +204,14 @@ final class ProxyConnection: HTTPConnection, TrackedConnection, EndpointClient, 
     // MARK: Responses and ends
 
     override func willRespond(status: Int, head: borrowing Head, bytes: Span<UInt8>) {
-        // Our own answers have no first byte.
-        if summary.firstByte != nil {
+        if summary.cause == .serviceDisconnected {
+            router.dropped()
+        } else if summary.firstByte != nil {
+            // Our own answers have no first byte.
             router.answered(dedicated: dedicated)
             if ConnectionLogin.isContinued(head, bytes) { http2?.stream.requireHTTP1() }
-            if let place = router.route.servedBy?.place {
-                responseFields = affinity.setCookie(port.config.affinity, agent: place.agent, isSecure: isSecure)
-            }
+            if let place = router.route.servedBy?.place { responseEdits.fields = AffinityCookie.field(for: self, agent: place) }
+            if head.contains(.setCookie) { responseEdits.droppedCookies = port.cookies.check(head, bytes, for: self) }
         }
         if port.telemetry.accessLog.keepsResponses, !isRelayed { report.keep(head, bytes) }
     }

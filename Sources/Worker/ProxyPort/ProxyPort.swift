@@ -30,6 +30,7 @@ final class ProxyPort: Port {
     private let supervisor: SupervisorLink
     private var clockWarning = WarningLimit()
     var http2Warning = WarningLimit()
+    var cookies = CookieGuard()
 
     init(
         _ context: HTTPContext, _ config: ServerConfig.Proxy, telemetry: WorkerTelemetry, admission: Admission, entrances: Entrances,

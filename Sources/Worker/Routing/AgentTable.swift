@@ -68,10 +68,12 @@ final class AgentTable {
         }
         var refused: UInt64?
         func candidate(_ place: AgentPlace) -> AgentLoad? {
-            guard refused != place.agent, !tried.contains(place), let load = region.load(place),
+            guard refused != place.agent, !tried.contains(place), var load = region.load(place),
                 load.traits.isDisjoint(with: [.pending, .unhealthy]),
                 isHere(place, endpoint) || !isLocal && load.worker != worker && isLinked(load.worker)
             else { return nil }
+            // Any visitor can send requests that crash their handler. That must not move the sessions of others.
+            if affinity != .none, load.traits.contains(.droppedThree), !load.traits.contains(.silent) { load.pausedUntil = 0 }
             return load
         }
         while true {
@@ -79,8 +81,7 @@ final class AgentTable {
             for place in agents { if let load = candidate(place) { choice.weigh(load) } }
             for (index, place) in agents.enumerated() {
                 guard let load = candidate(place) else { continue }
-                let identity = load.traits.contains(.hasStableID) ? place.agent & ~0xffff_ffff : place.agent
-                choice.consider(index, load, affinity: affinity.weight(of: identity))
+                choice.consider(index, load, affinity: affinity.weight(of: place.agent, listener: load.traits.listener))
             }
             guard let best = choice.best, let load = region.load(agents[best]) else { return nil }
             let place = agents[best]
@@ -133,6 +134,16 @@ final class AgentTable {
 
     /// The agent could not reach its service.
     func failed(_ place: AgentPlace, _ endpoint: Endpoint) {
+        region.forgetDrops(place)
+        pause(place, endpoint)
+    }
+
+    /// The agent's service closed a connection in place of an answer. That may be the request's fault, unless it keeps happening.
+    func dropped(_ place: AgentPlace, _ endpoint: Endpoint) {
+        if agents(of: endpoint).count > 1 || !endpoint.remote.isEmpty, region.dropped(place) { pause(place, endpoint) }
+    }
+
+    private func pause(_ place: AgentPlace, _ endpoint: Endpoint) {
         guard let pause = region.failed(place, now: now) else { return }
         log.warn(.upstream, "an agent does not reach its service; others get its requests") {
             $0.field("endpoint-id", endpoint.name)
@@ -163,6 +174,7 @@ final class AgentTable {
 
     /// The agent's service answered.
     func answered(_ place: AgentPlace, _ endpoint: Endpoint?) {
+        region.forgetDrops(place)
         guard region.answered(place) else { return }
         log.info(.upstream, "an agent reaches its service again") {
             if let endpoint { $0.field("endpoint-id", endpoint.name) }

@@ -1,6 +1,8 @@
 // The router's state for one request. It is made anew for each, so nothing of the previous request can be left in it.
 
+import PikoBase
 import PikoMemory
+import PikoWire
 
 /// Where a request has been, and where it is now.
 struct Route {
@@ -16,6 +18,8 @@ struct Route {
     var tried: [AgentPlace] = []
     /// The client's status if no agent reaches its service.
     var unreachedStatus = 502
+    /// Whether a service took the request and gave no answer.
+    var wasDropped = false
     var nodes = NodeRoute()
     /// A TCP stream whose agent has not yet said whether it reached its service.
     var opening: StreamOpening?
@@ -24,6 +28,16 @@ struct Route {
     var isSearching = false
     /// Its share of the `WaitingRoom`; nil if it is not in there.
     var heldBytes: Int?
+
+    /// The client's error if no agent reaches its service.
+    var unreachedError: HTTPError {
+        switch wasDropped ? 502 : unreachedStatus {
+        case 501: HTTPError(status: 501, reason: FailureCause.noGRPC.text, cause: .noGRPC)
+        case 503: HTTPError(status: 503, reason: "no healthy upstream", cause: .serviceUnhealthy)
+        case 504: .connectTimeout
+        default: HTTPError(status: 502, reason: "upstream unreachable", cause: wasDropped ? .serviceDisconnected : .serviceUnreachable)
+        }
+    }
 }
 
 /// A request's way over other nodes.

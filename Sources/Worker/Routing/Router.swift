@@ -58,6 +58,12 @@ final class Router {
         login = dedicated.map { LoginRoute($0, route, client: client?.clientAddress.ip) }
     }
 
+    /// The service took the request and gave no answer.
+    func dropped() {
+        route.wasDropped = true
+        if let place = route.servedBy?.place, let endpoint = route.admitted?.endpoint { port.agents.dropped(place, endpoint) }
+    }
+
     func timeOver() { if route.opening == nil { advance(.timeOver) } else { unreached(504) } }
 
     /// The request is over.
@@ -289,6 +295,11 @@ final class Router {
             unreached(status)
             return true
         }
+        if case .dropped = failure {
+            dropped()
+            tryAnother(502)
+            return true
+        }
         giveUpAgent()
         var isBroken = false
         if case .broke(let isRepeatable, let stale) = failure {
@@ -315,6 +326,11 @@ final class Router {
             port.agents.failed(place, endpoint)
             port.telemetry.unreached()
         }
+        tryAnother(status)
+    }
+
+    /// `status`: for the client, if no other agent serves the request.
+    private func tryAnother(_ status: Int) {
         giveUpAgent()
         port.telemetry.retried()
         route.unreachedStatus = status

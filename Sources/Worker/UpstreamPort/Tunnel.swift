@@ -62,7 +62,6 @@ final class Tunnel: MuxSessionDelegate {
     let pool: UpstreamPool
     /// Streams that are dedicated to a client. Idle ones give way when the session is full or must end.
     fileprivate var logins: [ObjectIdentifier: TunnelUpstream] = [:]
-    private let stableNumber: UInt64?
     private let table: TunnelTable
     private(set) var session: MuxSession?
     let origin: TunnelOrigin
@@ -98,7 +97,6 @@ final class Tunnel: MuxSessionDelegate {
         self.id = id
         self.endpoint = endpoint
         agent = terms.agent
-        stableNumber = terms.number
         hasPreambles = terms.hasPreambles
         expiry = terms.expiry
         quotas = terms.quotas
@@ -111,7 +109,7 @@ final class Tunnel: MuxSessionDelegate {
     /// knows it again.
     var number: UInt64 {
         if let agent { return DataUpstream.number(of: agent) }
-        return stableNumber ?? AgentRegion.key(Array("\(origin.address) \(origin.since) \(endpoint.name)".utf8).span)
+        return AgentRegion.key(Array("\(origin.address) \(origin.since) \(endpoint.name)".utf8).span)
     }
 
     /// Takes a place among the endpoint's agents. Another worker, from which the session comes, has said what the agent can do.

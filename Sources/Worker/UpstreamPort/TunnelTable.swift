@@ -28,8 +28,6 @@ struct TunnelTerms {
     /// Whom its token stands for.
     var token = TokenIdentity()
     var origin = TunnelOrigin()
-    /// The agent's number, if it has the trait `hasStableID`.
-    var number: UInt64?
 }
 
 /// The worker's tunnels.

@@ -81,26 +81,11 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
         guard port.admission.admitsTunnels else { throw HTTPError(status: 503, reason: "draining", cause: .draining) }
         let hasPreambles = withHeadBytes { bytes in Direct.names(head, bytes, .xPikoTransport, Direct.preambles) }
         let quotas = (permission?.quotas ?? []) + (tenant?.tunnelQuotas ?? [])
-        var terms = TunnelTerms(
+        let terms = TunnelTerms(
             agent: isDirect && !quotas.limitStreams ? Random.bytes(DirectCredential.agentBytes) : nil, hasPreambles: hasPreambles,
             expiry: tokens.endsTunnels ? permission?.expiry : nil,
             traits: offeredTraits, quotas: quotas, token: permission?.identity ?? TokenIdentity(), origin: origin)
-        if let number = stableNumber(name) {
-            terms.number = number
-            terms.traits.insert(.hasStableID)
-            terms.agent?.replaceSubrange(0..<8, with: (0..<8).map { UInt8(truncatingIfNeeded: number >> (56 - 8 * $0)) })
-        }
         tunnel = port.tunnels.register(self, endpoint: name, terms)
-    }
-
-    /// An agent whose session can't move reconnects at each upgrade. It keeps the upper half of its number, and so its sticky clients.
-    /// The lower half tells its sessions apart.
-    private func stableNumber(_ endpoint: String) -> UInt64? {
-        withHeadBytes { bytes in
-            guard !canMove, let field = head.fields.first(where: { equalsIgnoringCase(bytes, $0.name, "x-piko-listener") }) else { return nil }
-            let name = [UInt8](copying: bytes.extracting(field.value)) + endpoint.utf8
-            return AgentRegion.key(name.span) & ~0xffff_ffff | Random.number() >> 32
-        }
     }
 
     /// What the agent says of itself and its service.
@@ -111,6 +96,9 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
             if Direct.names(head, bytes, .xPikoTransport, Direct.unhealthy) { traits.insert(.unhealthy) }
             if Direct.names(head, bytes, .xPikoTransport, GRPC.offer) { traits.insert(.carriesGRPC) }
             if Direct.names(head, bytes, .xPikoTransport, Direct.preambles) { traits.insert(.tcp) }
+            for field in head.fields where traits.listener == 0 && equalsIgnoringCase(bytes, field.name, "x-piko-listener") {
+                traits.formUnion(.listener(bytes.extracting(field.value)))
+            }
             return traits
         }
     }
