@@ -22,6 +22,7 @@ struct ServerDiagnosis {
         var report = Diagnosis()
         do throws(CommandFailure) {
             let config = try ConfigurationFile.load(ServerConfig.self, invocation, environment: ProgramEnvironment.variables)
+            _ = try ServerCheck.readTenants(config, invocation.expandsEnvironment ? ProgramEnvironment.variables : nil)
             var diagnosis = ServerDiagnosis(config: config)
             diagnosis.look()
             report = diagnosis.report
