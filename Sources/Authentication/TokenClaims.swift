@@ -44,6 +44,15 @@ public struct TokenClaims: Equatable, Sendable {
         limits = try claims["piko"]?["limits"].map { value throws(AuthenticationError) in try QuotaLimits(claim: value) } ?? QuotaLimits()
     }
 
+    /// How many seconds the issuer's clock may be ahead. This applies to `nbf` and `iat`; `exp` is exact.
+    public static let clockAheadMax: UInt64 = 60
+
+    /// How far `nbf` or `iat` is in the future, or nil if the token may be used already.
+    public func secondsUntilValid(at now: UInt64) -> UInt64? {
+        let start = max(notBefore ?? 0, issuedAt ?? 0)
+        return start > now + Self.clockAheadMax ? start - now : nil
+    }
+
     /// The claims of a token that nobody has proven to be good: for whoever holds it and looks for a fault, and for nothing else.
     public static func unproven(of token: Span<UInt8>) throws(AuthenticationError) -> TokenClaims {
         let compact = try CompactToken(token)

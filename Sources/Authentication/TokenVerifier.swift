@@ -47,9 +47,6 @@ public struct TokenPermission: Equatable, Sendable {
 
 /// Checks tokens.
 public struct TokenVerifier: Sendable {
-    /// How far ahead the clock of who made a token may be, for `iat` alone: it is no limit of the token's life.
-    public static let issuedAheadMax: UInt64 = 10
-
     public var keys: TokenKeys
     public var policy: TokenPolicy
 
@@ -62,8 +59,7 @@ public struct TokenVerifier: Sendable {
     public func verify(_ text: Span<UInt8>, now: UInt64) throws(AuthenticationError) -> TokenPermission {
         let (bytes, key) = try signedBytes(of: text)
         let claims = try TokenClaims(bytes.span)
-        if let notBefore = claims.notBefore, now < notBefore { throw .invalid(.notYet) }
-        if let issuedAt = claims.issuedAt, now + Self.issuedAheadMax < issuedAt { throw .invalid(.notYet) }
+        if claims.secondsUntilValid(at: now) != nil { throw .invalid(.notYet) }
         if let issuer = policy.issuer, claims.issuer != issuer { throw .invalid(.issuer) }
         if let audience = policy.audience, !(claims.audiences ?? []).contains(audience) { throw .invalid(.audience) }
         guard claims.endpoints != nil || !policy.requiresEndpoints else { throw .invalid(.noEndpoints) }

@@ -86,7 +86,7 @@ enum TokenCommand {
 
     private static func problem(of claims: TokenClaims) -> String? {
         if let expiry = claims.expiry, expiry <= now { return "it expired \(Diagnosis.span(now - expiry)) ago" }
-        if let start = claims.notBefore, start > now { return "it is not valid for another \(Diagnosis.span(start - now))" }
+        if let seconds = claims.secondsUntilValid(at: now) { return "it is not valid for another \(Diagnosis.span(seconds))" }
         return nil
     }
 

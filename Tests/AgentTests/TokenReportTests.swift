@@ -27,8 +27,8 @@ import Testing
     }
 
     static let rows: [(String, [Diagnosis.Verdict], String)] = [
-        ("{}", [.ok, .ok], "never expires"), ("{\"exp\":1000}", [.fail, .ok], "expired 0 s ago"), ("{\"exp\":1001}", [.ok, .ok], "good for 1 s"),
-        ("{\"nbf\":2000,\"exp\":9000}", [.fail, .ok], "good only in 16 minutes"), ("{\"iat\":1300,\"exp\":9000}", [.warn, .ok], "made 5 minutes in the future"),
+        ("{}", [.ok, .ok], "never expires"), ("{\"exp\":1000}", [.fail, .ok], "expired 0 s ago"), ("{\"exp\":1001}", [.ok, .ok], "valid for 1 s"),
+        ("{\"nbf\":2000,\"exp\":9000}", [.fail, .ok], "not valid for another 16 minutes"), ("{\"iat\":1300,\"exp\":9000}", [.warn, .ok], "issued 5 minutes in the future"),
         ("{\"iss\":\"me\",\"aud\":[\"a\",\"b\"],\"exp\":9000}", [.ok, .ok], "iss me, aud a b, exp 1970-01-01T02:30:00Z"),
         ("{\"piko\":{\"endpoints\":[\"one\",\"tw*\"]}}", [.ok, .ok], "one, tw*"), ("{\"piko\":{\"endpoints\":[\"one\"]}}", [.ok, .fail], "one: not two"),
         ("{\"exp\":\"soon\"}", [.fail], "wrong type"), ("[]", [.fail], "no JSON object"),

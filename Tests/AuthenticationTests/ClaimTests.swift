@@ -33,7 +33,7 @@ import Testing
     }
 
     static let beginnings: [(String, AuthenticationError?)] = [
-        ("1893456000", nil), ("1893455999", nil), ("0", nil), ("1893456001", early), ("1893456000.1", early), ("1893455999.9", nil),
+        ("1893456000", nil), ("1893455999", nil), ("0", nil), ("1893456061", early), ("1893456060.1", early), ("1893456060", nil),
         ("1e300", wrongType), ("-1", wrongType), ("\"1\"", wrongType), ("null", wrongType), ("false", wrongType), ("[]", wrongType), ("{}", wrongType),
     ]
 
@@ -43,7 +43,7 @@ import Testing
     }
 
     static let issues: [(String, AuthenticationError?)] = [
-        ("1893456000", nil), ("1893456010", nil), ("1893456010.1", early), ("1893456011", early), ("1893459600", early), ("0", nil),
+        ("1893456000", nil), ("1893456060", nil), ("1893456060.1", early), ("1893456061", early), ("1893459600", early), ("0", nil),
         ("1e300", wrongType), ("-1", wrongType), ("\"1\"", wrongType), ("null", wrongType), ("true", wrongType), ("[1]", wrongType), ("{}", wrongType),
     ]
 

@@ -39,17 +39,17 @@ enum TokenReport {
         for (name, time) in [("iat", claims.issuedAt), ("nbf", claims.notBefore), ("exp", claims.expiry)] {
             if let time { facts.append("\(name) \(Timestamp.text(unixSeconds: time))") }
         }
-        let text = facts.isEmpty ? "without iss, aud and times" : facts.joined(separator: ", ")
+        let text = facts.isEmpty ? "no iss, aud or time claims" : facts.joined(separator: ", ")
         if let expiry = claims.expiry, expiry <= now {
             return .init("token", .fail, "\(text): expired \(Diagnosis.span(now - expiry)) ago", hint: "get a new token, or set the clock of this machine")
         }
-        if let start = claims.notBefore, start > now {
-            return .init("token", .fail, "\(text): good only in \(Diagnosis.span(start - now))", hint: "check this machine's clock, or wait")
+        if let start = claims.notBefore, start > now + TokenClaims.clockAheadMax {
+            return .init("token", .fail, "\(text): not valid for another \(Diagnosis.span(start - now))", hint: "check this machine's clock, or wait")
         }
-        if let issued = claims.issuedAt, issued > now {
-            return .init("token", .warn, "\(text): made \(Diagnosis.span(issued - now)) in the future", hint: "this machine's clock is behind, or the issuer's clock is ahead")
+        if let issued = claims.issuedAt, issued > now + TokenClaims.clockAheadMax {
+            return .init("token", .warn, "\(text): issued \(Diagnosis.span(issued - now)) in the future", hint: "this machine's clock is behind, or the issuer's clock is ahead")
         }
         guard let expiry = claims.expiry else { return .init("token", .ok, "\(text): it never expires") }
-        return .init("token", .ok, "\(text): good for \(Diagnosis.span(expiry - now))")
+        return .init("token", .ok, "\(text): valid for \(Diagnosis.span(expiry - now))")
     }
 }
