@@ -34,7 +34,7 @@ enum KeySetFetchCommand {
 
     private static func fetch(_ text: String, within time: Duration) throws(CommandFailure) -> [UInt8] {
         guard let url = FetchURL(text) else { throw CommandFailure("not an http or https URL") }
-        // Room for the head, too.
+        // The margin lets a set that is slightly too large get the exact message below.
         let questioner = try Questioner(within: time, answerBytesMax: KeySetHelper.bytesMax + 65_536)
         let answer = try questioner.get(url.target, from: url.server, secure: try secure(url))
         guard answer.status == 200 else { throw CommandFailure("status \(answer.status)") }

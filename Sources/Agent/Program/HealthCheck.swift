@@ -15,6 +15,8 @@ final class HealthCheck {
     private let dialer: Dialer
     private let tls: TLSTarget?
     private let isHTTP2: Bool
+    /// Whether the TLS handshake chooses the version, as it does for forwarded requests.
+    private let negotiates: Bool
     private var machine: HealthMachine
     private var timer: CallbackTimer?
     private var dial: ChannelDial?
@@ -26,13 +28,14 @@ final class HealthCheck {
 
     /// `host`: what a request's `Host` says.
     init(
-        _ config: HealthConfig, _ dialer: Dialer, tls: TLSTarget?, host: String, isHTTP2: Bool = false,
+        _ config: HealthConfig, _ dialer: Dialer, tls: TLSTarget?, host: String, version: HTTPVersionChoice = .auto,
         changed: @escaping (_ isHealthy: Bool, _ isFirst: Bool, _ reason: String) -> Void
     ) {
         self.config = config
         self.dialer = dialer
-        self.isHTTP2 = isHTTP2 || config.isGRPC
-        self.tls = self.isHTTP2 ? tls?.withHTTP2 : tls
+        isHTTP2 = version == .two || config.isGRPC
+        negotiates = version == .auto && !config.path.isEmpty
+        self.tls = isHTTP2 || negotiates ? tls?.withHTTP2 : tls
         self.host = host
         self.changed = changed
         machine = HealthMachine(fall: config.fall, rise: config.rise)
@@ -59,7 +62,8 @@ final class HealthCheck {
             case .success(let channel):
                 self.channel = channel
                 if config.path.isEmpty, !config.isGRPC { return finish(nil) }
-                guard isHTTP2, let stream = HTTP2Connection.openSingle(dialer.loop, over: channel) else { return ask(channel) }
+                let usesHTTP2 = isHTTP2 || negotiates && (channel as? TLSChannel)?.agreedOnHTTP2 == true
+                guard usesHTTP2, let stream = HTTP2Connection.openSingle(dialer.loop, over: channel) else { return ask(channel) }
                 self.channel = stream
                 if config.isGRPC { call(stream) } else { ask(stream) }
             }

@@ -186,7 +186,7 @@ final class ListenerSet {
         do throws(SystemError) {
             network = try NetworkWatch(context.loop) { [unowned self] in TunnelGroup.networkChanged(entries.map(\.group)) }
         } catch {
-            context.logger.debug(.main, "changes of this machine's addresses are not noticed") { $0.field("err", error.description) }
+            context.logger.debug(.main, "cannot watch for changes of this machine's addresses") { $0.field("err", error.description) }
         }
         for entry in entries { entry.start() }
     }
@@ -294,7 +294,7 @@ final class ListenerSet {
         let dialer = Dialer(loop: context.loop, resolver: context.resolver, to: listener.address)
         let settings = HTTPServiceSettings(listener)
         let host = settings.hostHeader.isEmpty ? listener.address.hostField : settings.hostHeader
-        return HealthCheck(listener.health, dialer, tls: tls, host: host, isHTTP2: settings.version == .two) {
+        return HealthCheck(listener.health, dialer, tls: tls, host: host, version: settings.version) {
             [context, unowned entry] isHealthy, isFirst, reason in
             context.logger.log(isHealthy ? .info : .warn, .main, isHealthy ? "service is healthy" : "service is not healthy") {
                 $0.field("endpoint-id", listener.endpointID)
@@ -341,7 +341,7 @@ final class ListenerSet {
         guard one.isHeld, let successor else { return drain(one) }
         successor.predecessors.append(one)
         one.timer = CallbackTimer(context.loop) { [unowned self, unowned one] in
-            self.context.logger.warn(.main, "the changed listener is not connected yet; the old one goes") {
+            self.context.logger.warn(.main, "the changed listener is not connected yet; stopping the old one anyway") {
                 $0.field("endpoint-id", one.entry.endpoint)
             }
             self.drain(one)
@@ -367,7 +367,7 @@ final class ListenerSet {
         one.timer?.cancel()
         if config.drainTimeout > .zero {
             one.timer = CallbackTimer(context.loop) { [unowned self, unowned one] in
-                self.context.logger.warn(.main, "cutting what still runs") { $0.field("endpoint-id", one.entry.endpoint) }
+                self.context.logger.warn(.main, "closing the remaining connections") { $0.field("endpoint-id", one.entry.endpoint) }
                 one.entry.abandon()
             }
             one.timer?.schedule(after: config.drainTimeout)

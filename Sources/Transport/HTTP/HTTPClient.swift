@@ -30,16 +30,19 @@ public final class HTTPClient: ChannelDelegate {
     public var isEnough: (inout ClientResponse) -> Bool = { _ in false }
     private let loop: Loop
     private let deadline: Instant
+    private let bodyBytesMax: Int
+    /// Bounds what the body's limit doesn't: interim responses and chunk framing.
     private var bytesLeft: Int
     private var reader = ResponseReader(to: .get)
     private var timer: CallbackTimer?
     private var done: ((Outcome) -> Void)?
 
-    /// `bytesMax` counts every received byte, including heads and chunk framing.
+    /// `bytesMax` limits the body, however it is framed.
     public init(_ loop: Loop, deadline: Instant, bytesMax: Int = 2_097_152) {
         self.loop = loop
         self.deadline = deadline
-        bytesLeft = bytesMax
+        bodyBytesMax = bytesMax
+        bytesLeft = 2 * ResponseReader.headBytesMax + 8 * bytesMax
     }
 
     /// Sends the request and calls `done` once. The channel keeps the client alive. To cancel, release the client and close the channel.
@@ -70,6 +73,7 @@ public final class HTTPClient: ChannelDelegate {
         guard bytesLeft >= 0 else { return finish(.failure(.tooLarge)) }
         do {
             try reader.read(bytes.span)
+            guard reader.bodyBytes <= bodyBytesMax else { return finish(.failure(.tooLarge)) }
             report(otherwise: nil)
         } catch {
             report(otherwise: .invalid(error))

@@ -32,10 +32,15 @@ public struct ClientResponse: Sendable {
 
 /// Reads one response with the tolerant parsers that the proxy uses for services. Skips interim responses.
 public struct ResponseReader: ~Copyable {
+    /// The largest head that the proxy can be configured to accept.
+    public static let headBytesMax = 16_777_216
+
     /// Nil until the final head is complete.
     public var response: ClientResponse?
+    /// The body's size so far, without chunk framing. It includes bytes that the caller has taken out of the response.
+    public private(set) var bodyBytes = 0
     private let method: Method
-    private var parser = TidyHeadParser(limits: HeadLimits(bytesMax: 1_048_576, fieldsMax: 10_000))
+    private var parser = TidyHeadParser(limits: HeadLimits(bytesMax: ResponseReader.headBytesMax, fieldsMax: 10_000))
     private var head = Head()
     private var pending = ByteBuffer()
     private var rest = BodyFraming.none
@@ -75,6 +80,8 @@ public struct ResponseReader: ~Copyable {
     }
 
     private mutating func readBody(_ bytes: Span<UInt8>) throws(HTTPError) {
+        let before = response?.body.count ?? 0
+        defer { bodyBytes += (response?.body.count ?? 0) - before }
         switch rest {
         case .none: break
         case .tunnel: throw HTTPError(status: 502, reason: "an upgrade that was not asked for")
