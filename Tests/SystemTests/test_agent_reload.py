@@ -258,10 +258,10 @@ def test_names_what_it_can_not_change(node, agent_file, service, endpoint):
     agent = agent_file(node.upstream, text, "--grace-period", "9s")
     agent.wait_log("^connected$")
     agent.reload(text + "connect: {url: \"http://elsewhere:1\", timeout: 3s}\ngrace_period: 3s\nio_backend: auto\n")
-    assert agent.wait_line("flags fix")["keys"] == ["connect.url", "grace_period"]
+    assert agent.wait_line("flags override")["keys"] == ["connect.url", "grace_period"]
     mark = agent.mark()
     agent.reload(text + "connect: {url: \"http://elsewhere:1\", timeout: 4s}\ngrace_period: 3s\n")
-    assert not agent.logged("flags fix", after=mark), "named when the file changes, not for ever"
+    assert not agent.logged("flags override", after=mark), "named when the file changes, not for ever"
     assert len(agent.logged("^connected$")) == 1
 
 

@@ -233,8 +233,8 @@ FAILURES = {
     "empty": (lambda path: put(path, b""), "Exec format"),
     "exits": (lambda path: put(path, b"#!/bin/sh\nexit 3\n"), "exit code 3"),
     "is killed": (lambda path: put(path, b"#!/bin/sh\nkill -9 $$\n"), "signal 9"),
-    "hangs": (lambda path: put(path, b"#!/bin/sh\nexec sleep 600\n"), "said nothing"),
-    "hangs and ignores signals": (lambda path: put(path, b"#!/bin/sh\ntrap '' TERM INT HUP\nwhile :; do sleep 600; done\n"), "said nothing"),
+    "hangs": (lambda path: put(path, b"#!/bin/sh\nexec sleep 600\n"), "sent no status"),
+    "hangs and ignores signals": (lambda path: put(path, b"#!/bin/sh\ntrap '' TERM INT HUP\nwhile :; do sleep 600; done\n"), "sent no status"),
 }
 
 

@@ -212,7 +212,7 @@ def test_goes_back_when_a_reload_leads_nowhere(python_server, peers, agent_file,
     agent = agent_file(None, text(server.upstream_address, endpoint))
     first = peers.call(server.tunnel(endpoint))
     agent.reload(text(("127.0.0.1", 1), endpoint))
-    agent.wait_line("going back to the configuration before", reason="no listener connected with what the file says")
+    agent.wait_line("restoring the previous configuration", reason="no listener connected with the new configuration")
     peers.call(server.tunnel(endpoint, but=first), 30 * SLOW)
     assert request(server.proxy_address, host=f"{endpoint}.x.y", headers=[("Connection", "close")]).status == 200
     # One that connects stays.
@@ -247,8 +247,8 @@ def test_a_wrong_token_is_taken_back(new_node, agent_file, service, tmp_path, en
         agent.wait_line("connect failed", after=mark)
         # Another process would not know what to go back to.
         agent.signal(signal.SIGUSR2)
-        assert "not reached a server yet" in agent.wait_line("^upgrade failed", after=mark)["err"]
-        agent.wait_line("going back to the configuration before", after=mark)
+        assert "may still be rolled back" in agent.wait_line("^upgrade failed", after=mark)["err"]
+        agent.wait_line("restoring the previous configuration", after=mark)
         agent.wait_line("^connected$", after=mark)
         load.more(100)
     assert copy.read_text() == text(True)

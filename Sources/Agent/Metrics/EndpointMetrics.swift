@@ -107,11 +107,11 @@ enum AgentMetricsText {
 
     /// Appends the metrics of the listeners' connections to the server.
     static func write(_ connections: [ConnectionMetrics], into metrics: inout MetricsWriter) {
-        metrics.family("piko_agent_connected", .gauge, "Tunnels of the endpoint's listeners that stand.")
+        metrics.family("piko_agent_connected", .gauge, "Connected tunnels, by endpoint.")
         for one in connections { metrics.value(UInt64(clamping: one.connected), [("endpoint", one.endpoint)]) }
-        metrics.family("piko_agent_connects_total", .counter, "Connections to the server that were made.")
+        metrics.family("piko_agent_connects_total", .counter, "Successful connections to the server.")
         for one in connections { metrics.value(UInt64(one.connects), [("endpoint", one.endpoint)]) }
-        metrics.family("piko_agent_connect_failures_total", .counter, "Connections to the server that could not be made.")
+        metrics.family("piko_agent_connect_failures_total", .counter, "Failed attempts to connect to the server.")
         for one in connections { metrics.value(UInt64(one.failures), [("endpoint", one.endpoint)]) }
     }
 

@@ -109,7 +109,7 @@ final class AgentProgram {
                 let reading = try source.readLastGood(path, reason: error.description)
                 return (reading, try AgentCredentials(reading: reading.configuration.value, environment: environment))
             } catch let second {
-                throw ProgramError("\(error)\n\(second) (the copy of the last good one, --config.last-good-path)")
+                throw ProgramError("\(error)\n\(second) (in the copy at --config.last-good-path)")
             }
         }
     }
@@ -149,7 +149,7 @@ final class AgentProgram {
         } catch {
             // Where nobody can walk to, the tunnel is more than its metrics.
             guard source.lastGoodPath != nil else { throw error }
-            context.logger.error(.main, "no metrics") { $0.field("err", error.description) }
+            context.logger.error(.main, "cannot serve metrics") { $0.field("err", error.description) }
         }
     }
 
@@ -267,7 +267,7 @@ final class AgentProgram {
             if let failure {
                 guard isRevert else { return self.reloadFailed("\(failure)") }
                 // Nothing is in the way of going back.
-                self.context.logger.error(.main, "no metrics") { $0.field("err", failure.description) }
+                self.context.logger.error(.main, "cannot serve metrics") { $0.field("err", failure.description) }
             }
             self.use(next, credentials, isRevert: isRevert)
         }
@@ -304,10 +304,10 @@ final class AgentProgram {
             $0.field("listeners_removed", plan.removed.count)
         }
         if !fixedByFlags.isEmpty {
-            context.logger.warn(.main, "flags fix what the file changed") { $0.field("keys", fixedByFlags) }
+            context.logger.warn(.main, "ignored changes to settings that flags override") { $0.field("keys", fixedByFlags) }
         }
         if !plan.fixedKeys.isEmpty {
-            context.logger.warn(.main, "a restart is needed for what the file changed") { $0.field("keys", plan.fixedKeys) }
+            context.logger.warn(.main, "a restart is needed to apply the changed settings") { $0.field("keys", plan.fixedKeys) }
         }
         proveIfConnected()
         scheduleRevert()
@@ -317,7 +317,7 @@ final class AgentProgram {
 
     // MARK: The last good one
 
-    private static let unproven = "no listener connected with what the file says"
+    private static let unproven = "no listener connected with the new configuration"
     private static let keepInterval = Duration.seconds(30)
     private static let revertAgainInterval = Duration.seconds(15)
 
@@ -356,13 +356,13 @@ final class AgentProgram {
             revertTimer?.schedule(after: .seconds(1))
             return
         }
-        context.logger.error(.main, "no listener has connected; going back to the configuration before") {
+        context.logger.error(.main, "no listener has connected; restoring the previous configuration") {
             if let reason = last.whyNotTheFile { $0.field("reason", reason) }
         }
         do throws(ConfigError) {
             try goOver(to: last, isRevert: true)
         } catch {
-            context.logger.error(.main, "can't go back") { $0.field("err", error.description) }
+            context.logger.error(.main, "cannot restore the previous configuration; retrying") { $0.field("err", error.description) }
             revertTimer?.schedule(after: Self.revertAgainInterval)
         }
     }
@@ -376,15 +376,15 @@ final class AgentProgram {
 
     private func startSuccessor() {
         guard predecessor == nil else {
-            upgradeFailed("this process has not taken over from the one before yet")
+            upgradeFailed("the previous upgrade is still running")
             return
         }
         guard revertTimer?.isScheduled != true else {
-            upgradeFailed("the configuration of the last reload has not reached a server yet, and may be taken back")
+            upgradeFailed("the last reload may still be rolled back; retry once the agent has connected")
             return
         }
         guard let start else {
-            upgradeFailed("the system does not say how this program was started")
+            upgradeFailed("cannot find this program's path and arguments; restart the agent instead")
             return
         }
         let note = HandoverNote(
@@ -453,7 +453,7 @@ final class AgentProgram {
 
     private func end(_ code: Int32, cutting: Bool) {
         if cutting {
-            context.logger.warn(.main, "cutting what still runs")
+            context.logger.warn(.main, "closing the remaining connections")
             listeners.abandon()
         }
         metrics.close()

@@ -118,7 +118,7 @@ final class Successor: MessageDelegate {
 
     private func timeIsOver() {
         guard case .starting = state else { return }
-        let reason = hasSpoken ? "its listeners were not connected" : "it said nothing"
+        let reason = hasSpoken ? "its listeners were not connected" : "it sent no status"
         fail("the new process was not ready within \(GoDuration.format(limits.readyMax)): \(reason)")
         giveUp()
     }
