@@ -18,7 +18,7 @@ enum CLIMain {
         if let status = KeySetFetchCommand.run(words) { return status }
         if let answer = Completion.answer(words, in: Commands.piko) { return Output.print(answer) ? 0 : 1 }
         do throws(CommandLineError) {
-            switch try CommandLineParser(Commands.piko).parse(words) {
+            switch try CommandLineParser(Commands.piko).parse(words, home: HomeFolder(ProgramEnvironment.variables)) {
             case .show(let text):
                 return Output.print(text) ? 0 : 1
             case .run(let invocation):

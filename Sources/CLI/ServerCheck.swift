@@ -12,10 +12,13 @@ enum ServerCheck {
         let config = try ConfigurationFile.load(ServerConfig.self, invocation, environment: environment)
         let tenants = try readTenants(config, invocation.expandsEnvironment ? environment : nil)
         try checkFiles(config)
-        try checkKeys(tenants)
+        try checkKeys(config)
         var text = "# The configuration is valid. The server would run with these settings:\n"
         if !config.upstream.tenantsFolder.isEmpty {
             text += "# upstream.tenants_dir: has \(tenants.upstream.tenants.count - config.upstream.tenants.count) valid tenants\n"
+            for name in ((try? FileContents.names(in: config.upstream.tenantsFolder)) ?? []).filter(TenantFile.isMisnamed) {
+                text += "# Warning: upstream.tenants_dir: \(VisibleText.escaping(name)) is ignored; a tenant's file is named NAME.yaml\n"
+            }
         }
         for warning in tenants.warnings { text += "# Warning: \(VisibleText.escaping("\(warning.key): \(warning.message)"))\n" }
         text += YAML.write(config.yaml)
@@ -37,13 +40,16 @@ extension ServerCheck {
         if folder.isEmpty { return config }
         var whole = TenantSet(config)
         var errors: [String] = []
+        let home = HomeFolder(ProgramEnvironment.variables)
         do throws(SystemError) {
             for name in try FileContents.names(in: folder) {
                 guard let id = TenantFile.tenant(of: name) else { continue }
                 let path = "\(folder)/\(name)"
                 do throws(ConfigError) {
-                    let tenant = try TenantFile.read(path, tenant: id, environment: environment, FileContents.readFile)
+                    let tenant = try TenantFile.read(path, tenant: id, environment: environment, home: home, FileContents.readFile)
                     try config.check(tenant, path)
+                    try checkKeys(of: tenant.auth, "\(path): auth")
+                    try checkKeys(of: tenant.proxyAuth, "\(path): proxy_auth")
                     // This check reads the files in alphabetical order, and the server may have recorded another owner.
                     if let error = whole.add(tenant, path) { throw ConfigError("\(error.message) (the server's log names the file that it rejects)") }
                 } catch {
@@ -75,31 +81,37 @@ extension ServerCheck {
 extension ServerCheck {
     /// Whether the keys for tokens are such keys.
     static func checkKeys(_ config: ServerConfig) throws(CommandFailure) {
-        for (path, auth) in config.tokenSettings {
-            for key in auth.keys(path) where key.kind != .secret {
-                do throws(KeyError) {
-                    let kind = try VerificationKey(pem: Array(key.text.utf8)).kind
-                    guard key.kind == .rsa ? kind == .rsa : [.p256, .p384, .p521].contains(kind) else { throw .unsupported }
-                } catch {
-                    throw CommandFailure(ConfigError("\(key.source): \(error.text)").description)
-                }
-            }
-            if let file = auth.jwks.filePath { try checkKeySet(file, "\(path).jwks.endpoint") }
+        do throws(ConfigError) {
+            for (path, auth) in config.tokenSettings { try checkKeys(of: auth, path) }
+        } catch {
+            throw CommandFailure(error.description)
         }
+    }
+
+    private static func checkKeys(of auth: AuthConfig, _ path: String) throws(ConfigError) {
+        for key in auth.keys(path) where key.kind != .secret {
+            do throws(KeyError) {
+                let kind = try VerificationKey(pem: Array(key.text.utf8)).kind
+                guard key.kind == .rsa ? kind == .rsa : [.p256, .p384, .p521].contains(kind) else { throw .unsupported }
+            } catch {
+                throw ConfigError("\(key.source): \(error.text)")
+            }
+        }
+        if let file = auth.jwks.filePath { try checkKeySet(file, "\(path).jwks.endpoint") }
     }
 }
 
 extension ServerCheck {
-    private static func checkKeySet(_ file: String, _ setting: String) throws(CommandFailure) {
+    private static func checkKeySet(_ file: String, _ setting: String) throws(ConfigError) {
         let reason: String
         do {
-            let bytes = try FileContents.read(file, bytesMax: KeyDocument.bytesMax)
+            let bytes = try FileContents.readFile(file, bytesMax: KeyDocument.bytesMax)
             _ = try KeyDocument(bytes.span, from: .file)
             return
         } catch {
             reason = (error as? KeyDocument.Problem).map { "\(file): \($0.text)" } ?? "\(error)"
         }
-        throw CommandFailure(ConfigError("\(setting): \(reason)").description)
+        throw ConfigError("\(setting): \(reason)")
     }
 }
 

@@ -91,13 +91,16 @@ public enum ProgramEnvironment {
     public static func isTerminal(_ descriptor: Int32) -> Bool { isatty(descriptor) == 1 }
 }
 
-/// What a file is like from outside: another one, or other contents, have another stamp.
+/// What a file is like from outside: another one, other contents or other permissions have another stamp.
 public struct FileStamp: Equatable, Sendable {
     private var device: UInt64
     private var number: UInt64
     private var size: Int64
     private var seconds: Int
     private var nanoseconds: Int
+    /// Also changes with the permissions, and when a tool restores the modification time.
+    private var changeSeconds: Int
+    private var changeNanoseconds: Int
 
     /// Nil: there is none, or none that this process may look at.
     public init?(of path: String) {
@@ -108,6 +111,8 @@ public struct FileStamp: Equatable, Sendable {
         size = Int64(facts.st_size)
         seconds = facts.st_mtim.tv_sec
         nanoseconds = facts.st_mtim.tv_nsec
+        changeSeconds = facts.st_ctim.tv_sec
+        changeNanoseconds = facts.st_ctim.tv_nsec
     }
 }
 
@@ -130,7 +135,7 @@ public enum FileContents {
             contents += piece
             // It may be a key.
             unsafe piece.withUnsafeMutableBytes { unsafe explicit_bzero($0.baseAddress!, $0.count) }
-            if contents.count > bytesMax { throw SystemError(code: EFBIG, call: "read \(path)") }
+            if contents.count > bytesMax { throw SystemError(code: EFBIG, call: "read \(path) (at most \(bytesMax) bytes)") }
         }
     }
 

@@ -14,7 +14,7 @@ enum SupervisorMain {
         if let takeOver = TakeOver() { exit(run(takeOver)) }
         do {
             let parser = CommandLineParser(Commands.supervisor, parents: Commands.parents)
-            switch try parser.parse(Array(ProgramEnvironment.arguments.dropFirst())) {
+            switch try parser.parse(Array(ProgramEnvironment.arguments.dropFirst()), home: HomeFolder(ProgramEnvironment.variables)) {
             case .show(let text): say(text, on: 1)
             case .run(let invocation):
                 var config = try ServerConfig(invocation, environment: ProgramEnvironment.variables, read: FileContents.read)
@@ -56,7 +56,8 @@ enum SupervisorMain {
     private static func run(_ takeOver: TakeOver) -> Int32 {
         let words = Array(ProgramEnvironment.arguments.dropFirst())
         func invocation() throws -> Invocation {
-            guard case .run(let invocation) = try CommandLineParser(Commands.supervisor, parents: Commands.parents).parse(words)
+            let parser = CommandLineParser(Commands.supervisor, parents: Commands.parents)
+            guard case .run(let invocation) = try parser.parse(words, home: HomeFolder(ProgramEnvironment.variables))
             else { throw StateError("the command line asks for help") }
             return invocation
         }

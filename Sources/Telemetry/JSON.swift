@@ -44,7 +44,7 @@ public enum JSONValue: Equatable, Sendable {
     }
 
     /// Reads one document.
-    public static func parse(_ bytes: Span<UInt8>) throws(JSONError) -> JSONValue {
+    public static func parse(_ bytes: Span<UInt8>, bytesMax: Int = JSONValue.bytesMax) throws(JSONError) -> JSONValue {
         guard bytes.count <= bytesMax else { throw JSONError(offset: bytesMax, reason: "document too large") }
         var parser = JSONParser()
         return try parser.document(bytes)

@@ -175,7 +175,7 @@ import Testing
     @Test(arguments: [
         ("proxy: {timeout: 30}", "is not a duration: its unit is missing (for example 30s)"),
         ("proxy: {timeout: 5 minutes}", "is not a duration; write 5m"),
-        ("proxy: {timeout: 2d}", "is not a duration; write 48h"), ("proxy: {timeout: 1M}", "is not a duration (for example 30s, 1m30s)"),
+        ("proxy: {timeout: 2w}", "is not a duration; write 14d"), ("proxy: {timeout: 1M}", "is not a duration (for example 30s, 1m30s)"),
         ("proxy: {http: {max_header_bytes: 64KiB}}", "is not a whole number; write 65536"),
         ("proxy: {http: {max_header_bytes: 1 MB}}", "is not a whole number; write the number itself, such as 1048576 or 1000000"),
         ("proxy: {http: {max_header_bytes: 1_048_576}}", "is not a whole number; write 1048576"),

@@ -497,7 +497,7 @@ func refusal<Value: Configuration>(
         var tenant = TenantConfig()
         tenant.id = "a"
         tenant.auth.hmacSecretKey = "x"
-        tenant.domains = (0..<600).map { "\($0)." + String(repeating: "a", count: 60) + "." + String(repeating: "b", count: 60) + "." + String(repeating: "c", count: 60) + ".d" }
+        tenant.domains = (0..<700).map { "\($0)." + String(repeating: "a", count: 60) + "." + String(repeating: "b", count: 60) + "." + String(repeating: "c", count: 60) + ".d" }
         config.upstream.tenants = [tenant]
         #expect(throws: ConfigError("upstream.tenants.0: is too large: the limit is 120000 bytes, including key files")) { try config.validate() }
     }

@@ -95,7 +95,7 @@ def test_check_says_what_would_run(tmp_path):
     assert "1m30s" in found.stdout and "8001" in found.stdout and "3" in found.stdout
 
 
-@pytest.mark.parametrize("value, good", [("1m30s", True), ("100ms", True), ("1.5h", True), ("0", True), ("10", False), ("-1s", False), ("1 s", True), ("1m 30s", True), ("1 0s", False), ("5min", False), ("", False), ("1d", False)])
+@pytest.mark.parametrize("value, good", [("1m30s", True), ("100ms", True), ("1.5h", True), ("0", True), ("10", False), ("-1s", False), ("1 s", True), ("1m 30s", True), ("1 0s", False), ("5min", False), ("", False), ("1d", True), ("1w", False)])
 def test_durations(value, good):
     assert (run("server", "check", "--proxy.timeout", value).returncode == 0) == good
 

@@ -127,7 +127,7 @@ public struct CommandLineParser: Sendable {
     }
 
     /// Understands the words after the program's name.
-    public func parse(_ arguments: [String]) throws(CommandLineError) -> CommandLineOutcome {
+    public func parse(_ arguments: [String], home: HomeFolder = HomeFolder()) throws(CommandLineError) -> CommandLineOutcome {
         var words = Words(path: parents + [root.name], command: root, rest: arguments[...])
         if words.rest.first == "help" && !root.subcommands.isEmpty {
             words.rest.removeFirst()
@@ -144,6 +144,7 @@ public struct CommandLineParser: Sendable {
             }
         }
         if words.wantsHelp { return .show(HelpText.make(words.command, path: words.path)) }
+        words.expandPaths(home)
         return .run(try words.invocation())
     }
 }
@@ -232,6 +233,14 @@ private struct Words {
             below += next.subcommands
         }
         return flags
+    }
+
+    mutating func expandPaths(_ home: HomeFolder) {
+        for (index, flag) in flags.enumerated() {
+            if let spec = command.flags.first(where: { $0.name == flag.name }) { flags[index].value = home.expanding(flag.value, of: spec) }
+        }
+        // Only an address can start with "unix:", and its position depends on whether the endpoint is omitted.
+        arguments = arguments.map { home.expanding($0, name: "", placeholder: ServiceAddress.placeholder) }
     }
 
     func invocation() throws(CommandLineError) -> Invocation {

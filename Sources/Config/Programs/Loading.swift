@@ -56,7 +56,8 @@ extension Configuration {
         _ invocation: Invocation, file: ConfigFile?, environment: [String: String]
     ) throws(ConfigError) -> FileFindings {
         guard let file = file?.normalised else { return FileFindings() }
-        return try apply(invocation.expandsEnvironment ? EnvironmentExpansion.expand(file, environment: environment) : file)
+        let text = invocation.expandsEnvironment ? try EnvironmentExpansion.expand(file, environment: environment) : file
+        return try apply(text, home: HomeFolder(environment))
     }
 }
 

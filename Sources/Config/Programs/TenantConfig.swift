@@ -15,8 +15,8 @@ public struct TenantConfig: Equatable, Sendable {
     public var publicURL = ""
     public var limits = Limits()
     /// The addresses that its agents and its clients may have.
-    @CopyOnWrite public var access = AccessLists()
-    @CopyOnWrite public var proxyAccess = AccessLists()
+    public var access = AccessLists()
+    public var proxyAccess = AccessLists()
     /// Whether anyone may use its endpoints without a token.
     public var isPublic = false
     /// Whether its agents and clients are refused.
@@ -94,9 +94,10 @@ public struct TenantConfig: Equatable, Sendable {
 
     /// Bytes of a tenant's name.
     public static let idBytesMax = 63
-    /// Settings of a tenant, and their bytes. They must fit into one message to a worker.
-    static let settingsMax = 1_000
+    /// Bytes of all values of a tenant, and of one value. They must fit into one message to a worker.
     static let textBytesMax = 120_000
+    static let valueBytesMax = 65_536
+    static let domainsMax = 1_024
     /// Tenants of a server.
     public static let countMax = 4_096
 
@@ -140,11 +141,19 @@ public struct TenantConfig: Equatable, Sendable {
         guard auth.isEnabled else { throw ConfigError("\(path).auth: has no key: anybody could be tenant \"\(id)\"") }
         try proxyAuth.validate("\(path).proxy_auth")
         if isPublic, proxyAuth.isEnabled { throw ConfigError("\(path).public: can't be combined with a key in proxy_auth; remove one of them") }
-        for (key, lists) in [("access", access), ("proxy_access", proxyAccess)] where max(lists.allow.count, lists.deny.count) > AddressBlocks.countMax {
-            throw ConfigError("\(path).\(key): has more than \(AddressBlocks.countMax) blocks")
+        let lists = [
+            ("access.allow", access.allow), ("access.deny", access.deny), ("proxy_access.allow", proxyAccess.allow),
+            ("proxy_access.deny", proxyAccess.deny),
+        ]
+        for (key, list) in lists where list.count > AddressBlocks.countMax {
+            throw ConfigError("\(path).\(key): has more than \(AddressBlocks.countMax) blocks (\(list.count)); merge or remove some")
         }
+        if domains.count > Self.domainsMax { throw ConfigError("\(path).domains: has more than \(Self.domainsMax) domains; remove some") }
         let text = flattened
-        if text.count > Self.settingsMax || text.reduce(0, { $0 + $1.0.utf8.count + $1.1.utf8.count + 6 }) > Self.textBytesMax {
+        for (key, value) in text where value.utf8.count > Self.valueBytesMax {
+            throw ConfigError("\(path).\(key): is longer than \(Self.valueBytesMax) bytes")
+        }
+        if text.reduce(0, { $0 + $1.1.utf8.count }) > Self.textBytesMax {
             throw ConfigError("\(path): is too large: the limit is \(Self.textBytesMax) bytes, including key files")
         }
     }

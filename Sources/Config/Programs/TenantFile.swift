@@ -9,9 +9,15 @@ public enum TenantFile {
         return [".yaml", ".yml"].contains(file[dot...].lowercased()) ? String(file[..<dot]) : nil
     }
 
+    /// Whether someone may have meant an ignored file as a tenant's, such as "acme.json" or Notepad's "acme.yaml.txt".
+    public static func isMisnamed(_ file: String) -> Bool {
+        let name = file.lowercased()
+        return !name.hasPrefix(".") && (!name.contains(".") || [".json", ".conf", ".yaml.txt", ".yml.txt"].contains { name.hasSuffix($0) })
+    }
+
     /// The tenant in a file. `environment`: values for variables, or nil to leave them alone.
     public static func read<Failure: Error>(
-        _ path: String, tenant id: String, environment: [String: String]?,
+        _ path: String, tenant id: String, environment: [String: String]?, home: HomeFolder = HomeFolder(),
         _ read: (_ path: String, _ bytesMax: Int) throws(Failure) -> [UInt8]
     ) throws(ConfigError) -> TenantConfig {
         let bytes: [UInt8]
@@ -28,11 +34,14 @@ public enum TenantFile {
         tenant.isFromFile = true
         let root: YAMLNode
         do throws(YAMLError) {
-            root = try YAML.read(file.bytes.span, variables: file.variables)
+            root = try YAML.read(file.bytes.span, variables: file.variables, limits: limits)
         } catch {
             throw ConfigError("\(path):\(error)")
         }
-        var decoder = ConfigDecoder(schema: schema, fileName: path)
+        guard textBytes(of: root) <= bytesMax else {
+            throw ConfigError("\(path): is larger than \(bytesMax) bytes with its aliases and variables expanded")
+        }
+        var decoder = ConfigDecoder(schema: schema, fileName: path, home: home)
         try decoder.decode(root, into: &tenant)
         if let first = decoder.tolerated.first { throw ConfigError(first.message) }
         if let problem = TenantRule.id(id) { throw ConfigError("\(path): its name \"\(id)\" \(problem)") }
@@ -42,7 +51,21 @@ public enum TenantFile {
         return tenant
     }
 
-    private static let bytesMax = 262_144
+    private static func textBytes(of node: YAMLNode) -> Int {
+        switch node.content {
+        case .scalar(let text, _): text.utf8.count
+        case .list(let items): items.reduce(0) { $0 + textBytes(of: $1) }
+        case .map(let entries): entries.reduce(0) { $0 + textBytes(of: $1.value) }
+        }
+    }
+
+    public static let bytesMax = 262_144
+    /// The supervisor reads a file in one step, so the work is bounded. A tenant whose lists are all full has about 5,200 values.
+    private static let limits: YAMLLimits = {
+        var limits = YAMLLimits()
+        limits.nodesMax = 8_192
+        return limits
+    }()
     private static let schema = Schema<TenantConfig>(TenantConfig.settings)
 }
 

@@ -3,7 +3,7 @@
 
 extension ServerConfig {
     /// Whether the proxy port itself restricts its clients.
-    private var isProxyGuarded: Bool {
+    public var isProxyGuarded: Bool {
         proxy.auth.isEnabled || !proxy.entrance.allow.isEmpty || proxy.tls.isEnabled && !proxy.tls.clientAuthorities.isEmpty
     }
 

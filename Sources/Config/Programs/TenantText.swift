@@ -36,13 +36,35 @@ extension TenantConfig {
         }
     }
 
-    /// Reads what `flattened` returned.
+    /// Whether released builds would refuse the tenant. They allow 1,000 values, and count the keys towards the size limit.
+    public var isLarge: Bool { Self.isLarge(flattened) }
+
+    private static func isLarge(_ pairs: [(String, String)]) -> Bool {
+        pairs.count > 1_000 || pairs.reduce(0, { $0 + $1.0.utf8.count + $1.1.utf8.count + 6 }) > textBytesMax
+    }
+
+    /// Like `flattened`, but fits into one message to a worker: a large tenant's list items are joined with commas, which no item contains.
+    public var packed: [(String, String)] {
+        let pairs = flattened
+        guard Self.isLarge(pairs) else { return pairs }
+        var packed: [(String, String)] = []
+        for (path, text) in pairs {
+            if packed.last?.0 == path, packed[packed.count - 1].1.utf8.count + text.utf8.count < Self.valueBytesMax {
+                packed[packed.count - 1].1 += ",\(text)"
+            } else {
+                packed.append((path, text))
+            }
+        }
+        return packed
+    }
+
+    /// Reads what `flattened` or `packed` returned.
     public init(flattened pairs: [(String, String)]) throws(ConfigError) {
         self.init()
         for (path, text) in pairs {
             guard let setting = Self.byPath[path] else { throw ConfigError("unknown key \"\(path)\" of a tenant") }
             do throws(SettingError) {
-                try setting.assign(&self, text)
+                for item in setting.form == .list ? text.split(separator: ",").map(String.init) : [text] { try setting.assign(&self, item) }
             } catch {
                 throw ConfigError("\(path): \(setting.shown(text)) \(error.message)")
             }

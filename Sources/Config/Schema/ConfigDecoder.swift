@@ -5,12 +5,14 @@
 struct ConfigDecoder<Root> {
     let schema: Schema<Root>
     let fileName: String
+    private let home: HomeFolder
     /// Mistakes that a start goes on with.
     private(set) var tolerated: [ToleratedError] = []
     /// Where each key stands.
     private(set) var places: [String: TextPosition] = [:]
 
-    init(schema: Schema<Root>, fileName: String) {
+    init(schema: Schema<Root>, fileName: String, home: HomeFolder) {
+        self.home = home
         self.schema = schema
         self.fileName = fileName
     }
@@ -114,7 +116,7 @@ struct ConfigDecoder<Root> {
             throw failure(at: node.position, "\(setting.path): \"\(text)\" must not be quoted (a quoted value is a text)")
         }
         do throws(SettingError) {
-            try setting.assign(&root, text)
+            try setting.assign(&root, home.expanding(text, name: setting.path, placeholder: setting.placeholder))
         } catch {
             throw failure(at: node.position, "\(setting.path): \(setting.shown(text)) \(error.message)")
         }

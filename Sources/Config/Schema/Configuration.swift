@@ -200,14 +200,14 @@ extension Configuration {
     }
 
     /// Takes the values of a file, which must be a map or empty. Returns what else is known of them.
-    mutating func apply(_ file: ConfigFile) throws(ConfigError) -> FileFindings {
+    mutating func apply(_ file: ConfigFile, home: HomeFolder) throws(ConfigError) -> FileFindings {
         let root: YAMLNode
         do throws(YAMLError) {
             root = try YAML.read(file.bytes.span, variables: file.variables)
         } catch {
             throw ConfigError("\(file.name):\(error)")
         }
-        var decoder = ConfigDecoder(schema: Self.schema, fileName: file.name)
+        var decoder = ConfigDecoder(schema: Self.schema, fileName: file.name, home: home)
         try decoder.decode(root, into: &self)
         return FileFindings(name: file.name, tolerated: decoder.tolerated, places: decoder.places)
     }

@@ -34,6 +34,17 @@ enum NumberText {
 
 /// Durations.
 enum DurationText {
+    /// Go's notation, which may start with days of 24 hours: "90d", "1d12h".
+    static func parse(_ text: String) -> Duration? {
+        let parts = joined(text).split(separator: "d", maxSplits: 1, omittingEmptySubsequences: false).map(String.init)
+        guard parts.count == 2 else { return GoDuration.parse(parts[0]) }
+        guard parts[0].utf8.allSatisfy(isDigit), parts[1].utf8.first.map(isDigit) ?? true,
+            let hours = GoDuration.parse(parts[0] + "h"), let rest = GoDuration.parse("0s" + parts[1])
+        else { return nil }
+        let total = hours * 24 + rest
+        return total <= .nanoseconds(Int64.max) ? total : nil
+    }
+
     /// The text without the blanks around it and between its numbers and units: "1m 30 s" is "1m30s". Blanks between digits stay, and
     /// nobody takes "1 0s" for ten seconds.
     static func joined(_ text: String) -> String {
@@ -59,13 +70,14 @@ enum DurationText {
         let unit = trimmed(String(word.dropFirst(digits.count)))
         if unit.isEmpty { return ": its unit is missing (for example \(number)s)" }
         guard let known = units.first(where: { $0.names.contains(unit) }) else { return nil }
-        return "; write \(number * known.factor)\(known.unit)"
+        let written = "\(number * known.factor)\(known.unit)"
+        return parse(written) == nil ? ": the limit is 292 years" : "; write \(written)"
     }
 
     /// Words for units. "M" is a minute to some and a month to others.
     private static let units: [(names: [String], factor: Int, unit: String)] = [
         (["s", "sec", "secs", "second", "seconds"], 1, "s"), (["min", "mins", "minute", "minutes"], 1, "m"),
-        (["h", "hr", "hrs", "hour", "hours"], 1, "h"), (["d", "day", "days"], 24, "h"), (["w", "week", "weeks"], 168, "h"),
+        (["h", "hr", "hrs", "hour", "hours"], 1, "h"), (["d", "day", "days"], 1, "d"), (["w", "week", "weeks"], 7, "d"),
         (["ms", "msec", "msecs", "millisecond", "milliseconds"], 1, "ms"),
     ]
 

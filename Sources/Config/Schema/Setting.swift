@@ -138,7 +138,11 @@ public struct Setting<Root>: Sendable {
     }
 
     /// A refused value as a message shows it.
-    func shown(_ text: String) -> String { isSecret ? "the value" : "\"\(Self.withoutUser(text))\"" }
+    func shown(_ text: String) -> String {
+        guard !isSecret else { return "the value" }
+        let text = Self.withoutUser(text)
+        return text.utf8.count > 2_048 ? "\"\(text.prefix(60))...\"" : "\"\(text)\""
+    }
 
     /// A URL without who its user is: there may be a password.
     private static func withoutUser(_ text: String) -> String {

@@ -86,7 +86,7 @@ extension Duration: SettingValue {
     public static var placeholder: String { "DURATION" }
 
     public init(settingText text: String) throws(SettingError) {
-        guard let duration = GoDuration.parse(DurationText.joined(text)) else {
+        guard let duration = DurationText.parse(text) else {
             throw SettingError("is not a duration\(DurationText.advice(text) ?? " (for example 30s, 1m30s)")")
         }
         self = duration

@@ -59,11 +59,39 @@ extension ServerConfig {
     /// The settings that are not the default. A program that lacks a key understands the others, as long as the key is not used.
     var differing: [(String, String)] {
         let defaults = Dictionary(ServerConfig().flattened) { first, _ in first }
-        return flattened.filter { defaults[$0.0] != $0.1 }
+        // A released build would drop the whole configuration for one large tenant. It ignores keys that it doesn't know.
+        var plain = withoutTenants
+        var large: [(String, String)] = []
+        for tenant in upstream.tenants {
+            if tenant.isLarge {
+                large += tenant.packed.map { (Self.largePrefix + $0.0, $0.1) }
+            } else {
+                plain.upstream.tenants.append(tenant)
+            }
+        }
+        return plain.flattened.filter { defaults[$0.0] != $0.1 } + large
+    }
+
+    private static let largePrefix = "large_tenant."
+
+    /// Reads what `differing` returned, possibly in another version.
+    init(differing pairs: [(String, String)]) throws(ConfigError) {
+        try self.init(flattened: Self.understood(pairs))
+        var large: [[(String, String)]] = []
+        for (key, value) in pairs where key.hasPrefix(Self.largePrefix) {
+            let path = String(key.dropFirst(Self.largePrefix.count))
+            if path == "id" || large.isEmpty { large.append([]) }
+            large[large.count - 1].append((path, value))
+        }
+        // A tenant with a key of a later version is left out here, and read from its file again.
+        upstream.tenants += large.compactMap { try? TenantConfig(flattened: $0) }
     }
 }
 
 extension TenantConfig {
-    /// The message that tells a worker about the tenant.
-    var message: ControlMessage { .tenant(id: id, settings: flattened.map { PikoControl.Setting(key: $0.0, value: $0.1) }) }
+    /// The message that tells a worker about the tenant. A worker before protocol 8 can't read a large tenant, and must not keep an
+    /// outdated version of it, so it is told to remove the tenant.
+    func message(protocolVersion: UInt32) -> ControlMessage {
+        .tenant(id: id, settings: protocolVersion < 8 && isLarge ? [] : packed.map { PikoControl.Setting(key: $0.0, value: $0.1) })
+    }
 }

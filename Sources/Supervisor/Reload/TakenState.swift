@@ -128,8 +128,7 @@ struct TakenState {
     /// The configuration in force, as far as this program understands it.
     var setup: GenerationSetup {
         if let known = parsed.setup { return known }
-        let known = ServerConfig.understood(settings)
-        let setup = GenerationSetup((try? ServerConfig(flattened: known)) ?? ServerConfig())
+        let setup = GenerationSetup((try? ServerConfig(differing: settings)) ?? ServerConfig())
         parsed.setup = setup
         return setup
     }
@@ -301,7 +300,7 @@ struct TakenState {
         let document = try reader.take(length, of: bytes)
         let json: JSONValue
         do throws(JSONError) {
-            json = try JSONValue.parse(bytes.extracting(document))
+            json = try JSONValue.parse(bytes.extracting(document), bytesMax: TakeOver.bytesMax)
         } catch {
             throw StateError("the state is not JSON: \(error.reason) at byte \(error.offset)")
         }

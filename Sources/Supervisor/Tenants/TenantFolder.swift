@@ -1,6 +1,8 @@
-// The tenants in files of their own (`upstream.tenants_dir`). The folder is looked at every few seconds; only files that changed, or had an error,
+// The tenants in files of their own (`upstream.tenants_dir`). The folder is looked at every few seconds; only files that changed
 // are read. A tenant whose new file has an error keeps its last good version, also over an upgrade.
 
+import PikoAuthentication
+import PikoBase
 import PikoConfig
 import PikoReactor
 import PikoTelemetry
@@ -17,10 +19,13 @@ struct TenantFolder {
         var problem: String?
         /// Without any valid version: the words in the file that could be domains.
         var words: Set<String> = []
+        /// What `problem` depends on: the file and its key files, and one fact of the main file.
+        var files = WatchedFiles()
+        var isProxyGuarded = false
     }
 
     /// An error in one tenant's file.
-    struct Problem: Equatable {
+    struct Problem: Hashable {
         var tenant: String
         var text: String
     }
@@ -32,6 +37,12 @@ struct TenantFolder {
     /// Nil until the folder has been read.
     private var owners: NameOwners?
     private var record = StateFile("tenant-names.jsonl")
+    /// The files that an interrupted `refresh` has not looked at.
+    private var remaining: ArraySlice<String> = []
+    private static let home = HomeFolder(ProgramEnvironment.variables)
+
+    /// Whether the last `refresh` ran out of time.
+    var isInterrupted: Bool { !remaining.isEmpty }
 
     /// What is wrong at present.
     var problems: [Problem] {
@@ -56,17 +67,35 @@ struct TenantFolder {
     private static func file(of tenant: TenantConfig, _ config: ServerConfig) -> String {
         let (usual, other, folder) = ("\(tenant.id).yaml", "\(tenant.id).yml", config.upstream.tenantsFolder)
         guard FileStamp(of: "\(folder)/\(other)") != nil, FileStamp(of: "\(folder)/\(usual)") != nil else { return usual }
-        return (try? read("\(folder)/\(other)", tenant.id, nil, config))?.auth == tenant.auth ? other : usual
+        var files = WatchedFiles()
+        return (try? read("\(folder)/\(other)", tenant.id, nil, config, &files))?.auth == tenant.auth ? other : usual
     }
 
     private static func words(in path: String) -> Set<String> {
-        let text = String(decoding: (try? FileContents.readFile(path, bytesMax: 262_144)) ?? [], as: UTF8.self).lowercased()
-            .split(whereSeparator: \.isNewline).map { $0.prefix { $0 != "#" } }.joined(separator: " ")
-        return Set(text.split { !$0.isLetter && !$0.isNumber && !".-_".contains($0) }.filter { $0.contains(".") }.map(String.init))
+        let bytes = SavedText.withLineFeeds(SavedText.utf8((try? FileContents.readFile(path, bytesMax: TenantFile.bytesMax)) ?? []))
+        func isInName(_ byte: UInt8) -> Bool {
+            (97...122).contains(byte | 0x20) || (48...57).contains(byte) || [45, 46, 95].contains(byte)
+        }
+        let words = bytes.split(separator: 10).flatMap { line in line.prefix { $0 != UInt8(ascii: "#") }.split { !isInName($0) } }
+        return Set(words.filter { $0.contains(UInt8(ascii: ".")) }.map { String(decoding: $0, as: UTF8.self).lowercased() })
     }
 
     /// Reads what has changed since the last call. Returns whether anything has. `environment`: values for variables, or nil.
-    mutating func refresh(_ folder: String, environment: [String: String]?, _ config: ServerConfig) -> Bool {
+    /// With a deadline, it continues an interrupted call, and stops after the file at which the deadline passes.
+    mutating func refresh(_ folder: String, environment: [String: String]?, _ config: ServerConfig, until deadline: Instant = .never)
+        -> Bool
+    {
+        var hasChanged = (deadline == .never || !isInterrupted) && list(folder)
+        while let name = remaining.popFirst() {
+            if refresh(name, in: folder, environment, config) { hasChanged = true }
+            if SystemClock.now >= deadline { break }
+        }
+        return hasChanged
+    }
+
+    /// Finds the files to look at, and forgets those that are gone. Returns whether that changed anything.
+    private mutating func list(_ folder: String) -> Bool {
+        remaining = []
         guard !folder.isEmpty else {
             defer { self = TenantFolder() }
             return !entries.isEmpty
@@ -90,32 +119,50 @@ struct TenantFolder {
             if let other = ["\(id).yaml", "\(id).yml"].first(where: known.contains), entries[other] == nil { entries[other] = gone }
             hasChanged = true
         }
-        for name in names {
-            let path = "\(folder)/\(name)"
-            let stamp = FileStamp(of: path)
-            let before = entries[name] ?? Entry()
-            // An error may be mended elsewhere, for example in a key file.
-            if before.stamp == stamp, stamp != nil, before.problem == nil { continue }
-            var entry = before
-            entry.stamp = stamp
-            do throws(ConfigError) {
-                entry.tenant = try Self.read(path, TenantFile.tenant(of: name) ?? "", environment, config)
-                entry.problem = nil
-            } catch {
-                entry.problem = error.message
-                if entry.tenant == nil, stamp != before.stamp { entry.words = Self.words(in: path) }
-            }
-            if entry.tenant != before.tenant || entry.problem != before.problem || entry.words != before.words { hasChanged = true }
-            entries[name] = entry
-        }
+        remaining = names[...]
         return hasChanged
+    }
+
+    /// Reads one file if necessary. Returns whether the result differs from the last one.
+    private mutating func refresh(_ name: String, in folder: String, _ environment: [String: String]?, _ config: ServerConfig) -> Bool {
+        let path = "\(folder)/\(name)"
+        let stamp = FileStamp(of: path)
+        let before = entries[name] ?? Entry()
+        if stamp == nil, before.stamp != nil {
+            // It may have been removed since the folder was listed. If it is listed again, that is an error.
+            entries[name]?.stamp = nil
+            return false
+        }
+        if before.stamp == stamp, stamp != nil {
+            // An error may be mended elsewhere, for example in a key file.
+            guard before.problem != nil, before.isProxyGuarded != config.isProxyGuarded || before.files.haveChanged else { return false }
+        }
+        var entry = before
+        entry.stamp = stamp
+        entry.isProxyGuarded = config.isProxyGuarded
+        var files = WatchedFiles()
+        do throws(ConfigError) {
+            entry.tenant = try Self.read(path, TenantFile.tenant(of: name) ?? "", environment, config, &files)
+            entry.problem = nil
+        } catch {
+            entry.problem = error.message
+            entry.files = files
+            if entry.tenant == nil, stamp != before.stamp { entry.words = Self.words(in: path) }
+        }
+        entries[name] = entry
+        return entry.tenant != before.tenant || entry.problem != before.problem || entry.words != before.words
     }
 
     /// Reads a tenant, and throws if it can't be used by itself.
     private static func read(
-        _ path: String, _ id: String, _ environment: [String: String]?, _ config: ServerConfig
+        _ path: String, _ id: String, _ environment: [String: String]?, _ config: ServerConfig, _ files: inout WatchedFiles
     ) throws(ConfigError) -> TenantConfig {
-        let tenant = try TenantFile.read(path, tenant: id, environment: environment, FileContents.readFile)
+        let tenant = try TenantFile.read(path, tenant: id, environment: environment, home: home) {
+            (path: String, bytesMax: Int) throws(SystemError) in try files.read(path, bytesMax: bytesMax)
+        }
+        for keySet in [tenant.auth, tenant.proxyAuth].compactMap(\.jwks.filePath) {
+            _ = try? files.read(keySet, bytesMax: KeyDocument.bytesMax)
+        }
         try config.check(tenant, path)
         var probe = ServerConfig()
         probe.upstream.tenants = [tenant]

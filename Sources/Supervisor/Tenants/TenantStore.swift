@@ -1,5 +1,6 @@
 // Watches `upstream.tenants_dir` and applies changed files to the running workers.
 
+import PikoBase
 import PikoConfig
 import PikoReactor
 import PikoTelemetry
@@ -16,6 +17,10 @@ final class TenantStore {
     private var reportedProblems: [TenantFolder.Problem] = []
     private(set) var isUpdating = false
     private var postponed: [() -> Void] = []
+    private lazy var continuation = CallbackTimer(parts.loop) { [unowned self] in refresh() }
+
+    /// The supervisor accepts no client while it reads files, so it pauses after this time.
+    private static let readingTimeMax = Duration.milliseconds(5)
 
     init(_ parts: NodeParts, lifecycle: Lifecycle, keySets: KeySets, configurator: WorkerConfigurator) {
         self.parts = parts
@@ -50,16 +55,18 @@ final class TenantStore {
     }
 
     /// Reads changed files of tenants.
-    private func refreshFolder(_ config: ServerConfig) {
+    private func refreshFolder(_ config: ServerConfig, until deadline: Instant = .never) {
         let environment = parts.invocation.expandsEnvironment ? ProgramEnvironment.variables : nil
-        if folder.refresh(config.upstream.tenantsFolder, environment: environment, config) { hasChanges = true }
+        if folder.refresh(config.upstream.tenantsFolder, environment: environment, config, until: deadline) { hasChanges = true }
     }
 
     /// Looks at the folder, and applies what has changed. Runs every few seconds.
     func refresh() {
         guard lifecycle.change.isNone, lifecycle.machine.mayReload, !lifecycle.isFrozen else { return }
         defer { folder.saveOwners(lifecycle.setup.config, log: parts.log) }
-        refreshFolder(lifecycle.setup.config)
+        refreshFolder(lifecycle.setup.config, until: SystemClock.now + Self.readingTimeMax)
+        // Files that changed together take effect together: a domain may have moved from one to another.
+        if folder.isInterrupted { return continuation.schedule(after: .milliseconds(1)) }
         guard hasChanges else { return }
         hasChanges = false
         var base = lifecycle.setup.config
@@ -106,7 +113,8 @@ final class TenantStore {
     /// Logs the errors in files of tenants, each once. An error without a tenant concerns the whole folder.
     func reportProblems() {
         let problems = folder.problems
-        for problem in problems where !reportedProblems.contains(problem) {
+        let reported = Set(reportedProblems)
+        for problem in problems where !reported.contains(problem) {
             let text: StaticString =
                 problem.tenant.isEmpty
                 ? "folder of tenants can't be read; its tenants stay in effect"

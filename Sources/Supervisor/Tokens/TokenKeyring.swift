@@ -30,6 +30,7 @@ final class TokenKeyring {
         var toldDocuments: [[UInt8]] = []
         /// What was wrong when they were read last; nil: nothing.
         var problem: String?
+        var files = WatchedFiles()
 
         init(_ port: TokenPort, _ auth: AuthConfig) {
             self.port = port
@@ -41,6 +42,7 @@ final class TokenKeyring {
             self.init(other.port, other.auth)
             sources = other.sources
             toldDocuments = other.toldDocuments
+            if other.problem == nil { files = other.files }
         }
 
         var path: String { port.path }
@@ -71,6 +73,8 @@ final class TokenKeyring {
             } catch {
                 port.problem = error.description
             }
+            // The key files were read with the configuration, and may have changed since.
+            port.files = WatchedFiles()
         }
     }
 
@@ -111,13 +115,18 @@ final class TokenKeyring {
             let documents = keySets.documents(port.auth.jwks.endpoint)
             if documents != port.toldDocuments { messages += Self.messages(port, keySets) }
         }
-        for port in ports where port.hasFiles {
+        for port in ports where port.hasFiles && port.files.haveChanged {
+            port.files = WatchedFiles()
             var fresh = port.auth
             if !fresh.hmacSecretKeyFile.isEmpty { fresh.hmacSecretKey = "" }
             if !fresh.rsaPublicKeyFile.isEmpty { fresh.rsaPublicKey = "" }
             if !fresh.ecdsaPublicKeyFile.isEmpty { fresh.ecdsaPublicKey = "" }
             do throws(ConfigError) {
-                try fresh.readFiles(port.path, FileContents.read)
+                try fresh.readFiles(port.path) { (path: String, bytesMax: Int) throws(SystemError) in
+                    try port.files.read(path, bytesMax: bytesMax)
+                }
+                let texts = fresh.keys(port.path).map { Array($0.text.utf8) }
+                if port.problem == nil, fresh.jwks.filePath == nil, texts == port.sources.map(\.bytes) { continue }
                 let sources = try Self.sources(port, fresh, log: nil)
                 if port.problem != nil { log.info(.server, "the keys for tokens can be read again") { $0.field("port", port.path) } }
                 port.problem = nil
@@ -163,7 +172,7 @@ final class TokenKeyring {
         guard let path = auth.jwks.filePath else { return sources }
         let bytes: [UInt8]
         do throws(SystemError) {
-            bytes = try FileContents.read(path, bytesMax: KeyDocument.bytesMax)
+            bytes = try port.files.read(path, bytesMax: KeyDocument.bytesMax)
         } catch {
             throw ConfigError("\(port.path).jwks.endpoint: \(error)")
         }

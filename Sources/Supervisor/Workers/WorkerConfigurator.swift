@@ -50,7 +50,7 @@ final class WorkerConfigurator {
         link.send(
             .configure(message(setup, for: process)),
             lending: [memory.counters.descriptor, memory.quotas.descriptor, memory.agents.descriptor, memory.usage.descriptor])
-        for tenant in setup.config.upstream.tenants { link.send(tenant.message) }
+        for tenant in setup.config.upstream.tenants { link.send(tenant.message(protocolVersion: link.protocolVersion)) }
         for message in setup.tokenKeys.messages(keySets) { link.send(message) }
         for message in revocations.list.messages(for: setup.config) { link.send(message) }
         link.send(.apply(generation: process.generation))
@@ -69,7 +69,7 @@ final class WorkerConfigurator {
         let link = process.link
         if difference.hasOtherCredentials { tls.give(new, to: link) }
         if difference.hasOtherSettings { link.send(.settings(message(new, for: process))) }
-        for tenant in difference.tenants.changed { link.send(tenant.message) }
+        for tenant in difference.tenants.changed { link.send(tenant.message(protocolVersion: link.protocolVersion)) }
         for id in difference.tenants.gone { link.send(.tenant(id: id, settings: [])) }
         let changed = Set(difference.tenants.changed.map(\.id))
         let keys = new.tokenKeys.messages(keySets) {
