@@ -169,7 +169,7 @@ def test_access_rules_and_bad_input(start, node, host, echo):
     token = {"x-piko-inspector-token": inspector.get("/api/session")["token"]}
     for name in ("example.com", "localhost.example.com", "127.0.0.1.example.com:4040"):
         assert inspector.call("GET", "/api/session", host=name).status == 403
-    for headers in ({"Origin": inspector.url}, {"Sec-Fetch-Mode": "cors"}, token | {"Origin": "null"}, token | {"Sec-Fetch-Site": "same-site"}, {"x-piko-forward": "true"}):
+    for headers in ({"Origin": inspector.url}, {"Sec-Fetch-Site": "same-origin"}, token | {"Origin": "null"}, token | {"Sec-Fetch-Site": "same-site"}, {"x-piko-forward": "true"}):
         assert [inspector.call(method, REQUESTS, {"id": "1"}, headers).status for method in ("POST", "DELETE")] == [403, 403], headers
     assert inspector.call("POST", REQUESTS, {"id": "1"}, {"Content-Type": "text/plain"}).status == 415
     for value in (b"{", [], {"id": 1, "uri": "/a b"}, {"id": 1, "method": 3}, {"id": 1, "body": "!"}, {"id": 1, "set_headers": [["A", "b\r\nC: d"]]}):

@@ -21,8 +21,10 @@ from websockets.sync.server import serve
 from inspected import INSPECT, Inspector, Window
 from peer.agent import Recorder
 from peer.direct import TcpStream
-from peer.http1 import Connection, chunk, response
+from peer.http1 import Connection, chunk, response, wait_until
 from programs import BIN, SLOW, Program
+from test_http2 import listening_port
+from test_tls import certificates  # noqa: F401
 
 HOST = "shop.piko.example.com"
 EVENT = b'{"type":"invoice.paid","id":"evt_1042","data":{"customer":"Ada Lovelace","amount":4200,"currency":"eur"}}'
@@ -37,6 +39,10 @@ def shop(seen):
         return response(headers=fields, body=chunk(b"\0\0\0\0\4pong") + b"0\r\ngrpc-status: 5\r\n\r\n", length=False)
     if seen.target == "/gzip":
         return response(headers=[("Content-Encoding", "gzip")], body=gzip.compress(b'{"big":12345678901234567891}'))
+    if seen.target == "/packed":
+        if "unknown" in seen.get("accept-encoding"):
+            return response(headers=[("Content-Encoding", "unknown")], body=b"\0\1")
+        return response(headers=[("Content-Encoding", "gzip")], body=gzip.compress(b"readable now"))
     if seen.target == "/favicon.ico":
         return response(404, "Not Found")
     if b'"eur"' in seen.body:
@@ -53,8 +59,8 @@ def rig(new_node, peers, browser):
         with contextlib.suppress(EOFError, OSError), contextlib.closing(writer):
             await recorder(TcpStream(reader, writer))
 
-    def start(name, port):
-        agents.append(Program([BIN / "piko", "agent", "http", name, str(port), "--connect.url", node.upstream_url, "--access-log.disable", *INSPECT]))
+    def start(name, port, *flags):
+        agents.append(Program([BIN / "piko", "agent", "http", name, str(port), "--connect.url", node.upstream_url, "--access-log.disable", *INSPECT, *flags]))
         agents[-1].wait_log("connected")
         browser.get(Inspector(agents[-1]).url)
         sees(browser, "#state", "online")
@@ -160,6 +166,56 @@ def test_truncated_request_needs_consent(rig, browser):
     browser.find_element("id", "send").click()
     sees(browser, "#edit-error", "truncated")
     assert len(rig.seen) == 1
+
+
+def test_an_unreadable_body_says_why(rig, browser):
+    rig.send("GET", "/packed", [("Accept-Encoding", "unknown, gzip")])
+    sees(browser, "#detail", "compressed with unknown")
+    assert browser.text("#row-1 .number") == "1"
+    press(browser, "g")
+    sees(browser, "#problems", "only gzip")
+    press(browser, "r")
+    sees(browser, "#detail", "readable now")
+
+
+def test_forms_and_missing_bodies_in_har_files(rig, browser, tmp_path):
+    fields = [{"name": "a b", "value": "x&y=\xe9"}, {"name": "paid"}]
+    upload = {"name": "f", "fileName": "f.txt", "contentType": "text/plain"}
+    requests = [
+        {"postData": {"mimeType": "application/x-www-form-urlencoded", "params": fields, "text": ""}},
+        {"postData": {"mimeType": "multipart/form-data; boundary=B", "params": [upload | {"value": "one"}]}},
+        {"postData": {"mimeType": "multipart/form-data", "params": [upload]}},
+        {"headers": [{"name": "Content-Length", "value": "9"}]},
+        {"headers": [{"name": "Transfer-Encoding", "value": "chunked"}]},
+    ]
+    common = {"method": "POST", "url": f"https://ann:secret@{HOST}/", "headers": [], "bodySize": -1}
+    entries = [{"time": 1, "startedDateTime": "2026-01-01T00:00:00Z", "request": common | one} for one in requests]
+    (tmp_path / "forms.har").write_text(json.dumps({"log": {"entries": entries}}))
+    browser.find_element("id", "file").send_keys(str(tmp_path / "forms.har"))
+    sees(browser, "#problems", "Imported 5 of 5")
+    inspector = Inspector(rig.agent)
+    for number in (1, 2):
+        inspector.replay(number)
+    assert [(seen.get("host"), seen.get("content-type"), seen.body) for seen in rig.seen] == [
+        (HOST, "application/x-www-form-urlencoded", b"a+b=x%26y%3D%C3%A9&paid="),
+        (HOST, "multipart/form-data; boundary=B",
+         b'--B\r\nContent-Disposition: form-data; name="f"; filename="f.txt"\r\nContent-Type: text/plain\r\n\r\none\r\n--B--\r\n'),
+    ]
+    assert [inspector.call("POST", "/api/replays", {"id": number}).status for number in (3, 4, 5)] == [409] * 3
+
+
+@pytest.mark.parametrize("scheme, flags", [("h2c", []), ("http", ["--http-version=2"]), ("https", ["--tls.root-cas=authority.pem"]), ("https", ["--tls.insecure-skip-verify"])])
+def test_copied_command_connects_like_the_agent(rig, browser, certificates, tmp_path, monkeypatch, scheme, flags):  # noqa: F811
+    monkeypatch.chdir(certificates)
+    origin = Program(["/usr/sbin/nghttpd", "--address=127.0.0.1", "-d", tmp_path, 0, *(["server.key", "server.pem"] if scheme == "https" else ["--no-tls"])])
+    try:
+        rig.start("two", f"{scheme}://127.0.0.1:{wait_until(lambda: listening_port(origin.pid), 10 * SLOW, origin.tail)}", *flags)
+        rig.send("GET", "/", [("x-piko-endpoint", "two")])
+        sees(browser, "#detail", "404")
+        press(browser, "c")
+        run_copied_command(browser, certificates)
+    finally:
+        origin.kill()
 
 
 def test_compression_grpc_and_events(rig, browser):

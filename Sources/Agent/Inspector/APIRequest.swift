@@ -62,7 +62,8 @@ struct APIRequest {
         guard head["origin"] ?? origin == origin, ["same-origin", "none"].contains(head["sec-fetch-site"] ?? "none") else {
             throw APIError(403, "other sites may not use the inspector's API")
         }
-        let isBrowser: Bool = head.headers.contains { $0.key == "origin" || $0.key.hasPrefix("sec-fetch-") }
+        // A browser sends Origin with every request that is not GET or HEAD. Sec-Fetch-Mode proves nothing: Node's fetch sends it too.
+        let isBrowser: Bool = head["origin"] != nil || head["sec-fetch-site"] != nil
         if revealsSecrets || isBrowser && method != "GET", !token.matches((head["x-piko-inspector-token"] ?? "").latin1) {
             throw APIError(403, "send the token from /api/session in x-piko-inspector-token")
         }

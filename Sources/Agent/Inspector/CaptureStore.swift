@@ -10,6 +10,8 @@ final class CaptureStore {
     private let unixNanoseconds: () -> UInt64
     var bodyBytesMax: Int = 0
     var bytesMax: Int = 0
+    /// Whether inspected requests stop offering encodings that the page can't decode.
+    var asksForGzip: Bool = false
     private var ring: [Capture?] = Array(repeating: nil, count: countMax)
     private(set) var oldestID: Int = 1
     private(set) var nextID: Int = 1

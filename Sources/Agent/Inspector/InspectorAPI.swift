@@ -2,6 +2,7 @@
 
 internal import CAssets
 internal import PikoBase
+internal import PikoConfig
 internal import PikoReactor
 internal import PikoTelemetry
 
@@ -41,7 +42,13 @@ final class InspectorAPI {
     func answer(_ request: APIRequest) throws(APIError) -> Answer {
         let requests: String = "/api/requests/http"
         switch (request.method, request.path) {
-        case ("GET", "/api/session"): return .json(.of(["token": .string(token)]))
+        case ("GET", "/api/session"): return .json(.of(["token": .string(token), "ask_for_gzip": .bool(store.asksForGzip)]))
+        case ("POST", "/api/settings"):
+            guard case .bool(let isOn)? = try request.json()["ask_for_gzip"] else {
+                throw APIError(400, "ask_for_gzip must be true or false")
+            }
+            store.asksForGzip = isOn
+            return .empty
         case ("GET", "/api/status"): return .json(status)
         case ("GET", "/api/tunnels"): return .json(.of(["tunnels": .array(listeners().map(Self.json)), "uri": .string(request.path)]))
         case ("GET", requests): return .listing(try CaptureListing(store, .full, request))
@@ -104,7 +111,7 @@ final class InspectorAPI {
             "status": .string(listeners().allSatisfy { $0.isConnected() } ? "online" : "reconnecting"), "uri": .string("/api/status"),
             "agent_version": .string("\(BuildInfo.version)"), "captured": .count(store.count), "captured_bytes": .count(store.bytes),
             "max_bytes": .count(store.bytesMax), "evicted": .count(store.evictedCount), "refused": .count(refusedCount),
-            "running_replays": .count(replayCount),
+            "running_replays": .count(replayCount), "ask_for_gzip": .bool(store.asksForGzip),
         ])
     }
 
@@ -117,6 +124,11 @@ final class InspectorAPI {
             "config": .of([
                 "addr": .string(listener.target), "inspect": .bool(listener.store != nil),
                 "host_header": .string(listener.service?.settings.hostHeader ?? ""),
+                "http_version": .string(listener.service?.settings.version.rawValue ?? ""),
+                "tls": .of([
+                    "cert": .string(listener.tls.certificate), "key": .string(listener.tls.key),
+                    "root_cas": .string(listener.tls.rootAuthorities), "insecure_skip_verify": .bool(listener.tls.skipsVerification),
+                ]),
             ]),
         ])
     }

@@ -12,6 +12,7 @@ final class ListenerWatch {
     let target: String
     let isHTTP: Bool
     let asksForInspector: Bool
+    let tls: ClientTLS
     var isConnected: () -> Bool = { false }
     weak var anyService: TunnelService?
     var service: HTTPService? { anyService as? HTTPService }
@@ -19,7 +20,10 @@ final class ListenerWatch {
     var store: CaptureStore?
     var screen: LiveScreen?
     private(set) var server: String = ""
-    private(set) var publicURL: String?
+    /// Where clients reach the endpoint, as the server says. For a TCP listener, `piko forward` connects there.
+    private(set) var clientURL: String?
+    /// The address to open in a browser.
+    var publicURL: String? { isHTTP ? clientURL : nil }
     /// The latest tunnel failure, until the next connection.
     private(set) var failure: String?
 
@@ -27,6 +31,7 @@ final class ListenerWatch {
         endpoint = config.endpointID
         isHTTP = config.protocol == .http
         asksForInspector = config.isInspected
+        tls = config.tls
         target = (isHTTP && !config.address.isURL && config.address.unixSocket == nil ? "http://" : "") + config.address.settingText
     }
 
@@ -43,7 +48,7 @@ final class ListenerWatch {
         case .connecting(let server): if !isConnected() { self.server = server }
         case .connected(let server, _, let url):
             self.server = server
-            publicURL = isHTTP ? url.flatMap(Self.validURL) : nil
+            clientURL = url.flatMap(Self.validURL)
             failure = nil
         case .refused(let server, let error):
             let hint: String? = UpgradeHints.hint(.upstream, status: error.status, message: error.description)
@@ -75,6 +80,7 @@ final class ListenerWatch {
         capture.request.awaitsChunks = connection.head.isChunked
         connection.withHeadBytes { capture.setHead($0, of: .request) }
         connection.attach(capture)
+        if store?.asksForGzip == true { ExchangeTap.offerOnlyGzip(on: connection) }
         return capture
     }
 }

@@ -1,5 +1,7 @@
 // Lets an observer copy the start of an exchange's bodies while they are forwarded.
 
+internal import PikoWire
+
 /// Receives body data without chunk framing. After an upgrade it receives the raw bytes of both directions.
 open class ExchangeTap {
     /// The message that a body belongs to.
@@ -20,6 +22,12 @@ open class ExchangeTap {
 
     /// The request is retried, and its body will be delivered again from the start.
     open func restartRequest() {}
+
+    /// Keeps the service from compressing its response with anything but gzip. Call it from `requestArrived`.
+    public static func offerOnlyGzip(on connection: HTTPConnection) {
+        let head = connection.head
+        AcceptEncoding.keepOnlyGzip(head, in: &connection.input)
+    }
 }
 
 extension HTTPConnection {

@@ -131,6 +131,7 @@ async function poll() {
       $('editor').close();
       await select(null);
     }
+    $('gzip').ariaPressed = session.ask_for_gzip;
     await fetchTunnels();
     await sync();
   } catch {
@@ -185,7 +186,7 @@ async function copyCurl() {
   if (request.truncated) throw new Error('the body is truncated, so the command would send a different request');
   const tunnel = tunnels.find((one) => one.name === name);
   if (!tunnel) throw new Error(`the agent no longer serves ${name}`);
-  const command = curl(request, tunnel.config.addr, tunnel.config.host_header);
+  const command = curl(request, tunnel.config.addr, tunnel.config.host_header, tunnel.config);
   try {
     await navigator.clipboard.writeText(command);
   } catch {
@@ -233,6 +234,13 @@ async function clear() {
   await select(null);
 }
 
+async function toggleGzip() {
+  const isOn = $('gzip').ariaPressed !== 'true';
+  await api('/api/settings', 'POST', { ask_for_gzip: isOn });
+  $('gzip').ariaPressed = isOn;
+  return isOn ? 'New requests and replays offer the service only gzip.' : 'Requests reach the service with their own Accept-Encoding.';
+}
+
 function toggle(name) {
   view[name] = !view[name];
   return showDetail();
@@ -256,7 +264,7 @@ function pressed(event) {
 
 const actions = {
   replay: () => replay({ id: list.selectedID }), edit, curl: copyCurl, export: exportHAR, import: () => $('file').click(),
-  clear: () => $('confirm').showModal(), delete: clear,
+  clear: () => $('confirm').showModal(), delete: clear, gzip: toggleGzip,
 };
 for (const name in view) actions[name] = () => toggle(name);
 for (const name in actions) $(name).addEventListener('click', () => attempt(actions[name]));

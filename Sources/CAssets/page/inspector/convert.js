@@ -12,14 +12,29 @@ function url(request, origin) {
 const isPlain = (text) => !/[^ -[\]-~]/.test(text);
 const printf = (text) => `printf '${text.replace(/[^ -~]|['%\\]|^-/g, (byte) => `\\${byte.charCodeAt(0).toString(8).padStart(3, '0')}`)}'`;
 const quote = (text) => (isPlain(text) ? `'${text.replaceAll("'", "'\\''")}'` : `"$(${printf(text)})"`);
+const quotePath = (path) => quote(toLatin1(toUTF8(path)));
 
-/** A shell command that sends the request straight to the service. */
-export function curl(request, service, host) {
+/** The flags with which curl connects to the service as the agent does. */
+function connectionFlags(request, service, { http_version: version, tls = {} }) {
+  const flags = [];
+  if (service.startsWith('unix:')) flags.push(`--unix-socket ${quotePath(service.slice(5))}`);
+  if (!service.startsWith('https:')) {
+    const isGRPC = /^application\/grpc($|[+;])/i.test(header(request, 'content-type'));
+    const isHTTP2 = service.startsWith('h2c:') || version === '2' || (version === 'auto' && isGRPC);
+    return isHTTP2 && !header(request, 'upgrade') ? ['--http2-prior-knowledge', ...flags] : flags;
+  }
+  if (version === '1.1') flags.push('--http1.1');
+  if (tls.insecure_skip_verify) flags.push('--insecure');
+  for (const [flag, path] of [['cacert', tls.root_cas], ['cert', tls.cert], ['key', tls.key]]) if (path) flags.push(`--${flag} ${quotePath(path)}`);
+  return flags;
+}
+
+/** A shell command that sends the request straight to the service. `config` is the listener's, from /api/tunnels. */
+export function curl(request, service, host, config = {}) {
   const data = toLatin1(body(request));
-  const isSocket = service.startsWith('unix:');
+  const origin = service.startsWith('unix:') ? 'http://localhost' : service.replace(/^h2c:/, 'http:');
   const method = request.method === 'HEAD' ? '--head' : `-X ${quote(request.method)}`;
-  const words = [`curl --globoff --path-as-is ${method} ${quote(url(request, isSocket ? 'http://localhost' : service))}`];
-  if (isSocket) words.push(`--unix-socket ${quote(service.slice(5))}`);
+  const words = [`curl --globoff --path-as-is ${method} ${quote(url(request, origin))}`, ...connectionFlags(request, service, config)];
   // Without this, curl adds headers that the request did not have.
   for (const name of ['accept', 'user-agent', 'content-type']) if (!header(request, name)) words.push(`-H '${name}:'`);
   for (const [name, sent] of request.header_list) {
@@ -68,14 +83,41 @@ function rawMessage(line, headers, data, size) {
   return { raw: btoa(head + toLatin1(bytes.subarray(0, 262144))), body_size: Math.max(bytes.length, size ?? 0) };
 }
 
+const valueOf = (headers, key) => headers.find(({ name }) => name.toLowerCase() === key)?.value;
+
+/** Rebuilds a form from its fields. Browsers leave out the contents of uploaded files, and then the result is not whole. */
+function form(params, type) {
+  if (!/^multipart\//i.test(type)) return { type, text: `${new URLSearchParams(params.map(({ name, value }) => [name, value ?? '']))}`, isWhole: true };
+  const declared = type.match(/boundary="?([^";]+)/i)?.[1];
+  const boundary = declared ?? 'piko-imported-form-boundary';
+  const quoted = (text) => `"${text.replace(/["\r\n]/g, encodeURIComponent)}"`;
+  const parts = params.map(({ name, value, fileName, contentType }) => [
+    `--${boundary}`, `Content-Disposition: form-data; name=${quoted(name)}${fileName ? `; filename=${quoted(fileName)}` : ''}`,
+    ...contentType ? [`Content-Type: ${contentType}`] : [], '', value ?? '', '',
+  ].join('\r\n'));
+  const isWhole = !params.some(({ value, fileName }) => value === '(binary)' || (fileName && !value));
+  return { type: declared ? type : `${type}; boundary=${boundary}`, text: `${parts.join('')}--${boundary}--\r\n`, isWhole };
+}
+
+/** A request whose body is not in the file counts as truncated, so that it is not replayed without a warning. */
+function rawRequest({ method, url: address, headers: given, postData, bodySize, _truncated: wasTruncated }) {
+  const [, host, path] = address.match(/^\w+:\/\/(?:[^/?#]*@)?([^/?#]*)\/?([^#]*)/);
+  const headers = valueOf(given, 'host') === undefined ? [{ name: 'Host', value: host }, ...given] : [...given];
+  const declaredType = valueOf(given, 'content-type') ?? postData?.mimeType;
+  const rebuilt = !postData?.text && postData?.params?.length ? form(postData.params, declaredType || 'application/x-www-form-urlencoded') : null;
+  const type = rebuilt?.type ?? declaredType;
+  const place = headers.findIndex(({ name }) => /^content-type$/i.test(name));
+  if (type) headers[place < 0 ? headers.length : place] = { name: headers[place]?.name ?? 'Content-Type', value: type };
+  const size = rebuilt ? 0 : bodySize > 0 ? bodySize : Number(valueOf(given, 'content-length')) || 0;
+  const lacksBody = rebuilt ? !rebuilt.isWhole : !postData && bodySize !== 0 && valueOf(given, 'transfer-encoding') !== undefined;
+  return { ...rawMessage(`${method} /${path} HTTP/1.1`, headers, rebuilt ?? postData, size), truncated: wasTruncated || lacksBody };
+}
+
 /** A HAR entry as the body of POST /api/entries. */
 export function fromHAR({ request, response, time, startedDateTime }) {
-  const [, host, path] = request.url.match(/^\w+:\/\/([^/?#]*)\/?([^#]*)/);
-  const headers = request.headers.some(({ name }) => /^host$/i.test(name)) ? request.headers : [{ name: 'Host', value: host }, ...request.headers];
   const status = `HTTP/1.1 ${response?.status} ${response?.statusText ?? ''}`;
   return {
-    duration: Math.round(time * 1e6), start_unix_nanoseconds: Date.parse(startedDateTime) * 1e6,
-    request: { ...rawMessage(`${request.method} /${path} HTTP/1.1`, headers, request.postData, request.bodySize), truncated: request._truncated },
+    duration: Math.round(time * 1e6), start_unix_nanoseconds: Date.parse(startedDateTime) * 1e6, request: rawRequest(request),
     response: response?.status ? rawMessage(status, response.headers, response.content, response._truncated ? response.bodySize : 0) : undefined,
   };
 }

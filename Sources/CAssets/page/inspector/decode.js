@@ -86,11 +86,14 @@ async function inflate(bytes, format, limit = INFLATED_MAX) {
   return { bytes: concat(parts).subarray(0, limit), isWhole: false };
 }
 
-/** The body without its Content-Encoding, if the browser can decode that. */
+/** The body without its Content-Encoding, if the browser can decode that. Otherwise `unreadable` names the encoding. */
 export async function decodedBody(message) {
-  const encoding = header(message, 'content-encoding').toLowerCase();
-  const result = encoding && await inflate(body(message), encoding === 'br' ? 'brotli' : encoding);
-  return result && result.bytes.length ? { ...result, encoding } : { bytes: body(message), isWhole: true };
+  const encoding = header(message, 'content-encoding').toLowerCase().replace(/^identity$/, '');
+  const bytes = body(message);
+  const result = encoding && await inflate(bytes, { br: 'brotli', 'x-gzip': 'gzip' }[encoding] ?? encoding);
+  if (result && (result.bytes.length || result.isWhole)) return { ...result, encoding };
+  // An imported body is already decoded, although its header names an encoding.
+  return { bytes, isWhole: true, unreadable: encoding && asText(bytes, true) === null ? encoding : '' };
 }
 
 function* events(bytes) {

@@ -24,9 +24,16 @@ function truncation(entry, side) {
   return element('p', 'warning', `Truncated: kept ${kept} of ${isOpen ? 'at least ' : ''}${size} bytes.`);
 }
 
+function whyUnreadable(message, encoding) {
+  if (/^(x-)?gzip$|^deflate$/.test(encoding)) return `This body is marked as ${encoding}, but it is damaged or too short to decode.`;
+  const advice = message.method ? '' : ' Turn on "Ask for gzip", then replay the request.';
+  return `This body is compressed with ${encoding}, which this browser can't decode for the page.${advice}`;
+}
+
 async function bodyText(message, isRaw) {
   if (isRaw) return readable(body(message));
-  const { bytes, isWhole, encoding } = await decodedBody(message);
+  const { bytes, isWhole, encoding, unreadable } = await decodedBody(message);
+  if (unreadable) return `${whyUnreadable(message, unreadable)} "Raw" shows its bytes.`;
   return indented(readable(bytes)) + (isWhole ? '' : `\n… only the start of this ${encoding} body is shown`);
 }
 

@@ -78,6 +78,7 @@ export class RequestList {
     const isFailure = row.kind === 'tunnel';
     const tag = row.replay_of ? 'replay · ' : row.kind === 'imported' ? 'imported · ' : '';
     const node = element('div', 'row',
+      element('span', 'muted number', row.id),
       element('span', 'muted', new Date(row.start).toTimeString().slice(0, 8)),
       element('span', row.status_code ? tone(row.status_code) : 'muted', `${row.status_code || '–'}`),
       isFailure ? element('span', 'bad', row.error) : element('span', '', `${row.method} ${row.path}`),
