@@ -1,10 +1,12 @@
 // Entry point of `piko-agent`, which is `piko agent …`, `piko forward …` and `piko bench …`: understands the command line, reads the
 // configuration's file, runs. Exit statuses: 0 done, 1 it can't run, 2 the command line is wrong.
 
+internal import PikoAuthentication
 internal import PikoBase
 internal import PikoConfig
 internal import Glibc
 internal import PikoReactor
+internal import PikoTunnels
 
 @main
 enum AgentMain {
@@ -18,7 +20,8 @@ enum AgentMain {
         Confinement.hideMemory()
         let outcome: CommandLineOutcome
         do {
-            outcome = try CommandLineParser(Commands.agentProgram).parse(Array(ProgramEnvironment.arguments.dropFirst()))
+            outcome = try CommandLineParser(Commands.agentProgram)
+                .parse(Array(ProgramEnvironment.arguments.dropFirst()), home: HomeFolder(ProgramEnvironment.variables))
         } catch {
             write("\(error)\n", to: 2)
             exit(2)
@@ -90,7 +93,17 @@ enum AgentMain {
         var named: Invocation = invocation
         let seed: [UInt8] = try GeneratedName.seed(environment: ProgramEnvironment.variables)
         named.arguments.insert(GeneratedName.name(seed: seed, service: invocation.arguments[0]), at: 0)
+        named.arguments[0] = try GeneratedName.name(named.arguments[0], within: permittedEndpoints(named))
         return named
+    }
+
+    /// What the configured token permits; nil if it is unknown. The start reports any error. Pipes are left for it to read.
+    private static func permittedEndpoints(_ invocation: Invocation) -> EndpointPermission? {
+        guard let config = try? AgentConfig(invocation, environment: ProgramEnvironment.variables, read: FileContents.readFile),
+            FileContents.isFileOrNothing(config.connect.token.file), let token = try? config.connect.token.read()
+        else { return nil }
+        let bytes = Array(token.utf8)
+        return (try? TokenClaims.unproven(of: bytes.span))?.endpoints
     }
 
     private static func runAgent(_ invocation: Invocation) throws(ProgramError) -> Int32 {

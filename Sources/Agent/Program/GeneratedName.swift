@@ -1,6 +1,7 @@
 // The endpoint name for `piko agent http ADDR`. Two agents with one name would share requests, so it derives from a private random seed.
 
 internal import Glibc
+internal import PikoAuthentication
 internal import PikoCrypto
 internal import PikoReactor
 
@@ -18,6 +19,19 @@ enum GeneratedName {
     static func name(seed: [UInt8], service: String) -> String {
         let code: [UInt8] = MessageAuthentication(key: seed).code(for: service.utf8Span.span)
         return "\(words[Int(code[0]) % words.count])-\(letters(code[1...13]))"
+    }
+
+    /// Adapts a generated name to the endpoints that a token permits, by putting one of the token's prefixes in front.
+    static func name(_ name: String, within permission: EndpointPermission?) throws(ProgramError) -> String {
+        guard let permission, let permitted: [String] = permission.names, !permission.permits(Array(name.utf8)) else { return name }
+        let prefixes: [String] = permitted.filter { $0.hasSuffix("*") }.map { String($0.dropLast()) }
+        // An exact name is not taken silently: another agent may serve it, and the two would share its requests.
+        guard let prefix: String = prefixes.first(where: { !$0.contains(".") }) ?? prefixes.first else {
+            let names: String = TerminalText.safe(permitted.prefix(5).joined(separator: ", ")) + (permitted.count > 5 ? ", ..." : "")
+            throw ProgramError("the token permits only \(names); pass the endpoint's name: piko agent http NAME ADDR")
+        }
+        // The name must fit into one label of a host name. The word is only there for people.
+        return prefix + (prefix.utf8.count + name.utf8.count > 63 ? String(name.drop { $0 != "-" }.dropFirst()) : name)
     }
 
     /// Reads this user's seed, or creates it.

@@ -43,16 +43,19 @@ struct BasicCredentials {
 /// Decides which visitors reach a service.
 final class VisitorGate {
     private var passwords: [String: Secret] = [:]
+    private let allowsPreflight: Bool
 
     /// Fails if the listener is open to everybody. A user's last line in the file counts.
     init?(_ config: BasicAuthConfig) {
         guard config.isEnabled else { return nil }
+        allowsPreflight = config.allowsPreflight
         for hash in config.hashes { passwords[hash.user] = Secret(hash) }
         let parts: [Substring] = config.credentials.split(separator: ":", maxSplits: 1)
         if parts.count == 2 { passwords[String(parts[0])] = Secret(String(parts[1])) }
     }
 
     func admits(_ head: Head, _ bytes: Span<UInt8>) -> Bool {
+        if allowsPreflight, head.isPreflight(bytes) { return true }
         guard head.count(of: .authorization) == 1, let value: Range<Int> = head.firstValue(of: .authorization),
             let given: BasicCredentials = BasicCredentials(String(decoding: [UInt8](copying: bytes.extracting(value)), as: UTF8.self))
         else { return false }

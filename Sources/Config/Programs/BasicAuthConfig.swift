@@ -15,7 +15,7 @@ public struct PasswordHash: Equatable, Sendable {
     }
 
     public init?(line: String) {
-        let parts: [String] = line.split(separator: ":").map(String.init)
+        let parts: [String] = line.utf8.split(separator: UInt8(ascii: ":")).map { String(decoding: $0, as: UTF8.self) }
         guard parts.count == 4, Self.isUser(parts[0]), parts[1] == Self.scheme, parts[3].utf8.count == 64 else { return nil }
         let digits: [Int] = parts[3].compactMap(\.hexDigitValue)
         guard digits.count == 64 else { return nil }
@@ -38,6 +38,11 @@ public struct BasicAuthConfig: Equatable, Sendable {
     public var file: String = ""
     /// The contents of `file`.
     public var hashes: [PasswordHash] = []
+    /// Whether CORS preflights pass without a password.
+    public var allowsPreflight: Bool = false
+
+    /// Holds 10,000 users with names of up to 300 characters.
+    fileprivate static let fileBytesMax: Int = 4_194_304
 
     public init() {}
 
@@ -57,6 +62,13 @@ public struct BasicAuthConfig: Equatable, Sendable {
                 "Ask visitors for a password, and check it against the hashes in this file. piko agent password writes its lines."),
         ]
         for index in settings.indices { settings[index].refusesNull = true }
+        settings.append(
+            Setting(
+                "allow_preflight", \.basicAuth.allowsPreflight,
+                """
+                Let CORS preflights (OPTIONS requests with Origin and Access-Control-Request-Method) reach the service without a \
+                password. Pages on other origins need this, because browsers send preflights without credentials.
+                """))
         return settings
     }
 
@@ -82,7 +94,7 @@ extension AgentConfig {
         for index in listeners.indices where !listeners[index].basicAuth.file.isEmpty {
             let bytes: [UInt8]
             do throws(Failure) {
-                bytes = try read(listeners[index].basicAuth.file, 65_536)
+                bytes = try read(listeners[index].basicAuth.file, BasicAuthConfig.fileBytesMax)
             } catch {
                 throw ConfigError("listeners.\(index).basic_auth_file: \(error)")
             }

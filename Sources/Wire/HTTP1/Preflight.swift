@@ -1,14 +1,13 @@
 // CORS preflights: a browser asks with OPTIONS whether a page of another origin may send its request. It never adds credentials to
-// that question, so a port that asks for tokens has to let it through for such pages to work (`auth.allow_preflight`).
+// that question, so whoever asks for a token or password has to let it through for such pages to work (`allow_preflight`).
 //
 // Only the question itself passes: no body and no upgrade, with which an OPTIONS request could carry more than that.
 
 import PikoMemory
-import PikoWire
 
 extension Head {
     /// Whether the request is a CORS preflight, as the service will see it.
-    func isPreflight(_ bytes: Span<UInt8>) -> Bool {
+    public func isPreflight(_ bytes: Span<UInt8>) -> Bool {
         guard method == .options, !upgradePresent, !isChunked, contentLength ?? 0 == 0 else { return false }
         return hasValue("origin", bytes) && hasValue("access-control-request-method", bytes)
     }
