@@ -91,7 +91,9 @@ enum StatusCommand {
     private static func secure(_ config: StatusConfig) throws(CommandFailure) -> TLSContext? {
         guard config.url.isSecure else { return nil }
         do {
-            return try TLSClientFiles("server.tls", config.tls).read(FileContents.read).context()
+            let context = try TLSClientFiles("server.tls", config.tls).read(FileContents.read).context()
+            context.configuredName = config.tls.serverName
+            return context
         } catch {
             throw CommandFailure("\(error)")
         }

@@ -103,7 +103,7 @@ def test_a_node_that_vanishes_without_a_word(new_node, agent_file, service, endp
         os.kill(pid, signal.SIGSTOP)
     try:
         wait_until(lambda: answers(other), 12 * SLOW, agent.tail)
-        assert agent.logged("^no answer from the server; connecting anew$")
+        assert agent.logged("^no answer from the server; reconnecting$")
     finally:
         for pid in vanishing.processes():
             os.kill(pid, signal.SIGCONT)
@@ -131,7 +131,7 @@ def test_what_runs_outlives_a_pause_of_the_node(new_node, agent_file, endpoint):
             for pid in node.processes():
                 os.kill(pid, signal.SIGSTOP)
             try:
-                agent.wait_line("^no answer from the server; connecting anew$")
+                agent.wait_line("^no answer from the server; reconnecting$")
             finally:
                 for pid in node.processes():
                     os.kill(pid, signal.SIGCONT)
@@ -148,7 +148,7 @@ WRONG = [
     ("connect:\n  urls: [http://a, http://a:80/]\n", "connect.urls: names http://a twice"),
     ("connect:\n  urls: [http://a]\n  redundancy: 2\n", "connect.redundancy: is 2, but connect.urls has 1"),
     ("connect:\n  redundancy: 2\n", "connect.redundancy: is 2, but connect.url is one server"),
-    ("connect:\n  url: http://c\n  urls: [http://a, http://b]\n", "connect.url: is none of connect.urls"),
+    ("connect:\n  url: http://c\n  urls: [http://a, http://b]\n", "set either connect.url or connect.urls"),
     ("connect:\n  redundancy: 9\n", "is not between 1 and 8"),
 ]
 

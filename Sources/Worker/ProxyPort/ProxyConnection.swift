@@ -65,6 +65,7 @@ final class ProxyConnection: HTTPConnection, TrackedConnection, EndpointClient, 
     // MARK: Phases
 
     override func requestArrived() {
+        if PathProbeAnswer.takes(self, self, port.connections, port.telemetry) { return }
         if !isRelayed { port.telemetry.requestStarted() }
         // The list of trusted proxies may have changed.
         forwarding = port.entrances.forwarding(from: request.origin.peer)
