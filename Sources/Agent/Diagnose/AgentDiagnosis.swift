@@ -289,6 +289,7 @@ final class AgentDiagnosis {
         if config.connect.transport != .mux { request.fields.append("x-piko-transport: \(Direct.transport)") }
         if !config.connect.token.tenantID.isEmpty { request.fields.append("x-piko-tenant-id: \(config.connect.token.tenantID)") }
         if !token.isEmpty { request.fields.append("Authorization: Bearer \(token)") }
+        request.hasDigest = config.connect.transport == .auto
         channel.setNoDelay()
         let (answer, date) = probe.upgrade(channel, early: early, request)
         if let date { compareClocks(date) }
@@ -319,6 +320,8 @@ final class AgentDiagnosis {
             let most = upgraded.pool.map { ": at most \($0.connectionsMax) connections beside the session, \($0.idleMax) of them idle" }
             report.add(name, .ok, "direct\(most ?? "")")
         case (.direct, false): report.add(name, .fail, "the server does not offer the direct transport")
+        case (.auto, false) where upgraded.wasRewritten:
+            report.add(name, .note, "mux: an HTTP proxy or load balancer is in front of the server")
         case (.auto, false):
             report.add(
                 name, .note,
