@@ -91,7 +91,7 @@ public enum Hints {
                 """),
         Row(
             words: ["certificate is not for"],
-            hint: "connect with a name that is in the certificate, or get a certificate for this name"),
+            hint: "connect with a name that is in the certificate, set tls.server_name to one, or get a certificate for this name"),
         Row(words: ["certificate has expired"], hint: "renew it; if it should still be valid, check this machine's clock"),
         Row(
             words: ["certificate is not yet valid"],

@@ -35,7 +35,7 @@ struct Questioner {
         let fields = ["User-Agent: piko/\(BuildInfo.version)", "Accept: application/json"] + fields
         let stream = try connect(server.host, server.port)
         var tls: TLSChannel?
-        if let secure { tls = try handshake(stream, secure, server.host) }
+        if let secure { tls = try handshake(stream, secure, secure.serverName(for: server.host)) }
         defer { if let tls { tls.close() } else { stream.closeNow() } }
         do throws(HTTPClient.Failure) {
             return try HTTPClient(loop, deadline: deadline, bytesMax: answerBytesMax)

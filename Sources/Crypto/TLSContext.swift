@@ -52,6 +52,11 @@ public enum TLSTrust: Sendable, Equatable {
 public final class TLSContext {
     let core: OpaquePointer
     public let isServer: Bool
+    /// A client's `server_name` setting. Empty: the host that it connects to.
+    public var configuredName = ""
+
+    /// The name that a client sends (SNI) and expects in the certificate when it connects to `host`.
+    public func serverName(for host: String) -> String { configuredName.isEmpty ? host : configuredName }
 
     /// The bytes of one key of tickets, and how many keys are used at most.
     public static let ticketKeyBytes = Int(CTLS_TICKET_KEY_BYTES)

@@ -13,7 +13,8 @@ enum AgentSettings {
         "connect.tenant_id": "tenant", "connect.redundancy": "redundancy", "connect.timeout": "timeout",
         "connect.keep_alive": "keepAlive", "connect.transport": "transport", "connect.proxy_url_file": "httpProxy",
         "connect.proxy_url": "httpProxy", "connect.tls.cert": "tls.certificateFile", "connect.tls.key": "tls.keyFile",
-        "connect.tls.root_cas": "tls.rootCAsFile", "connect.tls.insecure_skip_verify": "tls.insecureSkipVerify", "connect.tls": "tls",
+        "connect.tls.root_cas": "tls.rootCAsFile", "connect.tls.insecure_skip_verify": "tls.insecureSkipVerify",
+        "connect.tls.server_name": "tls.serverName", "connect.tls": "tls",
         "listeners.0.endpoint_id": "endpoint", "listeners.0.addr": "address",
     ]
 
@@ -36,7 +37,7 @@ enum AgentSettings {
             "redundancy": "\(given.redundancy)", "timeout": given.timeout.settingText, "keep_alive": given.keepAlive.settingText,
             "transport": given.transport.rawValue, "tenant_id": given.tenant, "token": given.token?.text, "token_file": given.token?.path,
             "proxy_url": given.httpProxy.text, "proxy_url_file": given.httpProxy.path, "tls.cert": given.tls.certificateFile,
-            "tls.key": given.tls.keyFile, "tls.root_cas": given.tls.rootCAsFile,
+            "tls.key": given.tls.keyFile, "tls.root_cas": given.tls.rootCAsFile, "tls.server_name": given.tls.serverName,
             "tls.insecure_skip_verify": "\(given.tls.insecureSkipVerify)",
         ]
         let pairs: [(String, String)] = values.compactMap { key, value in value.map { ("connect.\(key)", $0) } }

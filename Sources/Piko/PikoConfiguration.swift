@@ -22,7 +22,7 @@ public struct PikoConfiguration: Sendable {
     public var startTimeout: Duration? = .seconds(30)
     /// How long open connections may continue after their listener stops.
     public var grace: Duration = .seconds(30)
-    /// The time between pings on an idle tunnel, from 15 seconds to 15 minutes.
+    /// The time between pings on an idle tunnel or WebSocket connection, from 15 seconds to 15 minutes.
     public var keepAlive: Duration = .seconds(30)
     /// The most open connections for each call of `serve` or `withListener`. Further connections are reset.
     public var maxConnections: Int = 10_000
@@ -55,7 +55,7 @@ public struct PikoConfiguration: Sendable {
 
     /// How connections travel to the server.
     public enum Transport: String, Sendable {
-        /// ``direct`` if the server offers it, otherwise ``mux``.
+        /// ``direct`` if the server offers it and no proxy is in its way, otherwise ``mux``.
         case auto
         /// A TCP connection for each connection, which costs the least CPU.
         case direct
@@ -71,6 +71,8 @@ public struct PikoConfiguration: Sendable {
         public var certificateFile: String?
         /// The private key of the client certificate.
         public var keyFile: String?
+        /// The name to send (SNI) and to expect in the server's certificate. Defaults to the host in the URL.
+        public var serverName: String?
         /// Accepts any server certificate. Use this only in tests.
         public var insecureSkipVerify: Bool = false
 

@@ -23,7 +23,7 @@ package final class TunnelContext {
 
     /// TLS towards the host, or nil without a TLS context.
     package func target(_ context: TLSContext?, host: String) -> TLSTarget? {
-        context.map { TLSTarget(engine: secure, context: $0, name: host) }
+        context.map { TLSTarget(engine: secure, context: $0, name: $0.serverName(for: host)) }
     }
 
     /// One connector for each configured server, in order.

@@ -77,6 +77,8 @@ enum Driver {
         configuration.redundancy = number("redundancy") ?? 1
         configuration.transport = options["transport"].flatMap { .init(rawValue: $0) } ?? .auto
         configuration.tls = .init(rootCAsFile: options["root_cas"], certificateFile: options["cert"], keyFile: options["key"])
+        configuration.tls.serverName = options["server_name"]
+        configuration.keepAlive = .seconds(number("keep_alive") ?? 30)
         configuration.httpProxy = options["proxy"].map { .url($0) } ?? .disabled
         configuration.timeout = .milliseconds(number("timeout") ?? 600_000)
         configuration.startTimeout = number("timeout").map { .milliseconds($0) }

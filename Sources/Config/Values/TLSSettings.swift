@@ -69,13 +69,24 @@ public struct ClientTLS: Equatable, Sendable {
 
     /// The keys for other nodes, which are known by their addresses.
     static let nodeSettings: [Setting<ClientTLS>] =
-        settings + [
+        sharedSettings + [
             Setting(
                 "server_name", \.serverName, placeholder: "NAME",
                 "The name to expect in other nodes' certificates. Defaults to the node's address.")
         ]
 
-    static let settings: [Setting<ClientTLS>] = [
+    static let settings: [Setting<ClientTLS>] =
+        sharedSettings + [
+            Setting(
+                "server_name", \.serverName, placeholder: "NAME", check: nameRule,
+                "The name to send (SNI) and to expect in the server's certificate. Defaults to the host in the URL.")
+        ]
+
+    @Sendable private static func nameRule(_ text: String) -> String? {
+        text.isEmpty || AddressText.isHost(text) ? nil : "is not a host name without a port (for example app.example.com)"
+    }
+
+    private static let sharedSettings: [Setting<ClientTLS>] = [
         Setting("cert", \.certificate, placeholder: "FILE", "A PEM file with the client certificate and its chain."),
         Setting("key", \.key, placeholder: "FILE", "The certificate's private key (PEM, without a passphrase)."),
         Setting(

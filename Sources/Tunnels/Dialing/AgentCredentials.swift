@@ -36,7 +36,9 @@ package struct AgentCredentials {
         do throws(TLSFileError) {
             let material = try files.read(FileContents.read)
             do throws(TLSError) {
-                return try material.context()
+                let context = try material.context()
+                context.configuredName = tls.serverName
+                return context
             } catch {
                 throw TLSFileError(description: "\(setting): \(error.description)")
             }
