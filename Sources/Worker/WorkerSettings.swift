@@ -38,6 +38,7 @@ extension YamuxLimits {
     init(_ config: ServerConfig) {
         self.init()
         streamsMax = config.upstream.streamsMax
+        windowBytesMax = config.stream.windowBytes
         growth = Self.growthOfWorker
         // A little later than agents do, whose pings make ours needless.
         silenceMax = .seconds(4)

@@ -96,18 +96,7 @@ public struct ServerConfig: Configuration {
         public init() {}
     }
 
-    /// Data connections beside agents' sessions.
-    public struct Direct: Equatable, Sendable {
-        public var isEnabled = true
-        /// Data connections of one endpoint that a worker takes.
-        public var connectionsMax = 1_024
-        /// Those of one listener of an agent that may wait for a stream.
-        public var idleMax = 128
-        /// How long a data connection may wait for a stream.
-        public var idleTimeout = Duration.seconds(60)
-
-        public init() {}
-    }
+    public typealias Direct = DirectConfig
 
     /// The node's own processes.
     public struct Process: Equatable, Sendable {
@@ -142,6 +131,7 @@ public struct ServerConfig: Configuration {
     public var upstream = Upstream()
     public var admin = Port(port: 8002)
     public var cluster = Cluster()
+    public var stream = StreamConfig()
     public var log = LogConfig()
     /// The time that requests and tunnels have to end after SIGTERM.
     public var gracePeriod = Duration.seconds(60)
@@ -218,6 +208,7 @@ public struct ServerConfig: Configuration {
             + Setting.group("admin", \.admin.entrance, Entrance.settings)
             + [TrustedProxies.setting]
             + Setting.group("cluster", \.cluster, Cluster.settings)
+            + Setting.group("stream", \.stream, StreamConfig.settings)
             + Setting.group("log", \.log, LogConfig.settings)
             + [
                 Setting(
@@ -429,26 +420,6 @@ extension ServerConfig.Reload {
             The maximum number of worker generations that run at once. Each upgrade starts a generation, as does a reload that needs \
             new workers. At the limit, both are refused until the oldest workers exit.
             """),
-    ]
-}
-
-extension ServerConfig.Direct {
-    static let settings: [Setting<ServerConfig.Direct>] = [
-        Setting(
-            "enabled", \.isEnabled,
-            """
-            Offer agents the direct transport, which gives each stream its own TCP connection. Agents that don't support it use \
-            their main connection.
-            """),
-        Setting(
-            "max_connections", \.connectionsMax, check: Rule.within(1...65_536),
-            "The maximum number of direct connections per endpoint and worker. Extra streams use the agents' main connections."),
-        Setting(
-            "max_idle", \.idleMax, check: Rule.within(1...65_536),
-            "The maximum number of idle direct connections per agent listener."),
-        Setting(
-            "idle_timeout", \.idleTimeout, check: Rule.positive,
-            "Close a direct connection after it has been idle for this long."),
     ]
 }
 

@@ -72,8 +72,8 @@ public final class YamuxChannel: Channel {
         return room
     }
 
-    /// Whether the peer has granted more than the initial window.
-    public var hasGrownSendWindow: Bool { session.yamux.sendWindow(id) > YamuxLimits.initialWindowBytes }
+    /// Whether the peer has granted more than it gives a new stream.
+    public var hasGrownSendWindow: Bool { session.yamux.sendWindow(id) > session.yamux.peerWindowBytes }
 
     /// See `YamuxSession.holdsScarceWindow`.
     public var holdsScarceWindow: Bool { session.yamux.holdsScarceWindow(id) }

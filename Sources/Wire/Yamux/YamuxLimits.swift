@@ -15,6 +15,8 @@ public struct YamuxLimits: Sendable {
     /// The receive window of a stream: what the peer may send before we consume. At least the initial window; what is
     /// above it is granted with the frame that opens or accepts the stream.
     public var windowBytesMax = YamuxLimits.initialWindowBytes
+    /// What the frame that opens or accepts a stream grants.
+    var extraWindowBytes: UInt32 { UInt32(windowBytesMax - Self.initialWindowBytes) }
     /// What windows may grow by on long paths, where the first window would be the limit of a transfer; nil: they don't grow.
     public var growth: ByteBudget?
     /// The largest window that a stream can grow to.

@@ -107,7 +107,8 @@ public struct YamuxSession: ~Copyable {
     private var isSilent = false
     /// How often the peer says that it pings.
     private var peerPings: Duration?
-
+    /// The window with which the peer accepted our latest stream.
+    public private(set) var peerWindowBytes = YamuxLimits.initialWindowBytes
     /// The shortest time in which the peer has answered; nil: it is not known yet.
     private var roundTrip: Duration?
     /// What the windows of this session have taken of `limits.growth`.
@@ -162,8 +163,7 @@ public struct YamuxSession: ~Copyable {
         nextNumber += 2
         let slot = streams.insert(number: number, event: .open, now: clock)
         setWindows(slot)
-        let extra = UInt32(limits.windowBytesMax - YamuxLimits.initialWindowBytes)
-        send(YamuxHeader(.windowUpdate, flags: .synchronize, stream: number, length: extra))
+        send(YamuxHeader(.windowUpdate, flags: .synchronize, stream: number, length: limits.extraWindowBytes))
         return YamuxStreamID(slot: slot, number: number)
     }
 
@@ -479,6 +479,7 @@ public struct YamuxSession: ~Copyable {
         if streams[slot].state.waits(in: .unacknowledged) {
             answered(since: streams[slot].links[YamuxStreamList.unacknowledged.rawValue].since)
             _ = streams.apply(.acknowledge, to: slot, now: clock)
+            if !isData, header.flags.contains(.acknowledge) { peerWindowBytes = YamuxLimits.initialWindowBytes + Int(header.length) }
         } else if header.length == 0 && !header.flags.contains(.finish) {
             try budgets.drawOddFrame(now: clock)
             return nil
@@ -544,8 +545,7 @@ public struct YamuxSession: ~Copyable {
         let slot = streams.insert(number: header.stream, event: .accept, now: clock)
         setWindows(slot)
         let id = YamuxStreamID(slot: slot, number: header.stream)
-        let extra = UInt32(limits.windowBytesMax - YamuxLimits.initialWindowBytes)
-        send(YamuxHeader(.windowUpdate, flags: .acknowledge, stream: header.stream, length: extra))
+        send(YamuxHeader(.windowUpdate, flags: .acknowledge, stream: header.stream, length: limits.extraWindowBytes))
         if isData {
             streams[slot].receiveWindow -= header.length
         } else {

@@ -99,6 +99,8 @@ struct YamuxStreamTable: ~Copyable {
             let rest = left.map { $0.slot == UInt32(slot) ? Int($0.bytes) : 0 } ?? 0
             let whole = Int(record.receiveWindow) + Int(record.unconsumed) + Int(record.returnable) + rest
             if whole > window { grow(UInt32(slot), by: UInt32(clamping: whole - window)) }
+            // A reload has raised the window. Without the difference, the stream would never reach the threshold for an update.
+            if whole < window, record.state != .free { records[slot].returnable += UInt32(window - whole) }
         }
     }
 
