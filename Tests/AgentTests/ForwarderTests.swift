@@ -78,7 +78,7 @@ import PikoTransport
         server.rawChannels[0].write(Array("down".utf8).span)
         server.rawChannels[0].finish()
         #expect(harness.loop.turn { user.text == "down" && user.hasEnded })
-        #expect(throws: ProgramError("test: cannot listen on unix:\(path): another program listens there, or the file is no socket")) {
+        #expect(throws: ProgramError("test: cannot listen on unix:\(path): another program listens there, or the file is not a socket")) {
             try self.forwarder(harness, harness.connector(server.port), place)
         }
         forwarder.close()

@@ -15,7 +15,7 @@ import Testing
         // Our upstream and admin ports, and the original's, which says nothing but 404.
         (404, "not found", "not the upstream port", "not the proxy port (8000"),
         (404, "404 page not found", "not the upstream port", "not the proxy port"),
-        (404, "", "path of connect.url", "path of connect.url"), (400, "invalid endpoint id", "of this name", "of this name"),
+        (404, "", "path of connect.url", "path of connect.url"), (400, "invalid endpoint id", "this endpoint name", "this endpoint name"),
         (503, "draining", "drains", "again"), (503, "too many endpoints", "max_tunnels", "again"),
         (429, "too many tunnels", "piko.limits", "piko.limits"), (429, "too many streams", "piko.limits", "close connections"),
         (401, "missing authorization", "connect.token_file", "connect.token_file"), (401, "expired token", "new token", "new token"),
@@ -30,7 +30,7 @@ import Testing
         (403, "", "in front of the server", "in front of the server"),
         (502, "<html>", "load balancer", "load balancer"), (503, "", "load balancer", "load balancer"),
         (504, "", "load balancer", "load balancer"),
-        (200, "<html>", "no Piko server", "no Piko server"), (500, "", nil, nil),
+        (200, "<html>", "not a Piko server", "not a Piko server"), (500, "", nil, nil),
         // No answer.
         (nil, "connection closed", "8003", "8003"),
         (nil, "the answer to the upgrade is not that of a WebSocket", "Upgrade headers", "Upgrade headers"),

@@ -176,9 +176,9 @@ def test_credentials_and_their_file(node, connect_proxy, real_agent, service, en
         os.rename(path.with_suffix(".new"), path)
         return lambda words: wait_until(lambda: [line for line in agent.logged("^connect failed$", after=mark) if words in line["err"]],
                                         40 * SLOW, lambda: f"{words!r}\n{agent.tail()}")[0]
-    line = failure_with(f"{proxy.url()}\n")("asks for credentials: status 407; write them into connect.proxy_url_file")
+    line = failure_with(f"{proxy.url()}\n")("asks for credentials: status 407; add them to connect.proxy_url_file")
     assert line["level"] == "warn" and line["err"].startswith(f"proxy 127.0.0.1:{proxy.port} (connect.proxy_url_file)") and "backoff" in line
-    failure_with(proxy.url("us%20er:wr%6Fng"))("does not take the credentials: status 407; correct them in connect.proxy_url_file")
+    failure_with(proxy.url("us%20er:wr%6Fng"))("rejected the credentials: status 407; correct them in connect.proxy_url_file")
     failure_with(proxy.url(URL_CREDENTIALS).replace("http:", "socks5:"))(f"connect.proxy_url_file: {path}: the URL is a SOCKS proxy")
     path.write_text(f" {proxy.url(URL_CREDENTIALS)}\n")
     agent.wait_log("^connected$", timeout=60)

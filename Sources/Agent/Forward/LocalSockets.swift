@@ -47,7 +47,7 @@ extension BoundSockets {
 
     private static func reason(_ error: SystemError) -> String {
         switch error.code {
-        case EADDRINUSE: "another program listens there, or the file is no socket"
+        case EADDRINUSE: "another program listens there, or the file is not a socket"
         case ENOENT: "its folder does not exist"
         case EACCES, EPERM, EROFS: "this user can't create files in its folder"
         default: SystemError.text(of: error.code)

@@ -27,9 +27,9 @@ package enum Destination: Equatable, CustomStringConvertible {
     package func hint(for error: DialError) -> String? {
         guard case .unix = self, case .failed(let error) = error else { return nil }
         return switch error.code {
-        case ENOENT: "the service has not created the socket, or in another place; a /tmp of its own (PrivateTmp= of systemd) hides it"
+        case ENOENT: "check the path and that the service is running; systemd's PrivateTmp= hides a socket in /tmp"
         case EACCES: "the agent's user needs write permission on the socket and access to its folder: add it to the service's group"
-        case ECONNREFUSED: "the file was left behind by a service that does not run any more: start the service"
+        case ECONNREFUSED: "the socket file exists, but nothing listens on it: start the service"
         default: nil
         }
     }

@@ -32,8 +32,8 @@ package struct ProxyTunnel {
         case .refused(407, _):
             .proxy(
                 proxy.proxy.credentials == nil
-                    ? "\(name) asks for credentials: status 407; write them into \(proxy.source) (http://USER:PASSWORD@HOST:PORT)"
-                    : "\(name) does not take the credentials: status 407; correct them in \(proxy.source) (they are shown as Basic)")
+                    ? "\(name) asks for credentials: status 407; add them to \(proxy.source) (http://USER:PASSWORD@HOST:PORT)"
+                    : "\(name) rejected the credentials: status 407; correct them in \(proxy.source); only Basic authentication is supported")
         case .refused(let status, let reason):
             .proxy("\(name) did not connect to \(target): status \(status)\(reason.isEmpty ? "" : " \(reason)")\(Self.advice(status))")
         case .malformed(let what): .proxy("\(name): \(what); is it an HTTP proxy?")

@@ -55,16 +55,16 @@ package enum UpgradeHints {
     private static let agentIsAway =
         "an agent serves this endpoint, but does not answer; its log says why"
     private static let noUpgrades = "a proxy in front of the server must pass the Connection and Upgrade headers on"
-    private static let noServer = "a proxy or load balancer answered because it reaches no Piko server: check its targets"
+    private static let noServer = "a proxy or load balancer cannot reach the Piko server: check its targets"
 
     // The first row that fits counts.
     private static let rows = [
-        Row(300...399, "something in front of the server redirects: set connect.url to the address that it redirects to, often https://"),
+        Row(300...399, "a proxy in front of the server redirects: set connect.url to the new address, often https://"),
         Row(400...400, ["HTTPS"], "this port speaks TLS: use an https:// URL"),
         Row(
             400...400, ["missing endpoint id"], upstream: notUpstream,
             proxy: "the server did not find the endpoint in the request's path: check the path of connect.url"),
-        Row(400...400, ["invalid endpoint id"], "the server takes no endpoint of this name"),
+        Row(400...400, ["invalid endpoint id"], "the server does not accept this endpoint name"),
         Row(400...400, "\(noUpgrades), or this port speaks TLS: try https://"),
         Row(
             404...404,
@@ -85,15 +85,15 @@ package enum UpgradeHints {
             proxy: "agents serve this endpoint, but health checks say that their services are down"),
         Row(503...503, ["draining", "too many"], proxy: "the server is shutting down or full: connect again in a moment"),
         Row(502...504, noServer),
-        Row(200...299, "a web server answered that is no Piko server: check connect.url"),
+        Row(200...299, "this is not a Piko server: check connect.url"),
     ]
 
     private static let rowsWithoutStatus: [(words: String, hint: String)] = [
         (
             "connection closed",
-            "the server left without an answer; if it does so each time, this is not its port for HTTP (8003 is for gossip), or it speaks TLS: try https://"
+            "the server closed without an answer; if that repeats, this is not an HTTP port (8003 is for gossip), or it speaks TLS: try https://"
         ),
         ("not that of a WebSocket", noUpgrades),
-        ("took no protocol that was offered", "this server does not know the direct transport: set connect.transport to auto"),
+        ("took no protocol that was offered", "this server does not support the direct transport: set connect.transport to auto"),
     ]
 }
