@@ -52,6 +52,8 @@ public struct UpgradeRequest {
     public var raw: StaticString?
     /// Whether WebSocket is offered.
     public var webSocket: Bool
+    /// Whether the server is asked to check that the request arrives unchanged.
+    public var hasDigest: Bool = false
 
     public init(target: String, host: String, raw: StaticString? = nil, webSocket: Bool) {
         self.target = target
@@ -79,6 +81,12 @@ public struct Upgraded {
     public var heedsHealth = false
     /// Whether later raw connections may send data before their 101.
     public var permitsEarlyData: Bool = false
+    /// Whether an HTTP proxy has changed the request.
+    public var wasRewritten: Bool = false
+    /// Whether the session's server answers path probes.
+    public var answersProbes: Bool = false
+    /// Whether the session's server seems to be the original Piko.
+    public var isOriginal: Bool = false
     /// The credential for data connections.
     public var credential: String?
     /// The URL at which clients reach the endpoint, if the server names one. Printable ASCII only.
@@ -153,7 +161,7 @@ public final class UpgradeClient: ChannelDelegate {
             request.append("\r\n")
         }
         for field in wanted.fields { request.append(field + "\r\n") }
-        request.append("\r\n")
+        if wanted.hasDigest { HeadDigest.finish(&request) } else { request.append("\r\n") }
     }
 
     /// Gives up; `completion` is not told.
@@ -247,6 +255,10 @@ public final class UpgradeClient: ChannelDelegate {
         }
         result.sendsPreambles = Direct.names(head, bytes, .xPikoTransport, Direct.preambles)
         result.permitsEarlyData = Direct.names(head, bytes, .xPikoTransport, Direct.earlyData)
+        result.wasRewritten = Direct.names(head, bytes, .xPikoTransport, Direct.rewritten)
+        result.answersProbes = Direct.names(head, bytes, .xPikoTransport, Direct.probes)
+        // Our oldest release may send only Date. A proxy that adds Date usually adds Server too.
+        result.isOriginal = !head.contains(.xPikoTransport) && (!head.contains(.date) || head.contains(.server))
         result.heedsHealth = Direct.names(head, bytes, .xPikoTransport, Direct.health)
         if Direct.names(head, bytes, .xPikoTransport, Direct.transport), let value = head.firstValue(of: .xPikoPool) {
             result.pool = DirectPoolLimits(bytes, value)

@@ -21,7 +21,7 @@ package final class TunnelContext {
         secure = TLSEngine(loop)
     }
 
-    /// TLS towards the host, or nil without a TLS context.
+    /// TLS towards the host, or nil without a TLS context. A configured `server_name` replaces the host.
     package func target(_ context: TLSContext?, host: String) -> TLSTarget? {
         context.map { TLSTarget(engine: secure, context: $0, name: $0.serverName(for: host)) }
     }
@@ -34,8 +34,9 @@ package final class TunnelContext {
                 tls: target(url.isSecure ? credentials.server : nil, host: url.host))
             connector.keepAlive = connect.keepAlive
             connector.congestionControl = connect.congestionControl
+            logObstacles(of: connector)
             connector.congestionControlFailed = { [logger, unowned connector] error in
-                logger.error(.client, "connect.congestion_control can't be chosen; connections have the system's") {
+                logger.error(.client, "cannot apply connect.congestion_control; using the system's default") {
                     $0.field("err", error.description)
                     $0.field("hint", CongestionControl.hint(for: error, connector.congestionControl))
                 }
@@ -43,6 +44,16 @@ package final class TunnelContext {
                 connector.congestionControl = ""
             }
             return connector
+        }
+    }
+
+    /// Logs when a probe finds that TCP streams to this server need `mux`.
+    package func logObstacles(of connector: ServerConnector) {
+        connector.foundObstacle = { [logger, server = connector.target] reason in
+            logger.info(.client, "using the mux transport for TCP") {
+                $0.field("addr", server)
+                $0.field("reason", reason)
+            }
         }
     }
 

@@ -156,9 +156,10 @@ private final class TestUpgrade: HTTPConnection {
         let head = head
         let target = withHeadBytes { bytes in
             WebSocketUpgrade.writeAcceptance(head, bytes, into: &answer)
-            answer.append("\r\n")
+            answer.append("x-piko-transport: health/1\r\n\r\n")
             return string(bytes.extracting(head.target))
         }
+        if target.hasSuffix("/_probe") { return respondError(status: 400, "like a released server, this one knows no probes") }
         server.targets.append(target)
         if !server.refusals.isEmpty {
             respondError(status: server.refusals.removeFirst(), "refused by the test")

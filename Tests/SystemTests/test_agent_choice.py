@@ -378,7 +378,7 @@ def test_servers_that_do_not_know_of_health(python_server, real_agent, endpoint)
     holder, port = closed_port()
     with holder:
         agent = real_agent(python_server().upstream_address, "http", endpoint, f"127.0.0.1:{port}", "--health.enabled")
-        agent.wait_log("the server does not know of health checks")
+        agent.wait_log("the server does not support health checks")
 
 
 @pytest.mark.parametrize("flags", [[], ["--health.enabled"]], ids=["unreachable", "unhealthy"])

@@ -313,8 +313,6 @@ def test_kept_connections_are_told_before_the_end(field):
 
 def test_half_close_through_http_mode(field, transport):
     """The client ends its direction first, and everything comes back."""
-    if transport == "direct":
-        pytest.skip("haproxy in HTTP mode drops what comes behind the end of the other direction: the example has agents in TCP mode")
     field = field(3)
     field.agent("http", "tcp", f"{field.endpoint}-raw")
     payload = bytes(range(256)) * (16 << 10)

@@ -482,7 +482,7 @@ def test_agent_takes_a_preamble_byte_by_byte(python_server, peers, real_agent, s
 @pytest.mark.parametrize("broken", [{"version": 2}, {"flags": 2}, {"magic": b"HTTP"}])
 def test_agent_refuses_what_is_no_preamble(python_server, peers, real_agent, service, endpoint, broken):
     server, agent, target = agent_pair(python_server, real_agent, service, endpoint, "tcp", agents.echo)
-    agent.expected_errors = ["no preamble"]
+    agent.expected_errors = ["invalid preamble"]
 
     async def refused():
         first = await (await server.tunnel(endpoint)).session.open()

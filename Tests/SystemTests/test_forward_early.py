@@ -32,7 +32,8 @@ class DistantPath:
     async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with contextlib.closing(writer), contextlib.suppress(OSError, EOFError):
             head = await reader.readuntil(b"\r\n\r\n")
-            self.heads.append(head)
+            if b"piko-probe/1" not in head:
+                self.heads.append(head)
             awaited, answer, self.awaited, self.answer = self.awaited, self.answer, 0, None
             early = await reader.readexactly(awaited)
             if answer is not None:

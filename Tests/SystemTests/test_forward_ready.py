@@ -65,6 +65,12 @@ def way(node):
     one.close()
 
 
+@pytest.fixture
+def real_forward(real_forward, transport):
+    """Without the probe of `auto`, whose connection the relay would count."""
+    return lambda proxy, endpoint, *flags: real_forward(proxy, endpoint, "--connect.transport", transport, *flags)
+
+
 def echoes(forward, text):
     with Connection(forward.address) as client:
         client.send(text)
@@ -102,7 +108,7 @@ def lose_packets(connection):
 @pytest.mark.parametrize("early_data", [False, True])
 def test_a_silent_connection_is_replaced_unless_it_took_early_data(way, tunnel, node, real_forward, endpoint, early_data):
     tunnel(node, agents.echo)
-    forward = real_forward(way.address, endpoint, "--connect.transport", "auto", *["--connect.early-data"] * early_data)
+    forward = real_forward(way.address, endpoint, "--connect.transport", "direct", *["--connect.early-data"] * early_data)
     wait_until(lambda: way.clients, 10 * SLOW, "a connection that waits")
     assert echoes(forward, b"first")
     wait_until(lambda: len(way.clients) == 2, 10 * SLOW, "the next connection")

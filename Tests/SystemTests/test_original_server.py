@@ -26,8 +26,10 @@ class OriginalServer(Server):
         self.offers: list[str] = []
 
     async def _on_tcp(self, reader, writer, endpoint, headers) -> None:
-        self.offers.append(headers["upgrade"])
-        if offers_websocket(headers["upgrade"]):
+        if endpoint in self.tunnels:
+            self.offers.append(headers["upgrade"])
+        # The original looks for an agent before it reads the upgrade.
+        if endpoint not in self.tunnels or offers_websocket(headers["upgrade"]):
             await super()._on_tcp(reader, writer, endpoint, headers)
         else:
             writer.write(b"HTTP/1.1 400 Bad Request\r\nContent-Length: 0\r\n\r\n")

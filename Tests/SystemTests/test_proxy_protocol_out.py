@@ -136,7 +136,7 @@ def test_proxy_protocol_is_for_tcp_listeners(program, tmp_path):
     path = tmp_path / "agent.yaml"
     path.write_text("listeners:\n  - {endpoint_id: a, addr: 3000, proxy_protocol: v1}\n")
     one = program("agent", "start", "--config.path", path)
-    assert one.wait() != 0 and "is for tcp listeners" in one.log + one.output
+    assert one.wait() != 0 and "applies only to TCP listeners" in one.log + one.output
 
 
 def test_proxy_protocol_health_checks_reach_http(new_node, tunnel, host):

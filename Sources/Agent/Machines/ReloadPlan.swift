@@ -32,6 +32,7 @@ struct ReloadPlan: Equatable {
         var isSameServer = old.connect.servers == new.connect.servers && old.connect.redundancy == new.connect.redundancy
             && old.connect.transport == new.connect.transport && old.connect.keepAlive == new.connect.keepAlive
             && old.connect.congestionControl == new.connect.congestionControl && old.connect.tls == new.connect.tls
+            && old.connect.stream == new.connect.stream
         if provesConnect, old.connect.token != new.connect.token || old.connect.proxy != new.connect.proxy { isSameServer = false }
         var isTaken = Array(repeating: false, count: old.listeners.count)
         var found: [Source?] = Array(repeating: nil, count: new.listeners.count)

@@ -45,6 +45,10 @@ final class ForwardProgram {
             forwarders += opened
         }
         connector.wantsEarlyData = config.connect.earlyData
+        context.tunnels.logObstacles(of: connector)
+        if let port = config.ports.first {
+            connector.checkPath(for: ConnectTarget(endpoint: port.endpointID, transport: config.connect.transport))
+        }
         connector.keepReady()
         try context.watchSignals { [unowned self] _ in self.stop() }
     }

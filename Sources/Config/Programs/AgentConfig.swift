@@ -16,6 +16,8 @@ public struct AgentConfig: Configuration {
         /// Of connections to servers; empty: the system's.
         public var congestionControl = ""
         public var transport = TransportChoice.auto
+        /// The keys under `stream`.
+        public var stream = StreamConfig()
         /// For a server with an https URL.
         public var tls = ClientTLS()
         public var token = TokenConfig()
@@ -35,7 +37,7 @@ public struct AgentConfig: Configuration {
         func validate() throws(ConfigError) {
             let servers = servers
             if !urls.isEmpty, url != Connect().url, !servers.contains(url) {
-                throw ConfigError("connect.url: is none of connect.urls, which takes its place; name the servers in one of the two")
+                throw ConfigError("connect.url: set either connect.url or connect.urls")
             }
             if servers.count > Self.serversMax { throw ConfigError("connect.urls: has more than \(Self.serversMax) servers") }
             if let twice = servers.indices.first(where: { servers[..<$0].contains(servers[$0]) }) {
@@ -43,7 +45,7 @@ public struct AgentConfig: Configuration {
             }
             if redundancy > servers.count {
                 throw ConfigError(
-                    "connect.redundancy: is \(redundancy), but \(urls.isEmpty ? "connect.url is one server" : "connect.urls has \(servers.count)"); each of a listener's tunnels goes to a server of its own")
+                    "connect.redundancy: is \(redundancy), but \(urls.isEmpty ? "connect.url is one server" : "connect.urls has \(servers.count)"); each tunnel needs a different server, so add URLs to connect.urls")
             }
         }
     }
@@ -117,12 +119,14 @@ public struct AgentConfig: Configuration {
                 "connect.transport", \.connect.transport,
                 """
                 How traffic reaches the agent. direct uses a separate TCP connection for each stream and needs much less CPU. mux \
-                sends all streams over one connection and works with every Piko server. auto uses direct if the server supports it.
+                sends all streams over one connection and works with every Piko server. auto uses direct if the server supports it \
+                and no HTTP proxy or load balancer is in front of it.
                 """),
         ]
             + Setting.group("connect", \.connect.token, TokenConfig.settings)
             + Setting.group("connect", \.connect.proxy, ProxyConfig.settings)
             + Setting.group("connect.tls", \.connect.tls, ClientTLS.settings)
+            + Setting.group("stream", \.connect.stream, StreamConfig.settings)
             + [
                 Setting("server.enabled", \.metrics.isEnabled, "Serve the agent's metrics over HTTP, at /metrics."),
                 Setting("server.bind_addr", \.metrics.bindAddress, "Where the agent serves its metrics."),
@@ -170,7 +174,7 @@ public struct AgentConfig: Configuration {
         try connect.validate()
         if revertAfter > .zero, revertAfter < connect.timeout {
             throw ConfigError(
-                "reload.revert_after: is shorter than connect.timeout (\(connect.timeout.settingText)), the time of one attempt to connect")
+                "reload.revert_after: must be at least connect.timeout (\(connect.timeout.settingText)), to allow one attempt to connect")
         }
         try connect.tls.validate("connect.tls")
         try connect.token.validate()
@@ -322,10 +326,10 @@ public struct ListenerConfig: Equatable, Sendable {
         try accessLog.validate("\(path).access_log")
         try tls.validate("\(path).tls")
         if self.protocol != .tcp && proxyProtocol != .off {
-            throw ConfigError("\(path).proxy_protocol: is for tcp listeners; an http service is told by X-Forwarded-For")
+            throw ConfigError("\(path).proxy_protocol: applies only to TCP listeners; HTTP services get X-Forwarded-For")
         }
         if self.protocol == .tcp && !health.path.isEmpty {
-            throw ConfigError("\(path).health.path: is for http listeners; a tcp service is checked by a connection (health.enabled)")
+            throw ConfigError("\(path).health.path: applies only to HTTP listeners; set health.enabled to check that a TCP service accepts connections")
         }
         if self.protocol == .tcp && (basicAuth.isEnabled || isInspected) {
             throw ConfigError("\(path): basic_auth and inspect.enabled only work for http listeners; remove them or change the protocol")

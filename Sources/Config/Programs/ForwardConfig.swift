@@ -63,7 +63,7 @@ public struct ForwardConfig: Configuration {
                 "connect.transport", \.connect.transport,
                 """
                 How data is carried. direct sends raw bytes. mux uses WebSocket messages and works with every Piko server. auto uses \
-                direct if the server supports it.
+                direct if the server supports it and no proxy on the path would break it.
                 """),
             Setting(
                 "connect.early_data", \.connect.earlyData,

@@ -39,6 +39,9 @@ public final class WebSocketChannel: Channel {
     private var held = ByteBuffer()
     /// The socket below, if the kernel resets it when this process dies; otherwise -1.
     private var resettingSocket: Int32 = -1
+    private var pingTimer: CallbackTimer?
+    /// Whether anything was sent or received since the ping timer last fired.
+    private var wasActive = false
 
     /// Which side of the handshake we were: a client masks what it sends, and expects the opposite.
     public enum Role: Sendable {
@@ -113,6 +116,18 @@ public final class WebSocketChannel: Channel {
         die()
     }
 
+    /// Sends pings so that the connection is never quiet for longer than `interval`. Load balancers close quiet connections.
+    public func keepAlive(every interval: Duration) {
+        pingTimer = CallbackTimer(loop) { [unowned self] in
+            pingTimer?.schedule(after: interval / 2)
+            // After our Close, the peer may have closed its socket while we don't read. A ping would reset it and lose its last bytes.
+            let isDue = !wasActive && inner.isWritable && !(closeSent && isPaused)
+            if isDue { sendFrame { WebSocketEncoder.write(.ping, payload: Span(), maskKey: $0, into: &$1) } }
+            wasActive = isDue
+        }
+        pingTimer?.schedule(after: interval / 2)
+    }
+
     public override var isWritable: Bool { !isDead && inner.isWritable }
     public override var sendState: SendState? { inner.sendState }
 
@@ -158,6 +173,7 @@ public final class WebSocketChannel: Channel {
 
     @inline(__always)
     private func sendFrame(_ build: (_ maskKey: UInt32?, inout ByteBuffer) -> Void) {
+        wasActive = true
         loop.withScratch { frame in
             build(isClient ? masks.next() : nil, &frame)
             // Held bytes move with the channel, behind what the kernel has not taken yet.
@@ -241,6 +257,7 @@ public final class WebSocketChannel: Channel {
         isDead = true
         delegate = nil
         leftoverTask = nil
+        pingTimer = nil
     }
 
     private func fail(_ error: ChannelError) {
@@ -253,6 +270,7 @@ public final class WebSocketChannel: Channel {
     // MARK: What comes from below
 
     fileprivate func innerReceived(_ bytes: inout MutableSpan<UInt8>) {
+        wasActive = true
         guard !closeReceived else { return }  // RFC 6455 section 5.5.1: what follows a Close means nothing
         if !leftover.isEmpty {
             leftover.append(bytes.span)

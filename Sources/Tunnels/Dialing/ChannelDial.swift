@@ -31,11 +31,15 @@ package final class ChannelDial {
     private var dial: Dial?
     private var connect: ConnectClient?
     private var start: TLSStart?
+    /// The socket, while a proxy or TLS is being negotiated.
+    private weak var socket: Stream?
     /// What came of the channel's bytes with the proxy's answer.
     package private(set) var early: [UInt8] = []
 
     /// The longest that a handshake may take, whatever is left of the time.
     private static let handshakeMax = Duration.seconds(10)
+    /// A TCP handshake that takes longer has lost packets, and the kernel's next retry is seconds away.
+    private static let stallTime = Duration.seconds(4)
 
     /// Starts to connect; a `timeout` of zero means no limit. `tunnel`: the dialer's target is a proxy. `prepare` sets the socket's options. `completion` runs once, later,
     /// unless the dial is cancelled; the channel it gets has no delegate yet.
@@ -64,6 +68,12 @@ package final class ChannelDial {
         start = nil
     }
 
+    /// Whether a change of the machine's network makes it worth starting over.
+    func isHindered(_ source: (SocketAddress) -> IPAddress?) -> Bool {
+        guard let dial else { return NetworkWay(local: socket?.local, peer: socket?.peer)?.isGone(source) ?? false }
+        return SystemClock.now - started >= Self.stallTime || dial.ways.contains { $0.isGone(source) }
+    }
+
     /// What is left of the time, and `most` at most.
     private func timeLeft(_ most: Duration) -> Duration {
         timeout == .zero ? most : max(.zero, min(most, timeout - (SystemClock.now - started)))
@@ -74,6 +84,7 @@ package final class ChannelDial {
         switch result {
         case .failure(let error): finish(.failure(tunnel?.error(error) ?? error))
         case .success(let stream):
+            socket = stream
             prepare(stream)
             if let tunnel { ask(tunnel, over: stream) } else { secure(stream) }
         }
@@ -97,7 +108,7 @@ package final class ChannelDial {
         // In TLS the server is silent until it has heard the client.
         guard early.isEmpty else {
             stream.closeNow()
-            finish(.failure(.insecure("what came through the proxy is not TLS")))
+            finish(.failure(.insecure("the proxy sent data that is not TLS")))
             return
         }
         start = TLSStart(

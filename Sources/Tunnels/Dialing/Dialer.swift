@@ -186,6 +186,14 @@ package final class Dial {
         if timeout > .zero { deadline?.schedule(after: timeout) }
     }
 
+    /// The TCP handshakes that are running.
+    var ways: [NetworkWay] {
+        attempts.compactMap { attempt in
+            guard case .network(let peer) = attempt.address else { return nil }
+            return NetworkWay(local: attempt.stream.local, peer: peer)
+        }
+    }
+
     /// Gives up: no completion follows.
     package func cancel() {
         completion = nil

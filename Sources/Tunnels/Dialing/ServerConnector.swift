@@ -12,6 +12,8 @@ package struct ConnectError: Error, CustomStringConvertible {
     /// The status of the answer, when there was one.
     package var status: Int?
     package var description: String
+    /// Whether the server was not asked, because unframed connections don't work on this path.
+    var isObstructed: Bool = false
 }
 
 /// What is asked of the server.
@@ -29,6 +31,13 @@ package struct ConnectTarget {
     package var timeMax: Duration?
     /// The client's first bytes, for a raw connection; nil: the client always waits for the 101.
     package var earlyData: EarlyData?
+    /// Whether the server checks that no HTTP proxy has changed the request.
+    var hasDigest: Bool = false
+    /// Whether `raw` may be offered only after a probe of the path.
+    var needsClearPath: Bool = false
+    var isProbe: Bool = false
+    /// Whether a WebSocket needs pings of its own. A session already has those of yamux.
+    var needsPings: Bool = false
 
     package init(_ path: String) { self.path = path }
 
@@ -37,6 +46,8 @@ package struct ConnectTarget {
         path = "/_piko/v1/tcp/\(endpoint)"
         if transport != .mux { raw = Direct.rawProtocol }
         offersWebSocket = transport != .direct
+        needsClearPath = transport == .auto
+        needsPings = true
     }
 }
 
@@ -65,7 +76,7 @@ extension TokenConfig {
 
 /// Makes connections to one server.
 package final class ServerConnector {
-    fileprivate let loop: Loop
+    let loop: Loop
     private let resolver: Resolver
     private let dialer: Dialer
     /// To the proxy that was used last.
@@ -107,6 +118,13 @@ package final class ServerConnector {
     /// Whether the last upgrade succeeded and permitted early data.
     fileprivate var sendsEarlyData: Bool = false
 
+    fileprivate private(set) lazy var path: PathCheck = PathCheck(self)
+    /// Receives the reason when a probe finds that the path needs `mux`.
+    package var foundObstacle: (String) -> Void = { _ in }
+
+    /// Probes the path now, so that the first connection to `target` need not wait.
+    package func checkPath(for target: ConnectTarget) { if target.needsClearPath { path.refresh(for: target) } }
+
     /// From now on a connection is kept ready for whoever comes next.
     package func keepReady() {
         ready = ReadyConnection(loop) { [unowned self] completion in
@@ -119,6 +137,7 @@ package final class ServerConnector {
     package func close() {
         ready?.close()
         ready = nil
+        path.cancel()
     }
 
     /// The server's address as configured, for logs.
@@ -169,7 +188,7 @@ package final class ServerConnector {
 /// One attempt to connect to the server.
 package final class ConnectAttempt {
     private let connector: ServerConnector
-    private let target: ConnectTarget
+    private var target: ConnectTarget
     private let deadline: Instant
     private var completion: ((Result<ServerConnection, ConnectError>) -> Void)?
     private var dial: ChannelDial?
@@ -183,6 +202,8 @@ package final class ConnectAttempt {
     private var maySendEarly: Bool = true
     /// Whether the current request lets early data follow.
     private var isEarly: Bool = false
+    /// The connection's addresses, once it is established.
+    private(set) var way: NetworkWay?
 
     fileprivate init(
         connector: ServerConnector, target: ConnectTarget,
@@ -192,8 +213,35 @@ package final class ConnectAttempt {
         self.target = target
         self.completion = completion
         deadline = connector.loop.now + min(connector.timeout, target.timeMax ?? connector.timeout)
-        if connector.ready == nil { start() } else { run(after: .zero) { [self] in useReady() } }
+        connector.checkPath(for: target)
+        guard target.needsClearPath, connector.path.verdict == nil else {
+            begin()
+            return
+        }
+        connector.path.wait(self) { [self] in begin() }
+        run(after: (deadline - connector.loop.now) / 2) { [self] in
+            connector.path.stopWaiting(self, endsProbe: false)
+            begin()
+        }
     }
+
+    private func begin() {
+        timer = nil
+        let verdict: PathVerdict? = target.needsClearPath ? connector.path.verdict : .clear
+        if verdict == nil || verdict?.obstacle != nil {
+            guard target.offersWebSocket else {
+                let error: ConnectError =
+                    verdict?.obstacle.map { ConnectError(status: nil, description: $0, isObstructed: true) }
+                    ?? connector.path.failure ?? ConnectError(status: nil, description: "timeout")
+                return run(after: .zero) { [self] in finish(.failure(error)) }
+            }
+            target.raw = nil
+        }
+        if connector.ready == nil || target.isProbe { start() } else { run(after: .zero) { [self] in useReady() } }
+    }
+
+    /// Whether a change of the machine's network makes it worth starting over.
+    func isHindered(_ source: (SocketAddress) -> IPAddress?) -> Bool { dial?.isHindered(source) ?? way?.isGone(source) ?? false }
 
     private func run(after time: Duration, _ body: @escaping () -> Void) {
         timer = CallbackTimer(connector.loop, body)
@@ -256,6 +304,7 @@ package final class ConnectAttempt {
     /// Gives up: no completion follows.
     package func cancel() {
         completion = nil
+        if target.needsClearPath { connector.path.stopWaiting(self, endsProbe: true) }
         dial?.cancel()
         upgrade?.cancel()
         timer = nil
@@ -271,6 +320,7 @@ package final class ConnectAttempt {
             fail(error.description)
         case .success(let channel):
             let (peer, local) = (channel.peer, channel.local)
+            way = NetworkWay(local: local, peer: peer)
             let authorization: [String]
             do throws(ConfigError) {
                 authorization = target.showsToken ? try connector.authorization() : []
@@ -284,6 +334,7 @@ package final class ConnectAttempt {
                 webSocket: target.offersWebSocket)
             request.fields = target.fields
             request.fields += authorization
+            request.hasDigest = target.hasDigest
             prepareEarlyData(&request)
             upgrade = UpgradeClient(
                 connector.loop, over: channel, isConnected: true, early: early, request: request,
@@ -319,10 +370,11 @@ package final class ConnectAttempt {
         upgrade = nil
         switch result {
         case .success(let upgraded):
-            connector.sendsEarlyData = upgraded.permitsEarlyData
+            if !target.isProbe { connector.sendsEarlyData = upgraded.permitsEarlyData }
+            if target.needsPings, case .webSocket(let channel) = upgraded.carrier { channel.keepAlive(every: connector.keepAlive) }
             finish(.success(ServerConnection(upgraded: upgraded, socket: socket, peer: peer, local: local, proxy: proxy)))
         case .failure(let failure):
-            connector.sendsEarlyData = false
+            if !target.isProbe { connector.sendsEarlyData = false }
             if mayRetry(after: failure), connector.loop.now < deadline { return startAnew() }
             finish(.failure(ConnectError(status: failure.status, description: failure.text)))
         }

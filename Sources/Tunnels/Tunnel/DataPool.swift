@@ -25,6 +25,8 @@ final class DataPool {
     private var timer: CallbackTimer?
     private var settle: CallbackTimer?
     private var lastWarning: Instant?
+    /// Whether a probe must first show that the path carries a half-close.
+    private var needsClearPath = false
     /// Whether the listener takes no new streams.
     private(set) var isStopping = false
     /// Whether the server must have heard of that.
@@ -47,7 +49,8 @@ final class DataPool {
     var isEmpty: Bool { machine.isEmpty }
 
     /// A session began: what its server grants.
-    func granted(_ limits: DirectPoolLimits?, credential: String?, by connector: ServerConnector) {
+    func granted(_ limits: DirectPoolLimits?, credential: String?, by connector: ServerConnector, needsClearPath: Bool) {
+        self.needsClearPath = needsClearPath
         self.connector = connector
         self.credential = credential
         session += 1
@@ -82,7 +85,7 @@ final class DataPool {
     }
 
     func preambleRefused() {
-        logger.error(.client, "data connection: the server sent what is no preamble") { $0.field("endpoint-id", endpoint) }
+        logger.error(.client, "data connection: the server sent an invalid preamble") { $0.field("endpoint-id", endpoint) }
     }
 
     // MARK: Opening
@@ -100,6 +103,7 @@ final class DataPool {
         target.raw = Direct.dataProtocol
         target.offersWebSocket = false
         target.showsToken = false
+        target.needsClearPath = needsClearPath
         var key: ObjectIdentifier?
         let session = session
         let attempt = connector.connect(target) { [unowned self] result in
@@ -124,7 +128,8 @@ final class DataPool {
             data.start()
         case .failure(let error):
             if session == self.session {
-                warn(error)
+                // The probe has logged its verdict. Retries cost nothing until the next probe is due.
+                if !error.isObstructed { warn(error) }
                 send(.openFailed)
             } else {
                 send(.openOutdated)

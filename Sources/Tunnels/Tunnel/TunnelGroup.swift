@@ -24,6 +24,7 @@ package final class TunnelGroup {
                 transport: connect.transport, keepAlive: connect.keepAlive
             ) { [unowned self] in tunnelEnded() }
             tunnel.gauge.metrics = metrics
+            tunnel.windowBytes = connect.stream.windowBytes
             tunnel.serverCount = servers.count - connect.redundancy + 1
             if servers.count > 1 { tunnel.chooseServer = { [unowned self] step in take(step, tunnel: number).map { servers[$0] } } }
             tunnels.append(tunnel)

@@ -58,11 +58,15 @@ package final class TunnelListener {
     var chooseServer: (ServerStep) -> ServerConnector? = { _ in nil }
     /// How many servers there are to choose from.
     var serverCount = 1
+    /// The receive window of each stream.
+    var windowBytes = YamuxLimits.initialWindowBytes
     /// The server of the current session.
     private var sessionServer = ""
     /// Between which addresses the current session runs, and whether that way is gone.
-    private var way: (local: SocketAddress, peer: SocketAddress)?
+    private var way: NetworkWay?
     private var hasLostWay = false
+    /// The last attempt's connection, if it ended with the server's refusal.
+    private var refusedWay: NetworkWay?
     /// Whether another session is to replace the current one only because its server does not answer.
     private var isDoubted = false
     private var silence: SilenceWatch?
@@ -161,7 +165,7 @@ package final class TunnelListener {
     /// The current session's server seems to be gone. The session goes on until another one is there.
     private func leaveSilentServer() {
         guard current != nil, machine.isSettled else { return }
-        logger.warn(.client, "no answer from the server; connecting anew") {
+        logger.warn(.client, "no answer from the server; reconnecting") {
             $0.field("endpoint-id", endpoint)
             $0.field("addr", sessionServer)
         }
@@ -212,23 +216,26 @@ package final class TunnelListener {
     /// The machine's addresses or routes have changed. `source`: the address from which a connection to a peer would come now. Nothing happens as long
     /// as that is the session's own: its connection lives on.
     func networkChanged(_ source: (SocketAddress) -> IPAddress?) {
-        if current == nil { return tryAgainSoon() }
+        if current == nil { return tryAgainSoon(source) }
         guard let way, !hasLostWay, let now = source(way.peer), now != way.local.ip else { return }
         hasLostWay = true
-        logger.info(.client, "this machine's address has changed; connecting anew") {
+        logger.info(.client, "this machine's address has changed; reconnecting") {
             $0.field("endpoint-id", endpoint)
             $0.field("from", way.local.host)
             $0.field("to", "\(now)")
         }
         isDoubted = false
-        if machine.isSettled { send(.peerWentAway) } else { tryAgainSoon() }
+        if machine.isSettled { send(.peerWentAway) } else { tryAgainSoon(source) }
     }
 
-    /// What is being tried may go a way that is gone, and who waits may not have to any more.
-    private func tryAgainSoon() {
-        if attempt != nil, !machine.isFinished {
+    /// Restarts an attempt that the change affects, and shortens a wait that it may have made needless. Most changes concern other routes.
+    private func tryAgainSoon(_ source: (SocketAddress) -> IPAddress?) {
+        if let attempt, !machine.isFinished {
+            guard attempt.isHindered(source) else { return }
             cancelConnect()
             send(.failed(.unreachable))
+        } else if let refusedWay, !refusedWay.isGone(source) {
+            return
         }
         if timer?.isScheduled ?? false { timer?.schedule(after: .milliseconds(Int64(Random.number() % 200))) }
     }
@@ -246,7 +253,7 @@ package final class TunnelListener {
         }
         previous = current
         current = TunnelSession(
-            carrier, peer: connection.peer, hasPreambles: connection.upgraded.sendsPreambles, keepAlive: keepAlive, listener: self, loop: loop)
+            carrier, connection, keepAlive: keepAlive, windowBytes: windowBytes, listener: self, loop: loop)
         logger.info(.client, "connected") {
             $0.field("endpoint-id", endpoint)
             if let proxy = connection.proxy {
@@ -256,12 +263,13 @@ package final class TunnelListener {
                 $0.field("addr", connection.peer?.description ?? connector.target)
             }
             $0.field("transport", isDirect ? "direct" : "mux")
+            if connection.upgraded.wasRewritten, let obstacle = PathVerdict.httpProxy.obstacle { $0.field("reason", obstacle) }
         }
         heedsHealth = connection.upgraded.heedsHealth
         if !isHealthy { tellHealth() }
         gauge.metrics?.tried(succeeded: true)
         sessionServer = connector.target
-        way = connection.local.flatMap { local in connection.peer.map { (local, $0) } }
+        way = NetworkWay(local: connection.local, peer: connection.peer)
         hasLostWay = false
         isDoubted = false
         silence?.end()
@@ -269,7 +277,9 @@ package final class TunnelListener {
         attempts = 0
         refusals = 0
         _ = chooseServer(.took)
-        pool?.granted(connection.upgraded.pool, credential: connection.upgraded.credential, by: connector)
+        // Only TCP services need a half-close.
+        let needsClearPath = transport == .auto && service.needsClients && connection.upgraded.answersProbes
+        pool?.granted(connection.upgraded.pool, credential: connection.upgraded.credential, by: connector, needsClearPath: needsClearPath)
         send(.opened)
         hasTried = true
         report(.connected(server: sessionServer, isDirect: isDirect, publicURL: connection.upgraded.publicURL))
@@ -279,10 +289,11 @@ package final class TunnelListener {
         guard let current else { return }
         if heedsHealth { return current.tellHealth(isHealthy) }
         if isHealthy { return }
-        logger.warn(.client, "the server does not know of health checks, and goes on sending requests") { $0.field("endpoint-id", endpoint) }
+        logger.warn(.client, "the server does not support health checks and keeps sending requests") { $0.field("endpoint-id", endpoint) }
     }
 
     private func connectFailed(_ error: ConnectError) {
+        refusedWay = error.status == nil ? nil : attempt?.way
         attempt = nil
         gauge.metrics?.tried(succeeded: false)
         let failure: ListenerMachine.ConnectFailure = error.failure
@@ -360,8 +371,10 @@ package final class TunnelListener {
             + (service.saysUnreached ? ["\(Direct.unreached)"] : []) + ["\(Direct.health)"] + (isHealthy ? [] : ["\(Direct.unhealthy)"])
         if service.carriesGRPC { offers.append("\(GRPC.offer)") }
         target.fields = ["x-piko-transport: \(offers.joined(separator: ", "))", "x-piko-listener: \(String(id, radix: 16))"]
+        target.hasDigest = transport == .auto
+        refusedWay = nil
         // News of another address takes a moment, and the server's silence may have been noticed first.
-        if isDoubted, let way, let now = SocketAddress.source(towards: way.peer), now != way.local.ip { hasLostWay = true }
+        if isDoubted, let way, way.isGone(SocketAddress.source(towards:)) { hasLostWay = true }
         // The session before was lost: the server is to use its data connections no more.
         if current == nil || hasLostWay, let credential = pool?.credential { target.fields.append("x-piko-credential: \(credential)") }
         if attempts < serverCount, serverCount > 1 { target.timeMax = Self.firstTimeMax }

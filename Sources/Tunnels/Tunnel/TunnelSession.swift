@@ -3,6 +3,9 @@
 // Retirement: go-away is said, with a ping behind it. Until the server has answered that, and for `settleTime` at least, nothing
 // is cut, because streams and requests that the server sent before it heard the go-away are still on their way. Then connections
 // that idle are closed, and with the last stream the session.
+//
+// The original server v0.9 uncounts a tunnel twice if a request picks it between go-away and close. Its other nodes then lose the endpoint.
+// With that server, the session closes at its first idle moment, and says go-away earlier only if it stays busy for `idleWait`.
 
 internal import PikoBase
 internal import PikoMemory
@@ -14,11 +17,13 @@ internal import PikoWire
 final class TunnelSession: MuxSessionDelegate, StreamOwner {
     /// How long requests on other connections than the session may be on their way when go-away was said.
     static let settleTime = Duration.milliseconds(500)
+    private static let idleWait = Duration.seconds(1)
 
     /// The server's address as text, for X-Forwarded-For.
     let peerHost: String
     /// Whether every stream begins with who its client is.
     let hasPreambles: Bool
+    private let isOriginal: Bool
     private let listener: TunnelListener
     private let loop: Loop
     private var mux: MuxSession?
@@ -31,14 +36,17 @@ final class TunnelSession: MuxSessionDelegate, StreamOwner {
 
     /// Starts the session over the connection; its events go to `listener`.
     init(
-        _ carrier: WebSocketChannel, peer: SocketAddress?, hasPreambles: Bool, keepAlive: Duration, listener: TunnelListener, loop: Loop
+        _ carrier: WebSocketChannel, _ connection: ServerConnection, keepAlive: Duration, windowBytes: Int, listener: TunnelListener, loop: Loop
     ) {
         self.listener = listener
-        self.hasPreambles = hasPreambles
+        hasPreambles = connection.upgraded.sendsPreambles
+        isOriginal = connection.upgraded.isOriginal
         self.loop = loop
-        peerHost = peer?.host ?? ""
+        peerHost = connection.peer?.host ?? ""
         super.init()
-        mux = MuxSession(loop, carrier: carrier, role: .client, limits: Self.limits(keepAlive: keepAlive), delegate: self)
+        var limits = Self.limits(keepAlive: keepAlive)
+        limits.windowBytesMax = windowBytes
+        mux = MuxSession(loop, carrier: carrier, role: .client, limits: limits, delegate: self)
     }
 
     private static func limits(keepAlive: Duration) -> YamuxLimits {
@@ -67,12 +75,27 @@ final class TunnelSession: MuxSessionDelegate, StreamOwner {
     func retire() {
         guard !isRetired, let mux else { return }
         isRetired = true
+        if isOriginal { return closeWhenIdle(until: loop.now + Self.idleWait) }
         settle = CallbackTimer(loop) { [unowned self] in
             isTimeOver = true
             settleIfHeard()
         }
         settle?.schedule(after: Self.settleTime)
         mux.goAway(acceptingLate: true)
+    }
+
+    private func closeWhenIdle(until deadline: Instant) {
+        settle = CallbackTimer(loop) { [unowned self] in
+            guard let mux else { return }
+            if mux.streamCount == 0 { return mux.close() }
+            guard loop.now >= deadline else {
+                settle?.schedule(after: .milliseconds(5))
+                return
+            }
+            isTimeOver = true
+            mux.goAway(acceptingLate: true)
+        }
+        settle?.schedule(after: .zero)
     }
 
     /// Ends at once; streams that run are cut.

@@ -19,6 +19,12 @@ public enum Direct {
     public static let dataProtocol: StaticString = "piko-direct/1"
     /// In `Upgrade`, of a raw TCP connection through the proxy port.
     public static let rawProtocol: StaticString = "piko-raw/1"
+    /// In `Upgrade`, of a connection that tests the path.
+    public static let probeProtocol: StaticString = "piko-probe/1"
+    /// In `x-piko-transport`, of a session's 101: the server answers probes.
+    public static let probes: StaticString = "probe/1"
+    /// In `x-piko-transport`, of a 101: an HTTP proxy has changed the request.
+    public static let rewritten: StaticString = "rewritten/1"
     /// In `Connection`, of a request for a raw connection: the client asks whether it may send early data in future.
     public static let earlyDataOption: StaticString = "piko-early"
     /// In `x-piko-transport`, of the 101 that permits it.

@@ -35,6 +35,7 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
     }
 
     override func requestArrived() {
+        if PathProbeAnswer.takes(self, self, port.connections, port.telemetry) { return }
         do throws(HTTPError) {
             let path = try withHeadBytes { bytes throws(HTTPError) in try ReservedPath.upstream(bytes.extracting(head.path(in: bytes))) }
             switch path {
@@ -76,7 +77,9 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
             if let tenant, !tenant.access.admits(peer.ip) { throw TenantTable.notAllowed }
             if tenant?.isSuspended == true { throw TenantTable.suspended(status: 503) }
             if let problem = WebSocketUpgrade.problem(head, bytes) { throw problem }
+            // An HTTP proxy cuts quiet connections, and a data connection can't carry pings.
             return port.data.limits.isEnabled && Direct.names(head, bytes, .xPikoTransport, Direct.transport)
+                && HeadDigest.check(head, bytes) != .rewritten
         }
         guard port.admission.admitsTunnels else { throw HTTPError(status: 503, reason: "draining", cause: .draining) }
         let hasPreambles = withHeadBytes { bytes in Direct.names(head, bytes, .xPikoTransport, Direct.preambles) }
@@ -135,8 +138,12 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
         HTTPDate.write(Int64(SystemClock.unixSeconds), into: &answer)
         answer.append("\r\n")
         let heedsHealth = withHeadBytes { bytes in Direct.names(head, bytes, .xPikoTransport, Direct.health) }
-        let granted = [(tunnel.agent != nil, Direct.transport), (tunnel.hasPreambles, Direct.preambles), (heedsHealth, Direct.health)]
-            .filter(\.0).map { "\($0.1)" }
+        let path = withHeadBytes { bytes in HeadDigest.check(head, bytes) }
+        let elements: [(Bool, StaticString)] = [
+            (tunnel.agent != nil, Direct.transport), (tunnel.hasPreambles, Direct.preambles), (heedsHealth, Direct.health),
+            (path == .intact, Direct.probes), (path == .rewritten, Direct.rewritten),
+        ]
+        let granted = elements.filter(\.0).map { "\($0.1)" }
         if !granted.isEmpty { answer.append("x-piko-transport: \(granted.joined(separator: ", "))\r\n") }
         if let url = publicURL(of: tunnel.endpoint) { answer.append("x-piko-public-url: \(url)\r\n") }
         if let agent = tunnel.agent { writeGrant(agent, tunnel, into: &answer) }
