@@ -169,6 +169,7 @@ func refusal<Value: Configuration>(
                 secret_keys: [0123456789abcdef, "another key, a long one"]
                 secret_key_files: [key-file]
             log: {level: debug, subsystems: [proxy, upstream]}
+            stream: {max_window_size: 1048576}
             grace_period: 5s
             shutdown_delay: 6s
             reload: {drain_timeout: 8s, max_generations: 5}
@@ -264,6 +265,7 @@ func refusal<Value: Configuration>(
         expected.log.subsystems = ["proxy", "upstream"]
         expected.gracePeriod = .seconds(5)
         expected.shutdownDelay = .seconds(6)
+        expected.stream.windowBytes = 1_048_576
         expected.reload.drainTimeout = .seconds(8)
         expected.upstream.tenantsFolder = "/t"
         expected.upstream.tenantLimits.tunnelsMax = TenantLimit(31)
