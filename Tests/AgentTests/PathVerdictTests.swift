@@ -6,7 +6,7 @@ import Testing
 
 @Suite struct PathVerdictTests {
     private static let rows: [(status: Int?, message: String, verdict: PathVerdict?)] = [
-        // Released servers and the original keep their unframed connections.
+        // Servers without probes get the same offers as before.
         (400, "status 400: bad upgrade", .unchecked), (401, "status 401", .unchecked), (404, "status 404: not found", .unchecked),
         (502, "status 502: no available upstreams", .unchecked),
         // A balancer whose server is down must not be trusted once the server is back.
