@@ -97,8 +97,8 @@ package final class ServerConnector {
     fileprivate private(set) var tls: TLSTarget?
 
     package init(
-        loop: Loop, resolver: Resolver, url: ServerURL, timeout: Duration, token: TokenConfig = TokenConfig(), route: ProxyRoute = ProxyRoute(),
-        tls: TLSTarget? = nil
+        loop: Loop, resolver: Resolver, url: ServerURL, timeout: Duration, token: TokenConfig = TokenConfig(),
+        route: ProxyRoute = ProxyRoute(), tls: TLSTarget? = nil
     ) {
         self.resolver = resolver
         self.route = route
@@ -129,7 +129,8 @@ package final class ServerConnector {
     package func keepReady() {
         ready = ReadyConnection(loop) { [unowned self] completion in
             guard let (dialer, tunnel) = try? way() else { return nil }
-            return ChannelDial(dialer, tunnel: tunnel, tls: tls, timeout: timeout, prepare: { [self] in prepare($0) }, completion: completion)
+            return ChannelDial(
+                dialer, tunnel: tunnel, tls: tls, timeout: timeout, prepare: { [self] in prepare($0) }, completion: completion)
         }
     }
 
