@@ -102,7 +102,8 @@ class Client:
 @pytest.mark.also_tls
 @pytest.mark.timeout(120 * SLOW)
 def test_each_client_gets_its_own_bytes(new_node, real_agent, real_forward, service):
-    node = new_node(arguments=["--proxy.access-log.disable", "--grace-period", "2s"])
+    # On an emulated processor, a client may stall for a long time.
+    node = new_node(arguments=["--proxy.access-log.disable", "--grace-period", "2s", "--proxy.http.read-header-timeout", f"{10 * SLOW:g}s"])
     flags = ["--access-log.disable", "--grace-period", "2s", "--timeout", "100s"]
     real_agent(node.upstream, "http", "web", service(agents.demo).port, *flags)
     real_agent(node.upstream, "tcp", "raw", service(agents.echo).port, *flags)
@@ -111,5 +112,5 @@ def test_each_client_gets_its_own_bytes(new_node, real_agent, real_forward, serv
         runs = [pool.submit(Client(owner, node.proxy, forward.address).run, protocol)
                 for owner, protocol in enumerate([Client.http1, Client.http2, Client.tcp] * 3, 1)]
     failures = [repr(run.exception()) for run in runs if run.exception()]
-    assert not failures, "\n".join(failures)
+    assert not failures, "\n".join([*failures, node.tail(20)])
     assert not node.logged("worker ended")
