@@ -188,7 +188,7 @@ final class ConnectionTable {
 
     func untrack(_ stream: StreamConnection) {
         streams[ObjectIdentifier(stream)] = nil
-        telemetry.connectionClosed(.proxy)
+        if stream.hasOwnSocket { telemetry.connectionClosed(.proxy) }
         relayClosed()
     }
 

@@ -14,6 +14,8 @@ final class StreamConnection: EndpointClient {
         /// Bytes that this side sent before the join.
         var early: [UInt8] = []
         var hasEnded = false
+        /// False for a stream of an HTTP/2 connection.
+        var hasOwnSocket = true
     }
 
     private let port: ProxyPort
@@ -24,6 +26,8 @@ final class StreamConnection: EndpointClient {
     var log: (entry: AccessEntry, requestID: [UInt8])?
     private var counted = CountedBytes()
     private var relay: Relay?
+    /// Whether the client's connection ends with this stream.
+    private(set) var hasOwnSocket = true
 
     /// Takes over the request's quota and its place at the agent.
     init(_ port: ProxyPort, _ request: RequestPhases, _ router: Router) {
@@ -34,6 +38,7 @@ final class StreamConnection: EndpointClient {
     }
 
     func join(_ client: End, _ service: End, pace: (any TransferPace)?) {
+        hasOwnSocket = client.hasOwnSocket
         if !client.early.isEmpty { service.channel.write(client.early.span) }
         client.channel.write(service.early.span)
         let relay = Relay(client.channel, service.channel, pace: pace) {

@@ -42,7 +42,11 @@ enum TCPUpgrade {
         let hasEnded = client.clientHasEnded
         let channel = client.takeOver(leftover: &leftover)
         channel.write(answer.span)
-        if self == .raw { return .init(channel: channel, early: [UInt8](copying: leftover.span), hasEnded: hasEnded) }
-        return .init(channel: WebSocketChannel(client.context.loop, over: channel, role: .server, leftover: leftover, hasEnded: hasEnded))
+        let hasOwnSocket = !(channel is HTTP2Channel)
+        if self == .raw {
+            return .init(channel: channel, early: [UInt8](copying: leftover.span), hasEnded: hasEnded, hasOwnSocket: hasOwnSocket)
+        }
+        let framed = WebSocketChannel(client.context.loop, over: channel, role: .server, leftover: leftover, hasEnded: hasEnded)
+        return .init(channel: framed, hasOwnSocket: hasOwnSocket)
     }
 }
