@@ -203,6 +203,16 @@ long ctls_session_write(ctls_session *session, const uint8_t *bytes, size_t leng
     return returned == 1 ? (long)taken : outcome(session, returned, errno);
 }
 
+bool ctls_session_renew_key(ctls_session *session) {
+    /* The kernel would go on with the old key. */
+    if (SSL_version(session->ssl) < TLS1_3_VERSION || ctls_session_sends_in_kernel(session)) return false;
+    /* A pending update may be the answer that the peer has asked for. It goes out with the next write too. */
+    if (SSL_get_key_update_type(session->ssl) != SSL_KEY_UPDATE_NONE) return true;
+    if (SSL_key_update(session->ssl, SSL_KEY_UPDATE_NOT_REQUESTED) == 1) return true;
+    ERR_clear_error();
+    return false;
+}
+
 int ctls_session_finish(ctls_session *session) {
     /* Called again after the alert is out, SSL_shutdown would read, and drop what it reads. */
     if ((SSL_get_shutdown(session->ssl) & SSL_SENT_SHUTDOWN) != 0 && !session->finish_waits) return 0;

@@ -89,6 +89,9 @@ public final class TLSSession {
         }
     }
 
+    /// Makes the next write change the sending key first. False: not possible, as with TLS 1.2 or kernel TLS.
+    public func renewKey() -> Bool { unsafe ctls_session_renew_key(core) }
+
     /// Tells the peer that nothing more comes. Reading goes on.
     public func finish() -> TLSProgress { Self.progress(Int(unsafe ctls_session_finish(core))) }
 

@@ -125,6 +125,21 @@ private final class TLSEchoServer: ListenerDelegate {
         #expect(output.contains("KEYUPDATE") && output.contains("hello\n"), "\(output)")
     }
 
+    @Test(arguments: ["-tls1_2", "-tls1_3"]) func renewsItsSendingKey(_ version: String) throws {
+        let server = try TLSEchoServer(.epoll, certificates.server("server"))
+        server.engine.keyBytesMax = 1
+        var isUsedUp = false
+        server.engine.handshakeDone = { [unowned server] _ in
+            // Each of these becomes a record at once.
+            for _ in 0..<3 { server.channels[0].write([UInt8](repeating: UInt8(ascii: "x"), count: 8_192).span) }
+            isUsedUp = server.channels[0].needsNewKeys
+        }
+        let output = try client(server, [version, "-msg", "-brief", "-ign_eof"])
+        let renewals = version == "-tls1_3" && server.engine.counters.inKernel == 0 ? 3 : 0
+        #expect(output.contains("hello\nbye\n") && output.components(separatedBy: "KeyUpdate").count == renewals + 1, "\(output.suffix(99))")
+        #expect(server.engine.counters.keysRenewed == renewals && (isUsedUp || server.engine.counters.inKernel > 0))
+    }
+
     @Test(arguments: ["-tls1_2", "-tls1_3"]) func resumes(_ version: String) throws {
         let context = try certificates.server("server")
         context.setTicketKeys([SecretBytes(copying: patternBytes(TLSContext.ticketKeyBytes).span)])

@@ -105,6 +105,8 @@ int ctls_session_handshake(ctls_session *session);
 long ctls_session_read(ctls_session *session, uint8_t *bytes, size_t length);
 /* Writes a part of the bytes, a record at most: how many (more than 0), or enum ctls_result. */
 long ctls_session_write(ctls_session *session, const uint8_t *bytes, size_t length);
+/* Makes the next write change the sending key first (RFC 8446 section 4.6.3). False: not now, or never with this connection. */
+bool ctls_session_renew_key(ctls_session *session);
 /* Tells the peer that nothing more comes: 0, or enum ctls_result. Reading goes on. */
 int ctls_session_finish(ctls_session *session);
 

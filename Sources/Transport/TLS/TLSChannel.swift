@@ -40,6 +40,8 @@ public final class TLSChannel: Channel {
     private var sendsInKernel = false
     /// Whether bytes may reach the stream without passing `write`.
     private var mayBePumpedTo = false
+    /// What the sending key has encrypted in this process, with `recordOverhead` for each record.
+    private var keyBytes: UInt64 = 0
     /// Received records that wait for the handshake's turn, or for the reader.
     private var input = ByteBuffer()
     /// Bytes that wait to become records.
@@ -82,6 +84,8 @@ public final class TLSChannel: Channel {
     private static let wasteBytesMax = 16_777_216
     /// Alerts stay in memory while the peer does not read, so each of their bytes counts this often.
     private static let alertWeight = 1_024
+    /// A record's tag and its last, partial block wear the key too.
+    private static let recordOverhead: UInt64 = 32
     /// ENOMEM and ETIMEDOUT.
     private static let noMemory: Int32 = 12
     private static let timedOut: Int32 = 110
@@ -121,6 +125,9 @@ public final class TLSChannel: Channel {
 
     /// Whether the handshake is done and the channel lives.
     public var isSecured: Bool { phase == .open && !isClosing }
+
+    /// Whether the sending key is used up. TLS 1.2 and kernel TLS can't renew it, so the user should move to a new connection.
+    public var needsNewKeys: Bool { (sendsInKernel ? stream.takenBytes : keyBytes) >= engine.keyBytesMax }
 
     public var isAlive: Bool { phase != .dead && !isClosing }
 
@@ -314,8 +321,14 @@ public final class TLSChannel: Channel {
         }
         var taken: Int = 0
         while bytes.count - taken >= least, sendingBroke == nil, let session {
+            if keyBytes >= engine.keyBytesMax, session.renewKey() {
+                keyBytes = 0
+                engine.counters.keysRenewed += 1
+            }
             switch session.write(bytes.extracting(taken...)) {
-            case .done(let count): taken += count
+            case .done(let count):
+                taken += count
+                keyBytes += UInt64(count) + Self.recordOverhead
             // The peer is in the middle of a message of TLS itself.
             case .wantsRead: return taken
             case let progress: sendingBroke = progress

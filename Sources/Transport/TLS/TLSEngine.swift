@@ -16,6 +16,8 @@ public struct TLSCounters: Sendable {
     public var failed: UInt64 = 0
     /// Of the successful ones, those whose records the kernel makes.
     public var inKernel: UInt64 = 0
+    /// Times that a connection changed its sending key.
+    public var keysRenewed: UInt64 = 0
     /// Gauges: handshakes in progress, and closed channels that still send what was queued.
     public var inProgress = 0
     public var closing = 0
@@ -29,6 +31,9 @@ public final class TLSEngine {
     public var handshakeDone: (TLSSession) -> Void = { _ in }
     /// Called with each handshake that failed, and why.
     public var handshakeFailed: (_ text: String, _ channel: TLSChannel) -> Void = { _, _ in }
+
+    /// How much one key may encrypt. RFC 8446 section 5.5 allows AES-GCM 2^24.5 full records; this is 2^23 of them, or 128 GiB.
+    public var keyBytesMax: UInt64 = 1 << 37
 
     /// Handshakes stop for this turn once they have taken so long; at least one step is done.
     let sliceTime: Duration
