@@ -32,6 +32,7 @@ public struct GRPCFailure: Equatable, Sendable {
     /// The service reset the stream. The status is the one that a client would derive from the code.
     public init(reset code: HTTP2ErrorCode) {
         switch code {
+        case .refusedStream: status = .unavailable
         case .cancel: status = .cancelled
         case .enhanceYourCalm: status = .resourceExhausted
         case .inadequateSecurity: status = .permissionDenied
@@ -51,14 +52,14 @@ public struct GRPCFailure: Equatable, Sendable {
         }
     }
 
+    /// The status is the one that a gRPC client would derive without us.
     private init(httpStatus: Int) {
         switch httpStatus {
         case 400: status = .internalError
         case 401: status = .unauthenticated
         case 403: status = .permissionDenied
-        case 404, 405, 501: status = .unimplemented
-        case 429, 431: status = .resourceExhausted
-        case 502...504: status = .unavailable
+        case 404: status = .unimplemented
+        case 429, 502...504: status = .unavailable
         default: status = .unknown
         }
         message = "the answer is HTTP \(httpStatus) \(HeadWriter.reasonPhrase(httpStatus)), not gRPC"
@@ -69,6 +70,10 @@ public struct GRPCFailure: Equatable, Sendable {
         // Where the cause is secret, the message must not say more than an HTTP client gets.
         if let cause, cause.isPublic || cause == .tokenEndpoint {
             self.init(cause)
+        } else if httpStatus == 429 || httpStatus == 431 {
+            self.init(.resourceExhausted, "\(reason)")
+        } else if httpStatus == 405 || httpStatus == 501 {
+            self.init(.unimplemented, "\(reason)")
         } else {
             self.init(GRPCFailure(httpStatus: httpStatus).status, "\(reason)")
         }

@@ -1,7 +1,10 @@
-// Encodes fields for HPACK (RFC 7541 section 6.2.2), with the static table only.
+// Encodes fields for HPACK (RFC 7541 section 6.2.3), with the static table only.
 //
 // One connection to a service carries the requests of many clients. A dynamic table would let one client probe the secrets of
 // another (section 7.1).
+//
+// Every literal is "never indexed". A field that came with that mark must keep it (section 7.1.3), and the HTTP/1.1 text between our
+// processes can't say which fields had it.
 
 internal import PikoMemory
 
@@ -10,13 +13,15 @@ enum HPACKEncoder {
     /// Places in the static table.
     enum Pseudo: Int { case authority = 1, method = 2, path = 4, scheme = 6, status = 8 }
 
+    private static let neverIndexed: UInt8 = 0x10
+
     /// The place of each known name in the static table; 0 if it has none.
     private static let indices: [Int] = KnownHeader.allCases.map { known in
         HPACKTable.fixed.firstIndex { "\($0.name)" == "\(known.name)" }.map { $0 + 1 } ?? 0
     }
 
     static func write(_ name: Pseudo, _ value: Span<UInt8>, into block: inout ByteBuffer) {
-        writeInteger(name.rawValue, prefixBits: 4, into: &block)
+        writeInteger(name.rawValue, prefixBits: 4, kind: neverIndexed, into: &block)
         writeString(value, into: &block)
     }
 
@@ -29,7 +34,7 @@ enum HPACKEncoder {
     /// Writes a field, with its name in lower case.
     static func write(_ name: Span<UInt8>, _ value: Span<UInt8>, known: KnownHeader = .other, into block: inout ByteBuffer) {
         let index: Int = indices[Int(known.rawValue)]
-        writeInteger(index, prefixBits: 4, into: &block)
+        writeInteger(index, prefixBits: 4, kind: neverIndexed, into: &block)
         if index == 0 {
             writeInteger(name.count, prefixBits: 7, into: &block)
             for place in name.indices { block.append((0x41...0x5a).contains(name[place]) ? name[place] | 0x20 : name[place]) }
@@ -47,9 +52,9 @@ enum HPACKEncoder {
         block.append(text)
     }
 
-    private static func writeInteger(_ number: Int, prefixBits: Int, into block: inout ByteBuffer) {
+    private static func writeInteger(_ number: Int, prefixBits: Int, kind: UInt8 = 0, into block: inout ByteBuffer) {
         let mask: Int = 1 << prefixBits - 1
-        block.append(UInt8(min(number, mask)))
+        block.append(kind | UInt8(min(number, mask)))
         guard number >= mask else { return }
         var rest: Int = number - mask
         while rest >= 0x80 {
