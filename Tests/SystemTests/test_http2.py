@@ -8,13 +8,14 @@ import struct
 import subprocess
 import time
 
+import hpack
 import pytest
 
 from peer import agent as agents
 from peer import http1
 from peer.http1 import wait_until
-from peer.http2 import (ACK, CALM, DATA, END_STREAM, GOAWAY, GRPC, HTTP_1_1, INTERNAL, LARGEST, NO_ERROR, PING, PREFACE, REFUSED, RESET,
-                        WINDOW, Peer, frame, head, headers, settings)
+from peer.http2 import (ACK, CALM, DATA, END_STREAM, GOAWAY, GRPC, HEADERS, HTTP_1_1, INTERNAL, LARGEST, NO_ERROR, PING, PREFACE, PROTOCOL,
+                        REFUSED, RESET, WINDOW, Peer, frame, head, headers, settings)
 from programs import BIN, HEAVY, SLOW, Program, descriptors, metric, resident_bytes, scaled
 from test_reload import changed, demo, wait_for_generations  # noqa: F401
 from test_tls import SecureConnection, certificates, client_context, port_tls  # noqa: F401
@@ -59,14 +60,6 @@ def test_responses_of_http1_services(node, tunnel, host):
         assert peer.request(head(host, "/trailers")).sections == [{":status": "103"}, {":status": "200"}, {"sum": "1"}]
 
 
-def test_an_early_answer_stops_the_upload(node):
-    with Peer(node.proxy) as peer:
-        for _ in range(3):
-            stream = peer.streams[peer.begin(head("nobody.example.com", method="POST"), b"x", end=False)]
-            peer.until(lambda: stream.reset is not None)
-            assert (stream.status, stream.ended, stream.reset) == (502, True, NO_ERROR)
-
-
 def test_negotiation(new_node, certificates):  # noqa: F811
     context = client_context(certificates)
     context.set_alpn_protocols(["http/1.1", "h2"])
@@ -80,6 +73,16 @@ def test_negotiation(new_node, certificates):  # noqa: F811
     with http1.Connection(new_node(workers=1, arguments=["--proxy.http2.disable"]).proxy) as client:
         client.send(PREFACE)
         assert client.read_response().status == 505
+
+
+def test_alpn_h2_admits_no_http1(new_node, certificates):  # noqa: F811
+    context = client_context(certificates)
+    context.set_alpn_protocols(["h2"])
+    node = new_node(workers=1, arguments=port_tls(certificates, "proxy"))
+    for greeting in (b"GET / HTTP/1.1\r\nHost: a.example.com\r\n\r\n", b"POST / HTTP/1.1\r\nHost: a\r\n\r\n", b"x"):
+        with Peer(node.proxy, greeting=greeting, tls=context) as peer:
+            peer.until(lambda: peer.closed)
+            assert [one.error_code for one in peer.seen(GOAWAY)] == [PROTOCOL]
 
 
 def test_the_preface_must_come_first(node):
@@ -188,6 +191,8 @@ def test_what_a_service_does_wrong_becomes_a_status(node, scripted, host):
         (lambda stream: frame(RESET, 0, stream, CALM), "8"),
         (lambda stream: headers(stream, OK + GRPC[:1], end=False) + frame(RESET, 0, stream, INTERNAL), "13"),
         (lambda stream: headers(stream, [(":status", "404")]), "12"),
+        (lambda stream: headers(stream, [(":status", "429")]), "14"),
+        (lambda stream: headers(stream, [(":status", "501")]), "2"),
         (lambda stream: headers(stream, OK + GRPC[:1], end=False) + headers(stream, [("grpc-status", "0"), ("a", "x" * 20_000)]), "8"),
         (lambda stream: headers(stream, OK + [("a", "b\r\nc: d")]), "14"),
     ]
@@ -203,6 +208,19 @@ def test_what_a_service_does_wrong_becomes_a_status(node, scripted, host):
             service.send(frame(RESET, 0, number, HTTP_1_1))
             with scripted() as plain:
                 assert plain.recv(5) == b"POST "
+
+
+def test_metadata_loses_its_padding_and_is_never_indexed(node, scripted, host):
+    def is_never_indexed(peer, name):
+        return not next(one for one in hpack.Decoder().decode(peer.seen(HEADERS)[0].data) if one[0] == name).indexable
+
+    with Peer(node.proxy) as client:
+        number = client.begin(head(host, method="POST", fields=[("authorization", "Bearer "), *GRPC, ("user", " Ann B ")]), b"x")
+        with Peer(accepted=scripted()) as service:
+            assert [service.outcome(1).get(name) for name in ("authorization", "user")] == ["Bearer", "Ann B"]
+            service.send(headers(1, [*OK, GRPC[0], ("grpc-status", "0"), ("secret", "x")]))
+            assert client.outcome(number).get("grpc-status") == "0"
+            assert all(is_never_indexed(*one) for one in ((service, "authorization"), (service, "user"), (client, "secret")))
 
 
 def test_a_large_refused_upload_is_sent_again(node, scripted, host):

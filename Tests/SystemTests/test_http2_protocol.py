@@ -201,11 +201,12 @@ def test_limits_that_end_the_connection(gateway):
 
 
 def test_limit_of_streams(gateway):
-    node = gateway()
+    node = gateway("--proxy.http2.max-streams", "100")
     with Peer(node.proxy) as peer:
         for _ in range(100):
             peer.begin(WAIT)
-        assert peer.request(GET).reset == REFUSED and reached(node, "streams") == 1
+        # Once when the connection becomes full, and once for the refusal.
+        assert peer.request(GET).reset == REFUSED and reached(node, "streams") == 2
         peer.send(frame(RESET, 0, 1, CANCEL))
         assert peer.request(GET).status == 200
 

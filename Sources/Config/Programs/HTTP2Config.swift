@@ -3,7 +3,8 @@
 /// HTTP/2 on the proxy port.
 public struct HTTP2Config: Equatable, Sendable {
     public var isDisabled: Bool = false
-    public var streamsMax: Int = 100
+    /// 0: the limit follows the number of quiet streams.
+    public var streamsMax: Int = 0
     public var headerBytesMax: Int = 65_536
 
     public init() {}
@@ -11,8 +12,9 @@ public struct HTTP2Config: Equatable, Sendable {
     static let settings: [Setting<HTTP2Config>] = [
         Setting("disable", \.isDisabled, "Speak only HTTP/1.1 with clients. gRPC needs HTTP/2."),
         Setting(
-            "max_streams", \.streamsMax, check: Rule.within(1...1_000),
-            "How many requests may run at once on one HTTP/2 connection. A change applies to new connections."),
+            "max_streams", \.streamsMax, check: Rule.within(0...1_000),
+            "How many requests may run at once on one HTTP/2 connection. 0 allows 100, plus 900 quiet gRPC calls and WebSockets. "
+                + "A change applies to new connections."),
         Setting(
             "max_header_bytes", \.headerBytesMax, check: Rule.within(1_024...1_048_576),
             "The size limit for the decoded headers of an HTTP/2 request. Each header counts 32 bytes extra. Larger requests get 431."),

@@ -5,6 +5,11 @@
 //
 //     idle ──begin──► open ──both messages are over──► idle (from a client only)
 //                      └──close, abort, reset──► dead
+//
+// After an upgrade (RFC 8441) the channel carries plain bytes, and END_STREAM is a half-close.
+//
+// A response may be over before its request. RFC 9113 section 8.1 allows a reset then, but curl 7.88 and Java 17 lose the response to
+// it. So the channel lets its user go and discards the rest of the request.
 
 internal import PikoBase
 internal import PikoMemory
@@ -17,6 +22,9 @@ public final class HTTP2Channel: Channel {
 
     /// Content that may wait for a window before the writer is stopped.
     private static let waitingBytesMax: Int = 16_384
+    /// How long the rest of a request is discarded, and how long it may pause.
+    private static let discardTime: Duration = .seconds(30)
+    private static let discardPause: Duration = .seconds(5)
 
     private let connection: HTTP2Connection
     private let session: HTTP2Session
@@ -34,6 +42,11 @@ public final class HTTP2Channel: Channel {
     /// Whether a status of ours has ended the response, so that the user's remaining bytes are dropped.
     private var isEnded: Bool = false
     private var lastProgress: Instant = Instant(nanoseconds: 0)
+    /// Set while the rest of the request is discarded.
+    private var discarding: (since: Instant, lastData: Instant)?
+    /// Of an upgraded stream: whether the user knows of the client's end, and whether the client has left after that end.
+    private var hasToldEnd: Bool = false
+    private var isAbandoned: Bool = false
     var isQueued: Bool = false
     /// Whether the service has said that it didn't process the request, which may then be sent again.
     public private(set) var wasRefused: Bool = false
@@ -82,6 +95,7 @@ public final class HTTP2Channel: Channel {
     public override func write(_ bytes: Span<UInt8>) {
         guard state == .open, resetCode == nil, !isEnded else { return }
         do { try outgoing.write(bytes) } catch { resetCode = .internalError }
+        if outgoing.isUpgraded { incoming.switchProtocols() }
         lastProgress = connection.loop.now
         connection.enqueue(self)
         connection.flushIfFull()
@@ -95,7 +109,15 @@ public final class HTTP2Channel: Channel {
         connection.enqueue(self)
     }
 
+    public override func finish() {
+        guard state == .open, outgoing.isUpgraded else { return }
+        outgoing.finish()
+        lastProgress = connection.loop.now
+        connection.enqueue(self)
+    }
+
     public override func close() {
+        finish()
         guard state == .open, session.role == .server, outgoing.isWhole else { return abort() }
         // The rest of the response still goes out.
         delegate = nil
@@ -104,7 +126,7 @@ public final class HTTP2Channel: Channel {
 
     public override func abort() {
         if state == .open, session.role == .client, !incoming.hasBegun { connection.retireIfSilent(since: lastProgress) }
-        die(session.role == .server ? resetCode ?? .internalError : .cancel)
+        die(session.role == .server && !outgoing.isUpgraded ? resetCode ?? .internalError : .cancel)
     }
 
     // MARK: From the connection
@@ -117,24 +139,39 @@ public final class HTTP2Channel: Channel {
     }
 
     func receiveFields(isEnd: Bool) throws(HTTP2Fault) {
+        guard discarding == nil else { return }
         let isHead: Bool = !incoming.hasBegun
         try incoming.receiveFields(of: session, isEnd: isEnd, answering: session.role == .client ? outgoing.request : nil)
-        if isHead, let request = incoming.request { outgoing.reset(answering: request) }
+        guard isHead, let request = incoming.request else { return }
+        outgoing.reset(answering: request)
+        session.setQuiet(slot, request.isGRPC)
     }
 
-    func receiveData(_ bytes: Span<UInt8>, isEnd: Bool) throws(HTTP2Fault) { try incoming.receiveData(bytes, isEnd: isEnd) }
+    func receiveData(_ bytes: Span<UInt8>, isEnd: Bool) throws(HTTP2Fault) {
+        guard discarding != nil else { return try incoming.receiveData(bytes, isEnd: isEnd) }
+        discarding?.lastData = connection.loop.now
+        session.consumed(slot, count: bytes.count, keepsUp: true)
+    }
 
     /// Answers a request whose head is too large. The user never sees it.
     func refuseLargeHead() {
         outgoing.reset(answering: RequestFacts(method: .get, isGRPC: false))
         let answer: String = "HTTP/1.1 431 \r\nContent-Length: 0\r\n\r\n"
         write(answer.utf8Span.span)
-        fail(.protocolViolation, .noError)
+        hasUser = true
+        discardRequest()
+    }
+
+    private func discardRequest() {
+        discarding = (connection.loop.now, connection.loop.now)
+        session.consumed(slot, count: incoming.waitingBytes, keepsUp: true)
+        incoming = IncomingMessage()
+        delegate.take()?.channelFailed(self, error: .reset)
     }
 
     /// The peer has reset the stream.
     func receiveReset(_ code: HTTP2ErrorCode) {
-        guard session.role == .client else { return fail(.reset) }
+        guard session.role == .client else { return clientLeft(.reset) }
         wasRefused = !incoming.hasBegun && (code == .refusedStream || code == .http11Required)
         // A whole response counts, whatever becomes of the request (RFC 9113 section 8.1).
         guard incoming.isWhole || !wasRefused && outgoing.request.isGRPC && incoming.end(with: GRPCFailure(reset: code)) else {
@@ -144,7 +181,25 @@ public final class HTTP2Channel: Channel {
     }
 
     /// The connection is over. A service's whole response is still delivered.
-    func connectionEnded() { if session.role == .server || !incoming.isWhole { fail(.carrierLost) } }
+    func connectionEnded() {
+        // A relay would take `.carrierLost` for an orderly end.
+        if session.role == .server { return clientLeft(outgoing.isUpgraded ? .reset : .carrierLost) }
+        if !incoming.isWhole { fail(.carrierLost) }
+    }
+
+    /// If the client has ended its side of an upgraded stream, its bytes are still delivered.
+    private func clientLeft(_ error: ChannelError) {
+        guard outgoing.isUpgraded, incoming.isWhole, delegate != nil else { return fail(error) }
+        isAbandoned = true
+        isEnded = true
+        connection.enqueue(self)
+    }
+
+    /// Whether the stream is of a kind that may stay open for long, and neither the client nor the service has fallen behind.
+    private var isQuiet: Bool {
+        guard outgoing.request.isGRPC || outgoing.isUpgraded else { return false }
+        return outgoing.waitingBytes <= Self.waitingBytesMax && incoming.waitingBytes <= Self.waitingBytesMax
+    }
 
     /// Whether it waits for a window or for the socket.
     var isBlocked: Bool { outgoing.waitingBytes > 0 || owesDrained }
@@ -167,7 +222,29 @@ public final class HTTP2Channel: Channel {
         guard state == .open else { return }
         if let resetCode { return fail(.protocolViolation, resetCode) }
         if outgoing.isReplaced, !outgoing.isWhole { return fail(.reset, .noError) }
-        guard session.role == .server, outgoing.isSent else { return }
+        guard session.role == .server else { return }
+        session.setQuiet(slot, isQuiet)
+        settle()
+    }
+
+    /// Ends a client's stream, if both sides are done with it.
+    private func settle() {
+        if outgoing.isUpgraded, let delegate {
+            guard incoming.isTaken else { return }
+            if !exchange(&hasToldEnd, with: true) { delegate.channelEnded(self) }
+            if isAbandoned, self.delegate != nil { fail(.carrierLost) }
+            return
+        }
+        if isAbandoned { return fail(.reset) }
+        guard outgoing.isWhole else { return }
+        // gRPC clients expect the reset, and a call may send for ever.
+        if session.isReceiving(slot), !outgoing.request.isGRPC {
+            if discarding == nil { discardRequest() }
+            return
+        }
+        guard outgoing.isSent else { return }
+        // When its own END_STREAM closes the stream, curl 7.88 notices that only with the next frame.
+        if discarding != nil { session.ping() }
         guard incoming.isTaken, delegate != nil else { return fail(.reset, .noError) }
         state = .idle
         connection.release(slot, .noError)
@@ -185,10 +262,22 @@ public final class HTTP2Channel: Channel {
     }
 
     /// Ends a channel that has been idle for `idleTime`, or whose finished response the client has not read for `writeTime`.
+    /// Also ends the discarding of a request.
     func sweep(idleTime: Duration, writeTime: Duration) {
         let quiet: Duration = connection.loop.now - lastProgress
         if state == .idle, quiet >= idleTime { return fail(.carrierLost) }
+        if quiet >= .seconds(1) {
+            incoming.releaseBuffers()
+            outgoing.releaseBuffers()
+        }
+        if let discarding, outgoing.isSent {
+            let isLate: Bool = connection.loop.now - discarding.since >= Self.discardTime
+            if isLate { session.faulted(.beyond(.time, "an upload went on for 30 s after its response")) }
+            if isLate || connection.loop.now - discarding.lastData >= Self.discardPause { fail(.reset, .noError) }
+            return
+        }
         guard writeTime > .zero, quiet >= writeTime, outgoing.isWhole, sendingMark != nil, !outgoing.request.isGRPC else { return }
+        guard !outgoing.isUpgraded || delegate == nil else { return }
         session.faulted(.beyond(.time, "the response was not read in time"))
         fail(.reset)
     }

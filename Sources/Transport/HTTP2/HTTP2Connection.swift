@@ -56,6 +56,7 @@ open class HTTP2Connection: ChannelDelegate {
         sending = (nil, loop.now)
         super.init()
         session.faulted = { [unowned self] in faulted($0) }
+        session.random = { Random.bytes($0) }
         task = WorkTask(self)
         timer = CallbackTimer(loop) { [unowned self] in checkTime() }
         carrier.delegate = self
@@ -263,6 +264,7 @@ open class HTTP2Connection: ChannelDelegate {
 
     private func work() {
         runQueue()
+        session.announceStreamLimit()
         flush()
         guard session.phase == .closing, isIdle, !isFinished else { return }
         guard session.role == .server else { return close() }
@@ -306,6 +308,7 @@ open class HTTP2Connection: ChannelDelegate {
         if let since = session.incompleteSince, isPast(settings.headTimeout, since) { return fail(.beyond(.time, "headers took too long")) }
         if isFinished, isPast(settings.writeTimeout, lastBusy) || isPast(Self.tick, lastReceived) && !carrier.awaitsPeer { return close() }
         if session.phase == .announced { session.confirmGoAway() }
+        if (carrier as? TLSChannel)?.needsNewKeys == true { goAway() }
         for channel in channels { channel?.sweep(idleTime: Self.channelIdleTime, writeTime: settings.writeTimeout) }
         workSoon()
         if session.phase == .open, isIdle, session.incompleteSince == nil, isPast(settings.idleTimeout, lastBusy) { return goAway() }

@@ -2,6 +2,8 @@
 //
 // These checks guarantee that each field becomes exactly one line, and that no line frames the message. The HTTP/1.1 parser then
 // applies the same rules as to any other message.
+//
+// An extended CONNECT (RFC 8441) becomes a GET that asks for an upgrade.
 
 internal import PikoBase
 internal import PikoMemory
@@ -16,11 +18,18 @@ struct FieldSection {
     private var authority: Range<Int>?
     private var path: Range<Int>?
     private var statusText: Range<Int>?
+    private var upgrade: Range<Int>?
+    private var hasWebSocketKey: Bool = false
+    private var hasPaddedValue: Bool = false
     private(set) var requestMethod: Method = .other
     private(set) var status: Int = 0
     private(set) var contentLength: UInt64?
     private(set) var isGRPC: Bool = false
     private(set) var announcesTrailers: Bool = false
+
+    var isUpgrade: Bool { upgrade != nil }
+    /// Whether it is a WebSocket handshake without the key that HTTP/1.1 needs.
+    private(set) var needsWebSocketKey: Bool = false
 
     /// Writes the start line and the fields, without Content-Length and without the empty line.
     init(_ list: borrowing FieldList, _ kind: Kind, into text: inout ByteBuffer) throws(HTTP2Fault) {
@@ -49,6 +58,24 @@ struct FieldSection {
             }
         }
         if hasCookies { Self.writeCookies(list, into: &text) }
+        if let upgrade { try writeUpgrade(bytes, upgrade, into: &text) }
+        // RFC 9113 section 8.2.1 forbids such values. But gRPC allows them in metadata, and services send them in any response.
+        // The HTTP/1.1 parser strips the white space.
+        if hasPaddedValue, !isGRPC, kind == .request || kind == .requestTrailers { throw .invalid("white space around a field value") }
+    }
+
+    /// RFC 8441 names only WebSocket. Balancers send the protocol of any upgrade in the same way.
+    private mutating func writeUpgrade(_ bytes: Span<UInt8>, _ name: Range<Int>, into text: inout ByteBuffer) throws(HTTP2Fault) {
+        for index in name where !CharacterClass.isToken(bytes[index]) && bytes[index] != UInt8(ascii: "/") {
+            throw .invalid("invalid :protocol")
+        }
+        guard contentLength ?? 0 == 0 else { throw .invalid("content-length in CONNECT") }
+        contentLength = nil
+        isGRPC = false
+        needsWebSocketKey = !hasWebSocketKey && equalsIgnoringCase(bytes, name, "websocket")
+        text.append("Connection: Upgrade\r\nUpgrade: ")
+        text.append(bytes.extracting(name))
+        text.append("\r\n")
     }
 
     private mutating func notePseudo(_ bytes: Span<UInt8>, _ name: Range<Int>, _ value: Range<Int>) throws(HTTP2Fault) {
@@ -62,6 +89,7 @@ struct FieldSection {
         case .request where equals(bytes, name, ":scheme"): try set(&scheme)
         case .request where equals(bytes, name, ":authority"): try set(&authority)
         case .request where equals(bytes, name, ":path"): try set(&path)
+        case .request where equals(bytes, name, ":protocol"): try set(&upgrade)
         case .response where equals(bytes, name, ":status"): try set(&statusText)
         case .request, .response, .requestTrailers, .responseTrailers: throw .invalid("unknown pseudo-header")
         }
@@ -70,7 +98,13 @@ struct FieldSection {
     private mutating func writeRequestLine(_ bytes: Span<UInt8>, into text: inout ByteBuffer) throws(HTTP2Fault) {
         guard let method, CharacterClass.isToken(bytes, method) else { throw .invalid("missing or invalid :method") }
         requestMethod = Method(bytes, method)
-        text.append(bytes.extracting(method))
+        if isUpgrade {
+            guard requestMethod == .connect else { throw .invalid(":protocol without CONNECT") }
+            requestMethod = .get
+            text.append("GET")
+        } else {
+            text.append(bytes.extracting(method))
+        }
         text.append(" ")
         text.append(bytes.extracting(try target(bytes)))
         text.append(" HTTP/1.1\r\n")
@@ -106,14 +140,11 @@ struct FieldSection {
         text.append("\r\n")
     }
 
-    private func check(_ bytes: Span<UInt8>, _ name: Range<Int>, _ value: Range<Int>) throws(HTTP2Fault) {
+    private mutating func check(_ bytes: Span<UInt8>, _ name: Range<Int>, _ value: Range<Int>) throws(HTTP2Fault) {
         guard CharacterClass.isToken(bytes, name) else { throw .invalid("invalid field name") }
         for index in name where (0x41...0x5a).contains(bytes[index]) { throw .invalid("field name in upper case") }
         guard firstControl(in: bytes, range: value) == value.upperBound else { throw .invalid("control character in a field value") }
-        // Services do send such values, for example in grpc-message.
-        if kind == .request || kind == .requestTrailers, CharacterClass.trim(bytes, value) != value {
-            throw .invalid("white space around a field value")
-        }
+        if CharacterClass.trim(bytes, value) != value { hasPaddedValue = true }
     }
 
     /// Notes what a field says, and decides whether it becomes a line.
@@ -134,6 +165,7 @@ struct FieldSection {
         case .host: if let authority, equalIgnoringCase(bytes, authority, value) { return false }
         case .contentType: isGRPC = GRPC.isContentType(bytes, value)
         case .trailer: announcesTrailers = true
+        case .secWebSocketKey: hasWebSocketKey = true
         default: break
         }
         return true

@@ -15,7 +15,10 @@ struct HTTP2Frame {
         static let priority: Flags = Flags(rawValue: 0x20)
     }
 
-    enum Setting: Int { case headerTableSize = 1, enablePush, maxConcurrentStreams, initialWindowSize, maxFrameSize, maxHeaderListSize }
+    enum Setting: Int {
+        case headerTableSize = 1, enablePush, maxConcurrentStreams, initialWindowSize, maxFrameSize, maxHeaderListSize
+        case enableConnectProtocol = 8
+    }
 
     static let headerBytes: Int = 9
     /// The protocol's default. We neither send nor accept larger frames.

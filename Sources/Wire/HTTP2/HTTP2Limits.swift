@@ -6,9 +6,15 @@ internal import PikoBase
 public struct HTTP2Limits: Sendable {
     /// Streams that are open, or whose exchange has not ended yet.
     public var streamsMax: Int = 100
+    /// Quiet streams that a client may have in addition (`HTTP2StreamLimit`). They add nothing to the bounds on memory.
+    public var quietStreamsMax: Int = 0
     /// A decoded header list: names, values and 32 bytes for each field.
     public var headerListBytesMax: Int = 65_536
 
+    /// The header lists of all open streams.
+    var headBytesMax: Int { streamsMax * headerListBytesMax }
+    /// Content that all streams have received and not passed on, beside what their windows have grown by.
+    var heldBytesMax: Int { streamsMax * Self.streamWindow }
     /// CONTINUATION frames of one field block.
     var continuationsMax: Int { max(8, headerListBytesMax / HTTP2Frame.payloadBytesMax) }
     /// Answers to PING and SETTINGS, and resets, that wait for a peer that doesn't read.

@@ -37,6 +37,7 @@ struct HTTP2Receiver: ~Copyable {
     var controlFrames: HTTP2Budget = .controlFrames
     /// Bytes of the connection's window that the peer has not been given back yet.
     var received: Int = 0
+    var isWithheld: Bool = false
     /// The highest stream that the peer left out.
     var lastSkipped: Int = 0
     /// Slots of requests that the peer's GOAWAY has refused, and that are not reported yet.
@@ -54,8 +55,10 @@ extension HTTP2Session {
     public func next(_ bytes: Span<UInt8>, at offset: inout Int, now: Instant) throws(HTTP2Fault) -> HTTP2Event? {
         if receiver.stage == .preface {
             let end: Int = offset + Self.preface.utf8CodeUnitCount
+            let isRight: Bool =
+                end <= bytes.count ? equals(bytes, offset..<end, Self.preface) : offset == bytes.count || bytes[offset] == UInt8(ascii: "P")
+            guard isRight else { throw .invalid("wrong connection preface") }
             guard end <= bytes.count else { return nil }
-            guard equals(bytes, offset..<end, Self.preface) else { throw .invalid("wrong connection preface") }
             offset = end
             receiver.stage = .settings
         }
@@ -143,13 +146,20 @@ extension HTTP2Session {
             try drawControlFrame(now)
             return nil
         }
-        guard streamCount < limits.streamsMax else {
+        guard streamLimit.admits(beside: streamCount) else {
             try reject(id: id, HTTP2Fault(.refusedStream, "too many streams", limit: .streams), now)
+            return nil
+        }
+        let size: Int = list.bytes.count + list.fields.count * HPACKTable.fieldOverhead
+        guard headBytes + size <= limits.headBytesMax else {
+            try reject(id: id, HTTP2Fault(.refusedStream, "the headers of all open streams are too large", limit: .headerList), now)
             return nil
         }
         lastAccepted = id
         let slot: Int = takeSlot(id: id)
         streams[slot].isReceiving = !isEnd
+        streams[slot].headBytes = size
+        headBytes += size
         if list.isTooLarge {
             faulted(.beyond(.headerList, "header list too large"))
             try queueAnswer()
@@ -162,13 +172,12 @@ extension HTTP2Session {
         let content: Range<Int> = try frame.content(bytes)
         let isEnd: Bool = frame.flags.contains(.endStream)
         try noteFrame(isEmpty: content.isEmpty && !isEnd)
-        // The streams' windows bound the memory. The connection's is given back at once, so that a stalled stream holds up no other.
         receiver.received += frame.payload.count
-        if receiver.received >= HTTP2Limits.connectionWindow / 4 {
-            try queueAnswer()
-            HTTP2Frame.write(.windowUpdate, stream: 0, number: receiver.received, into: &output)
-            receiver.received = 0
+        guard receiver.received <= HTTP2Limits.connectionWindow + connectionGrowth else {
+            throw HTTP2Fault(.flowControlError, "DATA beyond the connection's window", limit: .window)
         }
+        if receiver.received >= HTTP2Limits.connectionWindow / 4, !receiver.isWithheld { try queueAnswer() }
+        returnConnectionWindow()
         guard let slot = try slot(of: frame.stream) else {
             try drawControlFrame(now)
             if frame.stream > lastReset { try reject(id: frame.stream, HTTP2Fault(.streamClosed, "DATA on a closed stream"), now) }
@@ -180,6 +189,8 @@ extension HTTP2Session {
             return try fail(slot, HTTP2Fault(.flowControlError, "DATA beyond the window", limit: .window), now)
         }
         streams[slot].isReceiving = !isEnd
+        streams[slot].heldBytes += frame.payload.count
+        heldBytes += frame.payload.count
         consumed(slot, count: frame.payload.count - content.count, keepsUp: false)
         return .data(slot: slot, content, isEnd: isEnd)
     }
@@ -204,7 +215,7 @@ extension HTTP2Session {
             case .initialWindowSize: window = try Self.checkWindow(value)
             case .maxFrameSize:
                 if value < HTTP2Frame.payloadBytesMax || value >= 1 << 24 { throw .invalid("wrong SETTINGS_MAX_FRAME_SIZE") }
-            case .maxHeaderListSize, nil: break
+            case .maxHeaderListSize, .enableConnectProtocol, nil: break
             }
         }
         for slot in streams.indices where streams[slot].isSending {

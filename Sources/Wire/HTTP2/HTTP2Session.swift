@@ -26,6 +26,10 @@ public final class HTTP2Session {
         /// Bytes that were passed on and that the peer has not been given back yet.
         var consumed: Int = 0
         var growth: Int = 0
+        /// The size of the request's header list, and the content that was not passed on yet.
+        var headBytes: Int = 0
+        var heldBytes: Int = 0
+        var isQuiet: Bool = false
     }
 
     static let preface: StaticString = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
@@ -39,12 +43,15 @@ public final class HTTP2Session {
     public var isCongested: Bool = false { didSet { if !isCongested { receiver.answers = 0 } } }
     /// Told of every fault that the connection survives.
     public var faulted: (HTTP2Fault) -> Void = { _ in }
+    /// Gives this many random bytes, for the keys of WebSocket handshakes.
+    public var random: (Int) -> [UInt8] = { [UInt8](repeating: 0, count: $0) }
     public internal(set) var phase: Phase = .open
 
     var receiver: HTTP2Receiver
     /// The field section of the last `.fields` event.
     var list: FieldList = FieldList()
     var streams: [Stream] = []
+    var streamLimit: HTTP2StreamLimit
     private var freeSlots: [Int] = []
     /// The highest stream that was opened, the highest that we accepted, and the highest that we reset.
     var lastOpened: Int = 0
@@ -56,20 +63,23 @@ public final class HTTP2Session {
     /// Whether the next field block must say that our table is empty, because the peer has lowered its limit.
     var owesTableSize: Bool = false
     /// What the windows of the streams have grown by, and the connection's with them.
-    private var growth: Int = 0
-    private var connectionGrowth: Int = 0
+    private(set) var growth: Int = 0
+    private(set) var connectionGrowth: Int = 0
+    /// The sums over all streams.
+    var headBytes: Int = 0
+    var heldBytes: Int = 0
     private var block: ByteBuffer = ByteBuffer()
 
     /// Starts a connection: `output` holds our preface.
     public init(role: Role, limits: HTTP2Limits, now: Instant) {
         self.role = role
         self.limits = limits
+        streamLimit = HTTP2StreamLimit(limits)
         receiver = HTTP2Receiver(stage: role == .server ? .preface : .settings, incompleteSince: now)
         if role == .client { output.append(Self.preface) }
-        let settings: [(HTTP2Frame.Setting, Int)] = [
-            role == .server ? (.maxConcurrentStreams, limits.streamsMax) : (.enablePush, 0),
-            (.maxHeaderListSize, limits.headerListBytesMax),
-        ]
+        var settings: [(HTTP2Frame.Setting, Int)] =
+            role == .server ? [(.maxConcurrentStreams, limits.streamsMax), (.enableConnectProtocol, 1)] : [(.enablePush, 0)]
+        settings.append((.maxHeaderListSize, limits.headerListBytesMax))
         HTTP2Frame.writeHeader(.settings, length: settings.count * 6, into: &output)
         for (setting, value) in settings {
             output.appendBigEndian(setting.rawValue, count: 2)
@@ -89,6 +99,28 @@ public final class HTTP2Session {
 
     /// Slots that are taken.
     public var streamCount: Int { streams.count - freeSlots.count }
+
+    /// Whether the peer has not ended its side of the stream yet.
+    public func isReceiving(_ slot: Int) -> Bool { streams[slot].isReceiving }
+
+    /// Says whether a client's stream is quiet, so that it makes room for another one.
+    public func setQuiet(_ slot: Int, _ isQuiet: Bool) {
+        if exchange(&streams[slot].isQuiet, with: isQuiet) != isQuiet { streamLimit.quiet += isQuiet ? 1 : -1 }
+    }
+
+    /// Tells the client if its limit has changed. Call it before `output` is sent.
+    public func announceStreamLimit() {
+        guard role == .server, phase == .open else { return }
+        if streamLimit.adjust() {
+            HTTP2Frame.writeHeader(.settings, length: 6, into: &output)
+            output.appendBigEndian(HTTP2Frame.Setting.maxConcurrentStreams.rawValue, count: 2)
+            output.appendBigEndian(streamLimit.announced, count: 4)
+        }
+        // A client that obeys the limit queues its next request in silence, so this is the only sign.
+        if streamLimit.becameFull(with: streamCount) {
+            faulted(.beyond(.streams, "the connection is full, so its next request must wait; see proxy.http2.max_streams"))
+        }
+    }
 
     /// Takes a slot for a request of ours; nil if this connection can't carry another one.
     public func open() -> Int? {
@@ -112,8 +144,12 @@ public final class HTTP2Session {
         let stream: Stream = streams[slot]
         if stream.id != 0, stream.isSending || stream.isReceiving { writeReset(stream.id, code) }
         growth -= stream.growth
+        setQuiet(slot, false)
+        headBytes -= stream.headBytes
+        heldBytes -= stream.heldBytes
         streams[slot] = Stream()
         freeSlots.append(slot)
+        returnConnectionWindow()
     }
 
     func writeReset(_ id: Int, _ code: HTTP2ErrorCode) {
@@ -123,6 +159,9 @@ public final class HTTP2Session {
 
     /// The user has passed on `count` bytes of the stream. `keepsUp`: it could take more, so the window may grow.
     public func consumed(_ slot: Int, count: Int, keepsUp: Bool) {
+        streams[slot].heldBytes -= count
+        heldBytes -= count
+        returnConnectionWindow()
         guard count > 0, streams[slot].isReceiving else { return }
         streams[slot].consumed += count
         let window: Int = HTTP2Limits.streamWindow + streams[slot].growth
@@ -137,6 +176,19 @@ public final class HTTP2Session {
         guard growth > connectionGrowth else { return }
         HTTP2Frame.write(.windowUpdate, stream: 0, number: growth - connectionGrowth, into: &output)
         connectionGrowth = growth
+    }
+
+    /// Gives the connection's window back without waiting for the streams' users, so that a stalled stream holds up no other.
+    /// It is withheld only while the streams together hold too much.
+    func returnConnectionWindow() {
+        guard receiver.received >= HTTP2Limits.connectionWindow / 4 else { return }
+        guard heldBytes <= limits.heldBytesMax + growth else {
+            if !exchange(&receiver.isWithheld, with: true) { faulted(.beyond(.window, "too many uploads wait for their services")) }
+            return
+        }
+        HTTP2Frame.write(.windowUpdate, stream: 0, number: receiver.received, into: &output)
+        receiver.received = 0
+        receiver.isWithheld = false
     }
 
     // MARK: Sending
@@ -188,6 +240,12 @@ public final class HTTP2Session {
         if isEnd { streams[slot].isSending = false }
         // Peers answer a frame with window updates, and gRPC clients with a PING.
         receiver.controlFrames.refund(16)
+    }
+
+    /// Sends a PING whose answer means nothing to us.
+    public func ping() {
+        HTTP2Frame.writeHeader(.ping, length: 8, into: &output)
+        output.append("finished")
     }
 
     // MARK: Ending

@@ -2,6 +2,8 @@
 //
 // The framing is chosen when the head is taken. A message that is whole by then gets a length, so that a unary gRPC call can be
 // retried like any small request. The end of a message with a stated length waits for END_STREAM, which proves that length.
+//
+// The content of an upgrade waits until the upgrade is accepted. Before that, the HTTP/1.1 parser would read it as another request.
 
 public import PikoMemory
 
@@ -20,6 +22,7 @@ public struct IncomingMessage: ~Copyable {
         var expectsTrailers: Bool = false
         var interimHeads: Int = 0
         var request: RequestFacts?
+        var isSwitched: Bool = false
     }
 
     private static let interimHeadsMax: Int = 16
@@ -41,6 +44,18 @@ public struct IncomingMessage: ~Copyable {
     /// Whether `take` has given out everything.
     public var isTaken: Bool { state.stage == .taken }
 
+    /// Content that was not taken yet.
+    public var waitingBytes: Int { body.count }
+
+    /// The upgrade was accepted: `take` gives out the content as it is.
+    public mutating func switchProtocols() { state.isSwitched = true }
+
+    /// Frees the buffers that are empty.
+    public mutating func releaseBuffers() {
+        heads.releaseIfEmpty()
+        body.releaseIfEmpty()
+    }
+
     /// Starts the next message, after this one was taken.
     public mutating func reset() {
         state = State()
@@ -52,6 +67,7 @@ public struct IncomingMessage: ~Copyable {
     public mutating func receiveFields(of session: HTTP2Session, isEnd: Bool, answering request: RequestFacts?) throws(HTTP2Fault) {
         guard state.stage == .head else {
             guard isEnd else { throw .invalid("trailers without END_STREAM") }
+            guard state.request?.isUpgrade != true else { throw .invalid("trailers after CONNECT") }
             _ = try FieldSection(session.list, request == nil ? .requestTrailers : .responseTrailers, into: &trailers)
             let limits: ChunkLimits = ChunkLimits()
             if request?.isGRPC == true, trailers.count > limits.trailerBytesMax || session.list.fields.count > limits.trailersMax {
@@ -69,8 +85,15 @@ public struct IncomingMessage: ~Copyable {
             }
             state.hasNoBody = request.method == .head || section.status == 204 || section.status == 304
         } else {
-            state.request = RequestFacts(method: section.requestMethod, isGRPC: section.isGRPC)
+            state.request = RequestFacts(
+                method: section.requestMethod, isGRPC: section.isGRPC, isUpgrade: section.isUpgrade, hasOurKey: section.needsWebSocketKey)
             if section.isGRPC { heads.append(GRPC.callField) }
+            if section.needsWebSocketKey {
+                let random: [UInt8] = session.random(WebSocketHandshake.keyRandomBytes)
+                heads.append("Sec-WebSocket-Key: ")
+                WebSocketHandshake.makeKey(random: random.span, into: &heads)
+                heads.append("\r\n")
+            }
         }
         state.stage = .body
         state.statedLength = section.contentLength
@@ -120,6 +143,7 @@ public struct IncomingMessage: ~Copyable {
             HeadWriter.writeFraming(chosen, into: &text)
             text.append("\r\n")
         }
+        if state.framing == .tunnel, !state.isSwitched { return 0 }
         let isChunked: Bool = state.framing == .chunked
         let count: Int = min(body.count, Self.pieceBytesMax)
         if count > 0 {
@@ -136,6 +160,7 @@ public struct IncomingMessage: ~Copyable {
     }
 
     private var framing: BodyFraming {
+        if state.request?.isUpgrade == true { return .tunnel }
         if state.hasNoBody { return state.statedLength.map { .length($0) } ?? .none }
         if state.stage == .body { return state.expectsTrailers ? .chunked : state.statedLength.map { .length($0) } ?? .chunked }
         if !trailers.isEmpty { return .chunked }
@@ -148,9 +173,14 @@ public struct IncomingMessage: ~Copyable {
 public struct RequestFacts: Equatable, Sendable {
     public let method: Method
     public let isGRPC: Bool
+    /// Whether it came as an extended CONNECT, and whether we made its WebSocket key.
+    let isUpgrade: Bool
+    let hasOurKey: Bool
 
-    public init(method: Method, isGRPC: Bool) {
+    public init(method: Method, isGRPC: Bool, isUpgrade: Bool = false, hasOurKey: Bool = false) {
         self.method = method
         self.isGRPC = isGRPC
+        self.isUpgrade = isUpgrade
+        self.hasOurKey = hasOurKey
     }
 }

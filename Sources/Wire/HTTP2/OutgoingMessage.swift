@@ -1,6 +1,7 @@
 // Turns an HTTP/1.1 message that we wrote into the frames of an HTTP/2 stream. Content that the windows don't allow yet waits here.
 //
 // An error response to a gRPC call becomes a gRPC status, since gRPC clients show nothing of its body.
+// A 101 becomes the 200 that accepts an extended CONNECT (RFC 8441), and all later bytes are content.
 
 internal import PikoBase
 internal import PikoMemory
@@ -11,6 +12,7 @@ public struct OutgoingMessage: ~Copyable {
         case head
         case content(left: UInt64)
         case chunks
+        case tunnel
         case whole
     }
 
@@ -32,6 +34,8 @@ public struct OutgoingMessage: ~Copyable {
     public private(set) var grpcStatus: Int?
     /// Whether a gRPC status went out in place of the response, whose body nobody needs.
     public private(set) var isReplaced: Bool = false
+    /// Whether the response has accepted an upgrade.
+    public private(set) var isUpgraded: Bool = false
     /// Bytes of content that went out.
     public private(set) var sentBytes: UInt64 = 0
 
@@ -81,6 +85,9 @@ public struct OutgoingMessage: ~Copyable {
                     decoder.reset()
                     end()
                 }
+            case .tunnel:
+                send(bytes.extracting(offset...))
+                offset = bytes.count
             case .whole: throw .malformed("bytes after the end of a message")
             }
         }
@@ -92,6 +99,12 @@ public struct OutgoingMessage: ~Copyable {
         if stage == .head { sendHead(of: failure) } else { failure.writeLines(into: &trailers) }
         end()
     }
+
+    /// Ends our side of an upgraded stream, after the bytes that wait.
+    public mutating func finish() { if stage == .tunnel { end() } }
+
+    /// Frees the buffer if it is empty.
+    public mutating func releaseBuffers() { waiting.releaseIfEmpty() }
 
     /// Sends what waits, as far as the windows allow.
     public mutating func flush() {
@@ -121,18 +134,28 @@ public struct OutgoingMessage: ~Copyable {
     private mutating func writeHead(_ bytes: Span<UInt8>) throws(HTTPError) -> Int {
         parser.reset()
         guard try parser.parse(bytes, into: &head) == .complete else { throw .malformed("incomplete head") }
+        var status: Int = head.status
         if head.kind == .request {
             request = RequestFacts(method: head.method, isGRPC: head.isGRPC)
             try begin(.request(head))
+        } else if head.status == 101 {
+            guard request.isUpgrade else { throw .malformed("upgrade that was not asked for") }
+            stage = .tunnel
+            isUpgraded = true
+            status = 200
         } else if head.status >= 200 {
+            // The service has ignored the upgrade, but any 2xx would tell the client that it succeeded.
+            if request.isUpgrade, status < 300 { status = 502 }
             try begin(.response(head, to: request.method))
             if request.isGRPC {
                 grpcStatus = GRPC.status(in: bytes.extracting(head.reason.upperBound + 2..<head.length - 2))
                 if grpcStatus == nil, head.status != 200 || !head.isGRPC { sendHead(of: GRPCFailure(head, bytes)) }
             }
         }
-        let (head, isSecure): (Head, Bool) = (head, isSecure)
-        session.sendFields(slot, isEnd: isWhole) { Self.encode(head, bytes, isSecure: isSecure, into: &$0) }
+        let (head, isSecure, hasOurKey): (Head, Bool, Bool) = (head, isSecure, request.hasOurKey)
+        session.sendFields(slot, isEnd: isWhole) {
+            Self.encode(head, bytes, status: status, isSecure: isSecure, hasOurKey: hasOurKey, into: &$0)
+        }
         return head.length
     }
 
@@ -158,7 +181,9 @@ public struct OutgoingMessage: ~Copyable {
         }
     }
 
-    private static func encode(_ head: Head, _ bytes: Span<UInt8>, isSecure: Bool, into block: inout ByteBuffer) {
+    private static func encode(
+        _ head: Head, _ bytes: Span<UInt8>, status: Int, isSecure: Bool, hasOurKey: Bool, into block: inout ByteBuffer
+    ) {
         if head.kind == .request {
             let scheme: String = isSecure ? "https" : "http"
             HPACKEncoder.write(.method, bytes.extracting(head.methodRange), into: &block)
@@ -166,12 +191,12 @@ public struct OutgoingMessage: ~Copyable {
             HPACKEncoder.write(.path, bytes.extracting(head.target), into: &block)
             if let host = head.hostRange, !host.isEmpty { HPACKEncoder.write(.authority, bytes.extracting(host), into: &block) }
         } else {
-            HPACKEncoder.write(status: head.status, into: &block)
+            HPACKEncoder.write(status: status, into: &block)
         }
         for field in head.fields {
             switch field.known {
             case .connection, .keepAlive, .proxyConnection, .transferEncoding, .upgrade: continue
-            case .host where head.kind == .request: continue
+            case .host where head.kind == .request, .secWebSocketAccept where hasOurKey: continue
             case .contentLength where head.isGRPC, .xPikoTransport where head.isGRPC: continue
             default: HPACKEncoder.write(bytes.extracting(field.name), bytes.extracting(field.value), known: field.known, into: &block)
             }

@@ -22,7 +22,7 @@ final class HTTP2Client: HTTP2Connection {
         self.port = port
         self.peer = peer
         var limits: HTTP2Limits = HTTP2Limits()
-        limits.streamsMax = port.config.http2.streamsMax
+        if port.config.http2.streamsMax == 0 { limits.quietStreamsMax = 900 } else { limits.streamsMax = port.config.http2.streamsMax }
         limits.headerListBytesMax = port.config.http2.headerBytesMax
         super.init(port.context, over: channel, role: .server, limits: limits)
         // A gRPC stream may be silent for ever, so only these probes find a dead client.

@@ -57,8 +57,14 @@ final class ProxyPort: Port {
     }
 
     func connection(_ arrival: Arrival, over channel: Channel, input: consuming ByteBuffer) -> any TrackedConnection {
-        if !config.http2.isDisabled { (channel as? TLSChannel)?.offerHTTP2() }
-        return ProxyConnection(self, arrival, channel: channel, input: input)
+        let connection = ProxyConnection(self, arrival, channel: channel, input: input)
+        guard !config.http2.isDisabled, let secure = channel as? TLSChannel else { return connection }
+        secure.offerHTTP2()
+        // Once ALPN has chosen HTTP/2, anything but its preface is a connection error (RFC 9113 section 3.4).
+        secure.secured = { [unowned secure] in
+            if secure.agreedOnHTTP2, !connection.isDead { _ = connection.prefaceArrived() }
+        }
+        return connection
     }
 
     /// Asks the supervisor who has tunnels of the endpoint; the request's `goOn` follows. False: too many questions.

@@ -1,0 +1,179 @@
+"""WebSockets and TCP streams over HTTP/2 (RFC 8441), frame by frame and through haproxy."""
+
+import base64
+import os
+import shutil
+import socket
+
+import pytest
+from clusters import endpoints
+from peer import agent as agents
+from peer import http1, websocket
+from peer.http1 import wait_until
+from peer.http2 import CANCEL, DATA, END_STREAM, NO_ERROR, PREFACE, PROTOCOL, RESET, SETTINGS, WINDOW, Peer, frame, head, headers, settings
+from programs import SLOW, Program, metric
+from test_reload import changed, demo, wait_for_generations  # noqa: F401
+from test_tls import certificates, port_tls  # noqa: F401
+
+HAPROXY = shutil.which("haproxy") or shutil.which("haproxy", path="/usr/sbin")
+KEY = base64.b64encode(bytes(16)).decode()
+
+
+def connect(host, path="/ws", protocol="websocket", *fields):
+    return head(host, path, "CONNECT", [(":protocol", protocol), ("sec-websocket-version", "13"), *fields])
+
+
+def opened(peer, fields):
+    number = peer.begin(fields, end=False)
+    assert peer.until(lambda: peer.streams[number].status) == 200
+    return number
+
+
+def raw(endpoint):
+    return connect("piko.example.com", f"/_piko/v1/tcp/{endpoint}", "piko-raw/1")
+
+
+def assert_echoes(peer, number, text=b"hello"):
+    stream = peer.streams[number]
+    stream.body = b""
+    peer.send(frame(DATA, 0, number, websocket.encode_frame(2, text, mask=b"mask")))
+    assert peer.until(lambda: len(stream.body) >= len(text) + 2 and stream.body) == websocket.encode_frame(2, text)
+
+
+def test_a_websocket_reaches_its_service_through_any_worker_and_node(clusters, real_agent, demo, endpoint, host):  # noqa: F811
+    nodes = clusters.start(2, workers=2)
+    real_agent(nodes[0].upstream, "http", endpoint, demo[0])
+    wait_until(lambda: endpoint in endpoints(nodes[1], nodes[0].id), 15 * SLOW)
+    for node in nodes:
+        with Peer(node.proxy) as first, Peer(node.proxy) as second:
+            for peer in (first, second):
+                numbers = [opened(peer, connect(host)) for _ in range(2)]
+                assert peer.seen(SETTINGS)[0].settings[8] == 1
+                assert peer.request(head(host)).status == 200
+                for number in numbers:
+                    assert not {"sec-websocket-accept", "upgrade", "connection"} & set(peer.streams[number].sections[0])
+                    assert_echoes(peer, number)
+
+
+def test_what_the_service_sees_and_what_a_refusal_becomes(node, tunnel, host):
+    recorder = agents.Recorder(lambda request: http1.response(int(request.target[1:]), body=b"no"))
+    tunnel(node, recorder)
+    smuggled = f"GET /201 HTTP/1.1\r\nHost: {host}\r\n\r\n".encode()
+    with Peer(node.proxy) as peer:
+        for path, expected, ends in (("/403", 403, False), ("/200", 502, False), ("/404", 404, True)):
+            answer = peer.outcome(peer.begin(connect(host, path), smuggled, end=ends))
+            assert (answer.status, answer.body) == (expected, b"no")
+        peer.outcome(peer.begin(connect(host, "/400", "websocket", ("sec-websocket-key", KEY)), end=False))
+    assert [(one.method, one.target, one.get("upgrade")) for one in recorder.requests] == [
+        ("GET", path, "websocket") for path in ("/403", "/200", "/404", "/400")
+    ]
+    keys = [one.get("sec-websocket-key") for one in recorder.requests]
+    assert len(set(keys)) == 4 and keys[-1] == KEY and all(len(base64.b64decode(key)) == 16 for key in keys)
+
+
+def test_malformed_requests(node, host):
+    with Peer(node.proxy) as peer:
+        for fields in (
+            connect(host, "/", "a, b"),
+            connect(host, "/", "a,b"),
+            connect(host, "/", "websocket", ("content-length", "1")),
+            head(host, "/", "GET", [(":protocol", "websocket")]),
+            [one for one in connect(host) if one[0] != ":path"],
+        ):
+            assert peer.outcome(peer.begin(fields, end=False)).reset == PROTOCOL, fields
+
+
+def test_tcp_streams_keep_their_half_close(new_node, real_agent, service, endpoint):
+    async def answer_at_the_end(stream):
+        received = b""
+        while data := await stream.read():
+            received += data
+        await stream.write(received * 100)
+        await stream.finish()
+
+    node = new_node(workers=1)
+    real_agent(node.upstream, "tcp", endpoint, service(answer_at_the_end).port)
+    payload = os.urandom(10_000)
+    with Peer(node.proxy, greeting=PREFACE + settings((4, 1 << 24)) + frame(WINDOW, payload=1 << 24)) as peer:
+        early = peer.begin(raw(endpoint), payload)
+        late = opened(peer, raw(endpoint))
+        peer.send(frame(DATA, END_STREAM, late, payload))
+        for number in (early, late):
+            assert peer.outcome(number).body == payload * 100 and peer.streams[number].reset is None
+        framed = opened(peer, connect("piko.example.com", f"/_piko/v1/tcp/{endpoint}"))
+        peer.send(frame(DATA, 0, framed, websocket.encode_frame(2, b"x", mask=b"mask") + websocket.encode_frame(8, mask=b"mask")))
+        assert peer.outcome(framed).body.startswith(websocket.encode_frame(2, b"x" * 100))
+        assert metric(node, "piko_connections_open", port="proxy") == 1
+    wait_until(lambda: metric(node, "piko_connections_open", port="proxy") == 0, 10 * SLOW)
+
+
+def test_the_service_can_tell_an_end_from_a_cut(new_node, real_agent, endpoint):
+    node = new_node(workers=1)
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        listener.settimeout(10 * SLOW)
+        real_agent(node.upstream, "tcp", endpoint, f"127.0.0.1:{listener.getsockname()[1]}")
+
+        def begin(peer):
+            number = opened(peer, raw(endpoint))
+            peer.send(frame(DATA, 0, number, b"1"))
+            while True:
+                accepted = listener.accept()[0]
+                accepted.settimeout(10 * SLOW)
+                if accepted.recv(1):
+                    return number, accepted
+                accepted.close()
+
+        with Peer(node.proxy) as peer:
+            number, ended = begin(peer)
+            peer.send(frame(DATA, END_STREAM, number, b"last"), frame(RESET, 0, number, NO_ERROR))
+            number, reset = begin(peer)
+            peer.send(frame(RESET, 0, number, CANCEL))
+            number, with_trailers = begin(peer)
+            peer.send(headers(number, [("a", "b")]))
+            _, lost = begin(peer)
+        with ended, ended.makefile("rb") as reader:
+            assert reader.read() == b"last"
+        for cut in (reset, with_trailers, lost):
+            with cut, pytest.raises(ConnectionResetError):
+                cut.recv(1)
+
+
+@pytest.mark.parametrize("transport", ["direct"])
+def test_a_websocket_outlives_its_workers_generation(new_node, real_agent, demo, endpoint, host):  # noqa: F811
+    node = new_node()
+    real_agent(node.upstream, "http", endpoint, demo[0])
+    with Peer(node.proxy) as peer:
+        number = opened(peer, connect(host))
+        changed(node, "new workers")
+        assert_echoes(peer, number)
+        peer.send(frame(RESET, 0, number, CANCEL))
+        peer.until(lambda: peer.closed)
+    wait_for_generations(node, 1)
+
+
+@pytest.mark.skipif(HAPROXY is None, reason="haproxy is not installed (script/soak installs it)")
+@pytest.mark.parametrize("words", ["proto h2", "ssl verify none alpn h2 ws h2"], ids=["plain", "tls"])
+def test_behind_haproxy(new_node, real_agent, real_forward, demo, certificates, endpoint, host, tmp_path, words):  # noqa: F811
+    node = new_node(arguments=port_tls(certificates, "proxy") if "ssl" in words else [])
+    real_agent(node.upstream, "http", endpoint, demo[0])
+    real_agent(node.upstream, "tcp", f"{endpoint}-raw", demo[1])
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        address = listener.getsockname()
+        lines = ["global", "maxconn 100", "listen clients", "mode http", "timeout connect 1m", "timeout client 1m", "timeout server 1m"]
+        lines += [f"bind fd@{listener.fileno()}", f"server piko 127.0.0.1:{node.proxy[1]} {words}"]
+        (tmp_path / "haproxy.cfg").write_text("\n".join(lines) + "\n")
+        haproxy = Program([HAPROXY, "-db", "-f", tmp_path / "haproxy.cfg"], name="haproxy", inherits=[listener.fileno()])
+    try:
+        with http1.Connection(address, 10 * SLOW) as client:
+            fields = [("Connection", "Upgrade"), ("Upgrade", "websocket"), ("Sec-WebSocket-Version", "13"), ("Sec-WebSocket-Key", KEY)]
+            answer = client.request(target="/ws", host=host, headers=fields)
+            assert answer.status == 101 and answer.all("sec-websocket-accept") == [websocket.accept_key(KEY.encode()).decode()]
+            client.send(websocket.encode_frame(2, b"hello", mask=b"mask"))
+            assert client.read_exactly(7) == websocket.encode_frame(2, b"hello")
+        with http1.Connection(real_forward(address, f"{endpoint}-raw").address, 10 * SLOW) as client:
+            for size in (1, 100_000, 100_000, 100_000):
+                client.send(payload := os.urandom(size))
+                assert client.read_exactly(size) == payload
+        assert metric(node, "piko_http2_streams_total") >= 2
+    finally:
+        haproxy.kill()
