@@ -46,7 +46,8 @@ enum CLIMain {
                 return Output.print(found) ? status : 1
             case .serverStatusUpstreamEndpoints, .serverStatusClusterNodes, .serverStatusClusterNode, .serverStatusGossipNodes,
                 .serverStatusGossipNode, .serverStatusNode, .serverStatusWorkers, .serverStatusUpstreamTunnels,
-                .serverStatusUpstreamTraffic, .serverStatusClusterSummary, .serverStatusEndpoints, .serverStatusFailures, .serverUsage:
+                .serverStatusUpstreamTraffic, .serverStatusClusterSummary, .serverStatusEndpoints, .serverStatusFailures, .serverUsage,
+                .serverStatusProblems:
                 text = try StatusCommand.run(invocation)
             case .tokenCreate: text = try TokenCommand.create(invocation)
             case .tokenInspect: text = try TokenCommand.inspect(invocation)

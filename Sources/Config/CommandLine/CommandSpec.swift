@@ -26,6 +26,8 @@ public enum Command: Equatable, Sendable {
     case serverStatusEndpoints
     /// `piko server status failures`
     case serverStatusFailures
+    /// `piko server status problems`
+    case serverStatusProblems
     /// `piko server status node`
     case serverStatusNode
     /// `piko server status workers`

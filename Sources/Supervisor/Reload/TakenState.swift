@@ -264,7 +264,10 @@ struct TakenState {
         if let usage { members.append(JSONMember("usage", number(usage))) }
         if let nextWorkerProgram { members.append(JSONMember("next_worker_program", program(nextWorkerProgram))) }
         if !signals.isEmpty { members.append(JSONMember("signals", .array(signals.map { number($0) }))) }
-        if !losses.isEmpty { members.append(JSONMember("losses", .array(losses.map { .array([.string($0.endpoint), number($0.at.nanoseconds)]) }))) }
+        if !losses.isEmpty {
+            let rows: [JSONValue] = losses.map { .array([.string($0.endpoint), .string($0.node ?? ""), number($0.at.nanoseconds)]) }
+            members.append(JSONMember("losses", .array(rows)))
+        }
         if !keySets.isEmpty {
             let sets = keySets.map { set in
                 JSONValue.object([
@@ -311,14 +314,14 @@ struct TakenState {
             guard let message = try? reader.take(size, of: bytes),
                 case .register(let tunnel, let endpoint, let kind, let drawn)? =
                     try? ControlMessage.decode(bytes.extracting(message), from: .worker)
-            else { throw StateError("the state's tunnels are broken") }
+            else { throw StateError("invalid upgrade state: tunnels") }
             tunnels.append(RegisteredTunnel(worker: worker, tunnel: tunnel, endpoint: endpoint, kind: kind, quotas: drawn.quotas))
         }
         while reader.offset < bytes.count {
             let worker = try reader.u32(bytes)
             let size = Int(try reader.u32(bytes))
             guard let message = try? reader.take(size, of: bytes), let index = workers.firstIndex(where: { $0.worker == worker })
-            else { throw StateError("the state's messages are broken") }
+            else { throw StateError("invalid upgrade state: messages") }
             workers[index].held.append([UInt8](copying: bytes.extracting(message)))
         }
     }
@@ -340,7 +343,7 @@ struct TakenState {
         settings = []
         for pair in try fields.list("settings") {
             guard let elements = pair.array, elements.count == 2, let key = elements[0].string, let value = elements[1].string
-            else { throw StateError("the state's settings are broken") }
+            else { throw StateError("invalid upgrade state: settings") }
             settings.append((key, value))
         }
         supervisorProgram = try Self.program(try fields.object("supervisor_program"))
@@ -351,7 +354,8 @@ struct TakenState {
         signals = Self.signals(json)
         for loss in json["losses"]?.array ?? [] {
             guard let endpoint = loss.array?.first?.string, let at = loss.array?.last?.integer else { continue }
-            losses.append(EndpointLoss(endpoint: endpoint, at: Instant(nanoseconds: UInt64(clamping: at))))
+            let node = loss.array?.dropFirst().first?.string ?? ""
+            losses.append(EndpointLoss(endpoint: endpoint, at: Instant(nanoseconds: UInt64(clamping: at)), node: node.isEmpty ? nil : node))
         }
         for set in json["key_sets"]?.array ?? [] {
             if let url = set["url"]?.string, let text = set["text"]?.string { keySets.append((url, Array(text.utf8))) }
@@ -361,7 +365,7 @@ struct TakenState {
         for element in try fields.list("waiting") { waiting.append(try Self.socket(Fields(element))) }
         for element in try fields.list("askers") {
             guard let number = element.integer, let descriptor = Int32(exactly: number) else {
-                throw StateError("the state's askers are broken")
+                throw StateError("invalid upgrade state: pending commands")
             }
             askers.append(descriptor)
         }
@@ -451,7 +455,7 @@ private struct Fields {
     }
 
     func hex(_ name: String) throws(StateError) -> [UInt8] {
-        guard let bytes = Hex.bytes(try text(name)) else { throw StateError("the state's \(name) is broken") }
+        guard let bytes = Hex.bytes(try text(name)) else { throw StateError("invalid upgrade state: \(name)") }
         return bytes
     }
 }

@@ -39,6 +39,8 @@ struct RegisteredTunnel: Equatable {
 struct EndpointLoss {
     var endpoint: String
     var at: Instant
+    /// The unreachable node that had the agent.
+    var node: String?
 }
 
 /// What came of a registration.
