@@ -64,7 +64,7 @@ final class HelperProcess: ChannelDelegate {
             stream.closeNow()
             throw error
         }
-        timer = CallbackTimer(loop) { [unowned self] in end(.failure(Failure("it takes too long"))) }
+        timer = CallbackTimer(loop) { [unowned self] in end(.failure(Failure("timed out"))) }
         timer?.schedule(after: job.timeout + Self.graceTime)
     }
 

@@ -52,7 +52,7 @@ final class Readiness {
     func setOutOfUse(_ isOut: Bool) {
         guard isOut != isOutOfUse else { return }
         isOutOfUse = isOut
-        parts.log.info(.server, isOut ? "taken out of use" : "back in use")
+        parts.log.info(.server, isOut ? "taken out of service" : "back in service")
         announce()
         cluster()?.setDraining(isLeaving)
         outOfUseTimer = nil

@@ -9,8 +9,8 @@ enum CommonFlags {
     static let expandEnvironment = FlagSpec(
         name: "config.expand-env", placeholder: "BOOL", isTruth: true,
         help: """
-            Replace ${NAME}, $NAME and ${NAME:default} in the file by environment variables. One that is not set is \
-            replaced by the default, or by nothing. $$ stands for $.
+            Expand ${NAME}, $NAME and ${NAME:default} in the file from the environment. An unset variable expands to its \
+            default, or to nothing. $$ stands for $.
             """)
 
     static let all = [configPath, expandEnvironment]
@@ -69,8 +69,8 @@ public enum Commands {
     static let server = CommandSpec(
         name: "server", summary: "Run a server, or ask a running one.",
         details: """
-            Runs a Piko server: agents connect to its upstream port and listen on endpoints, clients send requests for \
-            those endpoints to its proxy port, and the admin port tells how it is.
+            Runs a Piko server. Agents connect to its upstream port and register endpoints. Clients send requests for \
+            those endpoints to its proxy port. The admin port serves status and metrics.
 
             The flags can also be written in a file (--config.path), where --proxy.bind-addr is the key bind_addr under \
             proxy. Flags win over the file.
@@ -78,7 +78,7 @@ public enum Commands {
         command: .serverRun, flags: CommonFlags.all + ServerConfig.keys.map(FlagSpec.init), commonFlags: CommandSpec.commonServerFlags,
         examples: [
             ExampleSpec("piko server", "Listen on the default ports, 8000 (clients), 8001 (agents) and 8002 (admin):"),
-            ExampleSpec("piko server --proxy.bind-addr 127.0.0.1:8080", "Serve clients of this machine only, on port 8080:"),
+            ExampleSpec("piko server --proxy.bind-addr 127.0.0.1:8080", "Serve only local clients, on port 8080:"),
             ExampleSpec("piko server --config.path server.yaml --log.level debug", "Read a file, but log more:"),
         ],
         subcommands: [
@@ -111,10 +111,10 @@ public enum Commands {
         examples: [ExampleSpec("piko server workers", "Ask the server that uses the default control socket:")])
 
     private static let serverReload = CommandSpec(
-        name: "reload", summary: "Let a server on this machine read its configuration again.",
+        name: "reload", summary: "Reload the configuration of a server on this machine.",
         details: """
             Tells a running server to read its configuration file again, as SIGHUP does, and waits for the outcome. Its workers \
-            apply it in place, starting with the next request. A new number, user or I/O backend of workers needs new workers: these take over \
+            apply it in place, starting with the next request. Changing the number, user or I/O backend of workers starts new workers. They take over \
             when all of them are ready, and the old ones finish their connections. If anything fails, the server keeps its old \
             configuration, and the exit status is 1. Flags take precedence over the file.
             """,
@@ -148,18 +148,18 @@ public enum Commands {
         ])
 
     private static let serverDrain = CommandSpec(
-        name: "drain", summary: "Take a server on this machine out of use, or back into it.",
+        name: "drain", summary: "Take a server on this machine out of service, or return it.",
         details: """
-            Tells a running server to say at /ready that it is not ready, to send its agents elsewhere, and to take no new ones. \
-            Requests are served as long as there are agents, so nothing is lost when a load balancer follows. --off takes it back.
+            Drains a running server: /ready fails, its agents are asked to reconnect elsewhere, and new agents are rejected. \
+            It keeps serving requests while the load balancer moves traffic away. --off returns it to service.
             """,
         command: .serverDrain,
         flags: controlFlags + [
-            FlagSpec(name: CommonFlags.off, placeholder: "BOOL", isTruth: true, help: "Take agents again, and be ready.")
+            FlagSpec(name: CommonFlags.off, placeholder: "BOOL", isTruth: true, help: "Return the server to service.")
         ],
         examples: [
-            ExampleSpec("piko server drain", "Before the machine is worked on:"),
-            ExampleSpec("piko server drain --off", "And after it:"),
+            ExampleSpec("piko server drain", "Before maintenance:"),
+            ExampleSpec("piko server drain --off", "After maintenance:"),
         ])
 
     // MARK: piko agent
@@ -177,7 +177,7 @@ public enum Commands {
         details: "Starts every listener in the configuration file.",
         command: .agentStart, flags: CommonFlags.all + [CommonFlags.lastGoodPath] + AgentConfig.keys.map(FlagSpec.init),
         commonFlags: CommandSpec.commonAgentFlags,
-        examples: [ExampleSpec("piko agent start --config.path agent.yaml", "Serve the listeners of a file:")])
+        examples: [ExampleSpec("piko agent start --config.path agent.yaml", "Start the listeners in a file:")])
 
     private static let agentCheck = CommandSpec(
         name: "check", summary: "Check a configuration and show what would run.",
@@ -207,7 +207,7 @@ public enum Commands {
             ExampleSpec("piko agent http my-endpoint 3000", "Forward requests to port 3000 of this machine:"),
             ExampleSpec(
                 "piko agent http my-endpoint http://10.0.0.7:3000/api --connect.url http://piko.example.com:8001",
-                "Forward requests to a path of another machine, through a server elsewhere:"),
+                "Forward requests to a path on another machine, through a remote server:"),
         ])
 
     private static let agentTCP = CommandSpec(
@@ -224,7 +224,7 @@ public enum Commands {
     // MARK: piko forward
 
     private static let forwardArguments = [
-        ArgumentSpec(name: "ADDR", help: "Where to listen: a port, which only this machine reaches, host:port or unix:PATH."),
+        ArgumentSpec(name: "ADDR", help: "Where to listen: a port (on loopback), host:port or unix:PATH."),
         ArgumentSpec(name: "ENDPOINT", help: "The endpoint that connections are forwarded to."),
     ]
 
@@ -240,33 +240,33 @@ public enum Commands {
 
     static let bench = CommandSpec(
         name: "bench", summary: "Measure a server.",
-        details: "Sends requests through a server to upstreams of its own, and says how many came back and how fast.",
+        details: "Measures a server's throughput and latency with built-in agents.",
         subcommands: [
             CommandSpec(
                 name: "http", summary: "Measure HTTP requests.",
                 details: """
-                    Registers upstreams at a server and sends them requests through it, each client one after the other over a kept \
-                    connection. Prints how many were answered in a second, and how long they took. Clients and upstreams \
-                    run in this process and need their share of the machine. The exit status is 1 when a request failed.
+                    Connects built-in agents to a server and sends them requests through it. Each client sends one request at a time \
+                    over a keep-alive connection. Prints requests per second and latency. Clients and agents run in this \
+                    process, so they use CPU too. The exit status is 1 if a request failed.
                     """,
                 command: .benchHTTP, flags: CommonFlags.all + BenchConfig.keys.map(FlagSpec.init),
                 examples: [
                     ExampleSpec("piko bench http", "Measure the server on this machine:"),
-                    ExampleSpec("piko bench http --requests 10000 --clients 8 --endpoints 1 --upstreams 1", "A small one:"),
+                    ExampleSpec("piko bench http --requests 10000 --clients 8 --endpoints 1 --upstreams 1", "Run a short test:"),
                 ])
         ])
 
     private static let forwardStart = CommandSpec(
-        name: "start", summary: "Listen on the ports of a file.",
+        name: "start", summary: "Listen on the ports in a configuration file.",
         details: "Listens on all local ports that a configuration file names under ports.",
         command: .forwardStart, flags: CommonFlags.all + ForwardConfig.keys.map(FlagSpec.init),
-        examples: [ExampleSpec("piko forward start --config.path forward.yaml", "Serve the ports of a file:")])
+        examples: [ExampleSpec("piko forward start --config.path forward.yaml", "Listen on the ports in a file:")])
 
     private static let forwardCheck = CommandSpec(
         name: "check", summary: "Check a configuration and show what would run.",
         details: """
             Reads the configuration and the files that it names as piko forward start would, with the same flags, and prints every \
-            setting as it would be used. Nothing is connected to. The exit status is 1 when something is wrong.
+            setting as it would be used. It makes no connections. The exit status is 1 if the configuration is invalid.
             """,
         command: .forwardCheck, flags: CommonFlags.all + ForwardConfig.keys.map(FlagSpec.init),
         examples: [ExampleSpec("piko forward check --config.path forward.yaml", "Check a file before it is used:")])

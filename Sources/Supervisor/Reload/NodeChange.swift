@@ -20,8 +20,8 @@ enum NodeChange {
     func hindrance(forUpgrade isUpgrade: Bool) -> String? {
         switch self {
         case .none: nil
-        case .preparing, .reloading, .adapting: isUpgrade ? "a reload is going on" : "another reload is going on"
-        case .upgrading: isUpgrade ? "another upgrade is going on" : "an upgrade is going on"
+        case .preparing, .reloading, .adapting: isUpgrade ? "a reload is in progress" : "another reload is in progress"
+        case .upgrading: isUpgrade ? "another upgrade is in progress" : "an upgrade is in progress"
         }
     }
 }

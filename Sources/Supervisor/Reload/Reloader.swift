@@ -249,7 +249,7 @@ final class Reloader {
     private func refuse(_ reason: String, _ done: (ReloadOutcome) -> Void) {
         // During a shutdown, the service manager must not hear that the node is ready.
         if lifecycle.machine.isServing { parts.services.ready(status: "serving; not reloaded: \(reason)") }
-        parts.log.error(.server, "not reloaded; everything goes on as before") { $0.field("err", reason) }
+        parts.log.error(.server, "not reloaded; keeping the previous configuration") { $0.field("err", reason) }
         done(ReloadOutcome(failure: reason))
     }
 

@@ -76,7 +76,7 @@ final class Upgrader {
 
     private func sayNotUpgraded(_ reason: String, _ reply: (JSONValue) -> Void) {
         if lifecycle.machine.isServing { parts.services.status("serving; not upgraded: \(reason)") }
-        parts.log.error(.server, "not upgraded; everything goes on as before") { $0.field("err", reason) }
+        parts.log.error(.server, "not upgraded; keeping the previous version") { $0.field("err", reason) }
         reply(.object([JSONMember("error", .string(reason))]))
     }
 
@@ -97,7 +97,7 @@ final class Upgrader {
     {
         func tell(_ answer: JSONValue) { for give in answers { give(answer) } }
         if takeOver.mode == .back {
-            parts.log.error(.server, "not upgraded; everything goes on as before") { $0.field("err", takeOver.reason) }
+            parts.log.error(.server, "not upgraded; keeping the previous version") { $0.field("err", takeOver.reason) }
             return tell(.object([JSONMember("error", .string(takeOver.reason))]))
         }
         parts.log.info(.server, "took the node over") { $0.field("from_version", state.writtenBy) }

@@ -242,7 +242,7 @@ final class WorkerLink: MessageDelegate {
         if case .hello(let version, let binary) = message {
             guard !hasGreeted else { return fail("greets twice") }
             guard version == ControlLimits.protocolVersion, binary == BuildInfo.version else {
-                return fail("piko-worker is of version \(binary), this is \(BuildInfo.version)")
+                return fail("piko-worker has version \(binary), but the supervisor has \(BuildInfo.version)")
             }
             hasGreeted = true
             protocolVersion = version
