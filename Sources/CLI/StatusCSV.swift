@@ -1,30 +1,65 @@
 // Answers of the admin port as CSV (RFC 4180), for spreadsheets and billing.
+internal import PikoConfig
 internal import PikoTelemetry
 
 enum StatusCSV {
-    /// A list of objects has a column for each member. Of an object, each member is a line.
+    /// A list of objects has a column for each member. Of an object, each member is a line. Nested members get names with dots.
     static func write(_ value: JSONValue) -> String {
         switch value {
         case .array(let elements):
-            guard case .object(let first)? = elements.first else { return "" }
-            let names = first.map(\.name)
-            return line(names) + elements.map { element in line(names.map { cell(element[$0] ?? .null) }) }.joined()
-        case .object(let members): return line(["name", "value"]) + members.map { line([field($0.name), cell($0.value)]) }.joined()
+            guard case .object? = elements.first else { return "" }
+            let rows = elements.map { JSONValue.object(flattened($0)) }
+            let names = columns(rows)
+            return line(names.map(field)) + rows.map { row in line(names.map { cell(row[$0] ?? .null) }) }.joined()
+        case .object: return line(["name", "value"]) + flattened(value).map { line([field($0.name), cell($0.value)]) }.joined()
         default: return line([cell(value)])
         }
+    }
+
+    /// The list that a command is about, if its answer wraps that list in an object.
+    static func rows(of answer: JSONValue, _ command: Command) -> JSONValue? {
+        switch command {
+        case .serverStatusUpstreamTunnels: return answer["tunnels"]
+        case .serverStatusClusterSummary: return answer["nodes"]
+        case .serverStatusGossipNode: return answer["Entries"]
+        case .serverStatusWorkers:
+            let workers: [JSONValue]? = answer["workers"]?.array?.map { worker in
+                guard case .object(let members) = worker, let loop = answer["loops"]?.array?.first(where: { $0["worker"] == worker["id"] })
+                else { return worker }
+                return .object(members + [JSONMember("loop", loop)])
+            }
+            return workers.map { .array($0) }
+        default: return nil
+        }
+    }
+
+    /// The members of all rows. Some, such as `tenant`, are missing in some rows.
+    static func columns(_ rows: [JSONValue]) -> [String] {
+        var seen: Set<String> = []
+        var names: [String] = []
+        for case .object(let members) in rows { names += members.map(\.name).filter { seen.insert($0).inserted } }
+        return names
+    }
+
+    private static func flattened(_ value: JSONValue, prefix: String = "") -> [JSONMember] {
+        let members: [JSONMember]
+        switch value {
+        case .object(let own): members = own
+        case .array(let elements): members = elements.enumerated().map { JSONMember("\($0.offset)", $0.element) }
+        default: return [JSONMember(String(prefix.dropLast()), value)]
+        }
+        return members.flatMap { flattened($0.value, prefix: "\(prefix)\($0.name).") }
     }
 
     private static func line(_ cells: [String]) -> String { cells.joined(separator: ",") + "\r\n" }
 
     private static func cell(_ value: JSONValue) -> String {
         switch value {
-        case .null: ""
+        case .null, .array, .object: ""
         case .bool(let truth): truth ? "true" : "false"
         case .integer(let number): String(number)
         case .number(let number): "\(number)"
         case .string(let text): field(text)
-        case .array(let elements): "\(elements.count)"
-        case .object(let members): "\(members.count)"
         }
     }
 

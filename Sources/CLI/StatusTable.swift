@@ -41,8 +41,8 @@ enum StatusTable {
     }
 
     private static func table(_ elements: [JSONValue]) -> String {
-        guard case .object(let first)? = elements.first else { return "nothing\n" }
-        let names = first.map(\.name)
+        guard case .object? = elements.first else { return "nothing\n" }
+        let names = StatusCSV.columns(elements)
         return lines(
             [names.map { $0.uppercased() }] + elements.map { element in names.map { cell(element[$0] ?? .null) } })
     }

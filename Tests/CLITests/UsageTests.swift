@@ -29,7 +29,8 @@ import Testing
     }
 
     @Test func writesOtherAnswersToo() throws {
-        #expect(StatusCSV.write(try json(#"{"a":1,"b":[1,2],"c":{"d":1}}"#)) == "name,value\r\na,1\r\nb,2\r\nc,1\r\n")
+        #expect(StatusCSV.write(try json(#"{"a":1,"b":[1,2],"c":{"d":1}}"#)) == "name,value\r\na,1\r\nb.0,1\r\nb.1,2\r\nc.d,1\r\n")
+        #expect(StatusCSV.write(try json(#"[{"a":1},{"a":2,"tenant":"t"}]"#)) == "a,tenant\r\n1,\r\n2,t\r\n")
         #expect(StatusCSV.write(try json("[]")) == "")
         #expect(StatusCSV.write(try json("true")) == "true\r\n")
     }
