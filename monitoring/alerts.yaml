@@ -97,6 +97,50 @@ groups:
           description: "Descriptors or memory are short; new connections wait in the kernel."
           action: "Raise LimitNOFILE, or bound connections (`proxy.limits.max_connections`, `upstream.limits.max_tunnels`)."
           document: "docs/limits.md#connections"
+      - alert: PikoOutOfDescriptors
+        expr: piko_problems{problem="descriptor_limit"} > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} is out of file descriptors"
+          description: "Connections wait or fail."
+          action: "Raise LimitNOFILE (`ulimit -n`) and restart the node, or start more workers (`server.workers`)."
+          document: "docs/troubleshooting.md#problems"
+      - alert: PikoCertificateExpiresSoon
+        expr: piko_problems{problem="certificate", severity="warning"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A certificate of {{ $labels.instance }} expires soon"
+          description: "Clients, agents or other nodes will then reject the node."
+          action: "`piko server status problems` names the file. Replace it; the server reloads it."
+          document: "docs/troubleshooting.md#problems"
+      - alert: PikoCertificateInvalid
+        expr: piko_problems{problem="certificate", severity="critical"} > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "A certificate of {{ $labels.instance }} has expired or is not valid yet"
+          description: "Clients, agents or other nodes reject the node."
+          action: "`piko server status problems` names the file. Replace it, or correct the clock."
+          document: "docs/troubleshooting.md#problems"
+      - alert: PikoStateFolderFull
+        expr: max by (job, instance) (piko_problems{problem="state_dir"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The state folder of {{ $labels.instance }} is full or not writable"
+          description: "A restart may lose usage totals and other state."
+          action: "Free some space in `server.state_dir`, or fix its permissions."
+          document: "docs/troubleshooting.md#problems"
+      - alert: PikoServerFailsRequests
+        expr: sum by (job, instance, cause) (rate(piko_failures_total{cause=~"node_unreachable|worker_failed|descriptor_limit"}[5m])) > 0.1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "Requests at {{ $labels.instance }} fail inside Piko: {{ $labels.cause }}"
+          description: "{{ $value | humanize }} requests a second. The services may be fine."
+          action: "Run `piko server status problems --output table`."
+          document: "docs/troubleshooting.md#problems"
       - alert: PikoLoopLag
         expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(piko_loop_turn_seconds_bucket[5m]))) > 0.05
         for: 10m
@@ -283,8 +327,8 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} can't connect to other nodes"
-          description: "{{ $value | humanize }} attempts a second fail, though the nodes are known: their proxy port can't be reached by the address that they tell."
-          action: "Compare `proxy_addr` in `/status/cluster/nodes` with the network; set `proxy.advertise_addr` where it is wrong."
+          description: "{{ $value | humanize }} attempts a second to reach another node's proxy port fail."
+          action: "`piko server status problems` names the node and the error. Check its certificate, the network and `proxy.advertise_addr`."
           document: "docs/running-a-cluster.md#joining"
       - alert: PikoNodesNotProven
         expr: rate(piko_proxy_node_proofs_refused_total[5m]) > 0

@@ -145,3 +145,30 @@ tests:
               description: "1 a second: nodes with another key or cluster, clocks more than 30 s apart, or an attacker."
               action: "Compare keys, `cluster.id` and clocks of the nodes; the gossip port should be open to nodes only."
               document: "docs/running-a-cluster.md#keys"
+
+  - name: a certificate that is about to expire, and then expires
+    interval: 1m
+    input_series:
+      - {series: 'piko_problems{job="piko", instance="a:8002", problem="certificate", severity="warning"}', values: "1x9 0x10"}
+      - {series: 'piko_problems{job="piko", instance="a:8002", problem="certificate", severity="critical"}', values: "0x9 1x10"}
+    alert_rule_test:
+      - {eval_time: 8m, alertname: PikoCertificateInvalid, exp_alerts: []}
+      - eval_time: 8m
+        alertname: PikoCertificateExpiresSoon
+        exp_alerts:
+          - exp_labels: {severity: warning, job: piko, instance: "a:8002", problem: certificate}
+            exp_annotations:
+              summary: "A certificate of a:8002 expires soon"
+              description: "Clients, agents or other nodes will then reject the node."
+              action: "`piko server status problems` names the file. Replace it; the server reloads it."
+              document: "docs/troubleshooting.md#problems"
+      - {eval_time: 12m, alertname: PikoCertificateExpiresSoon, exp_alerts: []}
+      - eval_time: 12m
+        alertname: PikoCertificateInvalid
+        exp_alerts:
+          - exp_labels: {severity: critical, job: piko, instance: "a:8002", problem: certificate}
+            exp_annotations:
+              summary: "A certificate of a:8002 has expired or is not valid yet"
+              description: "Clients, agents or other nodes reject the node."
+              action: "`piko server status problems` names the file. Replace it, or correct the clock."
+              document: "docs/troubleshooting.md#problems"

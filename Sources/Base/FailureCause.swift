@@ -55,6 +55,11 @@ public enum FailureCause: UInt8, CaseIterable, Sendable {
     case noGRPC = 32
     case byteLimit = 33
 
+    // The server itself.
+
+    case workerFailed = 34
+    case descriptorLimit = 35
+
     /// How many causes there is room for in shared memory.
     public static let countMax = 36
 
@@ -95,6 +100,8 @@ public enum FailureCause: UInt8, CaseIterable, Sendable {
         case .disconnected: "disconnected"
         case .noGRPC: "no_grpc"
         case .byteLimit: "byte_limit"
+        case .workerFailed: "worker_failed"
+        case .descriptorLimit: "descriptor_limit"
         }
     }
 
@@ -134,12 +141,17 @@ public enum FailureCause: UInt8, CaseIterable, Sendable {
         case .draining: "the node is draining"
         case .disconnected: "an operator ended the connection"
         case .byteLimit: "the limit of bytes per second is reached"
+        case .workerFailed: "the server's worker that had the request crashed or froze"
+        case .descriptorLimit: "the server is out of file descriptors"
         case .noGRPC: "no agent of this endpoint can carry gRPC; upgrade or restart the agent, and use an http listener"
         }
     }
 
     /// Whether the endpoint failed, rather than the client or its token.
-    public var isOfEndpoint: Bool { rawValue <= FailureCause.nodeUnreachable.rawValue || self == .noGRPC }
+    public var isOfEndpoint: Bool { rawValue <= FailureCause.nodeUnreachable.rawValue || self == .noGRPC || isOfServer }
+
+    /// Whether a node or worker failed. The service may be fine.
+    public var isOfServer: Bool { self == .nodeUnreachable || self == .workerFailed || self == .descriptorLimit }
 
     /// Whether the service failed.
     public var isOfService: Bool { (FailureCause.serviceUnhealthy.rawValue...FailureCause.notHTTP.rawValue).contains(rawValue) }

@@ -6,11 +6,28 @@ internal import PikoTelemetry
 enum ClusterEndpoints {
     static let path: String = "/status/endpoints"
 
-    /// The endpoints of all nodes as one list, those with problems first.
+    /// What all nodes say.
+    struct View {
+        var endpoints: [JSONValue]
+        var nodeProblems: [ClusterProblems.Row]
+        var endpointProblems: [ClusterProblems.Row]
+    }
+
+    /// The endpoints of all nodes as one list, those with problems first. The nodes' own problems become warnings.
     static func ask(_ config: StatusConfig, warnings: inout String) throws(CommandFailure) -> JSONValue {
+        let view: View = try look(config, warnings: &warnings) { _, _ in }
+        for problem in view.nodeProblems { warnings += Diagnosis.plain("warning: node \(problem.subject): \(problem.text)") + "\n" }
+        return .array(view.endpoints)
+    }
+
+    /// `silent` is told of each node that doesn't answer.
+    static func look(_ config: StatusConfig, warnings: inout String, silent: (String, String) -> Void) throws(CommandFailure) -> View {
         var rows: [String: Row] = [:]
         var failures: [ClusterNodes.Answer] = []
-        for (node, endpoints) in try ClusterNodes.ask(path, config, warnings: &warnings) {
+        var reported: [ClusterNodes.Answer] = []
+        for (node, endpoints) in try ClusterNodes.ask(path, config, warnings: &warnings, silent: silent) {
+            // Older nodes lack this route.
+            if let problems: JSONValue = try? ClusterNodes.get(ClusterProblems.path, from: node, config) { reported.append((node, problems)) }
             for entry in endpoints.array ?? [] { rows[entry.endpointName, default: Row()].add(entry, node) }
             do throws(CommandFailure) {
                 failures.append((node, try ClusterNodes.get(ClusterFailures.path, from: node, config)))
@@ -24,7 +41,12 @@ enum ClusterEndpoints {
         for failure in ClusterFailures.merge(failures) where failure["ongoing"] == .bool(true) && !failure.endpointName.isEmpty {
             rows[failure.endpointName, default: Row()].ongoing.append(failure)
         }
-        return .array(rows.sorted { ($0.value.state.rawValue, $0.key) < ($1.value.state.rawValue, $1.key) }.map { $0.value.json($0.key) })
+        let problems: [ClusterProblems.Row] = ClusterProblems.merge(reported)
+        for problem in problems where problem.isOfEndpoint { rows[problem.subject]?.stall = problem }
+        let sorted: [(key: String, value: Row)] = rows.sorted { ($0.value.state.rawValue, $0.key) < ($1.value.state.rawValue, $1.key) }
+        return View(
+            endpoints: sorted.map { $0.value.json($0.key) }, nodeProblems: problems.filter { !$0.isOfEndpoint },
+            endpointProblems: sorted.compactMap { $0.value.problem($0.key) })
     }
 
     /// In the order of the list.
@@ -33,6 +55,8 @@ enum ClusterEndpoints {
         case failing
         /// The last agent has left.
         case offline
+        /// Requests wait unusually long.
+        case stalled
         /// Clients or rejected agents use the name, but no agent has served it lately.
         case unknown
         /// Some agents can't reach their service.
@@ -47,6 +71,7 @@ enum ClusterEndpoints {
     private struct Row {
         /// The failures of the last minute, the latest first.
         var ongoing: [JSONValue] = []
+        var stall: ClusterProblems.Row?
         private var agents: Int64 = 0
         private var nodes: [String] = []
         private var requests: Int64 = 0
@@ -81,6 +106,7 @@ enum ClusterEndpoints {
         var state: State {
             if agents == 0, !offlineSince.isEmpty { return .offline }
             if isFailing { return .failing }
+            if stall != nil { return .stalled }
             if agents == 0 { return ongoing.isEmpty ? .idle : .unknown }
             return !impaired.isEmpty ? .impaired : rejection != nil ? .rejecting : .serving
         }
@@ -93,6 +119,7 @@ enum ClusterEndpoints {
             case .impaired:
                 let cause: FailureCause = impaired[0].text("service") == "unhealthy" ? .serviceUnhealthy : .serviceUnreachable
                 return ("\(cause.name)", "\(impaired.count) of \(agents) agents (\(impaired[0].text("agent_addr"))): \(cause.text)")
+            case .stalled: return (stall?.kind ?? "", stall?.text ?? "")
             case .failing: failure = lastFailure
             case .offline where !lostNode.isEmpty && rejection == nil:
                 return ("\(FailureCause.nodeUnreachable.name)", "its last agent was on node \(lostNode), which became unreachable")
@@ -100,6 +127,17 @@ enum ClusterEndpoints {
             case .offline, .unknown, .rejecting: failure = rejection ?? ongoing.first { $0.text("cause") == "node_unreachable" }
             }
             return (failure?.text("cause") ?? "\(FailureCause.noAgent.name)", failure?.text("text") ?? "\(FailureCause.noAgent.text)")
+        }
+
+        /// A few failed requests are only a warning.
+        func problem(_ name: String) -> ClusterProblems.Row? {
+            guard state != .serving, state != .idle else { return nil }
+            let own: [JSONValue] = ongoing.filter { FailureCause(name: $0.text("cause"))?.isOfEndpoint == true }
+            let count: Int64 = own.reduce(0) { $0 &+ ($1["count"]?.integer ?? 0) }
+            let since: String? = state == .offline ? offlineSince : state == .stalled ? stall?.since : ongoing.map { $0.text("since") }.min()
+            return ClusterProblems.Row(
+                isCritical: state == .failing && count >= 3 || state == .offline && (count > 0 || !lostNode.isEmpty), subject: name,
+                isOfEndpoint: true, kind: reason.cause, since: since ?? "", text: reason.text)
         }
 
         func json(_ name: String) -> JSONValue {

@@ -31,7 +31,9 @@ enum ClusterNodes {
     }
 
     /// Asks every node. Adds a warning for each node that doesn't answer, and fails if none does.
-    static func ask(_ path: String, _ config: StatusConfig, warnings: inout String) throws(CommandFailure) -> [Answer] {
+    static func ask(
+        _ path: String, _ config: StatusConfig, warnings: inout String, silent: (_ node: String, _ reason: String) -> Void = { _, _ in }
+    ) throws(CommandFailure) -> [Answer] {
         var answers: [Answer] = []
         var problems: [String] = []
         for (name, isReachable) in try list(config) {
@@ -39,6 +41,7 @@ enum ClusterNodes {
                 guard isReachable else { throw CommandFailure("unreachable") }
                 answers.append((name, try get(path, from: name, config)))
             } catch {
+                silent(name, error.message)
                 problems.append(Diagnosis.plain("node \(name): \(error.message)"))
             }
         }

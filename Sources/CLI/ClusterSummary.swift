@@ -17,7 +17,7 @@ enum ClusterSummary {
         }
         var numbers: [JSONValue?] = []
         for node in nodes {
-            guard let name = node["id"]?.string, node["status"]?.string != "left" else {
+            guard let name = node["id"]?.string, !["left", "unreachable"].contains(node.text("status")) else {
                 numbers.append(nil)
                 continue
             }

@@ -19,7 +19,7 @@ enum StatusCommand {
             var warnings = ""
             let value = try answer(invocation.command, path, config, warnings: &warnings)
             if !warnings.isEmpty { Output.complain(warnings) }
-            return text(of: value, config.output)
+            return text(of: value, config.output, invocation.command)
         } catch {
             throw CommandFailure("piko: \(config.url.settingText): \(error.message)")
         }
@@ -30,6 +30,7 @@ enum StatusCommand {
         if command == .serverStatusClusterSummary { return try ClusterSummary.ask(config) }
         if command == .serverUsage { return try ClusterUsage.ask(config, warnings: &warnings) }
         if command == .serverStatusEndpoints { return try ClusterEndpoints.ask(config, warnings: &warnings) }
+        if command == .serverStatusProblems { return try ClusterProblems.ask(config) }
         if command == .serverStatusFailures { return .array(ClusterFailures.merge(try ClusterNodes.ask(path, config, warnings: &warnings))) }
         return select(try get(path, config), config)
     }
@@ -42,6 +43,7 @@ enum StatusCommand {
         case .serverStatusGossipNode: return "/status/gossip/nodes/\(try name(invocation.arguments[0]))"
         case .serverStatusEndpoints: return ClusterEndpoints.path
         case .serverStatusFailures: return ClusterFailures.path
+        case .serverStatusProblems: return ClusterProblems.path
         case .serverStatusNode: return "/status/node"
         case .serverStatusWorkers: return "/status/workers"
         case .serverStatusUpstreamTunnels: return "/status/upstream/tunnels"
@@ -68,7 +70,7 @@ enum StatusCommand {
                 .sorted { ($0["id"]?.string ?? "").utf8.lexicographicallyPrecedes(($1["id"]?.string ?? "").utf8) })
     }
 
-    static func text(of answer: JSONValue, _ format: OutputFormat) -> String {
+    static func text(of answer: JSONValue, _ format: OutputFormat, _ command: Command? = nil) -> String {
         switch format {
         case .yaml:
             // Endpoints are sorted by name; what a node is has an order of its own.
@@ -82,7 +84,8 @@ enum StatusCommand {
             var bytes: [UInt8] = []
             for index in text.span.indices { bytes.append(text.span[index]) }
             return String(decoding: bytes, as: UTF8.self) + "\n"
-        case .csv: return StatusCSV.write(answer)
+        case .csv: return StatusCSV.write(command.flatMap { StatusCSV.rows(of: answer, $0) } ?? answer)
+        case .table where command == .serverStatusProblems && answer == .array([]): return "no problems\n"
         case .table: return StatusTable.write(answer, keys: "endpoint")
         }
     }

@@ -18,7 +18,7 @@ enum StatusWatch {
                 let answer = try StatusCommand.answer(command, path, config, warnings: &warnings)
                 let shown = before.map { StatusRates.added(to: answer, since: $0.answer, seconds: (started - $0.at).inSeconds) } ?? answer
                 before = (started, answer)
-                text = StatusCommand.text(of: shown, config.output)
+                text = StatusCommand.text(of: shown, config.output, command)
             } catch {
                 text = "\(config.url.settingText): \(error.message)\n"
             }

@@ -53,7 +53,8 @@ final class Node {
         cluster: currentCluster)
     private lazy var status = StatusService(
         parts, lifecycle: lifecycle, identity: identity, memory: memory, traffic: traffic, registry: registry, inquiries: inquiries,
-        readiness: readiness, cluster: currentCluster)
+        readiness: readiness, problems: ProblemWatch(parts, lifecycle: lifecycle, memory: memory, registry: registry, pool: pool),
+        cluster: currentCluster)
     private lazy var disconnects = DisconnectService(
         log: log, lifecycle: lifecycle, processes: processes, inquiries: inquiries, cluster: currentCluster)
     private(set) lazy var commands = ControlCommands(

@@ -161,6 +161,8 @@ public enum Counter: Int, CaseIterable, Sendable {
     case refusedTunnels = 85
     /// Requests cut because their body came too slowly.
     case requestsTooSlow = 86
+    /// Connections that were dropped or not made for lack of a descriptor.
+    case descriptorShortages = 95
 
     // What was refused by a quota, by the limit. 96 … 103 are for them.
 
@@ -344,9 +346,14 @@ extension Counter {
                 name: "piko_upstreams_revoked_total", kind: .counter,
                 help: "Upstreams that were disconnected because their token was revoked or its key removed.")
         case .handshakes, .handshakesResumed, .handshakesFailed: secureDescription
+        case .descriptorShortages: Self.shortageDescription
         case .refusedQuotaTunnels, .refusedQuotaEndpoints, .refusedQuotaStreams, .refusedQuotaRequests, .delayedBytes, .delayedRefusals:
             quotaDescription
         }
+    }
+
+    private static var shortageDescription: CounterDescription {
+        .init(name: "piko_descriptor_shortages_total", kind: .counter, help: "Connections dropped for lack of a file descriptor.")
     }
 
     private var secureDescription: CounterDescription {

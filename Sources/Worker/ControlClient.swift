@@ -153,7 +153,7 @@ final class ControlClient: MessageDelegate {
             if AdminQuestions.isDial(request) {
                 worker.questions.dialed(request, nil, code: code)
             } else {
-                worker.nodes.dialFailed(request, wasTried: code != DialCode.unknownNode && code != DialCode.notNow)
+                worker.nodes.dialFailed(request, code: code)
             }
         case .settings, .tenant, .apply: changeConfiguration(message, worker)
         case .hello, .configure, .credentials, .shutdown, .workerReady, .applied, .register, .release, .unregister, .lookup, .statusRequest, .drained, .move, .moveData,
@@ -188,7 +188,7 @@ final class ControlClient: MessageDelegate {
         } else if let descriptor {
             worker.nodes.dialed(request, descriptor)
         } else {
-            worker.nodes.dialFailed(request)
+            worker.nodes.dialFailed(request, code: DialCode.notNow)
         }
     }
 

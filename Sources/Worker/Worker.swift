@@ -80,6 +80,7 @@ final class Worker {
             drain.check()
         }
         (data.fell, tunnels.fell, connections.fell) = (fell, fell, fell)
+        nodes.lost = { [unowned self] in connections.failRequests(at: $0, isFinal: $1) }
         openPorts(config, quotas, agents, supervisor)
         let timer = CallbackTimer(loop) { [unowned self] in publish() }
         publishTimer = timer
@@ -105,7 +106,7 @@ final class Worker {
         ports = (proxy, upstream, admin)
         connections.ports = [proxy, upstream, admin]
         answers = WorkerAnswers(
-            loop, setup, tunnels: tunnels, agents: agents, connections: connections, waitingRoom: waitingRoom,
+            loop, setup, tunnels: tunnels, agents: agents, connections: connections, waitingRoom: waitingRoom, nodes: nodes,
             succession: succession, disconnector: disconnector, telemetry: telemetry, supervisor: supervisor)
     }
 

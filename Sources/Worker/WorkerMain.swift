@@ -26,7 +26,8 @@ enum WorkerMain {
             InheritedOutput.write(descriptor: 2, bytes: line.span)
             exit(2)
         }
-        System.raiseDescriptorLimit()
+        var limits = LoopLimits()
+        limits.pipesMax = DescriptorGuard.budget.pipesMax
         signal(SIGPIPE, SIG_IGN)
         // A terminal's ^C and a service manager's SIGTERM often go to the whole group. When a worker ends is up to its
         // supervisor, which drains it first.
@@ -41,7 +42,7 @@ enum WorkerMain {
             TLSContext.prepare()
             VerificationKey.prepare()
             try Confinement.dropPrivileges(options.user)
-            let loop = try Loop(backend: options.backend, limits: LoopLimits())
+            let loop = try Loop(backend: options.backend, limits: limits)
             if options.isFiltered, try !Confinement.filterSystemCalls() {
                 makeLog().info(.server, "no filter of system calls in this build")
             }

@@ -29,7 +29,8 @@ final class WorkerTelemetry {
     private var nextExemplar = Instant(nanoseconds: 0)
     let accessLog: ProxyAccessLog
     let agentLog: AgentLog
-    private var descriptorWarning = WarningLimit()
+    let descriptors: DescriptorGuard
+    var stalls = StallWatch()
     private var rejectionWarning = WarningLimit()
     /// The last failures, for people.
     private(set) var failures = FailureLog()
@@ -53,6 +54,7 @@ final class WorkerTelemetry {
                 format: StandardErrorSink.isTerminal ? .human : .json),
             worker: setup.worker, clock: { SystemClock.unixNanoseconds }, sink: sink)
         log.counters = counters
+        descriptors = DescriptorGuard(loop, counters: counters, log: log)
         sink.dropped = { [counters] lines in counters.add(.logLinesDropped, lines) }
         accessLog = ProxyAccessLog(log, config.proxy.accessLog, node: setup.nodeID)
         agentLog = AgentLog(log, isDisabled: config.upstream.isAccessLogDisabled)
@@ -89,10 +91,7 @@ final class WorkerTelemetry {
     func refused(_ counter: Counter) { counters.add(counter) }
 
     /// A message came with fewer descriptors than it was sent with.
-    func outOfDescriptors() {
-        guard descriptorWarning.isDue(loop.now) else { return }
-        log.warn(.server, "out of descriptors; connections are dropped")
-    }
+    func outOfDescriptors() { descriptors.ranOut() }
 
     /// Something else that a sibling sent could not be taken.
     func shed() { counters.add(.refusedByLimit) }

@@ -43,6 +43,7 @@ struct ServerDiagnosis {
         report.add(Diagnosis.longPaths(chosen: config.upstream.congestionControl, KernelFile.text))
         lookAtPorts()
         lookAtCertificates()
+        lookAtStateFolder()
         lookAtUser()
         lookAtClock()
     }
@@ -187,6 +188,23 @@ struct ServerDiagnosis {
         }
     }
 
+    private mutating func lookAtStateFolder() {
+        let ofUnit = String(ProgramEnvironment.variables["STATE_DIRECTORY"]?.prefix { $0 != ":" } ?? "")
+        let folder = config.server.stateFolder.isEmpty ? ofUnit : config.server.stateFolder
+        guard !folder.isEmpty else { return }
+        do throws(SystemError) {
+            let space = try FolderSpace(of: folder)
+            guard let shortage = space.shortage else {
+                return report.add("server.state_dir", .ok, "\(folder) is writable, and its disk has room")
+            }
+            report.add(
+                "server.state_dir", shortage.isFull ? .fail : .warn, "\(folder): \(shortage.text)",
+                hint: "free some space; otherwise a restart loses usage totals and other state")
+        } catch {
+            report.add("server.state_dir", .fail, error.description, hint: "create the folder, and let the server's user write to it")
+        }
+    }
+
     private static func fileHint(_ message: String) -> String {
         if message.contains("Permission denied") { return "make the file readable for the server's user; workers don't need access" }
         return message.contains("No such file") ? "correct the path, or create the certificate" : ""
@@ -197,7 +215,7 @@ struct ServerDiagnosis {
         guard config.server.user.isEmpty else {
             do throws(UserIdentity.LookupError) {
                 let wanted = try UserIdentity(lookUp: config.server.user)
-                if wanted == own { return report.add("workers' user", .ok, "\(config.server.user): who runs this") }
+                if wanted == own { return report.add("workers' user", .ok, "\(config.server.user) (the current user)") }
                 guard own.user == 0 else {
                     return report.add(
                         "workers' user", .fail, "\(config.server.user): the server must run as root to start workers as another user",
@@ -209,7 +227,7 @@ struct ServerDiagnosis {
             }
             return
         }
-        guard own.user == 0 else { return report.add("workers' user", .ok, "\(own.text): who runs this") }
+        guard own.user == 0 else { return report.add("workers' user", .ok, "\(own.text) (the current user)") }
         for name in ["piko", "nobody"] {
             guard let wanted = try? UserIdentity(lookUp: name) else { continue }
             return become(name, wanted, .warn)

@@ -7,7 +7,16 @@ extension Commands {
             Queries the admin port of a local or remote server and prints the result. Use --forward to query another node of its \
             cluster.
             """,
-        subcommands: [statusEndpoints, statusFailures, statusNode, statusWorkers, statusUpstream, statusCluster, statusGossip])
+        subcommands: [statusProblems, statusEndpoints, statusFailures, statusNode, statusWorkers, statusUpstream, statusCluster, statusGossip])
+
+    private static let statusProblems = CommandSpec(
+        name: "problems", summary: "Show what is wrong in the cluster.",
+        details: """
+            Lists the current problems of all nodes and endpoints, the worst first: unreachable nodes, frozen workers, certificates, full \
+            disks, descriptor limits, and services that fail or hang.
+            """,
+        command: .serverStatusProblems, flags: statusFlags,
+        examples: [ExampleSpec("piko server status problems --output table", "Find out what is broken, and what to do:")])
 
     private static let statusEndpoints = CommandSpec(
         name: "endpoints", summary: "Show the state of every endpoint of the cluster.",
@@ -17,7 +26,7 @@ extension Commands {
             """,
         command: .serverStatusEndpoints, flags: statusFlags,
         examples: [
-            ExampleSpec("piko server status endpoints --output table", "Find out what is broken:"),
+            ExampleSpec("piko server status endpoints --output table", "List all endpoints:"),
             ExampleSpec("piko server status endpoints --output table --forward node-2", "Ask a single node:"),
         ])
 

@@ -8,11 +8,15 @@ import PikoTelemetry
 
 enum EndpointReport {
     /// What `/status/endpoints` answers.
-    static func json(_ routes: RoutingTable, _ traffic: NamedTraffic?, now: Instant) -> JSONValue {
+    static func json(_ registry: Registry, _ traffic: NamedTraffic?, now: Instant) -> JSONValue {
+        let routes = registry.routes
         var endpoints: [ExactName: EndpointState] = [:]
         for entry in routes.endpoints { endpoints[entry.name, default: EndpointState()].agents = entry.value }
-        for (name, at) in routes.offline(at: now) {
-            endpoints[name, default: EndpointState()].lostNode = routes.lostNodes[name]
+        let offline = routes.offline(at: now).map { ($0.endpoint, $0.time, routes.lostNodes[$0.endpoint]) }
+        let stranded = routes.remote.stranded(countMax: routes.limits.offlineMax).filter { routes.localCount($0.endpoint) == 0 }
+            .map { ($0.endpoint, now - (registry.unreachableSince[$0.node] ?? now), Optional($0.node)) }
+        for (name, at, node) in offline + stranded {
+            endpoints[name, default: EndpointState()].lostNode = node
             endpoints[name, default: EndpointState()].offlineSince =
                 SystemClock.unixNanoseconds - min(at.clampedNanoseconds, SystemClock.unixNanoseconds)
         }

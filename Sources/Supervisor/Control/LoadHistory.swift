@@ -28,36 +28,39 @@ struct LoadHistory {
     /// Adds what happened since the last sample. `unixNanoseconds`: the time of day.
     mutating func note(_ totals: NodeTotals, at now: Instant, _ unixNanoseconds: UInt64) {
         defer { last = (totals, now) }
-        guard let last else { return }
+        guard let sample = sample(totals, at: now, unixNanoseconds) else { return }
+        if samples.count == Self.samplesMax { samples.removeFirst() }
+        samples.append(sample)
+    }
+
+    private func sample(_ totals: NodeTotals, at now: Instant, _ unixNanoseconds: UInt64) -> Sample? {
+        guard let last else { return nil }
         func since(_ get: (NodeTotals) -> UInt64) -> UInt64 {
             let (before, after) = (get(last.totals), get(totals))
             return after > before ? after - before : 0
         }
-        if samples.count == Self.samplesMax { samples.removeFirst() }
-        samples.append(
-            Sample(
-                end: unixNanoseconds, seconds: Double((now - last.at).clampedNanoseconds) / 1e9, requests: since(\.clientRequests),
-                errors: since(\.clientErrors), bytesIn: since(\.bytesIn), bytesOut: since(\.bytesOut),
-                latencies: totals.latencies.indices.map { index in since { $0.latencies[index] } }))
+        return Sample(
+            end: unixNanoseconds, seconds: Double((now - last.at).clampedNanoseconds) / 1e9, requests: since(\.clientRequests),
+            errors: since(\.clientErrors), bytesIn: since(\.bytesIn), bytesOut: since(\.bytesOut),
+            latencies: totals.latencies.indices.map { index in since { $0.latencies[index] } })
     }
 
-    /// What `/status/history` answers.
-    func report(node: String) -> JSONValue {
+    /// What `/status/history` answers. With `current`, it also has the minute that is not over yet.
+    func report(node: String, current: (totals: NodeTotals, at: Instant, unixNanoseconds: UInt64)? = nil) -> JSONValue {
+        let open = current.flatMap { sample($0.totals, at: $0.at, $0.unixNanoseconds) }
+        return .object(
+            [JSONMember("node", .string(node)), JSONMember("samples", .array(samples.map(Self.json)))]
+                + (open.map { [JSONMember("current", Self.json($0))] } ?? []))
+    }
+
+    private static func json(_ sample: Sample) -> JSONValue {
         func number(_ value: UInt64) -> JSONValue { .integer(Int64(clamping: value)) }
         return .object([
-            JSONMember("node", .string(node)),
-            JSONMember(
-                "samples",
-                .array(
-                    samples.map { sample in
-                        .object([
-                            JSONMember("end", .string(Timestamp.text(unixNanoseconds: sample.end))),
-                            JSONMember("seconds", .number((sample.seconds * 10).rounded() / 10)),
-                            JSONMember("requests", number(sample.requests)), JSONMember("errors", number(sample.errors)),
-                            JSONMember("bytes_in", number(sample.bytesIn)), JSONMember("bytes_out", number(sample.bytesOut)),
-                            JSONMember("latency_counts", .array(sample.latencies.map(number))),
-                        ])
-                    })),
+            JSONMember("end", .string(Timestamp.text(unixNanoseconds: sample.end))),
+            JSONMember("seconds", .number((sample.seconds * 10).rounded() / 10)),
+            JSONMember("requests", number(sample.requests)), JSONMember("errors", number(sample.errors)),
+            JSONMember("bytes_in", number(sample.bytesIn)), JSONMember("bytes_out", number(sample.bytesOut)),
+            JSONMember("latency_counts", .array(sample.latencies.map(number))),
         ])
     }
 }

@@ -17,12 +17,13 @@ final class StatusService {
     private let registry: Registry
     private let inquiries: Inquiries
     private let readiness: Readiness
+    private let problems: ProblemWatch
     private let cluster: () -> Cluster?
     private var history = LoadHistory()
 
     init(
         _ parts: NodeParts, lifecycle: Lifecycle, identity: NodeIdentity, memory: NodeMemory, traffic: NamedTraffic?, registry: Registry,
-        inquiries: Inquiries, readiness: Readiness, cluster: @escaping () -> Cluster?
+        inquiries: Inquiries, readiness: Readiness, problems: ProblemWatch, cluster: @escaping () -> Cluster?
     ) {
         self.parts = parts
         self.lifecycle = lifecycle
@@ -32,13 +33,14 @@ final class StatusService {
         self.registry = registry
         self.inquiries = inquiries
         self.readiness = readiness
+        self.problems = problems
         self.cluster = cluster
     }
 
     /// Sends the report at the path ("cluster/nodes", say) to the worker, now or when the workers have answered.
     func report(_ link: WorkerLink, _ request: UInt64, _ path: String) {
         if link.waitingCount > Report.waitingMax {
-            return send(.failure(503, "too many reports at a time"), to: link, request)
+            return send(.failure(503, "too many status requests at once; try again"), to: link, request)
         }
         switch path {
         case "node": send(Report(.object(status)), to: link, request)
@@ -46,9 +48,12 @@ final class StatusService {
         case "upstream/tunnels":
             ask("tunnels", "tunnels", [], isShort: registry.routes.tunnelCount > ControlLimits.tunnelsToldMax, link, request)
         case "upstream/traffic": send(Report(trafficReport), to: link, request)
-        case "endpoints": send(Report(EndpointReport.json(registry.routes, traffic, now: parts.loop.now)), to: link, request)
+        case "endpoints": send(Report(EndpointReport.json(registry, traffic, now: parts.loop.now)), to: link, request)
         case "failures": ask("failures", "failures", [], link, request)
-        case "history": send(Report(history.report(node: registry.nodeID)), to: link, request)
+        case "problems": ask("problems", "problems", [], own: problems.check().map(\.json), link, request)
+        case "history":
+            let current = (clientTotals, parts.loop.now, SystemClock.unixNanoseconds)
+            send(Report(history.report(node: registry.nodeID, current: current)), to: link, request)
         case "usage": send(Report(usageReport), to: link, request)
         case "debug/loops": ask("loop", "loops", [], link, request)
         case "debug/connections":
@@ -63,29 +68,35 @@ final class StatusService {
     }
 
     /// A report with what the workers answer as its member `name`. `isShort`: they may have more than they tell.
+    /// `own`: the supervisor's elements of the list.
     private func ask(
-        _ question: String, _ name: String, _ members: [JSONMember], isShort: Bool = false, _ link: WorkerLink, _ request: UInt64
+        _ question: String, _ name: String, _ members: [JSONMember], own: [JSONValue] = [], isShort: Bool = false, _ link: WorkerLink,
+        _ request: UInt64
     ) {
         let worker = link.worker
-        let isAsked = inquiries.ask(question, registry.processes.workers) { [unowned self] answer in
+        // Waiting for a frozen worker would delay the report that names it.
+        let workers = registry.processes.workers.filter { !$0.isStalled }
+        let isShort = isShort || workers.count < registry.processes.workers.count
+        let isAsked = inquiries.ask(question, workers) { [unowned self] answer in
             guard let process = registry.processes[worker], process.isLinked else { return }
             let head = members + [JSONMember("node", .string(registry.nodeID)), JSONMember("complete", .bool(answer.isWhole && !isShort))]
             var text = ByteBuffer()
-            JSONValue.object(head).write(into: &text)
+            JSONValue.object(head + [JSONMember(name, .array(own))]).write(into: &text)
             var report = Report(status: 200)
             report.body = [UInt8](copying: text.span)
-            report.body.removeLast()
-            report.body += Array(",\"\(name)\":[".utf8) + answer.elements + Array("]}".utf8)
+            report.body.removeLast(2)
+            if !own.isEmpty, !answer.elements.isEmpty { report.body.append(UInt8(ascii: ",")) }
+            report.body += answer.elements + Array("]}".utf8)
             send(report, to: process.link, request)
         }
-        if !isAsked { send(.failure(503, "too many reports at a time"), to: link, request) }
+        if !isAsked { send(.failure(503, "too many status requests at once; try again"), to: link, request) }
     }
 
     /// Sends it in pages.
     private func send(_ report: Report, to link: WorkerLink, _ request: UInt64) {
         var report = report.body.count > Report.bodyBytesMax ? .tooLong : report
         // Others may have been answered since it was asked for.
-        if link.waitingCount > Report.waitingMax { report = .failure(503, "too many reports at a time") }
+        if link.waitingCount > Report.waitingMax { report = .failure(503, "too many status requests at once; try again") }
         var start = 0
         repeat {
             let end = min(start + ControlLimits.reportBytesMax, report.body.count)
@@ -109,8 +120,9 @@ final class StatusService {
 
     // MARK: The node
 
-    /// Adds a sample to the traffic history if one is due.
+    /// Looks for problems, and adds a sample to the traffic history if one is due.
     func sample() {
+        problems.check()
         if history.isDue(parts.loop.now) { history.note(clientTotals, at: parts.loop.now, SystemClock.unixNanoseconds) }
     }
 
@@ -158,7 +170,7 @@ final class StatusService {
                     JSONMember("id", .integer(Int64(worker.worker))),
                     JSONMember("generation", .integer(Int64(worker.generation))),
                     JSONMember("place", .integer(Int64(worker.place))),
-                    JSONMember("state", .string("\(lifecycle.machine.stateName(of: worker.worker))")),
+                    JSONMember("state", .string(worker.isStalled ? "stalled" : "\(lifecycle.machine.stateName(of: worker.worker))")),
                     JSONMember("connections", .integer(Int64(clamping: worker.load.connections))),
                     JSONMember("cpu_seconds", .number(Double(figures?.processorNanoseconds ?? 0) / 1e9)),
                     JSONMember("memory_bytes", .integer(Int64(clamping: figures?.residentBytes ?? 0))),
@@ -256,7 +268,7 @@ final class StatusService {
         metrics.family("process_cpu_seconds_total", .counter, "Processor time of all processes of the node.")
         metrics.seconds(sum.processorNanoseconds)
         metrics.gauge(
-            "process_resident_memory_bytes", "Memory of all processes of the node; what they share counts for each.", sum.residentBytes)
+            "process_resident_memory_bytes", "Memory of the node's processes; shared memory counts once for each.", sum.residentBytes)
         metrics.gauge("process_virtual_memory_bytes", "Address space of all processes of the node.", sum.virtualBytes)
         metrics.gauge(
             "process_open_fds", "Descriptors that the supervisor has open.",
@@ -264,6 +276,7 @@ final class StatusService {
         metrics.gauge("process_max_fds", "Descriptors that a process may have open.", UInt64(System.raiseDescriptorLimit()))
         metrics.family("process_start_time_seconds", .gauge, "When the node started, in seconds since 1970.")
         metrics.seconds(identity.started)
+        problems.render(into: &metrics)
         MetricsText.render(usageTotals, into: &metrics)
         metrics.family("piko_generation", .gauge, "The generation that gets new connections.")
         metrics.value(UInt64(lifecycle.machine.currentGeneration))

@@ -78,10 +78,12 @@ final class ConnectionDispatcher: AfterTurn {
 
     private func put(_ connection: Waiting) {
         let workers = processes.workers
+        // A connection that goes to a frozen worker is lost with it.
+        let avoidsStalled = workers.contains { $0.isServing && !$0.isStalled }
         let chosen = choices[connection.listener.place].next(count: workers.count) { index in
-            guard workers[index].isServing else { return nil }
+            guard workers[index].isServing, !(avoidsStalled && workers[index].isStalled) else { return nil }
             let connections = workers[index].load.connections
-            return room.hasRoom(connections, for: connection.listener) ? connections : nil
+            return workers[index].hasRoom(room, connections, for: connection.listener) ? connections : nil
         }
         guard let chosen else {
             hold(connection)
@@ -99,7 +101,9 @@ final class ConnectionDispatcher: AfterTurn {
     }
 
     private func hold(_ connection: Waiting) {
-        if waiting.count < Self.waitingMax {
+        // The supervisor's last descriptors are for the admin port, gossip and new workers.
+        let hasDescriptor = !connection.listener.carriesTraffic || connection.descriptor < room.budget.connectionsMax
+        if waiting.count < Self.waitingMax, hasDescriptor {
             waiting.append(connection)
         } else {
             counters.add(.refusedByLimit)
@@ -118,7 +122,7 @@ final class ConnectionDispatcher: AfterTurn {
     }
 
     private func lookForRoom() {
-        let hasRoom = processes.workers.contains { $0.isServing && room.hasRoom($0.load.connections, for: .proxy) }
+        let hasRoom = processes.workers.contains { $0.isServing && !$0.isStalled && $0.hasRoom(room, $0.load.connections, for: .proxy) }
         if hasRoom {
             isFull = false
             fullChanged()

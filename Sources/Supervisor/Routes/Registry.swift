@@ -15,6 +15,8 @@ final class Registry {
     private let counters: Counters
     /// This node's name in the cluster. Set before the first worker starts.
     var nodeID = ""
+    /// When gossip began to call each node unreachable. Forgotten nodes stay here for a while.
+    private(set) var unreachableSince: [String: Instant] = [:]
     /// How long a request waits for an agent that left: its name is taken for as long.
     private var reconnectWait = Duration.zero
     /// Told when the number of this node's listeners of an endpoint changed; 0: it has none any more.
@@ -130,6 +132,8 @@ final class Registry {
         guard id != nodeID, !id.isEmpty, id.utf8.count <= ControlLimits.nodeBytesMax,
             routes.remote.setNode(id, status, proxyAddress), let node = routes.remote.node(id)
         else { return }
+        unreachableSince[id] = status == .unreachable ? unreachableSince[id] ?? loop.now : nil
+        unreachableSince = unreachableSince.filter { loop.now - $0.value < ProblemWatch.lossMemory }
         nodesChanged(routes.remote.nodes)
         for process in linked { tell(process.link, node) }
     }

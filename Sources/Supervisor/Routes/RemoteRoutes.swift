@@ -149,6 +149,18 @@ struct RemoteRoutes {
     /// How many agents listen on the endpoint at all other nodes.
     func listeners(of endpoint: String) -> UInt32 { (routes[endpoint] ?? []).reduce(0) { $0 &+ $1.count } }
 
+    /// Up to `countMax` endpoints that only unreachable nodes have, each with one of those nodes.
+    func stranded(countMax: Int) -> [(endpoint: String, node: String)] {
+        guard slots.contains(where: { $0?.status == .unreachable }) else { return [] }
+        let found = routes.lazy.filter { [slots] in $0.value.allSatisfy { slots[Int($0.node)]?.status == .unreachable } }
+        var stranded: [(endpoint: String, node: String)] = []
+        for (endpoint, listeners) in found {
+            if stranded.count == countMax { break }
+            if let node = slots[Int(listeners[0].node)] { stranded.append((endpoint.text, node.id)) }
+        }
+        return stranded
+    }
+
     /// Whether tenants' endpoints are found without their tenant.
     mutating func findsTenants(_ finds: Bool) { similar = SimilarNames(findsTenants: finds, routes.keys) }
 

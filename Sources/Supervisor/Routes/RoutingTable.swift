@@ -248,14 +248,17 @@ struct RoutingTable {
     /// The latest losses, for another program that takes the table over. Its state has room for only some.
     var losses: [EndpointLoss] {
         var room = 65_536
-        return offline.endpoints.map { EndpointLoss(endpoint: $0.key.text, at: $0.value) }.sorted { $0.at > $1.at }.prefix {
-            room -= $0.endpoint.utf8.count + 24
-            return room > 0
-        }
+        return offline.endpoints.map { EndpointLoss(endpoint: $0.key.text, at: $0.value, node: lostNodes[$0.key]) }
+            .sorted { $0.at > $1.at }.prefix {
+                room -= $0.endpoint.utf8.count + ($0.node?.utf8.count ?? 0) + 27
+                return room > 0
+            }
     }
 
     /// Requests go on waiting for agents that left just before an upgrade.
-    mutating func take(_ losses: [EndpointLoss]) { for loss in losses.sorted(by: { $0.at < $1.at }) { noteLoss(loss.endpoint, loss.at) } }
+    mutating func take(_ losses: [EndpointLoss]) {
+        for loss in losses.sorted(by: { $0.at < $1.at }) { noteLoss(loss.endpoint, loss.at, with: loss.node) }
+    }
 
     /// The number of the last change.
     var lastVersion: UInt64 { version }

@@ -15,7 +15,8 @@ final class UsageMemory {
     private var folder = ""
     /// What the file holds; nil: not known.
     private var saved: [TenantUsage]?
-    private var hasFailed = false
+    /// Why the last attempt to save failed.
+    private(set) var failure: String?
 
     /// Twice as many tenants as there may be at once, so that removed ones keep their totals for a while.
     private static let tenantsMax = 8_192
@@ -89,10 +90,10 @@ final class UsageMemory {
         do throws(SystemError) {
             try FileContents.replace(Self.path(folder), with: [UInt8](copying: text.span), isDurable: isDurable)
             saved = now
-            hasFailed = false
+            failure = nil
         } catch {
-            if !hasFailed { log.error(.server, "usage totals can't be saved") { $0.field("err", error.description) } }
-            hasFailed = true
+            if failure == nil { log.error(.server, "usage totals can't be saved") { $0.field("err", error.description) } }
+            failure = SystemError.text(of: error.code)
         }
     }
 

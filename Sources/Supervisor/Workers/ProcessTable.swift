@@ -35,6 +35,10 @@ final class WorkerProcess {
     /// Its last answer to a ping, and what was asked last.
     var ponged: UInt64 = 0
     var pinged: UInt64 = 0
+    /// When the oldest unanswered ping was sent.
+    var askedAt = Instant(nanoseconds: 0)
+    /// Whether it has left a ping unanswered for a whole interval.
+    var isStalled: Bool { pinged &- ponged >= 2 }
     /// Kills it, when it is stuck.
     var burial: CallbackTimer?
     /// Connections of this turn, by port.
@@ -62,6 +66,11 @@ final class WorkerProcess {
         var open: UInt64 = 0
         for port in PortLabel.allCases { open &+= min(counters.value(port.open), UInt64(UInt32.max)) }
         return WorkerLoad(passed: passed, received: counters.value(.connectionsReceived), open: open)
+    }
+
+    /// Whether it can take another connection. Its connections to other nodes use descriptors too.
+    func hasRoom(_ room: WorkerRoom, _ connections: UInt64, for listener: ListenerKind) -> Bool {
+        room.hasRoom(connections + (listener.carriesTraffic ? min(gauge(.nodeConnectionsOpen), UInt64(UInt32.max)) : 0), for: listener)
     }
 
     /// Connections of a port that it has open, with those on their way to it, whatever their port.

@@ -32,13 +32,13 @@ struct WorkerRoom: Equatable {
     let connectionsMax: UInt64
     /// The same with those to the admin port.
     let connectionsMaxWithAdmin: UInt64
+    let budget: DescriptorBudget
 
     /// For processes that may have so many descriptors.
     init(descriptors: Int) {
-        let limit = UInt64(max(8, min(descriptors, 65_536)))
-        let reserve = min(limit / 4, max(64, limit / 16))
-        connectionsMax = limit - reserve
-        connectionsMaxWithAdmin = limit - reserve / 2
+        budget = DescriptorBudget(limit: descriptors)
+        connectionsMax = UInt64(budget.connectionsMax)
+        connectionsMaxWithAdmin = UInt64(budget.firstReserved)
     }
 
     func hasRoom(_ connections: UInt64, for listener: ListenerKind) -> Bool {

@@ -41,6 +41,9 @@ final class WorkerPool {
     private var heartbeat: CallbackTimer?
     private var fullWarning = WarningLimit()
     private var startWarning = WarningLimit()
+    /// Workers that crashed or froze lately, and what happened to the last one.
+    private(set) var losses = Episode(endingAfter: ProblemWatch.lossMemory)
+    private(set) var lastLoss = ""
 
     /// How often workers are asked whether they are there, and how many questions may be open.
     private static let pingEvery = Duration.seconds(2)
@@ -260,7 +263,9 @@ final class WorkerPool {
     private func fullChanged() {
         pauseOrResume()
         if dispatcher.isFull, fullWarning.isDue(loop.now) {
-            log.warn(.server, "all workers are full; new connections wait")
+            log.warn(.server, "all workers are full; new connections wait") {
+                $0.field("hint", "raise the file limit (LimitNOFILE, ulimit -n) or server.workers")
+            }
         }
     }
 
@@ -288,7 +293,11 @@ final class WorkerPool {
             $0.field("status", status.description)
             $0.field("tunnels_lost", lost)
         }
-        if wasMissed { counters.add(.workerRestarts) }
+        if wasMissed {
+            counters.add(.workerRestarts)
+            losses.note(at: loop.now)
+            lastLoss = "worker \(worker) \(process.burial == nil ? "ended with \(status.description)" : "froze")"
+        }
         owner.workerEnded(process, status)
     }
 
@@ -301,6 +310,7 @@ final class WorkerPool {
                 replaceStuck(process)
                 continue
             }
+            if process.pinged == process.ponged { process.askedAt = loop.now }
             process.pinged &+= 1
             process.link.send(.ping(process.pinged))
         }

@@ -19,6 +19,7 @@ final class AdminConnection: HTTPConnection, TrackedConnection {
     private var route = AdminRoute.health
     private var path = ""
     private var forward: AdminForward?
+    private var forwardedTo = ""
     private var timer: CallbackTimer?
     /// The metrics that are being written, how far, and what of.
     private var metrics = ByteBuffer()
@@ -62,6 +63,7 @@ final class AdminConnection: HTTPConnection, TrackedConnection {
         path = target.path
         if let node = target.forward, node != "local", node != port.nodeID {
             guard !node.isEmpty, !route.isOfPage else { return notFound() }
+            forwardedTo = node
             waitFor(Self.forwardTime)
             statusRequest = port.questions.dial(self, node: node)
             return
@@ -241,6 +243,7 @@ final class AdminConnection: HTTPConnection, TrackedConnection {
         }
         let proof = port.hopProof.adminFields(path: path, now: SystemClock.unixSeconds)
         forward = AdminForward(context.loop, channel, path: path, fields: proof) { [unowned self] answer in
+            port.nodes.adminAsked(forwardedTo, over: channel, hasAnswered: answer != nil)
             forward = nil
             endWaiting()
             guard isRouting else { return }

@@ -35,7 +35,8 @@ enum AdminRoute: Equatable {
         case "/metrics": self = .metrics
         case "/status/upstream/endpoints": self = .endpoints
         case "/status/cluster/nodes", "/status/gossip/nodes", "/status/node", "/status/workers", "/status/upstream/tunnels",
-            "/status/upstream/traffic", "/status/usage", "/status/endpoints", "/status/failures", "/status/history":
+            "/status/upstream/traffic", "/status/usage", "/status/endpoints", "/status/failures", "/status/history",
+            "/status/problems":
             self = .report(String(path.dropFirst("/status/".count)))
         case "/debug/loops", "/debug/connections": self = .report(String(path.dropFirst()))
         case "/", "/ui": self = .pageMoved

@@ -17,6 +17,7 @@ final class WorkerAnswers {
     private let agents: AgentTable
     private let connections: ConnectionTable
     private let waitingRoom: WaitingRoom
+    private let nodes: NodeTable
     private let succession: Succession
     private let disconnector: Disconnector
     private let telemetry: WorkerTelemetry
@@ -24,7 +25,7 @@ final class WorkerAnswers {
 
     init(
         _ loop: Loop, _ setup: WorkerSetup, tunnels: TunnelTable, agents: AgentTable, connections: ConnectionTable,
-        waitingRoom: WaitingRoom, succession: Succession, disconnector: Disconnector,
+        waitingRoom: WaitingRoom, nodes: NodeTable, succession: Succession, disconnector: Disconnector,
         telemetry: WorkerTelemetry, supervisor: SupervisorLink
     ) {
         self.loop = loop
@@ -33,6 +34,7 @@ final class WorkerAnswers {
         self.agents = agents
         self.connections = connections
         self.waitingRoom = waitingRoom
+        self.nodes = nodes
         self.succession = succession
         self.disconnector = disconnector
         self.telemetry = telemetry
@@ -49,12 +51,18 @@ final class WorkerAnswers {
         case "connections":
             parts = connectionParts
         case "failures": parts = telemetry.failures.report(at: SystemClock.unixNanoseconds).map { failure in { failure } }
+        case "problems": parts = problems.map { problem in { problem.json } }
         case "loop": parts = [{ [unowned self] in .object(loopMembers) }]
         default:
             // A newer supervisor asks for what this worker does not know.
             parts = DisconnectOrder(question: question).map { order in [{ [unowned self] in disconnect(order) }] } ?? []
         }
         WorkerAnswer(loop, supervisor, request, parts).start()
+    }
+
+    private var problems: [Problem] {
+        let waits = connections.all.compactMap { ($0 as? ProxyConnection).flatMap(StallWatch.Wait.init) }
+        return nodes.problems(reporter: setup.nodeID) + telemetry.stalls.problems(waits, at: loop.now, unixSeconds: SystemClock.unixSeconds)
     }
 
     private func members(of tunnel: Tunnel) -> [JSONMember] {

@@ -3,7 +3,7 @@
 //
 // A request takes an idle connection, or waits for the next one, dialled or come back. A dial that fails sends all that wait for
 // that node elsewhere, and the node is avoided for a moment, so that not every request has to find out that it is gone before
-// gossip does.
+// gossip does. A node that gossip calls unreachable gets no requests.
 //
 // A connection that an upgrade turned into a byte stream is its client's, and no more counted here.
 //
@@ -12,8 +12,11 @@
 import PikoBase
 import PikoConfig
 import PikoControl
+import PikoCrypto
+import Glibc
 import PikoMemory
 import PikoReactor
+import PikoTelemetry
 import PikoTransport
 import PikoWire
 
@@ -34,6 +37,10 @@ final class PeerNode {
     /// Until then it is chosen only when there is no other: it could not be reached.
     fileprivate var doubtedUntil = Instant(nanoseconds: 0)
     fileprivate var isGone = false
+    /// When gossip last began to call it unreachable.
+    fileprivate var lostAt: Instant?
+    fileprivate var proxyFault = NodeFault()
+    fileprivate var adminFault = NodeFault()
 
     fileprivate init(_ id: String, _ status: NodeStatus, _ address: SocketAddress?, pool: UpstreamPool) {
         self.id = id
@@ -65,7 +72,10 @@ final class NodeUpstream: HTTPUpstream {
 
     override func ended() { table.ended(self) }
 
-    override func becameIdle() { table.serveWaiting(node) }
+    override func becameIdle() {
+        node.proxyFault.clear()
+        table.serveWaiting(node)
+    }
 }
 
 /// The other nodes.
@@ -79,9 +89,13 @@ final class NodeTable {
     /// Their addresses, with port 0.
     private var members: Set<SocketAddress> = []
     private var dials: [UInt64: (node: PeerNode, since: Instant)] = [:]
+    /// The dials that are connected and wait for TLS.
+    private var handshakes: [UInt64: TLSChannel] = [:]
     private var nextDial: UInt64 = 1
     private var watch: CallbackTimer?
     private var random = SystemRandomNumberGenerator()
+    /// Called when a node becomes unreachable, and again with `isFinal` when the cluster forgets it.
+    var lost: (PeerNode, _ isFinal: Bool) -> Void = { _, _ in }
 
     /// Connections to one node, in use, idle and wanted.
     static let connectionsMax = 8_192
@@ -97,6 +111,8 @@ final class NodeTable {
     static let doubtTime = Duration.seconds(1)
     static let doubtFactor = 6
     static let doubtMax = Duration.seconds(30)
+    /// How long nothing is dialled after descriptors ran out.
+    private static let shortagePause = Duration.milliseconds(50)
 
     init(_ loop: Loop, _ config: ServerConfig, telemetry: WorkerTelemetry, tls: WorkerTLS, supervisor: SupervisorLink) {
         self.loop = loop
@@ -157,6 +173,7 @@ final class NodeTable {
         leave(node)
         node.pool.close()
         sendElsewhere(node)
+        if node.status == .unreachable { lost(node, true) }
         noteMembers()
     }
 
@@ -173,9 +190,11 @@ final class NodeTable {
         case .active: node.doubtedUntil = Instant(nanoseconds: 0)
         case .draining: leave(node)
         case .unreachable:
+            node.lostAt = loop.now
             leave(node)
             for connection in Array(node.connections.values) { connection.giveUp() }
             sendElsewhere(node)
+            lost(node, false)
         }
     }
 
@@ -204,6 +223,12 @@ final class NodeTable {
         return Self.pick(candidates, using: &random)
     }
 
+    /// When the last of these nodes became unreachable; nil if one is not. Its agents may reconnect elsewhere for a moment.
+    func lostAt(_ entries: [RemoteEntry]) -> Instant? {
+        let known = entries.compactMap { nodes[$0.node] }
+        return known.allSatisfy { $0.status == .unreachable } ? known.compactMap(\.lostAt).max() : nil
+    }
+
     /// One of them by chance, weighted.
     static func pick<Item>(_ items: [(node: Item, weight: Int)], using random: inout some RandomNumberGenerator) -> Item? {
         var left = Int.random(in: 0..<max(1, items.reduce(0) { $0 + $1.weight }), using: &random)
@@ -219,6 +244,7 @@ final class NodeTable {
     /// Gets the request a connection to the node: its `nodeConnected` follows, at once or later, or `nodeFailed`.
     /// `isRepeatable`: the request may be sent again, so that an old connection may be tried; `isFresh`: one was, in vain.
     func connect(_ request: Router, to node: PeerNode, isRepeatable: Bool, isFresh: Bool) {
+        guard node.status != .unreachable else { return request.nodeFailed(node) }
         if !isFresh, let next = node.pool.next, isRepeatable || loop.now - next.idleSince < HTTPUpstream.doubtAfter,
             let idle = node.pool.take()
         {
@@ -230,6 +256,7 @@ final class NodeTable {
             request.nodeFailed(node)
             return
         }
+        guard !telemetry.descriptors.ranOut(within: Self.shortagePause) else { return request.nodeFailed(node) }
         node.waiting.add(request, for: .connection)
         dial(node)
     }
@@ -250,41 +277,59 @@ final class NodeTable {
 
     /// The supervisor made a connection.
     func dialed(_ request: UInt64, _ descriptor: consuming OwnedDescriptor) {
-        guard let dial = dials.removeValue(forKey: request) else { return }
-        dial.node.dialing -= 1
-        dial.node.dialingSince = dial.node.dialing == 0 ? nil : loop.now
-        guard !dial.node.isGone else { return }
+        guard dials[request] != nil else { return }
+        guard telemetry.descriptors.admits(descriptor.raw) else { return dialFailed(request, code: DialCode.notNow) }
         let channel: Channel
         do {
             channel = try tls.channelToNode(descriptor, .proxy)
         } catch {
-            failed(dial.node, after: .zero)
-            return
+            return dialFailed(request, reason: "\(error)", isTLS: error is TLSError)
         }
         channel.setNoDelay()
         channel.limitUnsent()
         channel.setKeepAlive(idle: .seconds(10), interval: .seconds(5), count: 3, userTimeout: .zero)
-        telemetry.nodeConnectionOpened()
-        dial.node.doubtedUntil = Instant(nanoseconds: 0)
-        let connection = NodeUpstream(channel, to: dial.node, in: self)
-        if let first = dial.node.waiting.takeFirst(for: .connection) {
-            first.nodeConnected(connection, dial.node)
-        } else {
-            _ = dial.node.pool.add(connection)
+        guard let secure = channel as? TLSChannel else { return connected(request, channel) }
+        handshakes[request] = secure
+        NodeHandshake.watch(secure) { [unowned self] failure in
+            guard let channel = handshakes.removeValue(forKey: request) else { return }
+            if let failure { dialFailed(request, reason: failure, isTLS: true) } else { connected(request, channel) }
         }
     }
 
-    /// There is no connection to be had. Unless it was tried, that says nothing of the node.
-    func dialFailed(_ request: UInt64, wasTried: Bool = true) {
-        guard let dial = dials.removeValue(forKey: request) else { return }
-        dial.node.dialing -= 1
-        if dial.node.dialing == 0 { dial.node.dialingSince = nil }
-        telemetry.nodeDialFailed()
-        if wasTried { failed(dial.node, after: loop.now - dial.since) } else { sendElsewhere(dial.node) }
+    private func connected(_ request: UInt64, _ channel: Channel) {
+        guard let node = dials.removeValue(forKey: request)?.node else { return channel.abort() }
+        node.dialing -= 1
+        node.dialingSince = node.dialing == 0 ? nil : loop.now
+        guard !node.isGone else { return channel.abort() }
+        telemetry.nodeConnectionOpened()
+        node.doubtedUntil = Instant(nanoseconds: 0)
+        let connection = NodeUpstream(channel, to: node, in: self)
+        if let first = node.waiting.takeFirst(for: .connection) {
+            first.nodeConnected(connection, node)
+        } else {
+            _ = node.pool.add(connection)
+        }
     }
 
-    private func failed(_ node: PeerNode, after time: Duration) {
-        node.doubtedUntil = loop.now + min(max(Self.doubtTime, time * Self.doubtFactor), Self.doubtMax)
+    /// The supervisor could not connect. `code`: an errno or a `DialCode`.
+    func dialFailed(_ request: UInt64, code: UInt32) {
+        let isShortage = code == EMFILE || code == ENFILE
+        if isShortage { telemetry.descriptors.ranOut() }
+        let wasTried = code != DialCode.unknownNode && code != DialCode.notNow && !isShortage
+        dialFailed(request, reason: wasTried ? SystemError.text(of: Int32(clamping: code)) : nil)
+    }
+
+    /// There is no connection to be had. Without a reason it was not tried, which says nothing about the node.
+    private func dialFailed(_ request: UInt64, reason: String?, isTLS: Bool = false) {
+        guard let (node, since) = dials.removeValue(forKey: request) else { return }
+        handshakes.removeValue(forKey: request)?.abort()
+        node.dialing -= 1
+        if node.dialing == 0 { node.dialingSince = nil }
+        telemetry.nodeDialFailed()
+        if let reason {
+            noteFault(node, reason, isTLS: isTLS)
+            node.doubtedUntil = loop.now + min(max(Self.doubtTime, (loop.now - since) * Self.doubtFactor), Self.doubtMax)
+        }
         sendElsewhere(node)
     }
 
@@ -294,7 +339,11 @@ final class NodeTable {
 
     private func dropLateDials() {
         for (request, dial) in dials where loop.now - dial.since >= Self.answerTime {
-            dialFailed(request, wasTried: false)
+            if handshakes[request] == nil {
+                dialFailed(request, code: DialCode.notNow)
+            } else {
+                dialFailed(request, reason: "no answer to the TLS handshake")
+            }
         }
         if !dials.isEmpty { watch?.schedule(after: Self.answerTime) }
     }
@@ -302,8 +351,37 @@ final class NodeTable {
     fileprivate func ended(_ connection: NodeUpstream) {
         guard connection.node.connections.removeValue(forKey: ObjectIdentifier(connection)) != nil else { return }
         telemetry.nodeConnectionClosed()
+        // In TLS 1.3, a node rejects our certificate only after our side of the handshake.
+        if let reason = Self.certificateFailure(connection.channel) { noteFault(connection.node, reason, isTLS: true) }
         // Who waited for it to come back needs another one.
         if !connection.node.isGone { dial(connection.node) }
+    }
+
+    // MARK: Faults
+
+    private func noteFault(_ node: PeerNode, _ reason: String, isTLS: Bool) {
+        if node.status == .active { node.proxyFault.failed(node.id, .proxy, reason, isTLS: isTLS, at: loop.now, log: telemetry.log) }
+    }
+
+    private static func certificateFailure(_ channel: Channel) -> String? {
+        guard let reason = (channel as? TLSChannel)?.failure else { return nil }
+        return reason.contains("certificate") || reason.contains("alert") ? reason : nil
+    }
+
+    /// A request to the node's admin port is over.
+    func adminAsked(_ id: String, over channel: Channel, hasAnswered: Bool) {
+        if hasAnswered {
+            nodes[id]?.adminFault.clear()
+        } else if let reason = Self.certificateFailure(channel) {
+            nodes[id]?.adminFault.failed(id, .admin, reason, isTLS: true, at: loop.now, log: telemetry.log)
+        }
+    }
+
+    /// The active nodes to which this worker can't connect.
+    func problems(reporter: String) -> [Problem] {
+        nodes.values.filter { $0.status == .active }.flatMap { node in
+            [node.proxyFault, node.adminFault].compactMap { $0.problem(node.id, reporter: reporter, at: loop.now) }
+        }
     }
 
     fileprivate func serveWaiting(_ node: PeerNode) {

@@ -79,6 +79,10 @@ final class ConnectionTable {
     /// A connection that the supervisor has just accepted. A load balancer's header comes before its TLS.
     func accept(_ descriptor: consuming OwnedDescriptor, _ listener: ListenerKind, _ peer: PeerAddress) {
         let arrival = Arrival(listener: listener, peer: peer, socket: descriptor.raw)
+        guard !listener.carriesTraffic || telemetry.descriptors.admits(descriptor.raw) else {
+            entrances.lost(listener, peer)
+            return telemetry.connectionLost(listener)
+        }
         let isAnnounced = entrances.isAnnounced(listener, peer)
         let channel: Channel
         do {
@@ -106,6 +110,7 @@ final class ConnectionTable {
 
     /// A connection that was served before, without TLS: with it, nothing moves. `input`: what was read from it and not served.
     func adopt(_ descriptor: consuming OwnedDescriptor, _ arrival: Arrival, input: consuming ByteBuffer) {
+        guard !arrival.listener.carriesTraffic || telemetry.descriptors.admits(descriptor.raw) else { return telemetry.shed() }
         let channel: Channel
         do {
             channel = try Stream(loop, adopting: descriptor)
@@ -212,6 +217,15 @@ final class ConnectionTable {
             $0.field("streams", endpoints.count)
             $0.field("endpoints", Array(Set(endpoints).sorted().prefix(20)))
             $0.field("hint", "raise reload.drain_timeout for upgrades, or grace_period for shutdowns")
+        }
+    }
+
+    /// Fails the requests that wait for an unreachable node. Responses and streams that have begun end only if `isFinal`, because they
+    /// may still flow when gossip alone is cut off.
+    func failRequests(at node: PeerNode, isFinal: Bool) {
+        for case let client as ProxyConnection in all where client.router.route.nodes.current === node {
+            guard isFinal || client.summary.status == 0 else { continue }
+            _ = client.revoke(HTTPError(status: 502, reason: "upstream unreachable", cause: .nodeUnreachable))
         }
     }
 

@@ -48,6 +48,9 @@ final class SiblingTable {
     /// Whether clients can be sent there.
     func isLinked(_ sibling: UInt32) -> Bool { links[sibling].map { !$0.isParted } ?? false }
 
+    /// Whether the sibling's process is known to have ended.
+    func hasEnded(_ sibling: UInt32) -> Bool { links[sibling]?.hasEnded ?? true }
+
     /// Whether the sibling can be told of tokens' digests.
     func knowsTokens(_ sibling: UInt32) -> Bool { links[sibling]?.knowsTokens ?? false }
 
@@ -74,7 +77,10 @@ final class SiblingTable {
     }
 
     /// The sibling's process ended. What it sent before is still read, up to its socket's end.
-    func gone(_ sibling: UInt32) { links[sibling]?.isParted = true }
+    func gone(_ sibling: UInt32) {
+        links[sibling]?.isParted = true
+        links[sibling]?.hasEnded = true
+    }
 
     /// Sends a message without descriptors.
     func tell(_ sibling: UInt32, _ message: ControlMessage) {
@@ -200,7 +206,9 @@ final class SiblingTable {
     func openRelay(to sibling: UInt32, client: PeerAddress, moves: UInt8) -> Stream? {
         do {
             var pair = try Sockets.pair(.stream)
-            let stream = try Stream(loop, adopting: pair.takeFirst())
+            let own = pair.takeFirst()
+            guard telemetry.descriptors.admits(own.raw) else { return nil }
+            let stream = try Stream(loop, adopting: own)
             move(pair.takeSecond(), to: sibling, listener: .proxy, client: client, moves: moves, input: Span())
             return stream
         } catch {
@@ -223,6 +231,7 @@ private final class SiblingLink: MessageDelegate {
     var features: ControlFeatures = []
     /// It is sent nothing more.
     var isParted = false
+    var hasEnded = false
     /// It sends nothing more.
     private(set) var isQuiet = false
     /// Bridges of sessions on their way here, by the number of the handover.

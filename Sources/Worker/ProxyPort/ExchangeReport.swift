@@ -29,7 +29,7 @@ struct ExchangeReport: ~Copyable {
 
     /// The exchange is over.
     mutating func finish(_ client: ProxyConnection) {
-        let (telemetry, summary, isNode) = (client.port.telemetry, client.summary, client.request.origin.isNode)
+        let (telemetry, summary, isNode) = (client.port.telemetry, Self.blamed(client), client.request.origin.isNode)
         // A sibling that relayed the request never learns this reason.
         if let reason = summary.reason, telemetry.accessLog.refusals.isDue(client.context.loop.now) {
             telemetry.log.warn(.proxy, "response refused") {
@@ -52,6 +52,26 @@ struct ExchangeReport: ~Copyable {
         }
         responseHead = Head()
         responseBytes.removeAll()
+    }
+
+    /// The summary, with Piko's own faults taken off the service.
+    private static func blamed(_ client: ProxyConnection) -> ExchangeSummary {
+        var summary = client.summary
+        guard summary.outcome == .service else { return summary }
+        if summary.cause == nil, summary.failure == .serviceDisconnected { summary.cause = Blame(client.router.route, client.port).cutResponse }
+        if summary.cause?.isOfServer == true { summary.outcome = .gateway }
+        return summary
+    }
+
+    /// Tells the `StallWatch` how long an agent of this worker took. Call it before the router forgets the agent.
+    static func noteWait(_ client: ProxyConnection) {
+        guard client.router.route.servedBy != nil, let endpoint = client.request.target.endpoint else { return }
+        let (telemetry, summary, now) = (client.port.telemetry, client.summary, client.context.loop.now)
+        if let firstByte = summary.firstByte, summary.status != 504 {
+            telemetry.stalls.answered(endpoint.name, after: firstByte - summary.started, at: now)
+        } else if summary.outcome == .client, summary.status == 0, !client.hasBodyToSend, !client.head.isGRPC {
+            telemetry.stalls.gaveUp(StallWatch.Wait(endpoint: endpoint.name, since: summary.started), at: now)
+        }
     }
 
     /// Counts a request that becomes a TCP stream, and returns the start of its log line.

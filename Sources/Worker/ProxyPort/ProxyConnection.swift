@@ -177,7 +177,12 @@ final class ProxyConnection: HTTPConnection, TrackedConnection, EndpointClient, 
         port.connections.adopt(descriptor, Arrival(listener: .proxy, peer: peer, moves: moves + 1), input: kept)
     }
 
-    override func upstreamFailed(_ failure: UpstreamFailure) -> Bool { router.failed(failure, attempts: summary.attempts) }
+    override func upstreamFailed(_ failure: UpstreamFailure) -> Bool {
+        if router.failed(failure, attempts: summary.attempts) { return true }
+        guard let cause = Blame(router.route, port).withoutResponse else { return false }
+        respondError(status: 502, "upstream unreachable", cause: cause)
+        return true
+    }
 
     /// Nobody serves the request.
     func refuse(_ refusal: RouteRefusal) {
@@ -186,8 +191,7 @@ final class ProxyConnection: HTTPConnection, TrackedConnection, EndpointClient, 
         case .noAgent:
             if route.machine.hasWaited, request.searchAgain(port) { return runPhases() }
             port.telemetry.withoutUpstream()
-            let cause: FailureCause =
-                request.target.choice == .severalTenants ? .ambiguousEndpoint : route.nodes.isUnreachable ? .nodeUnreachable : .noAgent
+            let cause = request.target.choice == .severalTenants ? .ambiguousEndpoint : Blame(route, port).withoutRoute
             respondError(status: 502, "no available upstreams", cause: cause)
         case .timedOut:
             respondError(HTTPError.routingTimeout.with(route.nodes.waiting != nil ? .nodeUnreachable : .agentBusy))
@@ -233,6 +237,7 @@ final class ProxyConnection: HTTPConnection, TrackedConnection, EndpointClient, 
 
     override func exchangeFinished() {
         if summary.wasCut, let cause = summary.failure { http2?.stream.endCall(GRPCFailure(cause)) }
+        ExchangeReport.noteWait(self)
         router.finish()
         request.giveBack(port)
         if summary.wasUpgraded { port.connections.relayClosed() }

@@ -126,6 +126,7 @@ final class Router {
         facts.hasLogin = login?.suits(endpoint, needs, client: client?.clientAddress.ip) ?? false
         facts.reconnectWait = port.config.reconnectWait
         facts.isInCluster = !port.nodes.isEmpty
+        if route.nodes.isUnreachable, facts.lostAt == nil { facts.lostAt = port.nodes.lostAt(endpoint.remote) }
         // When this node ends, the agent comes back at another, if there is one.
         facts.isStaying = !port.admission.isDraining || facts.isInCluster
         facts.hasBody = needs.hasBody

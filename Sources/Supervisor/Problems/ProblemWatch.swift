@@ -1,0 +1,161 @@
+// Watches the node's own health: certificates, disk, descriptors, workers and lost nodes. The status route, the log and the metrics all
+// report from this one list.
+
+import PikoBase
+import PikoConfig
+import PikoMemory
+import PikoReactor
+import PikoTelemetry
+
+/// The problems that the supervisor can see.
+final class ProblemWatch {
+    private let parts: NodeParts
+    private let lifecycle: Lifecycle
+    private let memory: NodeMemory
+    private let registry: Registry
+    private let pool: WorkerPool
+    private var files: [CertificateFile] = []
+    private var certificates: [CertificateDates] = []
+    private var shortages = Episode(endingAfter: .seconds(60))
+    private var droppedLines = Episode(endingAfter: .seconds(60))
+    private var failedStarts = Episode(endingAfter: .seconds(60))
+    private var diskSince: UInt64?
+    /// The problems that are in the log already.
+    private var logged: [[String]: Problem.Kind] = [:]
+
+    /// How long a lost worker or node stays in the list.
+    static let lossMemory = Duration.seconds(900)
+    /// Other problems get a log line where they happen.
+    private static let loggedKinds: Set<Problem.Kind> = [.certificate, .stateFolder, .descriptorLimit, .workerStalled]
+    /// Only workers know the other kinds.
+    private static let ownKinds = loggedKinds.union([.workerFailed, .logDropped, .nodeLost])
+
+    init(_ parts: NodeParts, lifecycle: Lifecycle, memory: NodeMemory, registry: Registry, pool: WorkerPool) {
+        self.parts = parts
+        self.lifecycle = lifecycle
+        self.memory = memory
+        self.registry = registry
+        self.pool = pool
+    }
+
+    /// Returns the current problems, and logs those that are new or over.
+    @discardableResult
+    func check() -> [Problem] {
+        let problems = certificateProblems() + diskProblems() + counterProblems() + workerProblems() + lostNodes()
+        var current: [[String]: Problem.Kind] = [:]
+        for problem in problems where Self.loggedKinds.contains(problem.kind) {
+            // A text may hold a time, so it does not identify its problem.
+            let key = [problem.kind.rawValue, problem.severity.rawValue, problem.kind == .certificate ? file(of: problem) : ""]
+            guard current.updateValue(problem.kind, forKey: key) == nil, logged[key] == nil else { continue }
+            parts.log.warn(.server, "this node has a problem") {
+                $0.field("problem", problem.kind.rawValue)
+                $0.field("severity", problem.severity.rawValue)
+                $0.field("err", problem.text)
+            }
+        }
+        for kind in Set(logged.values).subtracting(current.values) {
+            parts.log.info(.server, "a problem of this node is over") { $0.field("problem", kind.rawValue) }
+        }
+        logged = current
+        return problems
+    }
+
+    func render(into metrics: inout MetricsWriter) {
+        let problems = check()
+        metrics.family("piko_problems", .gauge, "The node's current problems, as piko server status problems lists them.")
+        for kind in Problem.Kind.allCases where Self.ownKinds.contains(kind) {
+            for severity in Problem.Severity.allCases {
+                let count = problems.count { $0.kind == kind && $0.severity == severity }
+                metrics.value(UInt64(count), [("problem", kind.rawValue), ("severity", severity.rawValue)])
+            }
+        }
+        metrics.family("piko_tls_certificate_expiry_seconds", .gauge, "When a setting's first certificate expires, in seconds since 1970.")
+        for (setting, end) in Dictionary(certificates.map { ($0.setting, $0.notAfter) }, uniquingKeysWith: min).sorted(by: <) {
+            metrics.value(UInt64(clamping: end), [("setting", setting)])
+        }
+    }
+
+    private var now: Instant { parts.loop.now }
+
+    private func unixSeconds(_ instant: Instant) -> UInt64 {
+        let unix = SystemClock.unixNanoseconds
+        return (unix - min(unix, (now - instant).clampedNanoseconds)) / 1_000_000_000
+    }
+
+    private func file(of problem: Problem) -> String { String(problem.text.prefix { $0 != "(" }) }
+
+    private func certificateProblems() -> [Problem] {
+        let used = CertificateFile.all(lifecycle.setup)
+        if used != files { (files, certificates) = (used, used.compactMap(\.dates)) }
+        // Several ports often share one file.
+        var seen: Set<String> = []
+        let time = Int64(unixSeconds(now))
+        return certificates.compactMap { dates in dates.problem(at: time).flatMap { seen.insert(dates.file).inserted ? $0 : nil } }
+    }
+
+    private func diskProblems() -> [Problem] {
+        let folder = lifecycle.setup.config.stateFolder
+        var shortage: (isFull: Bool, text: String)?
+        do throws(SystemError) {
+            if !folder.isEmpty { shortage = try FolderSpace(of: folder).shortage }
+        } catch {
+            shortage = (true, SystemError.text(of: error.code))
+        }
+        // A quota or a failing disk shows only when something is written.
+        if !folder.isEmpty, shortage?.isFull != true, let failure = memory.usage.failure { shortage = (true, failure) }
+        diskSince = shortage == nil ? nil : diskSince ?? unixSeconds(now)
+        guard let shortage, let diskSince else { return [] }
+        let text =
+            shortage.isFull
+            ? "can't write to server.state_dir \(folder): \(shortage.text). A restart would lose usage totals and other state; free space or fix the folder"
+            : "server.state_dir \(folder): \(shortage.text); free some space"
+        return [Problem(.stateFolder, shortage.isFull ? .critical : .warning, since: diskSince, text)]
+    }
+
+    private func counterProblems() -> [Problem] {
+        // Slab 0 is the supervisor's, and keeps the counts of ended workers.
+        func total(_ counter: Counter) -> UInt64 {
+            registry.processes.workers.reduce(memory.region.slab(0).value(counter.rawValue)) { $0 &+ $1.gauge(counter) }
+        }
+        shortages.follow(total(.descriptorShortages) &+ total(.acceptPauses), at: now)
+        if pool.dispatcher.isFull { shortages.note(at: now) }
+        droppedLines.follow(total(.logLinesDropped), at: now)
+        failedStarts.follow(total(.workerStartFailures), at: now)
+        let limit = parts.room.budget.limit
+        let found: [(Episode, Problem.Kind, Problem.Severity, String)] = [
+            (
+                shortages, .descriptorLimit, .critical,
+                "out of file descriptors (\(limit) per process), so connections wait or fail; raise LimitNOFILE (ulimit -n) or server.workers"
+            ),
+            (droppedLines, .logDropped, .warning, "log lines are dropped; the log's disk is full, or its reader is too slow"),
+            (failedStarts, .workerFailed, .critical, "can't start a worker; check the limits on descriptors, processes and memory"),
+        ]
+        return found.compactMap { episode, kind, severity, text in
+            episode.since(at: now).map { Problem(kind, severity, since: unixSeconds($0), text) }
+        }
+    }
+
+    private func workerProblems() -> [Problem] {
+        var problems = registry.processes.workers.filter(\.isStalled).map { process in
+            Problem(
+                .workerStalled, .critical, since: unixSeconds(process.askedAt),
+                "worker \(process.worker) (process \(process.child.pid)) doesn't answer, so its requests hang; it will be replaced")
+        }
+        if pool.losses.since(at: now) != nil, let last = pool.losses.last {
+            let others = pool.losses.count > 1 ? " (\(pool.losses.count) workers in a row)" : ""
+            problems.append(
+                Problem(
+                    .workerFailed, .warning, since: unixSeconds(last),
+                    "\(pool.lastLoss) and was replaced\(others); its connections were lost. The log has details"))
+        }
+        return problems
+    }
+
+    private func lostNodes() -> [Problem] {
+        registry.unreachableSince.filter { registry.routes.remote.node($0.key) == nil && now - $0.value < Self.lossMemory }.map {
+            Problem(
+                .nodeLost, .warning, of: .node($0.key), since: unixSeconds($0.value),
+                "this node became unreachable and was removed from the cluster; check its machine and network")
+        }
+    }
+}

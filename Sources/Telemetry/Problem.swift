@@ -1,0 +1,59 @@
+// Something that needs an operator's attention now, as `/status/problems` reports it.
+
+/// A current fault or warning.
+public struct Problem: Equatable, Sendable {
+    /// The raw value is the word in the status route, the log and the metric.
+    public enum Kind: String, CaseIterable, Sendable {
+        case certificate
+        case stateFolder = "state_dir"
+        case descriptorLimit = "descriptor_limit"
+        case workerStalled = "worker_stalled"
+        case workerFailed = "worker_failed"
+        case logDropped = "log_dropped"
+        case nodeLost = "node_lost"
+        case nodeUnreachable = "node_unreachable"
+        case serviceStalled = "service_stalled"
+        case agentStalled = "agent_stalled"
+    }
+
+    public enum Severity: String, CaseIterable, Sendable {
+        case critical, warning
+    }
+
+    /// What has the problem.
+    public enum Subject: Equatable, Sendable {
+        case thisNode
+        case node(String)
+        /// `ENDPOINT` or `TENANT/ENDPOINT`.
+        case endpoint(String)
+    }
+
+    public var kind: Kind
+    public var severity: Severity
+    public var subject: Subject
+    /// What happened, and what to do.
+    public var text: String
+    /// In seconds since 1970.
+    public var since: UInt64
+
+    public init(_ kind: Kind, _ severity: Severity, of subject: Subject = .thisNode, since: UInt64, _ text: String) {
+        self.kind = kind
+        self.severity = severity
+        self.subject = subject
+        self.since = since
+        self.text = text
+    }
+
+    public var json: JSONValue {
+        var members = [JSONMember("problem", .string(kind.rawValue)), JSONMember("severity", .string(severity.rawValue))]
+        switch subject {
+        case .thisNode: break
+        case .node(let name): members.append(JSONMember("other_node", .string(name)))
+        case .endpoint(let name):
+            let parts = name.split(separator: "/", maxSplits: 1)
+            members.append(JSONMember("endpoint", .string(String(parts.last ?? ""))))
+            if parts.count == 2 { members.append(JSONMember("tenant", .string(String(parts[0])))) }
+        }
+        return .object(members + [JSONMember("since", .string(Timestamp.text(unixSeconds: since))), JSONMember("text", .string(text))])
+    }
+}
