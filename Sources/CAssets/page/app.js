@@ -2,8 +2,8 @@
 // nodes up and draws. Read-only: it sends nothing but GET. Each node is read on its own time (`isBusy`), so that one that hangs
 // holds up nobody; and always by its name, for behind a load balancer any node may answer.
 
-import { endpointKey, findProblems, judgeEndpoint, mergeFailures, summarize } from "./health.js";
-import { Chart, Table, age, bytes, element, latency, number, percent, rate, setText } from "./tables.js";
+import { endpointKey, findProblems, judgeEndpoint, mergeFailures, mergeReports, summarize } from "./health.js";
+import { Chart, Table, age, bytes, count, element, latency, number, percent, rate, setText } from "./tables.js";
 
 const EVERY = 2000;              // between two rounds
 const PATIENCE = 6000;           // for an answer
@@ -19,6 +19,7 @@ let isPaused = false;
 let isSignedOut = false;
 let isAsking = false;
 let clusterProblem = "";
+let span = 3600;                 // seconds that the tiles and charts cover
 
 // ---- Asking ----
 
@@ -75,7 +76,7 @@ function difference(now, before) {
     requests: per(fromClients),
     errors: per(clientErrors),
     cpu: per((one) => one.cpu_seconds),
-    latencySum: Math.max(0, now.requests.latency_seconds_sum - before.requests.latency_seconds_sum),
+    seconds,
     latencies: now.requests.latency_counts.map((count, index) => Math.max(0, count - before.requests.latency_counts[index])),
     workers: new Map(now.workers.map((worker) =>
       [worker.pid, workers.has(worker.pid) ? perSecond(worker.cpu_seconds, workers.get(worker.pid), seconds) : null])),
@@ -123,8 +124,28 @@ function readEndpoints(node, entries) {
   node.trafficTime = time;
 }
 
+/** The last hour in samples. Older nodes don't report the current minute, so this page's readings stand in for it. */
+function readHistory(node, { samples, current }) {
+  node.history = samples;
+  if (current) {
+    node.recent = [current];
+    return;
+  }
+  const from = Date.parse(samples.at(-1)?.end) || Date.parse(node.now.now) - 3_600_000;
+  node.recent = node.recent.filter((one) => Date.parse(one.end) > from);
+  if (!node.rates) return;
+  const { seconds, requests, errors, latencies } = node.rates;
+  const carried = (name) => sum([...node.trafficRates.values()], (one) => one[name]) * seconds;
+  node.recent.push({
+    end: node.now.now, seconds, requests: Math.round(requests * seconds), errors: Math.round(errors * seconds), bytes_in: carried("bytesIn"),
+    bytes_out: carried("bytesOut"), latency_counts: latencies,
+  });
+}
+
 async function read(node) {
-  if (node.isBusy) return;
+  // An unreachable node would only make each round wait.
+  if (node.status === "unreachable") Object.assign(node, { now: null, problem: "", rates: null, history: [] });
+  if (node.isBusy || node.status === "unreachable") return;
   node.isBusy = true;
   const name = node.isAlone ? null : node.id;
   try {
@@ -134,7 +155,8 @@ async function read(node) {
     node.now = now;
     readEndpoints(node, await askEndpoints(name));
     node.failures = (await askIfKnown("failures", name, { failures: [] })).failures;
-    node.history ??= (await askIfKnown("history", name, { samples: [] })).samples;
+    node.reports = (await askIfKnown("problems", name, { problems: [] })).problems;
+    readHistory(node, await askIfKnown("history", name, { samples: [] }));
     const time = performance.now();
     if (node.told !== `${now.endpoints} ${now.upstreams}` || time - node.toldTime > TOLD_EVERY) {
       node.tunnels = now.upstreams <= TUNNELS_MAX ? (await ask("upstream/tunnels", name)).tunnels : [];
@@ -158,7 +180,7 @@ async function round() {
     clusterProblem = listed.length > NODES_MAX ? `The cluster has ${listed.length} nodes; the first ${NODES_MAX} are shown.` : "";
     for (const id of nodes.keys()) if (!listed.some((one) => one.id === id)) nodes.delete(id);
     for (const one of listed.slice(0, NODES_MAX)) {
-      const node = nodes.get(one.id) ?? { failures: [], tunnels: [], trafficRates: new Map(), problem: "" };
+      const node = nodes.get(one.id) ?? { failures: [], reports: [], recent: [], tunnels: [], trafficRates: new Map(), problem: "" };
       nodes.set(one.id, Object.assign(node, one));
     }
     const readings = Promise.all([...nodes.values()].map(read));
@@ -265,6 +287,25 @@ function tile(name, value, more, kind = "") {
   if (first.className !== `figure ${kind}`.trim()) first.className = `figure ${kind}`.trim();
 }
 
+/** The tiles that add up the chosen time range. */
+function drawTotals() {
+  const answering = [...nodes.values()].filter((node) => node.now && !node.problem);
+  const ofNodes = answering.map((node) =>
+    [...node.history ?? [], ...node.recent].filter((one) => (Date.parse(node.now.now) - Date.parse(one.end)) / 1000 + one.seconds / 2 <= span));
+  const seconds = Math.max(0, ...ofNodes.map((samples) => sum(samples, (one) => one.seconds)));
+  const total = (get) => sum(ofNodes.flat(), get);
+  const [requests, errors] = [total((one) => one.requests), total((one) => one.errors)];
+  const bounds = answering[0]?.now.requests.latency_bounds_seconds ?? [];
+  const counts = [...bounds, Infinity].map((_, index) => total((one) => one.latency_counts[index]));
+  // A node that started lately has a shorter past.
+  const range = `in ${age(seconds > span - 35 ? span : seconds < 60 ? seconds : Math.round(seconds / 60) * 60).replace(" 0 min", "")}`;
+  tile("Requests", count(requests), `${range}, ${number(sum(answering, (node) => node.now.requests.in_flight))} in flight`);
+  tile("Errors", count(errors), `${range}, ${percent(requests ? errors / requests : 0)} of requests`, errors ? "bad" : "");
+  tile("Latency", percentile(counts, bounds, 0.99).text, `p99 ${range}; p50 ${percentile(counts, bounds, 0.5).text}`);
+  tile("To clients", bytes(total((one) => one.bytes_out)), range);
+  tile("From clients", bytes(total((one) => one.bytes_in)), range);
+}
+
 const charts = {
   requests: new Chart($("charts"), "Requests per second", ["all"], rate, 1),
   errors: new Chart($("charts"), "Errors per second", ["5xx"], rate, 1),
@@ -332,7 +373,7 @@ const tables = {
     { name: "Node", value: (row) => row.node },
     { name: "Worker", isFigure: true, value: (row) => row.id, text: (row) => String(row.id) },
     { name: "Generation", isFigure: true, value: (row) => row.generation, text: (row) => String(row.generation) },
-    { name: "State", value: (row) => row.state, kind: (row) => `badge ${row.state === "ready" ? "good" : row.state === "ended" ? "bad" : "warning"}` },
+    { name: "State", value: (row) => row.state, kind: (row) => `badge ${row.state === "ready" ? "good" : ["ended", "stalled"].includes(row.state) ? "bad" : "warning"}` },
     { name: "Version", value: (row) => row.version ?? "" },
     { name: "Age", isFigure: true, value: (row) => row.age_seconds, text: (row) => row.age_seconds === undefined ? "" : age(row.age_seconds) },
     { name: "Process", isFigure: true, value: (row) => row.pid, text: (row) => String(row.pid) },
@@ -344,16 +385,17 @@ const tables = {
 };
 
 /** Each endpoint at all nodes together, with its state. */
-function endpointRows(all, failures) {
+function endpointRows(all, failures, reports) {
   const rows = new Map();
   for (const node of all) {
     for (const [key, traffic] of node.trafficRates) {
       if (!rows.has(key)) {
-        rows.set(key, { key, agents: 0, impaired: [], recentRequests: 0, recentErrors: 0, requests: 0, errors: 0, bytesIn: 0, bytesOut: 0, count: 0, seconds: 0, total: 0, nodes: [], offlineAgo: null, lastFailure: null });
+        rows.set(key, { key, agents: 0, impaired: [], recentRequests: 0, recentErrors: 0, requests: 0, errors: 0, bytesIn: 0, bytesOut: 0, count: 0, seconds: 0, total: 0, totalErrors: 0, nodes: [], offlineAgo: null, lastFailure: null });
       }
       const row = rows.get(key);
       const entry = traffic.entry;
       for (const name of ["recentRequests", "recentErrors", "requests", "errors", "bytesIn", "bytesOut", "count", "seconds", "total"]) row[name] += traffic[name];
+      row.totalErrors += entry.errors;
       row.agents += entry.agents ?? 0;
       if (entry.agents) row.nodes.push(node.id);
       if (entry.last_failure && !(row.lastFailure?.time > entry.last_failure.time)) row.lastFailure = entry.last_failure;
@@ -367,7 +409,7 @@ function endpointRows(all, failures) {
   }
   for (const row of rows.values()) {
     row.mean = row.count ? row.seconds / row.count : null;
-    Object.assign(row, judgeEndpoint(row, failures));
+    Object.assign(row, judgeEndpoint(row, failures, reports));
   }
   return [...rows.values()];
 }
@@ -377,6 +419,7 @@ function judge(node) {
   if (node.status !== "active") return [node.status, node.status === "draining" ? "warning" : "bad"];
   if (node.problem) return ["no answer", "bad"];
   if (!node.now) return ["loading", ""];
+  if (node.reports.some((one) => one.severity === "critical" && !one.other_node)) return ["impaired", "bad", true];
   if (node.now.state !== "serving") return [node.now.state, "warning"];
   return node.now.ready ? ["serving", "good"] : ["not ready", "warning"];
 }
@@ -409,11 +452,12 @@ function drawHistory(all, time) {
 
 function draw() {
   const all = [...nodes.values()];
-  for (const node of all) [node.shown, node.mark] = judge(node);
+  for (const node of all) [node.shown, node.mark, node.isExplained] = judge(node);
   const answering = all.filter((node) => node.now && !node.problem);
   const measured = answering.filter((node) => node.rates);
   const failures = mergeFailures(answering.map((node) => ({ node: node.id, now: node.now.now, failures: node.failures })));
-  const endpoints = endpointRows(answering, failures);
+  const reports = mergeReports(answering.map((node) => ({ node: node.id, now: node.now.now, problems: node.reports })));
+  const endpoints = endpointRows(answering, failures, reports);
   const tunnels = sum(answering, (node) => node.now.upstreams);
   const total = (name) => measured.length ? sum(measured, (node) => node.rates[name]) : null;
   const [requests, errors] = ["requests", "errors"].map(total);
@@ -421,18 +465,12 @@ function draw() {
   const [bytesOut, bytesIn] = ["bytesOut", "bytesIn"].map((name) => measured.length ? sum(endpoints, (row) => row[name]) : null);
   const bounds = answering[0]?.now.requests.latency_bounds_seconds ?? [];
   const counts = [...bounds, Infinity].map((_, index) => sum(measured, (node) => node.rates.latencies[index]));
-  const count = sum(counts, (one) => one);
   const [p50, p99] = [percentile(counts, bounds, 0.5), percentile(counts, bounds, 0.99)];
-  const known = endpoints.filter((one) => one.agents > 0).length;
 
   tile("Nodes", `${answering.length} / ${all.length}`, "responding", answering.length < all.length ? "bad" : "");
-  tile("Endpoints", number(known), "with an agent");
+  tile("Endpoints", number(endpoints.filter((one) => one.agents > 0).length), "with an agent");
   tile("Tunnels", number(tunnels), `client connections: ${number(sum(answering, (node) => node.now.connections.proxy))}`);
-  tile("Requests", rate(requests), `per second, ${number(sum(answering, (node) => node.now.requests.in_flight))} in flight`);
-  tile("Errors", rate(errors), `per second, ${percent(requests ? errors / requests : requests)} of requests`, errors ? "bad" : "");
-  tile("Latency", p99.text, `p99; p50 ${p50.text}, mean ${latency(count ? total("latencySum") / count : null)}`);
-  tile("To clients", bytes(bytesOut), "per second");
-  tile("From clients", bytes(bytesIn), "per second");
+  drawTotals();
 
   const time = performance.now();
   if (!hasHistory && all.every((node) => node.history || node.problem)) drawHistory(answering, time);
@@ -457,7 +495,7 @@ function draw() {
 
   const notes = [clusterProblem, ...answering.filter((node) => node.now.upstreams > TUNNELS_MAX).map((node) => `${node.id} has ${number(node.now.upstreams)} tunnels, too many to list.`)];
   setText($("notes"), notes.filter(Boolean).join(" "));
-  const problems = findProblems(endpoints, failures, all);
+  const problems = findProblems(endpoints, failures, all, reports);
   showProblems(problems);
   say(...summarize(problems, endpoints, all.length));
   setText($("updated"), new Date().toLocaleTimeString("en-GB"));
@@ -478,7 +516,9 @@ $("pause").addEventListener("click", () => {
 for (const button of document.querySelectorAll("#spans button")) {
   button.addEventListener("click", () => {
     for (const one of document.querySelectorAll("#spans button")) one.setAttribute("aria-pressed", String(one === button));
-    for (const chart of Object.values(charts)) chart.show(Number(button.value) * 60_000);
+    span = Number(button.value) * 60;
+    for (const chart of Object.values(charts)) chart.show(span * 1000);
+    drawTotals();
   });
 }
 document.addEventListener("visibilitychange", round);

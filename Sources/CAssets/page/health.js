@@ -4,9 +4,10 @@
 const RECENT = 60;               // seconds for which a failure counts as a current problem
 const OFFLINE = 900;             // seconds for which an endpoint without agents is a warning, if no client asks for it
 const FEW = 0.01;                // a smaller share of errors is a warning
+const MANY = 3;                  // so are fewer failures in a row
 
 /** Causes that are the endpoint's, and those for which clients are rejected. The others need nobody's help. */
-const isOfEndpoint = (cause) => /^(no_agent|agent_busy|service_|invalid_response|not_http|no_grpc|node_unreachable)/.test(cause);
+const isOfEndpoint = (cause) => /^(no_agent|agent_busy|service_|invalid_response|not_http|no_grpc|node_unreachable|worker_failed|descriptor_limit)/.test(cause);
 const isRejection = (cause) => /^(token_|address_|tenant_|unknown_|ambiguous_|request_limit|stream_limit)/.test(cause);
 
 export const endpointKey = (entry) => entry.tenant ? `${entry.tenant}/${entry.endpoint}` : entry.endpoint;
@@ -29,20 +30,39 @@ export function mergeFailures(lists) {
   return [...merged.values()].sort((left, right) => left.ago - right.ago);
 }
 
+/** What the nodes report as problems, the oldest first. Reports about the same endpoint or other node count once. `lists`: [{ node, now, problems }]. */
+export function mergeReports(lists) {
+  const all = lists.flatMap(({ node, now, problems }) => problems.map((one) => ({
+    kind: one.problem, mark: one.severity === "critical" ? "bad" : "warning", text: one.text, isOfEndpoint: Boolean(one.endpoint), isOwn: !one.endpoint && !one.other_node,
+    subject: one.endpoint ? endpointKey(one) : one.other_node ?? node, since: Math.max(0, (Date.parse(now) - Date.parse(one.since)) / 1000),
+  })));
+  const seen = new Set();
+  return all.sort((left, right) => right.since - left.since).filter((one) => {
+    const key = `${one.kind} ${one.subject}`;
+    return one.isOwn || !seen.has(key) && seen.add(key);
+  });
+}
+
 /** How an endpoint is: a word, a mark, and the cause. */
-export function judgeEndpoint(row, failures) {
-  const failure = failures.find((one) => one.port === "proxy" && one.key === row.key && isOfEndpoint(one.cause) && one.ago < RECENT);
+export function judgeEndpoint(row, failures, reports) {
+  const current = failures.filter((one) => one.port === "proxy" && one.key === row.key && isOfEndpoint(one.cause) && one.ago < RECENT);
+  const failure = current[0];
   // The share is unknown (null) until the page has seen a request.
   const share = !failure && !row.errors ? 0 : row.recentRequests ? Math.min(1, row.recentErrors / row.recentRequests) : null;
   const text = failure?.text ?? row.lastFailure?.text ?? "";
   const since = failure?.sinceAgo ?? null;
   if (!row.agents && row.offlineAgo !== null) {
-    const mark = failure ? "bad" : row.offlineAgo < OFFLINE ? "warning" : "";
+    const mark = failure || row.lostNode && row.offlineAgo < OFFLINE ? "bad" : row.offlineAgo < OFFLINE ? "warning" : "";
     const rejected = failures.find((one) => one.port === "upstream" && one.key === row.key && one.ago < RECENT);
     const why = rejected ? `: ${rejected.text}` : row.lostNode ? `: its last agent was on node ${row.lostNode}, which became unreachable` : "";
     return { state: "offline", mark, share, text: `no agent serves this endpoint${why}`, since: row.offlineAgo };
   }
-  if (failure || row.errors) return { state: "failing", mark: share === null || share >= FEW ? "bad" : "warning", share, text, since };
+  if (failure || row.errors) {
+    const isOutage = current.reduce((count, one) => count + one.count, 0) >= MANY && (share ?? row.totalErrors / row.total) >= FEW;
+    return { state: "failing", mark: isOutage ? "bad" : "warning", share, text, since };
+  }
+  const stall = reports.find((one) => one.isOfEndpoint && one.subject === row.key);
+  if (stall) return { state: "stalled", mark: stall.mark, share, text: stall.text, since: stall.since };
   if (row.impaired.length) {
     const which = row.agents === 1 ? "the agent" : `${row.impaired.length} of ${row.agents} agents`;
     return { state: "impaired", mark: "warning", share, text: `${which} can't reach the service (agent ${row.impaired[0]}${row.impaired.length > 1 ? ", …" : ""})`, since: null };
@@ -69,12 +89,14 @@ export function similar(name, rows) {
 }
 
 /** Everything that needs attention, the worst first: { mark, subject, text, since }. `nodes`: with `shown`, `mark` and `problem`. */
-export function findProblems(rows, failures, nodes) {
+export function findProblems(rows, failures, nodes, reports) {
   const found = [];
-  for (const node of nodes) {
-    if (node.mark === "bad") found.push({ mark: "bad", subject: node.id, text: `this node ${node.shown === "no answer" ? "doesn't answer" : `is ${node.shown}`}${node.problem ? ` (${node.problem})` : ""}; its numbers are missing here`, since: null });
+  for (const node of nodes.filter((one) => !one.isExplained)) {
+    if (node.mark === "bad") found.push({ mark: "bad", subject: node.id, text: `this node ${node.shown === "no answer" ? "doesn't answer" : `is ${node.shown}`}${node.problem ? ` (${node.problem})` : ""}; check its machine and network. Its numbers are missing here`, since: null });
     else if (node.mark === "warning") found.push({ mark: "warning", subject: node.id, text: node.shown === "draining" ? "this node is draining, as planned" : `this node is ${node.shown}`, since: null });
   }
+  // The nodes' problems come first, because they often cause those of endpoints.
+  found.push(...reports.filter((one) => !one.isOfEndpoint));
   for (const row of rows) if (row.mark === "bad" || row.mark === "warning") found.push({ mark: row.mark, subject: row.key, text: row.text, since: row.since, share: row.share });
   const known = new Set(rows.map((row) => row.key));
   for (const one of failures) {
@@ -88,7 +110,7 @@ export function findProblems(rows, failures, nodes) {
       const meant = similar(one.key, rows);
       found.push({ mark: "warning", subject: one.key, text: `clients ask for this endpoint, but no agent has served it${meant ? `. An agent serves the similar name ${meant}` : ""}`, since: one.sinceAgo });
     } else if (isOfEndpoint(one.cause) && !known.has(one.key)) {
-      found.push({ mark: "bad", subject: one.key, text: one.text, since: one.sinceAgo });
+      found.push({ mark: one.count >= MANY ? "bad" : "warning", subject: one.key, text: one.text, since: one.sinceAgo });
     }
   }
   return found.sort((left, right) => (left.mark === "bad" ? 0 : 1) - (right.mark === "bad" ? 0 : 1));

@@ -28,6 +28,11 @@ export function number(value) {
   return grouped[value >= 99.95 || Number.isInteger(value) ? 0 : value >= 9.995 ? 1 : 2].format(value);
 }
 
+/** A count that fits into a tile: 123,456, 12.3 M. */
+export function count(value) {
+  return value >= 999.5e6 ? `${number(value / 1e9)} G` : value >= 1e6 ? `${number(value / 1e6)} M` : number(value);
+}
+
 /** So many a second, with as many digits for all: 123, 12.3, 0.5. */
 export function rate(value) {
   if (value === null || value === undefined) return NONE;
