@@ -27,7 +27,9 @@ enum ClusterEndpoints {
         var reported: [ClusterNodes.Answer] = []
         for (node, endpoints) in try ClusterNodes.ask(path, config, warnings: &warnings, silent: silent) {
             // Older nodes lack this route.
-            if let problems: JSONValue = try? ClusterNodes.get(ClusterProblems.path, from: node, config) { reported.append((node, problems)) }
+            if let problems: JSONValue = try? ClusterNodes.get(ClusterProblems.path, from: node, config) {
+                reported.append((node, problems))
+            }
             for entry in endpoints.array ?? [] { rows[entry.endpointName, default: Row()].add(entry, node) }
             do throws(CommandFailure) {
                 failures.append((node, try ClusterNodes.get(ClusterFailures.path, from: node, config)))
@@ -134,7 +136,8 @@ enum ClusterEndpoints {
             guard state != .serving, state != .idle else { return nil }
             let own: [JSONValue] = ongoing.filter { FailureCause(name: $0.text("cause"))?.isOfEndpoint == true }
             let count: Int64 = own.reduce(0) { $0 &+ ($1["count"]?.integer ?? 0) }
-            let since: String? = state == .offline ? offlineSince : state == .stalled ? stall?.since : ongoing.map { $0.text("since") }.min()
+            let since: String? =
+                state == .offline ? offlineSince : state == .stalled ? stall?.since : ongoing.map { $0.text("since") }.min()
             return ClusterProblems.Row(
                 isCritical: state == .failing && count >= 3 || state == .offline && (count > 0 || !lostNode.isEmpty), subject: name,
                 isOfEndpoint: true, kind: reason.cause, since: since ?? "", text: reason.text)

@@ -14,7 +14,7 @@ import Testing
     static let rows: [(String, String)] = [
         ("", "server agent forward token bench test completion man"), ("s", "server"), ("x", ""), ("help ser", "server"),
         ("help server sta", "status"), ("server sta", "status"),
-        ("server status ", "endpoints failures node workers upstream cluster gossip"), ("server status cluster n", "nodes node"),
+        ("server status ", "problems endpoints failures node workers upstream cluster gossip"), ("server status cluster n", "nodes node"),
         ("completion ", "bash zsh fish"), ("completion z", "zsh"), ("completion zsh ", ""), ("man piko-agent", "piko-agent piko-agent.yaml"),
         ("server --log.lev", "--log.level"), ("server --log.level ", "debug info warn error"), ("server --log.level=", "--log.level=debug --log.level=info --log.level=warn --log.level=error"),
         ("server --log.level=w", "--log.level=warn"), ("server --log.level w", "warn"), ("server --log.level warn --log.l", ""),

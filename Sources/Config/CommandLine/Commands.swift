@@ -83,7 +83,7 @@ public enum Commands {
         ],
         subcommands: [
             serverCheck, serverDiagnose, serverInfo, serverWorkers, serverReload, serverUpgrade, serverDrain, DisconnectFlags.command,
-            serverUsage, serverStatus,
+            StatusCommands.serverUsage, StatusCommands.serverStatus,
         ])
 
     private static let serverCheck = CommandSpec(

@@ -1,6 +1,6 @@
 // The commands that ask a server's admin port.
 
-extension Commands {
+enum StatusCommands {
     static let serverStatus = CommandSpec(
         name: "status", summary: "Show the state of a server or its cluster.",
         details: """
@@ -155,9 +155,9 @@ extension Commands {
                     ExampleSpec("piko server status gossip node node-1 --forward node-2", "Show what node-2 knows about node-1:")
                 ]),
         ])
+}
 
-    // MARK: piko test
-
+extension Commands {
     static let test = CommandSpec(
         name: "test", summary: "Try things out on this machine.",
         details: "Runs setups on this machine that normally need several machines.",

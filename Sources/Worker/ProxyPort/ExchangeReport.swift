@@ -58,7 +58,9 @@ struct ExchangeReport: ~Copyable {
     private static func blamed(_ client: ProxyConnection) -> ExchangeSummary {
         var summary = client.summary
         guard summary.outcome == .service else { return summary }
-        if summary.cause == nil, summary.failure == .serviceDisconnected { summary.cause = Blame(client.router.route, client.port).cutResponse }
+        if summary.cause == nil, summary.failure == .serviceDisconnected {
+            summary.cause = Blame(client.router.route, client.port).cutResponse
+        }
         if summary.cause?.isOfServer == true { summary.outcome = .gateway }
         return summary
     }
