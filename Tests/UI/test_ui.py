@@ -271,8 +271,8 @@ def test_both_generations(new_node, browser, peers, pytestconfig):
     if folder:
         browser.execute_script("for (const id of ['glance', 'endpoints', 'failures', 'tunnels']) document.getElementById(id).hidden = true; document.getElementById('workers').open = true")
         take(browser, Path(folder) / "ui-reload.png", 1440, browser.execute_script("return document.getElementById('workers').getBoundingClientRect().bottom + 20"))
-    rows = browser.rows("workers")
-    assert {row["Generation"] for row in rows} == {"1", "2"} and any(row["State"] in ("retiring", "draining") for row in rows), rows
+    browser.wait(lambda: any(row["State"] in ("retiring", "draining") for row in browser.rows("workers")), "the old worker's state")
+    assert {row["Generation"] for row in browser.rows("workers")} == {"1", "2"}
     release.set()
     assert client.read_response().body == b"late"
     client.close()
