@@ -176,6 +176,7 @@ def test_frozen_worker(clusters, peers, endpoint, host, transport):
     assert_service_is_not_blamed(node)
 
 
+@pytest.mark.soak
 def test_hanging_service(clusters, tunnel, endpoint, host):
     near, far = clusters.start(2)
     tunnel(far, Silent(), judged=False)
