@@ -123,8 +123,10 @@ private func count(_ text: String, _ other: String) -> Int { text.lowercased().r
             cluster["a"].introduce("b", status)
             for _ in 0..<5 { #expect(try client.get().contains("\r\n\r\nc\n")) }
         }
-        // When there is no other, it is tried all the same.
+        // Without another node, a draining one is still tried, but an unreachable one is not.
         cluster.say("e", on: "a", ["b": 1])
+        #expect(try client.get().contains("x-piko-cause: node_unreachable"))
+        cluster["a"].introduce("b", .draining)
         #expect(try client.get().contains("\r\n\r\nb\n"))
         cluster["a"].introduce("b", .active)
         #expect(try client.get().contains("\r\n\r\nb\n"))
