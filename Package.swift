@@ -22,14 +22,8 @@ let testSettings: [SwiftSetting] = [
     .enableExperimentalFeature("Lifetimes"),
 ]
 
-/// The libraries' folders. Their modules have names of their own (`PikoCrypto` for `Sources/Crypto`), so that an application can depend
-/// on this package beside others that have a module `Crypto`.
-let libraries: Set = [
-    "Base", "Memory", "Wire", "Control", "Config", "Telemetry", "Gossip", "Reactor", "Crypto", "Authentication", "Transport", "Tunnels",
-]
-
-/// The module of a folder.
-func module(_ folder: String) -> String { libraries.contains(folder) ? "Piko" + folder : folder }
+/// The module of a folder. SwiftPM wants target names to be unique across an application and its dependencies, so ours start with Piko.
+func module(_ folder: String) -> String { folder == "Piko" ? folder : "Piko" + folder }
 
 func modules(_ folders: [String]) -> [Target.Dependency] { folders.map { .byName(name: module($0)) } }
 
@@ -56,7 +50,7 @@ let agentLinking: [String] = ["-Xlinker", "--version-script=\(Context.packageDir
 /// A program: its target is imported by its tests with `@testable`.
 func program(_ name: String, _ dependencies: [String], linking: [String] = []) -> Target {
     .executableTarget(
-        name: name, dependencies: modules(dependencies), swiftSettings: swiftSettings,
+        name: module(name), dependencies: modules(dependencies), path: "Sources/\(name)", swiftSettings: swiftSettings,
         linkerSettings: [.unsafeFlags([releaseLinking] + linking, .when(configuration: .release))])
 }
 
@@ -69,16 +63,16 @@ let package = Package(
     name: "piko",
     products: [
         .library(name: "Piko", targets: ["Piko"]),
-        .executable(name: "piko", targets: ["CLI"]),
-        .executable(name: "piko-supervisor", targets: ["Supervisor"]),
-        .executable(name: "piko-worker", targets: ["Worker"]),
-        .executable(name: "piko-agent", targets: ["Agent"]),
-        .executable(name: "piko-demo-service", targets: ["DemoService"]),
+        .executable(name: "piko", targets: ["PikoCLI"]),
+        .executable(name: "piko-supervisor", targets: ["PikoSupervisor"]),
+        .executable(name: "piko-worker", targets: ["PikoWorker"]),
+        .executable(name: "piko-agent", targets: ["PikoAgent"]),
+        .executable(name: "piko-demo-service", targets: ["PikoDemoService"]),
     ],
     targets: [
         // Layer 0: the kernel's mechanisms, in C.
         .target(
-            name: "CIOCore",
+            name: "PikoCIOCore", path: "Sources/CIOCore",
             cSettings: [
                 .define("_GNU_SOURCE"),
                 .enableWarning("all"), .enableWarning("extra"), .enableWarning("conversion"),
@@ -87,7 +81,7 @@ let package = Package(
 
         // Layer 0: what we use of OpenSSL, in C.
         .target(
-            name: "CTLS",
+            name: "PikoCTLS", path: "Sources/CTLS",
             cSettings: [
                 .enableWarning("all"), .enableWarning("extra"), .enableWarning("conversion"),
                 .treatAllWarnings(as: .error),
@@ -96,7 +90,7 @@ let package = Package(
 
         // Layer 0: the files of the admin port's page, which the compiler takes into the program.
         .target(
-            name: "CAssets", exclude: ["page"],
+            name: "PikoCAssets", path: "Sources/CAssets", exclude: ["page"],
             cSettings: [.enableWarning("all"), .enableWarning("extra"), .enableWarning("conversion"), .treatAllWarnings(as: .error)]),
 
         // Layer 1: vocabulary.
@@ -132,16 +126,16 @@ let package = Package(
         tests("WireTests", ["Wire", "TestKit", "Memory", "Base"]),
         tests("CryptoTests", ["Crypto", "Base"]),
         tests("AuthenticationTests", ["Authentication", "Crypto", "Telemetry", "Memory", "Base"], exclude: ["compare_pyjwt"]),
-        .executableTarget(name: "TokenVerdicts", dependencies: modules(["Authentication", "Crypto", "Telemetry", "Memory", "Base"]), path: "Tests/TokenVerdicts", swiftSettings: testSettings),
+        .executableTarget(name: "PikoTokenVerdicts", dependencies: modules(["Authentication", "Crypto", "Telemetry", "Memory", "Base"]), path: "Tests/TokenVerdicts", swiftSettings: testSettings),
         tests("GossipTests", ["Gossip", "Base"]),
         gossipLibrary("ClusterSimulator", ["Gossip", "Base"], path: "Tests/ClusterSimulator"),
         .executableTarget(
-            name: "Simulate", dependencies: modules(["ClusterSimulator", "Gossip", "Base"]), path: "Tests/Simulate", swiftSettings: testSettings),
+            name: "PikoSimulate", dependencies: modules(["ClusterSimulator", "Gossip", "Base"]), path: "Tests/Simulate", swiftSettings: testSettings),
         tests("SimulationTests", ["ClusterSimulator"]),
         tests("ControlTests", ["Control", "Memory", "Base"]),
         tests("ConfigTests", ["Config", "Base"], exclude: ["compare_pyyaml"]),
         tests("CLITests", ["CLI", "Config", "Telemetry", "Base"]),
-        .executableTarget(name: "YAMLDump", dependencies: modules(["Config"]), path: "Tests/YAMLDump", swiftSettings: testSettings),
+        .executableTarget(name: "PikoYAMLDump", dependencies: modules(["Config"]), path: "Tests/YAMLDump", swiftSettings: testSettings),
         tests("TelemetryTests", ["Telemetry", "Memory", "Base"]),
         tests("ReactorTests", ["Reactor", "CIOCore", "TestKit", "Memory", "Base"]),
         tests("TransportTests", ["Transport", "Reactor", "Wire", "Crypto", "TestKit", "Memory", "Base"]),
@@ -150,8 +144,8 @@ let package = Package(
             "WorkerTests",
             ["Worker", "Transport", "Reactor", "Wire", "Control", "Authentication", "Crypto", "Config", "Telemetry", "TestKit", "Memory", "Base"]),
         tests("AgentTests", ["Agent", "Tunnels", "Transport", "Reactor", "Wire", "Config", "Telemetry", "TestKit", "Memory", "Base"]),
-        .systemLibrary(name: "CMalloc", path: "Tests/CMalloc"),
-        .executableTarget(name: "PikoLibraryDriver", dependencies: ["Piko", "CMalloc"], path: "Tests/LibraryDriver", swiftSettings: testSettings),
+        .systemLibrary(name: "PikoCMalloc", path: "Tests/CMalloc"),
+        .executableTarget(name: "PikoLibraryDriver", dependencies: ["Piko", "PikoCMalloc"], path: "Tests/LibraryDriver", swiftSettings: testSettings),
         tests("DemoServiceTests", ["DemoService", "Reactor", "Memory", "Base"]),
         tests("TidyTests", []),
     ],

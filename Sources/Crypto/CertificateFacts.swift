@@ -1,6 +1,6 @@
 // What certificates say about themselves, for people who look for a fault. Nothing is decided by it.
 
-internal import CTLS
+internal import PikoCTLS
 
 /// One certificate.
 public struct CertificateFacts: Equatable, Sendable {

@@ -1,6 +1,6 @@
 // Proof that bytes come from who holds a key: HMAC-SHA-256 (RFC 2104), by libcrypto.
 
-internal import CTLS
+internal import PikoCTLS
 
 /// A secret key and the codes that it makes.
 public struct MessageAuthentication: Sendable {

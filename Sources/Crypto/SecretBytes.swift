@@ -1,6 +1,6 @@
 // Secret bytes (private keys, keys of tickets) that are overwritten when nobody holds them any more.
 
-internal import CTLS
+internal import PikoCTLS
 
 /// Bytes that leave no trace in this process's memory.
 @safe

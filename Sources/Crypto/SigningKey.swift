@@ -1,6 +1,6 @@
 // Keys that sign tokens: a shared secret, or the private half of a key pair. By libcrypto.
 
-internal import CTLS
+internal import PikoCTLS
 
 /// A key that signs. The kind of the key decides the algorithm.
 public struct SigningKey: Sendable {

@@ -3,7 +3,7 @@
 // Everything comes as PEM bytes: whoever may read files gives their contents. A context belongs to one thread, with the
 // sessions that are made of it.
 
-internal import CTLS
+internal import PikoCTLS
 
 /// What is wrong with what a context was made of.
 public struct TLSError: Error, Equatable, Sendable, CustomStringConvertible {

@@ -1,7 +1,7 @@
 // From the files that a configuration names to certificates, keys and authorities. The program says how a file is read; only
 // bytes come in. What is wrong is said with the setting's key and the file's path.
 internal import PikoBase
-internal import CTLS
+internal import PikoCTLS
 
 /// Why files can't be used, in one sentence that begins with the setting's key.
 public struct TLSFileError: Error, Equatable, Sendable, CustomStringConvertible {

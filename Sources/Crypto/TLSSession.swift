@@ -1,6 +1,6 @@
 // One TLS connection on a non-blocking socket that somebody else owns and reads.
 
-internal import CTLS
+internal import PikoCTLS
 
 /// How far a call came.
 public enum TLSProgress: Equatable, Sendable {

@@ -2,7 +2,7 @@
 // serves; one that is not among them finds no signature valid, whatever bytes it is shown (so a public key is never taken for a
 // secret). By libcrypto.
 
-internal import CTLS
+internal import PikoCTLS
 
 /// Why bytes are no key that may be used.
 public enum KeyError: Error, Equatable, Sendable {

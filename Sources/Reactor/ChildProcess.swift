@@ -1,6 +1,6 @@
 // Programs started by this process, and the news of their end.
-internal import CIOCore
 internal import Glibc
+internal import PikoCIOCore
 
 /// How a process ended.
 public enum ExitStatus: Equatable, Sendable, CustomStringConvertible {

@@ -1,7 +1,7 @@
 // What a process gives up before it listens to strangers: its user, its capabilities, and every system call that it has no
 // need of. What is given up does not come back.
-internal import CIOCore
 internal import Glibc
+internal import PikoCIOCore
 
 /// A user and a group, by number.
 public struct UserIdentity: Equatable, Sendable {

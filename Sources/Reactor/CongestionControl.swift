@@ -1,7 +1,7 @@
 // How the kernel paces what TCP sends.
 
-internal import CIOCore
 import Glibc
+internal import PikoCIOCore
 
 /// The congestion control of TCP sockets.
 public enum CongestionControl {

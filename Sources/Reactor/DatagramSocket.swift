@@ -1,7 +1,7 @@
 // A UDP socket in a loop. Packets come in batches, with their senders' addresses; sending never waits: a packet that the kernel
 // has no room for is lost, as any other may be.
-internal import CIOCore
 internal import Glibc
+internal import PikoCIOCore
 
 /// Who is told of a socket's packets.
 open class DatagramDelegate {

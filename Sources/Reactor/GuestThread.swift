@@ -1,7 +1,7 @@
 // A thread for an event loop inside another application. Such a loop must not change the process, so the thread blocks
 // signals (SIGPIPE among them) where our own programs ignore or handle them.
 
-internal import CIOCore
+internal import PikoCIOCore
 
 /// Starts threads that leave the process's signal handling alone.
 package enum GuestThread {

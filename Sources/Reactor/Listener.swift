@@ -1,5 +1,5 @@
 // Listening sockets: making one, and accepting from it in a loop.
-internal import CIOCore
+internal import PikoCIOCore
 
 /// Who is told of a listener's connections.
 open class ListenerDelegate {

@@ -9,7 +9,7 @@
 // Invariants: everything runs on the thread that made the loop, but for `LoopWaker`. A turn is bounded: it works through
 // one batch, the timers that were due when it began to fire them, and the tasks that were queued when it began to run them.
 public import PikoBase
-internal import CIOCore
+internal import PikoCIOCore
 public import PikoMemory
 
 /// Which kernel interface a loop uses.

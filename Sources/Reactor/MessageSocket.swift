@@ -1,5 +1,5 @@
 // Whole messages with descriptors over a SEQPACKET Unix socket: how the supervisor and its workers talk.
-internal import CIOCore
+internal import PikoCIOCore
 
 /// Who is told of a message socket's messages.
 open class MessageDelegate {

@@ -1,7 +1,7 @@
 // Changes of this machine's addresses and routes, as the kernel tells them (rtnetlink). In a container, only those of the container are told.
-public import PikoBase
-internal import CIOCore
 internal import Glibc
+public import PikoBase
+internal import PikoCIOCore
 
 /// Calls a handler when the machine's addresses or routes have changed.
 public final class NetworkWatch {

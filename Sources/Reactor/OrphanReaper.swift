@@ -4,9 +4,9 @@
 //
 // Our own children are left to `ChildProcess`, which hears of each by its own descriptor. One of them may be in the way of
 // an orphan for the moment between its end and its reaping; then this looks again soon.
-internal import PikoBase
-internal import CIOCore
 internal import Glibc
+internal import PikoBase
+internal import PikoCIOCore
 
 /// Reaps what nobody else does.
 public final class OrphanReaper {

@@ -1,5 +1,5 @@
 // One owner per file descriptor: dropping the value closes it, handing it over consumes it.
-internal import CIOCore
+internal import PikoCIOCore
 
 /// A file descriptor that belongs to this value alone.
 public struct OwnedDescriptor: ~Copyable {

@@ -1,7 +1,7 @@
 // Another program in this process's place: how `piko server` becomes the supervisor, so that signals and service managers
 // reach it under the process number that they know.
-internal import CIOCore
 internal import Glibc
+internal import PikoCIOCore
 
 /// Executing another program in place.
 public enum ProcessReplacement {

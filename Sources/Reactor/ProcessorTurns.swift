@@ -1,6 +1,6 @@
 // How soon a process gets a processor that others keep busy. Since Linux 6.12 a process can ask the scheduler for short turns, which
 // come sooner; before, nothing changes.
-internal import CIOCore
+internal import PikoCIOCore
 
 /// The scheduler's view of a process.
 public enum ProcessorTurns {

@@ -1,7 +1,7 @@
 // What a program finds around it when it starts: its environment, its own executable, and the files that it was told to
 // read. None of this is for an event loop in full run: reading a file may wait.
-internal import CIOCore
 internal import Glibc
+internal import PikoCIOCore
 
 /// The surroundings of this process.
 public enum ProgramEnvironment {

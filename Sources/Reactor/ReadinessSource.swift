@@ -1,6 +1,6 @@
 // Foreign descriptors (signal descriptors, process handles, anything with poll) watched by a loop.
-internal import CIOCore
 internal import Glibc
+internal import PikoCIOCore
 
 /// Calls a handler whenever a descriptor, which stays the caller's, is readable.
 @safe

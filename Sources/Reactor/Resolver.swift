@@ -1,6 +1,6 @@
 // Names to addresses, with the machine's own resolver on helper threads.
-internal import CIOCore
 internal import Glibc
+internal import PikoCIOCore
 
 /// Why a name could not be resolved.
 public struct ResolveError: Error, Equatable, Sendable, CustomStringConvertible {

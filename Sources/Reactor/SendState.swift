@@ -1,6 +1,6 @@
 // A snapshot of the sending side of a TCP connection.
 
-internal import CIOCore
+internal import PikoCIOCore
 
 /// Sizes are in bytes.
 public struct SendState: Equatable, Sendable {

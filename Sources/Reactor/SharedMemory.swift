@@ -1,6 +1,6 @@
 // Memory that processes share, and files that live in memory only.
-internal import CIOCore
 internal import Glibc
+internal import PikoCIOCore
 public import PikoMemory
 
 /// A mapped memory file of a fixed size, shared by everyone who has its descriptor.

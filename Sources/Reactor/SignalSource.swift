@@ -1,8 +1,8 @@
 // Signals as calls from the loop: the signals are blocked and read from a descriptor, so no handler ever interrupts.
 //
 // Programs that listen for SIGTERM get it, too, when the terminal that they were started in is closed (TerminalHangup.swift).
-internal import CIOCore
 internal import Glibc
+internal import PikoCIOCore
 
 /// Calls a handler for each of the given signals that the process gets.
 public final class SignalSource {

@@ -1,8 +1,8 @@
 // IP addresses with a port, as values. An IPv4 address that came mapped into IPv6 (from a dual-stack listener) becomes
 // plain IPv4, so that a client looks the same whichever way it came.
-internal import CIOCore
 internal import Glibc
 public import PikoBase
+internal import PikoCIOCore
 public import PikoMemory
 
 /// An IPv4 or IPv6 address and a port.

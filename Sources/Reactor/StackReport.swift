@@ -1,7 +1,7 @@
 // Where a process is stuck: its own stack, which it writes to the log when it is asked to, and what the kernel says of it, for
 // one that can't even do that.
-internal import CIOCore
 internal import Glibc
+internal import PikoCIOCore
 
 /// The stack of a process in its log.
 public enum StackReport {

@@ -4,9 +4,9 @@
 // stream. This class keeps the channel's rules on top: no callback from within a call, nothing after the end.
 //
 // Invariants: `handle` is 0 exactly when the stream is dead; while it is not, the loop holds a reference to the stream.
-public import PikoBase
-internal import CIOCore
 internal import Glibc
+public import PikoBase
+internal import PikoCIOCore
 
 /// A connected TCP or Unix stream socket.
 @safe

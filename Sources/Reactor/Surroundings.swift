@@ -1,7 +1,7 @@
 // What a process can see of the others and of the machine, for people who look for a fault: /proc by name, and whether the clock is
 // right. None of this is for an event loop in full run.
-internal import CIOCore
 internal import Glibc
+internal import PikoCIOCore
 
 /// Folders and links.
 public enum Folder {

@@ -1,8 +1,8 @@
 // Small things that a program asks of the machine: randomness, clocks, limits, socket facts, writes to inherited
 // descriptors.
-public import PikoBase
-internal import CIOCore
 internal import Glibc
+public import PikoBase
+internal import PikoCIOCore
 
 /// Random numbers from the kernel.
 public enum Random {

@@ -3,8 +3,8 @@
 // The kernel sends SIGHUP to the shell and to the foreground job when the terminal closes. The shell then sends it to its jobs, so that a
 // program in the background gets it from a process, just as from `kill`. What tells them apart then is that the sender is the shell, and
 // that the terminal is gone, at once or a moment later. The decision is pure; `SignalSource` asks for the facts.
-internal import CIOCore
 internal import Glibc
+internal import PikoCIOCore
 
 /// What is known of the terminal that a program was started in.
 public struct TerminalHangup: Sendable {

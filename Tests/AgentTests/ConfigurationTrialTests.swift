@@ -1,7 +1,7 @@
 // What comes back when a configuration leads nowhere.
 import Testing
 
-@testable import Agent
+@testable import PikoAgent
 
 @Suite struct ConfigurationTrialTests {
     typealias Trial = ConfigurationTrial<String>

@@ -1,12 +1,12 @@
 // Dialling on real sockets: names, several addresses, refusals, and giving up.
+import Glibc
 import PikoBase
 import PikoConfig
-import Glibc
 import PikoReactor
-import TestKit
+import PikoTestKit
 import Testing
 
-@testable import Agent
+@testable import PikoAgent
 @testable import PikoTunnels
 
 @Suite struct DialerTests {

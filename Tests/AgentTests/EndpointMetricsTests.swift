@@ -1,10 +1,10 @@
 // What the agent counts, and its text.
 import PikoMemory
 import PikoTelemetry
-import Testing
 import PikoWire
+import Testing
 
-@testable import Agent
+@testable import PikoAgent
 
 @Suite struct EndpointMetricsTests {
     private func text(_ metrics: [EndpointMetrics]) -> String {

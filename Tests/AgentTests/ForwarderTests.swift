@@ -1,13 +1,13 @@
 // Local ports of `forward` against a server in this process.
+import Glibc
 import PikoBase
 import PikoConfig
-import Glibc
 import PikoReactor
-import TestKit
-import Testing
+import PikoTestKit
 import PikoTransport
+import Testing
 
-@testable import Agent
+@testable import PikoAgent
 @testable import PikoTunnels
 
 @Suite struct ForwarderTests {

@@ -3,7 +3,7 @@
 import PikoAuthentication
 import Testing
 
-@testable import Agent
+@testable import PikoAgent
 
 @Suite struct GeneratedNameTests {
     private static let long = String(repeating: "p", count: 49) + "-"

@@ -2,7 +2,7 @@
 // builds.
 import Testing
 
-@testable import Agent
+@testable import PikoAgent
 
 @Suite struct HandoverNoteTests {
     static let notes: [(HandoverNote, String)] = [

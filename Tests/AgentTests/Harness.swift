@@ -5,11 +5,11 @@ import PikoConfig
 import PikoMemory
 import PikoReactor
 import PikoTelemetry
-import TestKit
+import PikoTestKit
 import PikoTransport
 import PikoWire
 
-@testable import Agent
+@testable import PikoAgent
 @testable import PikoTunnels
 
 /// Keeps the log's lines.

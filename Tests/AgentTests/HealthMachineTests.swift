@@ -1,7 +1,7 @@
 // The verdict on a service by its checks, as a table: + a good check, - a bad one.
 import Testing
 
-@testable import Agent
+@testable import PikoAgent
 
 @Suite struct HealthMachineTests {
     /// The checks, and the verdict after each.

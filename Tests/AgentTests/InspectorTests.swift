@@ -5,7 +5,7 @@ import PikoConfig
 import PikoTransport
 import Testing
 
-@testable import Agent
+@testable import PikoAgent
 
 @Suite struct InspectorTests {
     @Test func aDroppedCaptureStopsCopying() {

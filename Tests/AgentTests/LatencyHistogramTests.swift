@@ -1,7 +1,7 @@
 // Percentiles of the benchmark's latencies.
 import Testing
 
-@testable import Agent
+@testable import PikoAgent
 
 @Suite struct LatencyHistogramTests {
     @Test func percentilesAreWithinAFewPerCent() {

@@ -1,6 +1,6 @@
 // The decisions of a listener, row by row, and under random events.
 import PikoBase
-import TestKit
+import PikoTestKit
 import Testing
 
 @testable import PikoTunnels

@@ -1,7 +1,7 @@
 // The counters of endpoints live as long as a listener of them does.
 import Testing
 
-@testable import Agent
+@testable import PikoAgent
 @testable import PikoTunnels
 
 @Suite struct MetricsRegistryTests {

@@ -1,10 +1,10 @@
 // When a name has left an address, and how often it is looked up.
 import PikoBase
 import PikoReactor
-import TestKit
+import PikoTestKit
 import Testing
 
-@testable import Agent
+@testable import PikoAgent
 
 @Suite struct MoveWatchTests {
     /// Answers in turn, and whether the name has left 10.0.0.1 and fd00::1 then.

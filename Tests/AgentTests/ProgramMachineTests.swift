@@ -1,7 +1,7 @@
 // The decisions of the process at signals, at reloads and upgrades, and at its end, row by row.
 import Testing
 
-@testable import Agent
+@testable import PikoAgent
 
 @Suite struct ProgramMachineTests {
     typealias Event = ProgramMachine.Event

@@ -3,7 +3,7 @@ import PikoBase
 import PikoConfig
 import Testing
 
-@testable import Agent
+@testable import PikoAgent
 
 @Suite struct ReloadPlanTests {
     typealias Source = ReloadPlan.Source

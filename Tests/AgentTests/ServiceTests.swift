@@ -2,11 +2,11 @@
 // that are down, slow, or gone.
 import PikoBase
 import PikoReactor
-import TestKit
-import Testing
+import PikoTestKit
 import PikoTransport
+import Testing
 
-@testable import Agent
+@testable import PikoAgent
 @testable import PikoTunnels
 
 private let ok = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"

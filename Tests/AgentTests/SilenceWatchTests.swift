@@ -2,7 +2,7 @@
 
 import PikoBase
 import PikoReactor
-import TestKit
+import PikoTestKit
 import Testing
 
 @testable import PikoTunnels

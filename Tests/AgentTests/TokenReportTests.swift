@@ -2,7 +2,7 @@
 import PikoTelemetry
 import Testing
 
-@testable import Agent
+@testable import PikoAgent
 
 @Suite struct TokenReportTests {
     private static func base64url(_ text: String) -> String {

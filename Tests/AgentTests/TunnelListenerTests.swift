@@ -1,11 +1,11 @@
 // Listeners against a server in this process: they come back whatever happens, and leave in good order.
 import PikoBase
 import PikoReactor
-import TestKit
-import Testing
+import PikoTestKit
 import PikoTransport
+import Testing
 
-@testable import Agent
+@testable import PikoAgent
 @testable import PikoTunnels
 
 @Suite struct TunnelListenerTests {

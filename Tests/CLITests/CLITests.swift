@@ -3,7 +3,7 @@ import PikoConfig
 import PikoTelemetry
 import Testing
 
-@testable import CLI
+@testable import PikoCLI
 
 @Suite struct ControlAnswerTests {
     private func show(_ text: String, isSorted: Bool = false) -> String {

@@ -3,7 +3,7 @@ import PikoConfig
 import PikoTelemetry
 import Testing
 
-@testable import CLI
+@testable import PikoCLI
 
 @Suite struct KernelTextTests {
     @Test func limits() {

@@ -3,7 +3,7 @@
 import PikoTelemetry
 import Testing
 
-@testable import CLI
+@testable import PikoCLI
 
 @Suite struct UsageTests {
     private func json(_ text: String) throws -> JSONValue { try JSONValue.parse(Array(text.utf8).span) }

@@ -1,7 +1,7 @@
 // Which answer a target gets.
 import Testing
 
-@testable import DemoService
+@testable import PikoDemoService
 
 @Suite struct DemoRouteTests {
     @Test(

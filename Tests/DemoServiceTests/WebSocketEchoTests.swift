@@ -2,7 +2,7 @@
 import PikoMemory
 import Testing
 
-@testable import DemoService
+@testable import PikoDemoService
 
 /// One frame as a client sends it.
 private func frame(_ first: UInt8, _ payload: [UInt8], key: [UInt8] = [0x11, 0x22, 0x33, 0x44]) -> [UInt8] {

@@ -5,9 +5,9 @@
 // It logs JSON lines to stderr. The line "cancel" on stdin cancels the command. The process then stays until stdin ends, so that tests can
 // look for leftovers; with exit=1 it exits as soon as the command is done. Any other line logs the heap's size.
 
-import CMalloc
 import Foundation
 import Piko
+import PikoCMalloc
 
 let options: [String: String] = Dictionary(
     uniqueKeysWithValues: CommandLine.arguments.dropFirst(2).map {

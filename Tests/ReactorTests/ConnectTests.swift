@@ -1,9 +1,9 @@
 // Connecting, accepting, and taking a socket out of a loop and into another.
-import PikoBase
 import Glibc
+import PikoBase
 import PikoMemory
 import PikoReactor
-import TestKit
+import PikoTestKit
 import Testing
 
 extension ReactorTests {

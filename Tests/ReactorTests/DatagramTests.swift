@@ -2,7 +2,7 @@
 import PikoBase
 import PikoMemory
 import PikoReactor
-import TestKit
+import PikoTestKit
 import Testing
 
 /// Remembers every packet.

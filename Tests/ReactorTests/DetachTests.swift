@@ -1,10 +1,10 @@
 // Taking sockets out of a loop and going on with them in another: nothing that was sent, received or accepted is lost, whatever
 // was under way at that moment. This is what moves connections between workers and listeners over a change of the program.
-import PikoBase
 import Glibc
+import PikoBase
 import PikoMemory
 import PikoReactor
-import TestKit
+import PikoTestKit
 import Testing
 
 /// Keeps messages as text, and the descriptor when the socket is detached.

@@ -1,9 +1,9 @@
 // Corners of the kernel where bytes or ends were lost: urgent data, an end that comes together with data.
-import PikoBase
 import Glibc
+import PikoBase
 import PikoMemory
 import PikoReactor
-import TestKit
+import PikoTestKit
 import Testing
 
 /// Sends text from a plain socket; `flags`: MSG_OOB for urgent data.

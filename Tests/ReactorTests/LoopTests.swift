@@ -1,9 +1,9 @@
 // The loop itself: timers, tasks, waking, signals, processes, names, shared memory.
-import PikoBase
 import Glibc
+import PikoBase
 import PikoMemory
 import PikoReactor
-import TestKit
+import PikoTestKit
 import Testing
 
 private final class Task: AfterTurn {

@@ -1,9 +1,9 @@
 // Pumps: flows that the core carries by itself, by copying and by splicing, and every way in which one ends.
-import PikoBase
 import Glibc
+import PikoBase
 import PikoMemory
 import PikoReactor
-import TestKit
+import PikoTestKit
 import Testing
 
 /// Kinds of sockets, and how many pipes there may be.

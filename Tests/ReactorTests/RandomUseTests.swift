@@ -1,9 +1,9 @@
 // Random use of many streams at once, from a seed: every byte in order, nothing after the end, nothing left over.
-import PikoBase
 import Glibc
+import PikoBase
 import PikoMemory
 import PikoReactor
-import TestKit
+import PikoTestKit
 import Testing
 
 /// The byte at a position of every test stream.

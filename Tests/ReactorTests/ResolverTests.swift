@@ -2,7 +2,7 @@
 // threads are at work. Worth running under the thread sanitizer (script/soak threads).
 import PikoBase
 import PikoReactor
-import TestKit
+import PikoTestKit
 import Testing
 
 extension ReactorTests {

@@ -1,7 +1,7 @@
 // Memory that a loop keeps between uses.
 import PikoMemory
 import PikoReactor
-import TestKit
+import PikoTestKit
 import Testing
 
 @Suite struct SpareMemoryTests {

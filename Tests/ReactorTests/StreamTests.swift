@@ -1,9 +1,9 @@
 // Streams: bytes, back-pressure, and every way a connection ends.
-import PikoBase
 import Glibc
+import PikoBase
 import PikoMemory
 import PikoReactor
-import TestKit
+import PikoTestKit
 import Testing
 
 extension ReactorTests {

@@ -1,9 +1,9 @@
 // What the reactor's tests share: the backends to run on, delegates that record, and a loop pump with a time limit.
-import PikoBase
 import Glibc
+import PikoBase
 import PikoMemory
 import PikoReactor
-import TestKit
+import PikoTestKit
 import Testing
 
 /// Every test of the reactor is inside this suite: some lower limits of the whole process, so they run one at a time.

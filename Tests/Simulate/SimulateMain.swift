@@ -1,15 +1,15 @@
 // Simulated clusters from the command line: many seeds, or the figures of docs/dev/gossip.md.
 //
-//   Simulate seeds FIRST COUNT [long]                runs so many random lives of small clusters; names the seeds that fail
-//   Simulate dissemination NODES TRIALS [LOSS]       LOSS: packets in a thousand
-//   Simulate death NODES TRIALS [LOSS]
-//   Simulate suspicions NODES SECONDS LOSS [SEED]
-//   Simulate traffic NODES CHANGES SECONDS           CHANGES: endpoints that come or go in a second
-//   Simulate endpoints COUNT OWNERS
+//   PikoSimulate seeds FIRST COUNT [long]                runs so many random lives of small clusters; names the seeds that fail
+//   PikoSimulate dissemination NODES TRIALS [LOSS]       LOSS: packets in a thousand
+//   PikoSimulate death NODES TRIALS [LOSS]
+//   PikoSimulate suspicions NODES SECONDS LOSS [SEED]
+//   PikoSimulate traffic NODES CHANGES SECONDS           CHANGES: endpoints that come or go in a second
+//   PikoSimulate endpoints COUNT OWNERS
 
-import PikoBase
-import ClusterSimulator
 import Glibc
+import PikoBase
+import PikoClusterSimulator
 import PikoGossip
 
 @main struct Simulate {
@@ -27,7 +27,7 @@ import PikoGossip
         case ("traffic", 3): Figures(nodes: numbers[0], isSigned: true).traffic(changes: numbers[1], time: .seconds(numbers[2]))
         case ("endpoints", 2): Figures.endpoints(numbers[0], owners: numbers[1], memory: residentBytes, seconds: seconds)
         default:
-            print("usage: Simulate seeds|dissemination|death|suspicions|traffic|endpoints NUMBERS; see the head of its source")
+            print("usage: PikoSimulate seeds|dissemination|death|suspicions|traffic|endpoints NUMBERS; see the head of its source")
             exit(2)
         }
         if arguments.first != "seeds" { print("    (took \(Int(seconds() - begun)) s)") }

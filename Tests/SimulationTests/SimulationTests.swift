@@ -4,8 +4,8 @@
 //
 // `script/simulate` runs a hundred thousand.
 
-import ClusterSimulator
 import Foundation
+import PikoClusterSimulator
 import Testing
 
 @Suite struct SimulationTests {

@@ -7,10 +7,10 @@ import PikoGossip
 import PikoMemory
 import PikoReactor
 import PikoTelemetry
-import TestKit
+import PikoTestKit
 import Testing
 
-@testable import Supervisor
+@testable import PikoSupervisor
 
 private final class NoSink: LogSink {
     override func write(_ line: Span<UInt8>) -> Bool { true }

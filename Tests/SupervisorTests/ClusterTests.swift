@@ -6,10 +6,10 @@ import PikoConfig
 import PikoGossip
 import PikoMemory
 import PikoReactor
-import TestKit
+import PikoTestKit
 import Testing
 
-@testable import Supervisor
+@testable import PikoSupervisor
 
 private func addresses(_ texts: [String]) -> [SocketAddress] {
     texts.map { text in

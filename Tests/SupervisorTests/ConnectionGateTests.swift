@@ -6,7 +6,7 @@ import PikoControl
 import PikoTelemetry
 import Testing
 
-@testable import Supervisor
+@testable import PikoSupervisor
 
 @Suite struct ConnectionGateTests {
     private static let start = Instant(nanoseconds: 5_000_000_000)

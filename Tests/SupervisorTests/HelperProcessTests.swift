@@ -1,10 +1,10 @@
 // Runs a shell in place of a helper, to check how results and failures are reported.
 
 import PikoReactor
-import TestKit
+import PikoTestKit
 import Testing
 
-@testable import Supervisor
+@testable import PikoSupervisor
 
 @Suite struct HelperProcessTests {
     @Test(arguments: [

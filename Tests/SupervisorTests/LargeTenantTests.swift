@@ -8,7 +8,7 @@ import PikoMemory
 import PikoReactor
 import Testing
 
-@testable import Supervisor
+@testable import PikoSupervisor
 
 @Suite struct LargeTenantTests {
     /// Every list is full, and the values have 120,000 bytes.

@@ -5,7 +5,7 @@ import PikoMemory
 import PikoTelemetry
 import Testing
 
-@testable import Supervisor
+@testable import PikoSupervisor
 
 @Suite struct LoadHistoryTests {
     private func totals(requests: UInt64, errors: UInt64) -> NodeTotals {

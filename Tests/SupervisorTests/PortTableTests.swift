@@ -5,7 +5,7 @@ import PikoConfig
 import PikoTelemetry
 import Testing
 
-@testable import Supervisor
+@testable import PikoSupervisor
 
 @Suite struct PortTableTests {
     @Test func releasedPortsKeepTheirNumbers() {

@@ -4,7 +4,7 @@ import PikoBase
 import PikoControl
 import Testing
 
-@testable import Supervisor
+@testable import PikoSupervisor
 
 @Suite struct QuotaTableTests {
     private let now = Instant(nanoseconds: 1_000_000_000)

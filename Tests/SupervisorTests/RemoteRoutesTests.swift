@@ -5,10 +5,10 @@ import PikoConfig
 import PikoControl
 import PikoReactor
 import PikoTelemetry
-import TestKit
+import PikoTestKit
 import Testing
 
-@testable import Supervisor
+@testable import PikoSupervisor
 
 private let now = Instant(nanoseconds: 1_000_000_000)
 private let address = SocketAddress(address: "10.0.0.2", port: 8_000)

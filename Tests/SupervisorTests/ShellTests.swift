@@ -1,15 +1,15 @@
 // The parts around the supervisor's decisions, on a real loop: worker links, listening sockets, the control socket.
 
+import Glibc
 import PikoBase
 import PikoConfig
 import PikoControl
-import Glibc
 import PikoMemory
 import PikoReactor
 import PikoTelemetry
 import Testing
 
-@testable import Supervisor
+@testable import PikoSupervisor
 
 /// Runs the loop until the condition holds; fails after five seconds.
 private func run(_ loop: Loop, _ what: Comment, until condition: () -> Bool) {

@@ -4,7 +4,7 @@ import PikoBase
 import PikoControl
 import Testing
 
-@testable import Supervisor
+@testable import PikoSupervisor
 
 @Suite struct SimilarNamesTests {
     private func instant(_ seconds: Int64) -> Instant { Instant(nanoseconds: 1_000_000_000) + .seconds(seconds) }

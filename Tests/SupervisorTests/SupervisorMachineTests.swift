@@ -1,10 +1,10 @@
 // The life of a node as rows of events and actions, and its invariants under events in any order.
 
 import PikoBase
-import TestKit
+import PikoTestKit
 import Testing
 
-@testable import Supervisor
+@testable import PikoSupervisor
 
 /// A machine with a clock that the test moves.
 private struct Driver {

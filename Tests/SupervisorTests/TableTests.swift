@@ -6,7 +6,7 @@ import PikoControl
 import PikoReactor
 import Testing
 
-@testable import Supervisor
+@testable import PikoSupervisor
 
 /// Any time: most of the table does not depend on it.
 private let now = Instant(nanoseconds: 1_000_000_000)

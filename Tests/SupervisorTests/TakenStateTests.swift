@@ -6,7 +6,7 @@ import PikoControl
 import PikoMemory
 import Testing
 
-@testable import Supervisor
+@testable import PikoSupervisor
 
 @Suite struct TakenStateTests {
     private func sample(tunnels: Int) -> TakenState {

@@ -1,14 +1,14 @@
 // What the supervisor has workers give up, and what it says of one that no longer answers.
+import Glibc
 import PikoBase
 import PikoConfig
 import PikoControl
-import Glibc
 import PikoMemory
 import PikoReactor
 import PikoTelemetry
 import Testing
 
-@testable import Supervisor
+@testable import PikoSupervisor
 
 /// Keeps the lines.
 private final class Lines: LogSink {

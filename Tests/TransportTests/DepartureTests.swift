@@ -1,9 +1,9 @@
 // When a client that has ended its side of the connection has left: the rule as a table.
 import PikoBase
 import PikoReactor
-import TestKit
-import Testing
+import PikoTestKit
 import PikoTransport
+import Testing
 
 /// What is seen at a time, in milliseconds from the client's end, and what follows.
 private enum Step {

@@ -2,9 +2,9 @@
 
 import PikoBase
 import PikoReactor
+import PikoTestKit
 import PikoTransport
 import PikoWire
-import TestKit
 import Testing
 
 private final class BodyEchoConnection: SingleRequestConnection {

@@ -3,10 +3,10 @@
 import PikoBase
 import PikoMemory
 import PikoReactor
-import TestKit
-import Testing
+import PikoTestKit
 import PikoTransport
 import PikoWire
+import Testing
 
 /// A connection whose requests all go to one service.
 private final class OneServiceConnection: HTTPConnection {

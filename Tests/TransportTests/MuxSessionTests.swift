@@ -2,10 +2,10 @@
 import PikoBase
 import PikoMemory
 import PikoReactor
-import TestKit
-import Testing
+import PikoTestKit
 import PikoTransport
 import PikoWire
+import Testing
 
 /// A user of sessions that writes down what it is told and gives accepted streams a delegate.
 private final class SessionRecorder: MuxSessionDelegate {

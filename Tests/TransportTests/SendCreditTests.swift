@@ -2,8 +2,8 @@
 import PikoBase
 import PikoMemory
 import PikoReactor
+import PikoTestKit
 import PikoWire
-import TestKit
 import Testing
 
 @testable import PikoTransport

@@ -3,10 +3,10 @@
 import PikoBase
 import PikoMemory
 import PikoReactor
-import TestKit
-import Testing
+import PikoTestKit
 import PikoTransport
 import PikoWire
+import Testing
 
 /// Gives what agents get back, in the pieces in which it came.
 private final class AgentUser: MuxSessionDelegate {

@@ -1,14 +1,14 @@
 // TLS channels talking to each other: bytes whole and split, back-pressure, ends, certificates, SNI, tickets, and what a
 // stranger may send.
+import Foundation
 import PikoBase
 import PikoCrypto
-import Foundation
 import PikoMemory
 import PikoReactor
-import TestKit
-import Testing
+import PikoTestKit
 import PikoTransport
 import PikoWire
+import Testing
 
 /// One way of carrying a connection.
 struct TLSWay: CustomTestStringConvertible, Sendable {

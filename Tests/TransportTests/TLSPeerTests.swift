@@ -1,12 +1,12 @@
 // TLS channels against implementations that are not ours to arrange: the openssl command and Python's ssl, at both ends.
+import Foundation
 import PikoBase
 import PikoCrypto
-import Foundation
 import PikoMemory
 import PikoReactor
-import TestKit
-import Testing
+import PikoTestKit
 import PikoTransport
+import Testing
 
 /// Accepts TLS connections on a port of this machine and answers each with what it sent, until a line says "bye".
 private final class TLSEchoServer: ListenerDelegate {

@@ -1,13 +1,13 @@
 // What the tests of TLS share: certificates that are made when the tests run (by the openssl command), two ends of one
 // connection with a cable between them that can split and cut, and other programs at the far end.
+import Foundation
 import PikoBase
 import PikoCrypto
-import Foundation
 import PikoMemory
 import PikoReactor
-import TestKit
-import Testing
+import PikoTestKit
 import PikoTransport
+import Testing
 
 /// The backends this machine has.
 let tlsBackends: [BackendChoice] = {

@@ -1,7 +1,7 @@
 // The proof between nodes: as it is written, and everything that is none.
 
 import PikoMemory
-import TestKit
+import PikoTestKit
 import Testing
 
 @testable import PikoWire

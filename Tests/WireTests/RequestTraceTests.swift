@@ -2,9 +2,9 @@
 // byte and split at every offset.
 
 import PikoMemory
-import TestKit
-import Testing
+import PikoTestKit
 import PikoWire
+import Testing
 
 @Suite struct RequestTraceTests {
     private static let id = "4bf92f3577b34da6a3ce929d0e0e4736"

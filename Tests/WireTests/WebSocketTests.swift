@@ -2,7 +2,7 @@
 // every offset; every violation; both ends against each other with random frames and splits.
 
 import PikoMemory
-import TestKit
+import PikoTestKit
 import Testing
 
 @testable import PikoWire

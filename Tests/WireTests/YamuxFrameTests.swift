@@ -3,7 +3,7 @@
 
 import PikoBase
 import PikoMemory
-import TestKit
+import PikoTestKit
 import Testing
 
 @testable import PikoWire

@@ -3,7 +3,7 @@
 import PikoMemory
 import Testing
 
-@testable import Worker
+@testable import PikoWorker
 
 @Suite struct AdminTargetTests {
     /// A target, its path and the node that is to answer: "-" for none.

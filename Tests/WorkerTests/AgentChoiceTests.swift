@@ -1,9 +1,9 @@
 // Which agent gets a request, as a table of what is known of each; and that equal agents get equal shares, slow ones no more than theirs.
 import PikoMemory
-import TestKit
+import PikoTestKit
 import Testing
 
-@testable import Worker
+@testable import PikoWorker
 
 private let now: UInt64 = 1_000
 

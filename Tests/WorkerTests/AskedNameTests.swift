@@ -3,7 +3,7 @@
 import PikoControl
 import Testing
 
-@testable import Worker
+@testable import PikoWorker
 
 @Suite struct AskedNameTests {
     typealias Row = (name: String, isHost: Bool, findsTenant: Bool, found: [(String, UInt32)], choice: AskedName.Choice)

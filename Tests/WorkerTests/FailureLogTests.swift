@@ -5,7 +5,7 @@ import PikoControl
 import PikoTelemetry
 import Testing
 
-@testable import Worker
+@testable import PikoWorker
 
 @Suite struct FailureLogTests {
     private static let second: UInt64 = 1_000_000_000

@@ -2,7 +2,7 @@
 import PikoBase
 import Testing
 
-@testable import Worker
+@testable import PikoWorker
 
 @Suite struct LeftAgentsTests {
     @Test func theOldestIsForgotten() {

@@ -7,12 +7,12 @@ import PikoCrypto
 import PikoMemory
 import PikoReactor
 import PikoTelemetry
-import TestKit
-import Testing
+import PikoTestKit
 import PikoTransport
 import PikoWire
+import Testing
 
-@testable import Worker
+@testable import PikoWorker
 
 private let keys: [[UInt8]] = [Array(1...32), Array(33...64)]
 

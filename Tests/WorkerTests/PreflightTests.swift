@@ -5,10 +5,10 @@ import PikoBase
 import PikoConfig
 import PikoControl
 import PikoMemory
-import Testing
 import PikoWire
+import Testing
 
-@testable import Worker
+@testable import PikoWorker
 
 @Suite struct PreflightTests {
     private static let origin = "Origin: https://app.example\r\n"

@@ -3,7 +3,7 @@
 import PikoBase
 import Testing
 
-@testable import Worker
+@testable import PikoWorker
 
 @Suite struct ResetScheduleTests {
     @Test func holdsAreShortAndBecomeRare() {

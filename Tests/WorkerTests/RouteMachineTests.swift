@@ -2,10 +2,10 @@
 
 import PikoBase
 import PikoControl
-import TestKit
+import PikoTestKit
 import Testing
 
-@testable import Worker
+@testable import PikoWorker
 
 @Suite struct RouteMachineTests {
     private static let start = Instant(nanoseconds: 1_000_000_000_000)

@@ -1,10 +1,10 @@
 // Where requests go: own tunnels, siblings, and how load evens out between workers.
 import PikoBase
 import PikoControl
-import TestKit
+import PikoTestKit
 import Testing
 
-@testable import Worker
+@testable import PikoWorker
 
 /// Where a request goes that has just come.
 private func way(_ table: RouteTable, _ endpoint: Endpoint, mayMove: Bool) -> RouteDecision {

@@ -3,7 +3,7 @@
 import PikoWire
 import Testing
 
-@testable import Worker
+@testable import PikoWorker
 
 @Suite struct SharedDomainsTests {
     static let rows: [(host: String, attributes: String, isShared: Bool)] = [

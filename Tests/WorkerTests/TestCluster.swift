@@ -6,12 +6,12 @@ import PikoControl
 import PikoMemory
 import PikoReactor
 import PikoTelemetry
-import TestKit
-import Testing
+import PikoTestKit
 import PikoTransport
 import PikoWire
+import Testing
 
-@testable import Worker
+@testable import PikoWorker
 
 /// Some nodes on one loop.
 final class TestCluster {

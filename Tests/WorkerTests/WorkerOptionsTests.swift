@@ -2,7 +2,7 @@
 import PikoReactor
 import Testing
 
-@testable import Worker
+@testable import PikoWorker
 
 @Suite struct WorkerOptionsTests {
     @Test(arguments: [

@@ -1,7 +1,7 @@
 // The routes of the inspector's port.
 
-internal import CAssets
 internal import PikoBase
+internal import PikoCAssets
 internal import PikoConfig
 internal import PikoReactor
 internal import PikoTelemetry

@@ -4,7 +4,7 @@
 // The policy that goes with them lets the page load its own files and ask its own port, and nothing else: no script of others, no
 // frame around it. Names on it come from strangers; the page writes them as text only, and the policy is what stands behind that.
 
-import CAssets
+import PikoCAssets
 import PikoMemory
 
 /// A file of the page.
