@@ -5,7 +5,7 @@ Every second byte of a body is its client's number. PIKO_SEED and PIKO_ROUNDS ch
 
 import os
 import random
-import ssl
+import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import h2.connection
@@ -13,16 +13,26 @@ import h2.events
 import pytest
 from peer import agent as agents
 from peer.http1 import Connection
-from peer.secure import context_of
-from programs import SLOW
+from peer.secure import context_of, like
+from programs import SLOW, metric
 
 SEED = os.environ.get("PIKO_SEED", "1")
 ROUNDS = int(os.environ.get("PIKO_ROUNDS", "12"))
+CONNECTING = threading.Lock()
+
+
+def connect(address):
+    """One at a time: on an emulated processor, many TLS handshakes at once exceed the server's time limit."""
+    with CONNECTING:
+        return Connection(address, timeout=30 * SLOW)
 
 
 class Client:
     def __init__(self, owner, proxy, forward):
         self.owner, self.proxy, self.forward = owner, proxy, forward
+        self.proxy_for_http2 = like(proxy, proxy)
+        if context_of(proxy):
+            self.proxy_for_http2.context.set_alpn_protocols(["h2"])
         self.dice = random.Random(f"{SEED} {owner}")
 
     def body(self):
@@ -45,7 +55,7 @@ class Client:
                     connection.reset()
 
     def http1(self):
-        connection = Connection(self.proxy, timeout=30 * SLOW)
+        connection = connect(self.proxy)
         for _ in range(self.dice.randint(1, 5)):
             body = self.body()
             answer = connection.request("POST", "/echo", body=body, host="web.example.com")
@@ -59,7 +69,7 @@ class Client:
         return connection
 
     def tcp(self):
-        connection = Connection(self.forward, timeout=30 * SLOW)
+        connection = connect(self.forward)
         for _ in range(self.dice.randint(1, 5)):
             body = self.body()
             connection.send(body)
@@ -69,11 +79,7 @@ class Client:
         return connection
 
     def http2(self):
-        connection = Connection(tuple(self.proxy), timeout=30 * SLOW)
-        if context_of(self.proxy):
-            context = ssl.create_default_context(cafile=self.proxy.authority)
-            context.set_alpn_protocols(["h2"])
-            connection.socket = context.wrap_socket(connection.socket, server_hostname="localhost")
+        connection = connect(self.proxy_for_http2)
         session = h2.connection.H2Connection()
         session.initiate_connection()
         bodies = {stream: self.body() for stream in (1, 3, 5)}
@@ -108,9 +114,9 @@ def test_each_client_gets_its_own_bytes(new_node, real_agent, real_forward, serv
     real_agent(node.upstream, "http", "web", service(agents.demo).port, *flags)
     real_agent(node.upstream, "tcp", "raw", service(agents.echo).port, *flags)
     forward = real_forward(node.proxy, "raw")
+    clients = [Client(owner, node.proxy, forward.address) for owner in range(1, 10)]
     with ThreadPoolExecutor(9) as pool:
-        runs = [pool.submit(Client(owner, node.proxy, forward.address).run, protocol)
-                for owner, protocol in enumerate([Client.http1, Client.http2, Client.tcp] * 3, 1)]
+        runs = [pool.submit(client.run, protocol) for client, protocol in zip(clients, [Client.http1, Client.http2, Client.tcp] * 3)]
     failures = [repr(run.exception()) for run in runs if run.exception()]
-    assert not failures, "\n".join([*failures, node.tail(20)])
+    assert not failures, "\n".join([*failures, f"{metric(node, 'piko_tls_handshakes_failed_total'):g} handshakes failed", node.tail(20)])
     assert not node.logged("worker ended")
