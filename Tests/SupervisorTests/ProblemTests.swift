@@ -5,7 +5,7 @@ import PikoReactor
 import PikoTelemetry
 import Testing
 
-@testable import Supervisor
+@testable import PikoSupervisor
 
 @Suite struct ProblemTests {
     private func severity(life: Int64, onHour hour: Int64) -> Problem.Severity? {

@@ -4,7 +4,7 @@ import PikoBase
 import PikoTelemetry
 import Testing
 
-@testable import Worker
+@testable import PikoWorker
 
 @Suite struct BlameTests {
     @Test func aBrokenHopIsNotTheService() {
