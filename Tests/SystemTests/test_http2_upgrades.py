@@ -107,6 +107,38 @@ def test_tcp_streams_keep_their_half_close(new_node, real_agent, service, endpoi
     wait_until(lambda: metric(node, "piko_connections_open", port="proxy") == 0, 10 * SLOW)
 
 
+def test_a_probe_is_no_connection_of_its_own(new_node):
+    node = new_node(workers=1)
+    with Peer(node.proxy) as peer:
+        for _ in range(2):
+            assert peer.outcome(peer.begin(connect("piko.example.com", "/_piko/v1/tcp/_probe", "piko-probe/1"))).status == 200
+        assert metric(node, "piko_connections_open", port="proxy") == 1
+    wait_until(lambda: metric(node, "piko_connections_open", port="proxy") == 0, 10 * SLOW)
+
+
+def test_a_stream_ends_when_its_client_leaves_a_service_that_only_writes(new_node, real_agent, service, endpoint):
+    async def flood(stream):
+        await stream.read()
+        while True:
+            await stream.write(bytes(65_536))
+
+    node, origin = new_node(workers=1), service(flood)
+    real_agent(node.upstream, "tcp", endpoint, origin.port)
+    with Peer(node.proxy) as peer:
+        number, sent = opened(peer, raw(endpoint)), 0
+
+        def room():
+            peer.ping()
+            return min(65_535 + sum(one.window_increment for one in peer.seen(WINDOW) if one.stream_id == which) for which in (0, number)) - sent
+        # Upload until the windows stay closed.
+        while size := min(16_384, next(filter(None, (room() for _ in range(200))), 0)):
+            peer.send(frame(DATA, 0, number, bytes(size)))
+            sent += size
+        peer.send(frame(DATA, END_STREAM, number))
+        peer.ping()
+    wait_until(lambda: b"stream" not in http1.request(node.admin, target="/debug/connections").body, 10 * SLOW, "the end of the stream", 0.1)
+
+
 def test_the_service_can_tell_an_end_from_a_cut(new_node, real_agent, endpoint):
     node = new_node(workers=1)
     with socket.create_server(("127.0.0.1", 0)) as listener:

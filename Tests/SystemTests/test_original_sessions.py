@@ -1,12 +1,15 @@
 """Sessions with the original Piko: how our agent leaves its server, and its setting `stream.max_window_size`."""
 
 import asyncio
+import re
 import signal
+import socket
+import time
 
 import pytest
 
 from peer import agent as agents
-from peer import http1
+from peer import http1, websocket
 from peer.http1 import Connection, request, wait_until
 from programs import SLOW
 
@@ -87,3 +90,18 @@ def test_server_uses_a_larger_window(node, tunnel, host) -> None:
     tunnel(node, serve, updates=never_update)
     with Connection(node.proxy, timeout=30 * SLOW) as client:
         assert client.request("POST", host=host, body=bytes(WINDOW)).body == b"%d" % WINDOW
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("transport", ["mux"])
+def test_a_stalled_client_gets_all_of_a_download_whose_server_has_closed(real_forward):
+    """The original closes its socket after the last byte. A ping would reset that socket and destroy what it still holds."""
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        forward = real_forward(listener.getsockname(), "download")
+        with http1.Connection(forward.address) as client:
+            with listener.accept()[0] as server:
+                key = re.search(rb"(?i)sec-websocket-key: (\S+)", server.recv(4096))[1]
+                server.sendall(b"HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n"
+                               b"Sec-WebSocket-Accept: %s\r\n\r\n" % websocket.accept_key(key) + websocket.encode_frame(2, bytes(10_000)) * 300)
+            time.sleep(36)  # the stall itself: longer than the time between pings
+            assert len(client.read_exactly(3_000_000)) == 3_000_000

@@ -93,6 +93,11 @@ public final class HTTP2Channel: Channel {
     public override var sendingMark: UInt64? { outgoing.waitingBytes > 0 && !session.isCongested ? outgoing.sentBytes : nil }
 
     public override func write(_ bytes: Span<UInt8>) {
+        // As with a socket, writing to a client that has left resets the stream.
+        if isAbandoned, state == .open {
+            resetCode = .cancel
+            return connection.enqueue(self)
+        }
         guard state == .open, resetCode == nil, !isEnded else { return }
         do { try outgoing.write(bytes) } catch { resetCode = .internalError }
         if outgoing.isUpgraded { incoming.switchProtocols() }
@@ -189,7 +194,7 @@ public final class HTTP2Channel: Channel {
 
     /// If the client has ended its side of an upgraded stream, its bytes are still delivered.
     private func clientLeft(_ error: ChannelError) {
-        guard outgoing.isUpgraded, incoming.isWhole, delegate != nil else { return fail(error) }
+        guard outgoing.isUpgraded, incoming.isWhole, delegate != nil, !isBlocked else { return fail(error) }
         isAbandoned = true
         isEnded = true
         connection.enqueue(self)

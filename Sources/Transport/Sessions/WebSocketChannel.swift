@@ -40,6 +40,7 @@ public final class WebSocketChannel: Channel {
     /// The socket below, if the kernel resets it when this process dies; otherwise -1.
     private var resettingSocket: Int32 = -1
     private var pingTimer: CallbackTimer?
+    private var hasReceived = false
     /// Whether anything was sent or received since the ping timer last fired.
     private var wasActive = false
 
@@ -120,8 +121,8 @@ public final class WebSocketChannel: Channel {
     public func keepAlive(every interval: Duration) {
         pingTimer = CallbackTimer(loop) { [unowned self] in
             pingTimer?.schedule(after: interval / 2)
-            // After our Close, the peer may have closed its socket while we don't read. A ping would reset it and lose its last bytes.
-            let isDue = !wasActive && inner.isWritable && !(closeSent && isPaused)
+            // The peer may have closed its socket while we don't read. A ping would reset it and lose its last bytes.
+            let isDue = !wasActive && inner.isWritable && !(isPaused && (closeSent || hasReceived))
             if isDue { sendFrame { WebSocketEncoder.write(.ping, payload: Span(), maskKey: $0, into: &$1) } }
             wasActive = isDue
         }
@@ -271,6 +272,7 @@ public final class WebSocketChannel: Channel {
 
     fileprivate func innerReceived(_ bytes: inout MutableSpan<UInt8>) {
         wasActive = true
+        hasReceived = true
         guard !closeReceived else { return }  // RFC 6455 section 5.5.1: what follows a Close means nothing
         if !leftover.isEmpty {
             leftover.append(bytes.span)

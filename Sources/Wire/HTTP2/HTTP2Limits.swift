@@ -6,7 +6,7 @@ internal import PikoBase
 public struct HTTP2Limits: Sendable {
     /// Streams that are open, or whose exchange has not ended yet.
     public var streamsMax: Int = 100
-    /// Quiet streams that a client may have in addition (`HTTP2StreamLimit`). They add nothing to the bounds on memory.
+    /// Quiet streams that a client may have in addition (`HTTP2StreamLimit`). One that stalls later holds its buffers too.
     public var quietStreamsMax: Int = 0
     /// A decoded header list: names, values and 32 bytes for each field.
     public var headerListBytesMax: Int = 65_536

@@ -34,7 +34,9 @@ final class PathProbeAnswer: ChannelDelegate {
         table.untrack(tracked, isOpen: true)
         channel.write(answer.span)
         let listener: ListenerKind = tracked.listener
-        let probe: PathProbeAnswer = PathProbeAnswer(channel, client.context.loop) { telemetry.connectionClosed(listener) }
+        // An HTTP/2 stream was never counted as a connection.
+        let hasOwnSocket: Bool = !(channel is HTTP2Channel)
+        let probe: PathProbeAnswer = PathProbeAnswer(channel, client.context.loop) { if hasOwnSocket { telemetry.connectionClosed(listener) } }
         if hasEnded { probe.channelEnded(channel) } else { channel.resumeReading() }
         return true
     }
