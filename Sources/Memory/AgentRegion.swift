@@ -191,15 +191,30 @@ public final class AgentRegion {
     /// The agents of the endpoint.
     public func places(of key: UInt64) -> [AgentPlace] {
         let home = home(key)
-        let reach = min(Int(clamping: unsafe region.words(from: reachStart + home, count: 1)[0].load(ordering: .relaxed)), slotCount)
         var found: [AgentPlace] = []
-        for step in 0..<reach {
+        for step in 0..<reach(home) {
             let slot = (home + step) % slotCount
             let words = unsafe words(slot)
             guard unsafe words[Word.key].load(ordering: .acquiring) == key else { continue }
             found.append(AgentPlace(slot: slot, agent: unsafe words[Word.agent].load(ordering: .relaxed)))
         }
         return found
+    }
+
+    /// Whether the agent was silent when its slot was freed. False if the slot has been claimed again.
+    public func endedSilent(_ key: UInt64, agent: UInt64) -> Bool {
+        let home = home(key)
+        for step in 0..<reach(home) {
+            let words = unsafe words((home + step) % slotCount)
+            guard unsafe words[Word.key].load(ordering: .acquiring) == 0, unsafe words[Word.agent].load(ordering: .relaxed) == agent
+            else { continue }
+            return AgentTraits(rawValue: UInt32(unsafe words[Word.worker].load(ordering: .relaxed) >> 32)).contains(.silent)
+        }
+        return false
+    }
+
+    private func reach(_ home: Int) -> Int {
+        min(Int(clamping: unsafe region.words(from: reachStart + home, count: 1)[0].load(ordering: .relaxed)), slotCount)
     }
 
     private func isOwn(_ place: AgentPlace) -> Bool {

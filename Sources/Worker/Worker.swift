@@ -200,6 +200,9 @@ extension Worker: SiblingReceiver {
 
     func agentLeft(_ endpoint: String, _ agent: [UInt8]) {
         data.agentLeft(endpoint, agent, tellsSiblings: false)
+        if let endpoint = routes.known(endpoint), tunnels.agents.endedSilent(DataUpstream.number(of: agent), endpoint) {
+            endpoint.data?.giveUp(agent)
+        }
         // If its session is here, the agent has replaced it by one at the sibling.
         if let endpoint = routes.known(endpoint), endpoint.tunnels.contains(where: { $0.agent == agent }) { tunnels.lost(agent, of: endpoint) }
     }

@@ -1,5 +1,10 @@
 """A sticky client keeps its agent, and a request that crashes its handler harms nobody else."""
 
+import contextlib
+import os
+import select
+import signal
+
 import pytest
 from peer import http1
 from peer.http1 import Connection, request, response, wait_until
@@ -112,10 +117,30 @@ def test_broken_requests_move_no_sticky_client(new_node, shop):
         assert shop.ask(node, cookie_of(one)).body == one.body
 
 
-def test_a_service_that_drops_every_request_is_skipped(new_node, shop):
+@pytest.mark.parametrize("affinity", ["off", "address"])
+def test_services_that_drop_every_request_are_skipped(new_node, shop, affinity):
     """As a container's published port does while the container is down."""
-    node = new_node()
-    shop.add(node, 2)
-    shop.dead.add(0)
-    assert {shop.ask(node).body for _ in range(12)} == {b"1"}
+    node = new_node(arguments=["--proxy.affinity", affinity])
+    shop.add(node, 3)
+    shop.dead |= {0, 1}
+    for source in range(1, 41):
+        with Connection(node.proxy, source=f"127.0.0.{source}") as client:
+            assert client.request(headers=[("x-piko-endpoint", shop.endpoint)]).body == b"2"
     assert node.wait_log("an agent does not reach its service")
+
+
+@pytest.mark.parametrize("security", ["tls"])
+@pytest.mark.parametrize("transport", ["mux"])
+def test_relayed_requests_that_queue_up_keep_their_agents(new_node, shop):
+    node = new_node(arguments=COOKIES)
+    shop.add(node, 6)
+    first = [shop.ask(node) for _ in range(6)][::-1] * 2
+    for worker in node.workers():
+        with contextlib.ExitStack() as stack:
+            clients = [stack.enter_context(Connection(node.proxy)) for _ in first]
+            os.kill(worker, signal.SIGSTOP)
+            for client, one in zip(clients, first):
+                client.send(f"GET / HTTP/1.1\r\nHost: {shop.endpoint}.example.com\r\nCookie: {cookie_of(one)}\r\n\r\n")
+            select.select([client.socket for client in clients], [], [], 0.1)
+            os.kill(worker, signal.SIGCONT)
+            assert [client.read_response().body for client in clients] == [one.body for one in first]

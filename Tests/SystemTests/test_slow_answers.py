@@ -1,6 +1,7 @@
 """Slow services work by default, a 504 names its setting, and a refused upload keeps its status."""
 
 import asyncio
+import signal
 import time
 from concurrent.futures import ThreadPoolExecutor
 
@@ -25,6 +26,32 @@ def test_the_default_waits_two_minutes(new_node, real_agent, service, endpoint, 
     real_agent(node.upstream, "http", endpoint, service(slow).port)
     with ThreadPoolExecutor() as pool:
         assert list(pool.map(lambda delay: request(node.proxy, target=f"/{delay}", host=host, timeout=130).status, (45, 115, 125))) == [200, 200, 504]
+
+
+@pytest.mark.soak
+def test_an_old_long_poll_is_retried_at_another_node(clusters, real_agent, service, endpoint, host):
+    near, far = clusters.start(2)
+    first = real_agent(near.upstream, "http", endpoint, service(slow).port)
+    real_agent(far.upstream, "http", endpoint, service().port)
+    with Connection(near.proxy) as client:
+        client.send(f"GET /60 HTTP/1.1\r\nHost: {host}\r\n\r\n")
+        assert client.silent(32)
+        first.kill()
+        assert client.read_response().status == 200
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("transport", ["direct"])
+def test_no_worker_waits_two_minutes_for_a_frozen_agent(new_node, real_agent, service, endpoint, host):
+    node = new_node(workers=3)
+    agent = real_agent(node.upstream, "http", endpoint, service().port)
+    clients = [Connection(node.proxy, timeout=60) for _ in range(6)]
+    for client in clients * 10:
+        assert client.request(host=host).status == 200
+    agent.send_signal(signal.SIGSTOP)
+    with ThreadPoolExecutor(6) as pool:
+        assert set(pool.map(lambda client: client.request("POST", host=host).status, clients)) <= {502, 504}
+    agent.kill()
 
 
 @pytest.mark.parametrize("server, agent, named", [("300ms", "1m", "proxy.timeout"), ("1m", "300ms", "--timeout")])

@@ -57,8 +57,9 @@ def test_a_cookie_for_other_tenants(clusters, real_agent, service, folder, drops
 
     async def serve(stream):
         while True:
-            await http1.read_message(stream)
-            await stream.write(response(headers=[("Set-Cookie", cookie) for cookie in cookies]))
+            fails = (await http1.read_message(stream)).target == "/fail"
+            fields = [("Set-Cookie", cookie) for cookie in cookies]
+            await stream.write(response(500, headers=[*fields, ("x-piko-cause", "service_disconnected")]) if fails else response(headers=fields))
     for tenant in ("acme", "beta"):
         folder.write(tenant, f"domains: [{tenant}.example.com]")
     nodes = clusters.start(2, arguments=["--upstream.tenants-dir", folder.path, f"--proxy.drop-shared-cookies={drops}"])
@@ -68,6 +69,7 @@ def test_a_cookie_for_other_tenants(clusters, real_agent, service, folder, drops
         assert request(node.proxy, host="web.acme.example.com.").all("set-cookie") == (cookies[::2] if drops else cookies)
         assert node.wait_log("other tenants share", **{"endpoint-id": "acme/web"})["domain"] == "example.com"
     assert [metric(node, "piko_proxy_shared_cookies_total") for node in nodes] == [1, 2]
+    assert request(nodes[0].proxy, target="/fail", host="web.acme.example.com").all("set-cookie") == (cookies[::2] if drops else cookies)
 
 
 def join_as_acme(real_agent, node, origin):

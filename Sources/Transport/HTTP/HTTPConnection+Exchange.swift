@@ -306,6 +306,7 @@ extension HTTPConnection {
     /// Handles an error that an agent, sibling or node reports. Returns false if the client gets the response as it is.
     private func takeError(_ bytes: Span<UInt8>, _ upstream: HTTPUpstream) -> Bool {
         if exchange.mayBeDeclined, let refusal = UpstreamVerdict.refusal(upstream.head, bytes, exchange.passage) {
+            if case .dropped = refusal { exchange.runs = RunCount.afterDrop(exchange.runs, upstream.head, bytes) }
             declined(refusal, keeping: upstream.head.contentLength == 0)
             return true
         }
@@ -320,7 +321,7 @@ extension HTTPConnection {
         if summary.outcome == .completed { summary.outcome = .service }
         summary.cause = error.cause
         let response = ErrorResponse(error)
-        responseEdits.fields += response.fields
+        responseEdits.fields += response.fields + (error.cause == .serviceDisconnected ? RunCount.field(exchange.runs) : [])
         respond(status: error.status, contentType: response.contentType, fields: "x-piko-node: unreached\r\n", body: response.body.span)
     }
 
@@ -454,10 +455,16 @@ extension HTTPConnection {
         if !isUntouched { exchange.runs += 1 }
         let hasAttempts = attempts < context.settings.attemptsMax && exchange.runs < RunCount.max
         let repeatable = (head.method.isIdempotent || isUntouched) && hasAttempts && rewindBody()
-        state = .routing
-        setTimer(after: .zero)
+        routeAgain()
         if upstreamFailed(.broke(isRepeatable: repeatable, stale: stale)) { return }
         respondError(status: 502, "upstream unreachable", cause: .serviceDisconnected)
+    }
+
+    /// The time for routing starts afresh, because a long poll may already be older than that.
+    private func routeAgain() {
+        state = .routing
+        lastProgress = context.loop.now
+        setTimer(after: .zero)
     }
 
     /// An agent that ends leaves many kept connections behind, and each may be found out by a request. Beyond so many, they count.
@@ -488,10 +495,8 @@ extension HTTPConnection {
             discardUpstream()
         }
         let isWhole = rewindBody()
-        state = .routing
-        setTimer(after: .zero)
-        var cause = FailureCause.serviceUnreachable
-        if case .dropped = refusal { (exchange.runs, cause) = (RunCount.afterDrop(exchange.runs), .serviceDisconnected) }
+        routeAgain()
+        let cause: FailureCause = if case .dropped = refusal { .serviceDisconnected } else { .serviceUnreachable }
         if isWhole, exchange.runs < RunCount.max, upstreamFailed(refusal) { return }
         respondError(status: 502, "upstream unreachable", cause: cause)
     }

@@ -6,16 +6,19 @@ public enum RunCount {
     /// A request runs at most this often.
     public static let max: Int = 3
 
-    /// The count that the previous hop states.
-    public static func stated(_ request: borrowing Head, _ bytes: Span<UInt8>) -> Int {
-        guard request.contains(.connection) else { return 0 }
-        if Direct.names(request, bytes, .connection, "piko-runs-2") { return 2 }
-        return Direct.names(request, bytes, .connection, "piko-runs-1") ? 1 : 0
+    /// The count that another hop states.
+    public static func stated(_ head: borrowing Head, _ bytes: Span<UInt8>) -> Int {
+        guard head.contains(.connection) else { return 0 }
+        if Direct.names(head, bytes, .connection, "piko-runs-2") { return 2 }
+        return Direct.names(head, bytes, .connection, "piko-runs-1") ? 1 : 0
     }
 
-    /// The field line for the next hop.
-    public static func field(_ runs: Int) -> [UInt8] { Array("Connection: piko-runs-\(Swift.min(runs, max - 1))\r\n".utf8) }
+    /// The field line that states a count of at least 1.
+    public static func field(_ runs: Int) -> [UInt8] { Array("Connection: piko-runs-\(runs > 1 ? 2 : 1)\r\n".utf8) }
 
-    /// The count after the next hop has returned a request that its service dropped. That hop leaves exactly one more run.
-    public static func afterDrop(_ runs: Int) -> Int { Swift.max(runs + 1, max - 1) }
+    /// The count after the next hop has returned a request that its service dropped. Version 0.1.0 states none, and tries twice.
+    public static func afterDrop(_ runs: Int, _ response: borrowing Head, _ bytes: Span<UInt8>) -> Int {
+        let count = stated(response, bytes)
+        return Swift.max(runs + 1, count > 0 ? count : 2)
+    }
 }

@@ -216,8 +216,8 @@ final class ProxyConnection: HTTPConnection, TrackedConnection, EndpointClient, 
             router.answered(dedicated: dedicated)
             if ConnectionLogin.isContinued(head, bytes) { http2?.stream.requireHTTP1() }
             if let place = router.route.servedBy?.place { responseEdits.fields = AffinityCookie.field(for: self, agent: place) }
-            if head.contains(.setCookie) { responseEdits.droppedCookies = port.cookies.check(head, bytes, for: self) }
         }
+        if head.contains(.setCookie) { responseEdits.droppedCookies = port.cookies.check(head, bytes, for: self) }
         if port.telemetry.accessLog.keepsResponses, !isRelayed { report.keep(head, bytes) }
     }
 

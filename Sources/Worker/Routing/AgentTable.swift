@@ -63,7 +63,10 @@ final class AgentTable {
     ) -> ChosenAgent? {
         let agents = agents(of: endpoint)
         guard agents.count > 1 else { return nil }
-        if isLocal, let place = agents.first(where: { isHere($0, endpoint) && region.takeSent($0) }), let load = region.load(place) {
+        // A mark doesn't say which request it is for, so a sticky client's agent is chosen again.
+        if isLocal, let place = agents.first(where: { isHere($0, endpoint) && region.takeSent($0) }), affinity == .none,
+            let load = region.load(place)
+        {
             return ChosenAgent(place: place, worker: nil, traits: load.traits)
         }
         var refused: UInt64?
@@ -73,7 +76,11 @@ final class AgentTable {
                 isHere(place, endpoint) || !isLocal && load.worker != worker && isLinked(load.worker)
             else { return nil }
             // Any visitor can send requests that crash their handler. That must not move the sessions of others.
-            if affinity != .none, load.traits.contains(.droppedThree), !load.traits.contains(.silent) { load.pausedUntil = 0 }
+            if case .agent = affinity, load.traits.intersection([.droppedThree, .silent]) == .droppedThree,
+                affinity.weight(of: place.agent, listener: load.traits.listener) > 0
+            {
+                load.pausedUntil = 0
+            }
             return load
         }
         while true {
@@ -123,6 +130,9 @@ final class AgentTable {
 
     /// The place of an agent's number.
     func place(of number: UInt64, _ endpoint: Endpoint) -> AgentPlace? { agents(of: endpoint).first { $0.agent == number } }
+
+    /// Whether the agent's session ended because the agent had stopped answering.
+    func endedSilent(_ number: UInt64, _ endpoint: Endpoint) -> Bool { region.endedSilent(endpoint.agentKey, agent: number) }
 
     func load(_ place: AgentPlace) -> AgentLoad? { region.load(place) }
 

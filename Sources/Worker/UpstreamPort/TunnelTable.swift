@@ -242,11 +242,11 @@ final class TunnelTable {
             registrationAbandoned(tunnel)
             siblings.tell(arrived.sibling, .sessionTaken(handover: arrived.handover, isTaken: false))
         }
-        if let agent = tunnel.agent, authentications.bindsDataToSessions {
+        let failure = tunnel.session?.failure
+        if let agent = tunnel.agent, authentications.bindsDataToSessions || failure == .keepAliveTimeout {
             data.agentLeft(tunnel.endpoint.name, agent, tellsSiblings: true)
         }
         ended(tunnel)
-        let failure = tunnel.session?.failure
         // Its data connections are as dead as its session.
         if failure == .keepAliveTimeout, let agent = tunnel.agent { tunnel.endpoint.data?.giveUp(agent) }
         if failure != nil { telemetry.tunnelBrokeProtocol() }
