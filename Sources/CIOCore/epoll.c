@@ -142,7 +142,7 @@ static void stream_discard(cio_loop *loop, struct slot *slot) {
     while (length < 0 && errno == EINTR);
     loop->counters.system_calls++;
     if (length > 0) {
-        linger_discarded(loop, slot);
+        if (linger_discarded(loop, slot, (size_t)length)) slot_close(loop, slot);
         return;
     }
     slot->flags &= ~(uint32_t)SLOT_READABLE;

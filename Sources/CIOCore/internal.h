@@ -45,6 +45,8 @@
 #define LINGER_FIN_NS (5ull * 1000000000ull)
 /* How often a stream that is not read is checked for a reset and for the peer's FIN. */
 #define PAUSED_NS 1000000000ull
+/* The most that a lingering stream receives and drops: a peer that just goes on sending is cut off. */
+#define LINGER_BYTES_MAX (16ull * 1048576ull)
 #define RETRY_NS (5ull * 1000000ull)
 #define LINGER_SEND_NS (CIO_LINGER_MS * 1000000ull)
 
@@ -180,7 +182,8 @@ struct slot {
             struct chunk *first, *last;
             size_t pending;
             uint32_t mark_high, mark_low;
-            uint64_t closed_at; /* when it began to linger */
+            uint64_t discarded; /* bytes received while it lingered */
+            uint64_t upload_until; /* until then, a refused upload prolongs the lingering */
             uint64_t acknowledged; /* by the peer, when a lingering stream last looked */
             struct cio_stream_totals totals;
             /* The pump that takes from this stream, and the one that gives to it: index + 1, 0 for none. */
@@ -332,8 +335,8 @@ void stream_connect_check(cio_loop *loop, struct slot *slot);
 void stream_sent(cio_loop *loop, struct slot *slot, size_t length);
 /* Sending failed with -errno. */
 void stream_send_failed(cio_loop *loop, struct slot *slot, int error);
-/* A lingering stream has dropped some bytes. */
-void linger_discarded(cio_loop *loop, struct slot *slot);
+/* A lingering stream has dropped bytes. True if it has dropped enough and must close. */
+bool linger_discarded(cio_loop *loop, struct slot *slot, size_t length);
 /* Bytes came in; those of a lingering stream are dropped. True when they became an event. */
 bool stream_received(cio_loop *loop, struct slot *slot, uint8_t *data, size_t length);
 /* The peer's FIN. */

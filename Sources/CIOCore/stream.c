@@ -206,17 +206,20 @@ static void stream_linger(cio_loop *loop, struct slot *slot) {
     slot->flags |= SLOT_CLOSED | SLOT_LINGERING | SLOT_FINISHING | SLOT_READING;
     loop->counters.handles_lingering++;
     if (slot->flags & (SLOT_SENDING | SLOT_BLOCKED)) (void)linger_peer_moved(slot);
-    slot->timed_since = slot->output.closed_at = loop->now;
+    slot->timed_since = loop->now;
     list_add(loop, LIST_LINGER_SEND, slot);
     slot_touch(loop, slot);
 }
 
 /* Many clients send a whole upload before they read the response. A reset would destroy that response, so the stream waits longer. */
-void linger_discarded(cio_loop *loop, struct slot *slot) {
-    if (!(slot->flags & SLOT_LINGER_FIN) || loop->now - slot->output.closed_at > LINGER_SEND_NS - LINGER_FIN_NS) return;
-    list_remove(loop, LIST_LINGER_FIN, slot);
-    slot->timed_since = loop->now;
-    list_add(loop, LIST_LINGER_FIN, slot);
+bool linger_discarded(cio_loop *loop, struct slot *slot, size_t length) {
+    if (slot->output.upload_until == 0) return (slot->output.discarded += length) > LINGER_BYTES_MAX;
+    if ((slot->flags & SLOT_LINGER_FIN) != 0 && loop->now < slot->output.upload_until) {
+        list_remove(loop, LIST_LINGER_FIN, slot);
+        slot->timed_since = loop->now;
+        list_add(loop, LIST_LINGER_FIN, slot);
+    }
+    return false;
 }
 
 /* What was written in the turn of a reset goes out before it, as far as the socket takes it at once: a relay passes on the
@@ -245,7 +248,8 @@ void cio_stream_close(cio_loop *loop, cio_handle handle, enum cio_close_mode mod
     }
     bool pointless = (slot->flags & (SLOT_FAILED | SLOT_WRITE_BROKEN | SLOT_CONNECTING)) != 0 ||
                      ((slot->flags & SLOT_ENDED) != 0 && slot->output.pending == 0);
-    if (mode == CIO_CLOSE_LINGER && !pointless) stream_linger(loop, slot);
+    slot->output.upload_until = mode == CIO_CLOSE_AFTER_UPLOAD ? loop->now + LINGER_SEND_NS - LINGER_FIN_NS : 0;
+    if ((mode == CIO_CLOSE_LINGER || mode == CIO_CLOSE_AFTER_UPLOAD) && !pointless) stream_linger(loop, slot);
     else slot_close(loop, slot);
 }
 
@@ -378,7 +382,7 @@ void stream_send_failed(cio_loop *loop, struct slot *slot, int error) {
 bool stream_received(cio_loop *loop, struct slot *slot, uint8_t *data, size_t length) {
     if (stream_is_over(slot)) return false;
     if (slot->flags & SLOT_CLOSED) {
-        linger_discarded(loop, slot);
+        (void)linger_discarded(loop, slot, length);
         return false;
     }
     slot->output.expects_body = false;

@@ -62,6 +62,9 @@ open class Channel {
     /// Ends the channel in good order: what is queued is still sent, within a bound of time.
     open func close() {}
 
+    /// Whether the peer is sending an upload that we have refused. `close` then discards it for longer.
+    open func setRefusesUpload(_ refuses: Bool) {}
+
     /// Ends the channel at once and tells the peer that it broke.
     open func abort() {}
 

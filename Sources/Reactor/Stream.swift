@@ -125,7 +125,11 @@ public final class Stream: Channel {
         unsafe cio_stream_finish(loop.core, handle)
     }
 
-    override public func close() { end(CIO_CLOSE_LINGER) }
+    private var refusesUpload = false
+
+    override public func setRefusesUpload(_ refuses: Bool) { refusesUpload = refuses }
+
+    override public func close() { end(refusesUpload ? CIO_CLOSE_AFTER_UPLOAD : CIO_CLOSE_LINGER) }
 
     /// Ends the stream at once: what is queued is dropped.
     public func closeNow() { end(CIO_CLOSE_NOW) }

@@ -91,8 +91,9 @@ def poll_for_two_minutes(url, authority):
     """Returns whether the session lasted."""
     session = requests.Session()
     session.verify, session.trust_env = authority, False
+    session.headers.update(ENDPOINT)
     client = socketio.Client(reconnection=False, http_session=session)
-    client.connect(url, headers=ENDPOINT, transports=["polling"])
+    client.connect(url, transports=["polling"])
     end = time.monotonic() + 120
     wait_until(lambda: not client.connected or time.monotonic() > end, 130, every=1)
     lasted = client.connected and client.call("echo", "still here") == "still here"

@@ -211,7 +211,7 @@ extension ReactorTests {
         }
 
         @Test(arguments: backends)
-        func lingeringDiscardsALargeUpload(_ backend: BackendChoice) throws {
+        func lingeringEndsForAPeerThatGoesOnSending(_ backend: BackendChoice) throws {
             let loop = try Loop(backend: backend)
             let (stream, plain) = try connectedToPlain(loop, Recorder())
             stream.close()
@@ -223,9 +223,8 @@ extension ReactorTests {
                 if count > 0 { sent += count }
                 loop.runTurn(until: SystemClock.now + .milliseconds(1))
             }
-            #expect(loop.openHandles == 1, "cut off after \(sent) bytes")
+            #expect(loop.openHandles == 0, "cut off after \(sent) bytes")
             close(plain)
-            pump(loop, "closed") { loop.openHandles == 0 }
         }
 
         @Test(arguments: backends)

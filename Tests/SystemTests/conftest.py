@@ -6,6 +6,7 @@ node's descriptors are back where they were, its log holds no unexpected error.
 """
 
 import asyncio
+import inspect
 import itertools
 import os
 
@@ -32,6 +33,19 @@ ON_BOTH_BACKENDS = {
     "test_reload", "test_reload_edges", "test_slow_peers", "test_stale_connections", "test_tcp_forward", "test_tls_records",
     "test_unix_sockets", "test_upgrade",
 }
+# The files whose subject is not how streams travel. They run with `direct` alone, which has a session beside its data connections.
+ON_ONE_TRANSPORT = {
+    "test_access", "test_admin", "test_agent_choice", "test_agent_reload", "test_agent_service_manager", "test_agent_upgrade", "test_auth",
+    "test_bench", "test_cluster_membership", "test_cluster_rolling", "test_cluster_routing", "test_congestion_control", "test_connect_proxy",
+    "test_edge", "test_ending_access", "test_everything", "test_failure_causes", "test_first_steps", "test_forward_hints", "test_grpc",
+    "test_host_header", "test_http2", "test_max_forwards", "test_orphans", "test_rates", "test_saved_files", "test_security_rows",
+    "test_service_manager", "test_status", "test_tenants", "test_tls", "test_tls_entrance", "test_tls_upgrades", "test_usage",
+}
+
+
+def chooses_transport(item):
+    """Whether the test looks at its transport, so that it may skip one or assert something else."""
+    return "transport" in inspect.getsource(item.function)
 
 
 def everyday_variant(item):
@@ -46,6 +60,8 @@ def everyday_variant(item):
             values["backend"] = "io_uring"
     # `direct` has a session beside its data connections, so it covers most of `mux`.
     if is_repeat and values.get("transport") == "mux" and "PIKO_TRANSPORTS" not in os.environ and values == parameters(item):
+        values["transport"] = "direct"
+    if name in ON_ONE_TRANSPORT and values.get("transport") == "mux" and "PIKO_TRANSPORTS" not in os.environ and not chooses_transport(item):
         values["transport"] = "direct"
     return values
 

@@ -191,7 +191,7 @@ def test_starts_with_the_last_good_one(python_server, peers, agent_file, service
     copy.write_text("")
     agent = agent_file(None, "\t", "--config.last-good-path", copy)
     assert agent.wait(10 * SLOW) == 1
-    assert "agent2.yaml:" in agent.tail() and "last good" in agent.tail()
+    assert "agent2.yaml:" in agent.tail() and "last-good.yaml:" in agent.tail()
     manager.close()
 
 

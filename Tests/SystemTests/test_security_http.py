@@ -176,15 +176,16 @@ def test_row_07_unread_body_is_never_a_request(node, tunnel, host, case):
 
 
 def test_row_07_large_unread_body(node, host):
-    """A body that is too long to be drained: an answer, and soon the end of the connection, however fast the client sends."""
+    """A body that is too long to be drained: an answer, and the end of the connection within 30 s, however the client sends."""
     with http1.Connection(node.proxy) as client:
         client.send("POST / HTTP/1.1\r\nHost: nobody.example.com\r\nContent-Length: 1000000000000\r\n\r\n")
         answer = client.read_response("POST")
         assert answer.status == 502 and "close" in answer.options()
-        deadline = time.monotonic() + 15 * SLOW
+        deadline = time.monotonic() + 40 * SLOW
         try:
             while time.monotonic() < deadline:
                 client.send(b"x" * 65536)
+                time.sleep(0.05)
         except (ConnectionError, TimeoutError):
             return
         raise AssertionError("an unwanted body is read for ever")

@@ -42,6 +42,7 @@ final class MetricsPort {
                 context.logger.error(.server, "can't use an inherited socket") { $0.field("err", error.description) }
             }
         }
+        server.sweepQueues()
         self.server = server
     }
 

@@ -14,6 +14,8 @@ final class MetricsServer: ListenerDelegate {
     fileprivate var connections: [ObjectIdentifier: MetricsConnection] = [:]
     fileprivate private(set) var isReleased = false
     private var resume: CallbackTimer?
+    private var sweep: CallbackTimer?
+    private var sweepsLeft = 10
 
     init(loop: Loop, registry: MetricsRegistry) {
         context = HTTPContext(loop, settings: HTTPSettings())
@@ -27,6 +29,19 @@ final class MetricsServer: ListenerDelegate {
     /// Starts to accept on a listening socket.
     func add(_ descriptor: consuming OwnedDescriptor) throws(SystemError) {
         listeners.append(try Listener(context.loop, adopting: descriptor, delegate: self))
+    }
+
+    /// While the old process still accepts, the kernel may wake only that process for a connection, just as it stops. Nobody would take
+    /// that connection before the next one arrives, so this process looks for it.
+    func sweepQueues() {
+        sweep = CallbackTimer(context.loop) { [unowned self] in
+            for listener in listeners {
+                while let descriptor = Listener.accept(from: listener.descriptor) { accepted(listener, descriptor: descriptor) }
+            }
+            sweepsLeft -= 1
+            if sweepsLeft > 0 { sweep?.schedule(after: .seconds(1)) }
+        }
+        sweep?.schedule(after: .seconds(1))
     }
 
     override func accepted(_ listener: Listener, descriptor: consuming OwnedDescriptor) {

@@ -169,14 +169,14 @@ struct cio_stream_totals cio_stream_totals_read(const cio_loop *loop, cio_handle
 void cio_stream_finish(cio_loop *loop, cio_handle handle);
 
 enum cio_close_mode {
-    CIO_CLOSE_LINGER = 0, /* send what is queued, FIN, discard what still comes until the peer's FIN; then close.
-                             Sending may stall for CIO_LINGER_MS. After the FIN it waits 5 s, or up to CIO_LINGER_MS while
-                             bytes keep coming. Keeps an answer
+    CIO_CLOSE_LINGER = 0, /* send what is queued, FIN, discard what still comes until the peer's FIN, at most
+                             `linger_ms` in all without progress, 5 s after the FIN and 16 MiB; then close. Keeps an answer
                              from being destroyed by a reset while the peer still sends. A stream that is not yet
                              connected is closed at once. At most a quarter of handles_max lingers: then the one that
                              has lingered longest is closed */
     CIO_CLOSE_NOW = 1,    /* drop what is queued and close */
     CIO_CLOSE_RESET = 2,  /* send what is queued as far as that does not block, drop the rest, reset (SO_LINGER 0) */
+    CIO_CLOSE_AFTER_UPLOAD = 3, /* like LINGER, but discard any amount for up to CIO_LINGER_MS while it keeps coming */
 };
 #define CIO_LINGER_MS 30000
 

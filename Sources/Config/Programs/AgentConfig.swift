@@ -269,7 +269,7 @@ public struct ListenerConfig: Equatable, Sendable {
                 "timeout", \.timeout,
                 """
                 How long to wait for a connection to the service, and then for its HTTP response headers, before answering 504. \
-                Defaults to 10s and 2m. The server's proxy.timeout applies too. 0 means no limit.
+                auto is 10s and 2m. The server's proxy.timeout applies too. 0 means no limit.
                 """),
             Setting("http_version", \.httpVersion, HTTPVersionChoice.help),
             Setting(

@@ -359,7 +359,7 @@ extension ServerConfig.Proxy {
             Setting(
                 "timeout", \.timeout,
                 """
-                How long to wait for a free stream, and then for the response headers, before returning 504. Defaults to 30s and 2m. \
+                How long to wait for a free stream, and then for the response headers, before returning 504. auto is 30s and 2m. \
                 Does not limit bodies, event streams or upgraded connections. 0 means no limit.
                 """),
             Setting(

@@ -1,8 +1,8 @@
-// A `timeout` setting. Without a value, a slow service gets much more time than a connection does.
+// A `timeout` setting. With `auto`, a slow service gets much more time than a connection does.
 
 /// The time for a response's headers, and for reaching whoever sends them. Zero means no limit.
 public struct ResponseTimeout: SettingValue {
-    /// Nil if the user has set none.
+    /// Nil for `auto`.
     public let value: Duration?
 
     public static let placeholder: String = Duration.placeholder
@@ -10,11 +10,11 @@ public struct ResponseTimeout: SettingValue {
     public init(_ value: Duration? = nil) { self.value = value }
 
     public init(settingText text: String) throws(SettingError) {
-        value = text.isEmpty ? nil : try Duration(settingText: text)
+        value = text == "auto" ? nil : try Duration(settingText: text)
         if let value, let refusal = Rule.notNegative(value) { throw SettingError(refusal) }
     }
 
-    public var settingText: String { value?.settingText ?? "" }
+    public var settingText: String { value?.settingText ?? "auto" }
 
     /// Long enough for long polling and for a language model's answer.
     public var forResponse: Duration { value ?? .seconds(120) }

@@ -85,6 +85,7 @@ extension HTTPConnection {
     // MARK: The rest of a request that was answered early
 
     final func beginDraining() {
+        channel.setRefusesUpload(true)
         guard keepsAlive, !inputEnded else {
             close()
             return
@@ -115,6 +116,7 @@ extension HTTPConnection {
         }
         drained += offset
         if exchange.request.isDone {
+            channel.setRefusesUpload(false)
             inputOffset = input.count
             input.append(bytes.extracting(offset..<bytes.count))
             next()

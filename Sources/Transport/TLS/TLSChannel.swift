@@ -146,6 +146,8 @@ public final class TLSChannel: Channel {
 
     public override func setNoDelay() { stream.setNoDelay() }
 
+    public override func setRefusesUpload(_ refuses: Bool) { stream.setRefusesUpload(refuses) }
+
     public override func limitUnsent() { stream.limitUnsent() }
 
     public override func setKeepAlive(idle: Duration, interval: Duration, count: Int, userTimeout: Duration) {
