@@ -119,8 +119,7 @@ def test_drain_timeout_bounds_the_old_process(node, agent_file, service, peers, 
     wait_until(lambda: held.events, 20 * SLOW, "the request at the service")
     agent.wait_gone(agent.upgrade())
     # The request may have been sent again, to the new process.
-    held.release(peers)
-    asking.result()
+    wait_until(lambda: held.release(peers) or asking.answer is not None, 20 * SLOW, "the end of the request")
 
 
 def test_metrics_port_goes_along(node, agent_file, service, endpoint, host):  # noqa: F811

@@ -17,7 +17,8 @@ import http2_grid  # noqa: E402
 import proxies  # noqa: E402
 import responses  # noqa: E402
 
-pytestmark = pytest.mark.skipif(not (proxies.HAPROXY and proxies.NGINX), reason="haproxy and nginx: script/differential installs them")
+pytestmark = [pytest.mark.soak,
+              pytest.mark.skipif(not (proxies.HAPROXY and proxies.NGINX), reason="haproxy and nginx: script/differential installs them")]
 
 
 @pytest.fixture

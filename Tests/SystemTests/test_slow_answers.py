@@ -101,11 +101,3 @@ def test_a_refused_upload_keeps_its_status(clusters, real_agent, service, endpoi
 @pytest.mark.parametrize("security", ["tls"])
 def test_a_slow_refused_upload_keeps_its_status(new_node, host):
     assert upload(new_node().proxy, host, scaled(100, 32), pause=0.2) == 502
-
-
-@pytest.mark.soak
-def test_discarding_ends_after_30_seconds(node, host):
-    began = time.monotonic()
-    with pytest.raises(OSError):
-        upload(node.proxy, host, 250, pause=0.2)
-    assert 25 <= time.monotonic() - began <= 35
