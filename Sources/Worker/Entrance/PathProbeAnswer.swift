@@ -36,7 +36,9 @@ final class PathProbeAnswer: ChannelDelegate {
         let listener: ListenerKind = tracked.listener
         // An HTTP/2 stream was never counted as a connection.
         let hasOwnSocket: Bool = !(channel is HTTP2Channel)
-        let probe: PathProbeAnswer = PathProbeAnswer(channel, client.context.loop) { if hasOwnSocket { telemetry.connectionClosed(listener) } }
+        let probe: PathProbeAnswer = PathProbeAnswer(channel, client.context.loop) {
+            if hasOwnSocket { telemetry.connectionClosed(listener) }
+        }
         if hasEnded { probe.channelEnded(channel) } else { channel.resumeReading() }
         return true
     }
