@@ -189,12 +189,12 @@ import Testing
 
     @Test(arguments: [
         ("proxy: {timeout: ${A}}", "1s"), ("proxy: {timeout: $A}", "1s"), ("proxy: {timeout: ${A:2s}}", "1s"),
-        ("proxy: {timeout: ${MISSING:2s}}", "2s"), ("proxy: {timeout: ${EMPTY:3s}}", "3s"), ("proxy:\n  timeout: ${MISSING}\n", "30s"),
-        ("proxy:\n  timeout: $MISSING\n", "30s"), ("# $$ $ $1 ${A}\nproxy: {timeout: 4${UNIT:s}}", "4s"), ("proxy: {timeout: ${MISSING:1m}30s}", "1m30s"),
+        ("proxy: {timeout: ${MISSING:2s}}", "2s"), ("proxy: {timeout: ${EMPTY:3s}}", "3s"), ("proxy:\n  timeout: ${MISSING}\n", "2m"),
+        ("proxy:\n  timeout: $MISSING\n", "2m"), ("# $$ $ $1 ${A}\nproxy: {timeout: 4${UNIT:s}}", "4s"), ("proxy: {timeout: ${MISSING:1m}30s}", "1m30s"),
     ])
     func replaces(text: String, timeout: String) throws {
         let config = try load(ServerConfig.self, "server --config.path f --config.expand-env", text, environment: Self.environment)
-        #expect(config.proxy.timeout.value == GoDuration.parse(timeout))
+        #expect(config.proxy.timeout.forResponse == GoDuration.parse(timeout))
     }
 
     @Test func isOffByDefault() throws {

@@ -145,7 +145,7 @@ import Testing
         #expect(config.tolerated.isEmpty)
         // What differs from our defaults is in the file.
         #expect(
-            ServerConfig.differences(config, ServerConfig()) == ["proxy.http.read_timeout", "proxy.http.write_timeout"])
+            ServerConfig.differences(config, ServerConfig()) == ["proxy.http.read_timeout", "proxy.http.write_timeout", "proxy.timeout"])
     }
 
     @Test func anAgentsDefaultsAreTaken() throws {

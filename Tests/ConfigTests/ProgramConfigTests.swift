@@ -74,6 +74,9 @@ func refusal<Value: Configuration>(
               http2: {disable: true, max_streams: 7, max_header_bytes: 2048}
               public_url: https://*.piko.example.com
               affinity: cookie
+              affinity_same_site: strict
+              drop_shared_cookies: true
+              error_page: Sorry
               access_log:
                 level: warn
                 disable: true
@@ -203,6 +206,9 @@ func refusal<Value: Configuration>(
         expected.proxy.timeout = ResponseTimeout(.seconds(90))
         expected.proxy.reconnectWait = .seconds(9)
         expected.proxy.visitors.affinity = .cookie
+        expected.proxy.visitors.sameSite = .strict
+        expected.proxy.visitors.dropsSharedCookies = true
+        expected.proxy.visitors.errorPage = "Sorry"
         expected.proxy.accessLog.level = .warn
         expected.proxy.accessLog.isDisabled = true
         expected.proxy.accessLog.form = .combined
@@ -293,7 +299,8 @@ func refusal<Value: Configuration>(
             // A key set excludes the other keys.
             let isOtherKey = setting.path.hasPrefix("admin.auth.") == setting.path.contains("_key") && setting.path.contains(".auth.")
                 && (setting.path.contains("_key") || setting.path.contains(".jwks."))
-            #expect(isFilter || isOtherKey || texts != defaults[setting.path, default: []], "\(setting.path)")
+            let isExcluded = setting.path == "proxy.error_page_file"
+            #expect(isFilter || isOtherKey || isExcluded || texts != defaults[setting.path, default: []], "\(setting.path)")
         }
         #expect(try ServerConfig(flattened: config.flattened) == config)
     }

@@ -25,7 +25,7 @@ connect:
   # HTTP requests for the endpoint "web" go to port 3000 of this machine.
   #- endpoint_id: web
     #addr: 3000
-    #timeout: 2m
+    #timeout: auto
   # TCP connections to the endpoint "database" go to another machine; clients use piko forward.
   #- endpoint_id: database
     #addr: 10.0.0.7:5432

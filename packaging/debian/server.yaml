@@ -10,8 +10,8 @@
 proxy:
   # Where clients' requests arrive. ":8000" means all addresses of this machine.
   bind_addr: 127.0.0.1:8000
-  # How long a service may take to the head of its response; bodies may take any time.
-  #timeout: 2m
+  # How long to wait for a service's response headers; auto is 2m. Bodies may take any time.
+  #timeout: auto
   # The log of requests goes to the journal: journalctl -u piko-server
   #access_log:
     #disable: false
