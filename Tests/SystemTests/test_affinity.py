@@ -120,7 +120,8 @@ def test_broken_requests_move_no_sticky_client(new_node, shop):
 @pytest.mark.parametrize("affinity", ["off", "address"])
 def test_services_that_drop_every_request_are_skipped(new_node, shop, affinity):
     """As a container's published port does while the container is down."""
-    node = new_node(arguments=["--proxy.affinity", affinity])
+    # A sibling doesn't say which agents it tried, so with several workers one of the three runs may be wasted.
+    node = new_node(workers=1, arguments=["--proxy.affinity", affinity])
     shop.add(node, 3)
     shop.dead |= {0, 1}
     for source in range(1, 41):
