@@ -84,7 +84,7 @@ def test_all_spellings_of_a_host_lead_to_one_place(new_node, real_agent, service
         assert request(node.proxy, host=host).status == 200
         assert request(node.proxy, target=f"http://{host}/", host=host).status == 200
     assert request(node.proxy, target="http://web.acme.example.com./", host="web.acme.example.com").status == 200
-    for host in ("web", "web.", "127.0.0.1", "127.0.0.1."):
+    for host in ("web", "127.0.0.1", "127.0.0.1."):
         assert request(node.proxy, host=host).status == 400
 
 

@@ -72,7 +72,7 @@ import PikoWire
     @Test(
         arguments: [
             ("one.example.com", "example.com"), ("one.example.com:8000", "example.com"), ("One.Example.com", "Example.com"), ("one.x", "x"),
-            ("one.x.", "x."), ("one.", nil), ("one", nil), ("127.0.0.1", nil), ("[::1]", nil), (".example.com", "example.com"),
+            ("one.x.", "x"), ("one.", nil), ("one", nil), ("127.0.0.1", nil), ("[::1]", nil), (".example.com", "example.com"),
         ] as [(String, String?)])
     func domains(_ host: String, _ expected: String?) throws {
         let text = "GET / HTTP/1.1\r\nHost: \(host)\r\n\r\n"

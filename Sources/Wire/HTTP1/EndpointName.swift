@@ -24,7 +24,8 @@ public enum EndpointName {
             if !value.isEmpty { return value }
         }
         guard let range = head.hostRange, let name = HostName(bytes, range), name.kind == .name else { return nil }
-        for index in name.host where bytes[index] == 0x2e {
+        // A final dot ends the first label too, as in the original Piko.
+        for index in name.host.lowerBound..<min(name.host.upperBound + 1, range.upperBound) where bytes[index] == 0x2e {
             return index == name.host.lowerBound ? nil : name.host.lowerBound..<index
         }
         return nil
