@@ -41,8 +41,9 @@ struct ExchangeReport: ~Copyable {
         // A request without a response is not in this node's total, so it must not be subtracted from it.
         if isNode, isDeclined || summary.status != 0 { telemetry.nodeRequest(status: isDeclined ? 0 : summary.status) }
         if isDeclined { return telemetry.requestMoved() }
-        if !isNode, let cause = summary.failure { telemetry.requestFailed(cause, client.request.target.endpoint) { Self.example(client) } }
         telemetry.requestFinished(client.head, summary, client.request.countedEndpoint, client.trace, counted: counted)
+        // After the request is counted: that marks its endpoint as known, even if the route has just been forgotten.
+        if !isNode, let cause = summary.failure { telemetry.requestFailed(cause, client.request.target.endpoint) { Self.example(client) } }
         counted = .all
         guard telemetry.accessLog.isEnabled else { return }
         let entry = Self.entry(client, summary)
