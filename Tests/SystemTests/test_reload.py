@@ -286,10 +286,16 @@ def test_number_of_workers_changes(new_node, real_agent, service, endpoint, host
         assert own.stop() == 0
 
 
+held_ports = []
+
+
 def free_port():
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return probe.getsockname()[1]
+    """A port that is free on every address. A socket keeps it from other tests, and lets a server listen on it."""
+    holder = socket.socket()
+    holder.bind(("0.0.0.0", 0))
+    holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    held_ports.append(holder)
+    return holder.getsockname()[1]
 
 
 def test_listeners_change(new_node, real_agent, service, endpoint, host):
