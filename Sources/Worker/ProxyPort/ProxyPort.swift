@@ -21,6 +21,7 @@ final class ProxyPort: Port {
     let quotas: QuotaAccount
     var hopProof: HopProof
     let routes: RouteTable
+    let leases = LeaseTable()
     let agents: AgentTable
     let waitingRoom: WaitingRoom
     let data: DataTable
