@@ -11,7 +11,7 @@ from .processes import Failure
 from .systems import ENVOY, find_program
 
 ROOT = Path(__file__).resolve().parents[2]
-PACKAGES = {"haproxy": "haproxy", "nginx": "nginx-light", "wrk": "wrk", "h2load": "nghttp2-client"}
+PACKAGES = {"haproxy": "haproxy", "nginx": "nginx-light", "wrk": "wrk", "h2load": "nghttp2-client", "ss": "iproute2"}
 STREAM_MODULE = Path("/usr/lib/nginx/modules/ngx_stream_module.so")
 
 
@@ -48,17 +48,17 @@ def install_envoy():
 
 
 def build_tools(folder, with_tls=False):
-    """load, service and tunnels, from the C files beside us; also tls_load, which needs OpenSSL's headers as our programs do."""
+    """load, service and tunnels, from the C files beside us; also tls_load and browsers, which need OpenSSL's headers as our programs do."""
     sources = ROOT / "perf"
     compiler = shutil.which("clang") or shutil.which("cc")
     if compiler is None:
         raise Failure("no C compiler")
     tools = {"load": ["load.c", "load_options.c"], "service": ["service.c"], "tunnels": ["tunnels.c"]}
     if with_tls:
-        tools["tls_load"] = ["tls_load.c"]
+        tools.update(tls_load=["tls_load.c"], browsers=["browsers.c"])
     for name, files in tools.items():
         command = [compiler, "-O2", "-std=gnu11", "-D_GNU_SOURCE", "-Wall", "-Wextra", "-Werror", "-o", str(folder / name), *(str(sources / file) for file in files)]
-        command += ["-lssl", "-lcrypto", "-lpthread"] if name == "tls_load" else []
+        command += ["-lssl", "-lcrypto", "-lpthread"] if name in ("tls_load", "browsers") else []
         subprocess.run(command, check=True, stdin=subprocess.DEVNULL)
 
 

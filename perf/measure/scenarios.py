@@ -5,7 +5,7 @@ machine in the meantime meets all of them, and a ratio is made of two figures of
 reported as failed there; the others go on.
 """
 
-from . import footprint, loads
+from . import footprint, loads, production
 from .processes import Failure
 
 PEERS = ["direct", "haproxy", "nginx", "envoy"]
@@ -196,5 +196,6 @@ def observed(options):
                     HTTP_COLUMNS, ["server_us", "cpu_us", "rate"])
 
 
-ALL = {"tcp-bulk": tcp_bulk, "tcp-pingpong": tcp_pingpong, "http-small": http_small, "http-latency": http_latency, "http-body": http_body,
+ALL = {"production": production.Production,
+       "tcp-bulk": tcp_bulk, "tcp-pingpong": tcp_pingpong, "http-small": http_small, "http-latency": http_latency, "http-body": http_body,
        "https": https, "scaling": scaling, "http2": http2, "http-connect": http_connect, "observed": observed, "scrape": footprint.scrape, "idle-tunnels": footprint.idle_tunnels, "registration": footprint.registration, "agent": footprint.agent}

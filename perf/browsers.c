@@ -1,0 +1,234 @@
+// The load of `perf/run production`: kept TLS connections, a browser's headers, and a random endpoint for each request.
+//
+//     browsers PORT http1|http2 CONNECTIONS ENDPOINTS SECONDS
+//
+// Each connection runs one request at a time, for e0.example, e1.example and so on. Every status, length and body is checked.
+// It prints "begin" and "end" around the measurement, then one JSON object. Its connections stay open until its input ends.
+#include "pattern.h"
+
+#include <fcntl.h>
+#include <netinet/in.h>
+#include <netinet/tcp.h>
+#include <openssl/ssl.h>
+#include <stdbool.h>
+#include <stdio.h>
+#include <sys/epoll.h>
+#include <time.h>
+#include <unistd.h>
+
+#define PATH "/bytes/4096"
+enum { BODY_BYTES = 4096, INPUT_BYTES = 32768, HEADER_COUNT = 9, LATENCIES_MAX = 1 << 22, FRAME_HEAD = 9 };
+enum { DATA = 0, HEADERS = 1, RESET = 3, SETTINGS = 4, PING = 6, GOAWAY = 7, WINDOW_UPDATE = 8 };
+enum { END_STREAM = 1, ACK = 1, END_HEADERS = 4 };
+static const double WARMUP_SECONDS = 0.3;
+
+static const char *const headers[HEADER_COUNT][2] = {
+    {"user-agent", "Mozilla/5.0 (X11; Linux x86_64; rv:128.0) Gecko/20100101 Firefox/128.0"},
+    {"accept", "text/html,application/xhtml+xml,application/xml;q=0.9,*/*;q=0.8"},
+    {"accept-language", "en-US,en;q=0.5"},
+    {"accept-encoding", "gzip, deflate, br, zstd"},
+    {"referer", "https://app.example/dashboard/overview"},
+    {"cookie", "session=7f3c9a1e5b2d48c6a0e4f8b1d3c5a7e9; theme=dark; consent=1"},
+    {"sec-fetch-dest", "document"},
+    {"sec-fetch-mode", "navigate"},
+    {"sec-fetch-site", "same-origin"},
+};
+
+struct client {
+    SSL *tls;
+    double sent_at;
+    uint32_t requests;
+    size_t held, body;
+    uint8_t input[INPUT_BYTES];
+};
+
+static bool is_http2;
+static int endpoints;
+static char header_lines[1024];
+static float latencies[LATENCIES_MAX];
+static size_t measured, total;
+
+static void require(bool holds, const char *problem) {
+    if (holds) return;
+    fprintf(stderr, "browsers: %s\n", problem);
+    exit(1);
+}
+
+static double now(void) {
+    struct timespec time;
+    clock_gettime(CLOCK_MONOTONIC, &time);
+    return (double)time.tv_sec + (double)time.tv_nsec / 1e9;
+}
+
+static void send_bytes(struct client *client, const void *bytes, size_t count) {
+    require(SSL_write(client->tls, bytes, (int)count) == (int)count, "a write failed");
+}
+
+static void send_frame(struct client *client, uint8_t type, uint8_t flags, uint32_t stream, const void *payload, size_t count) {
+    uint8_t frame[2048] = {0, (uint8_t)(count >> 8), (uint8_t)count, type, flags};
+    stream = htonl(stream);
+    memcpy(frame + 5, &stream, 4);
+    memcpy(frame + FRAME_HEAD, payload, count);
+    send_bytes(client, frame, FRAME_HEAD + count);
+}
+
+// Writes an HPACK string of fewer than 127 bytes.
+static uint8_t *put_text(uint8_t *at, const char *text) {
+    *at = (uint8_t)strlen(text);
+    memcpy(at + 1, text, *at);
+    return at + 1 + *at;
+}
+
+// Like a browser, the first request puts its headers into the HPACK table and later requests refer to them.
+static void send_http2(struct client *client, const char *host) {
+    uint8_t block[1024] = {0x82, 0x87, 0x04};
+    uint8_t *at = put_text(block + 3, PATH);
+    *at++ = 0x01;
+    at = put_text(at, host);
+    for (int index = 0; index < HEADER_COUNT; index += 1) {
+        if (client->requests > 0) {
+            *at++ = (uint8_t)(0x80 | (61 + HEADER_COUNT - index));
+        } else {
+            *at++ = 0x40;
+            at = put_text(put_text(at, headers[index][0]), headers[index][1]);
+        }
+    }
+    if (client->requests % 4096 == 0) {
+        uint32_t window = htonl(4096 * BODY_BYTES);
+        send_frame(client, WINDOW_UPDATE, 0, 0, &window, 4);
+    }
+    send_frame(client, HEADERS, END_STREAM | END_HEADERS, 2 * client->requests + 1, block, (size_t)(at - block));
+}
+
+static void send_request(struct client *client) {
+    char host[32], text[2048];
+    snprintf(host, sizeof host, "e%ld.example", random() % endpoints);
+    client->sent_at = now();
+    client->body = 0;
+    if (is_http2) {
+        send_http2(client, host);
+    } else {
+        send_bytes(client, text, (size_t)snprintf(text, sizeof text, "GET " PATH " HTTP/1.1\r\nHost: %s\r\n%s\r\n", host, header_lines));
+    }
+    client->requests += 1;
+}
+
+static void check_body(struct client *client, const uint8_t *bytes, size_t count) {
+    require(client->body + count <= BODY_BYTES && memcmp(bytes, pattern_at(client->body), count) == 0, "a body has wrong bytes");
+    client->body += count;
+}
+
+// Returns true once the response is complete.
+static bool take_http1(struct client *client) {
+    const uint8_t *end = memmem(client->input, client->held, "\r\n\r\n", 4);
+    if (end == NULL) return false;
+    require(memcmp(client->input, "HTTP/1.1 200 ", 13) == 0, "a status is not 200");
+    size_t count = client->held - (size_t)(end + 4 - client->input);
+    if (count < BODY_BYTES) return false;
+    check_body(client, end + 4, count);
+    client->held = 0;
+    return true;
+}
+
+// Returns true once the response is complete. The body proves the status, so response headers are not decoded.
+static bool take_http2(struct client *client) {
+    bool is_complete = false;
+    size_t used = 0;
+    while (client->held - used >= FRAME_HEAD) {
+        const uint8_t *frame = client->input + used;
+        size_t count = (size_t)(frame[0] << 16 | frame[1] << 8 | frame[2]);
+        if (client->held - used < FRAME_HEAD + count) break;
+        used += FRAME_HEAD + count;
+        uint8_t type = frame[3], flags = frame[4];
+        require(type != RESET && type != GOAWAY, "the server reset a stream or ended a connection");
+        if (type == SETTINGS && !(flags & ACK)) send_frame(client, SETTINGS, ACK, 0, "", 0);
+        if (type == PING && !(flags & ACK)) send_frame(client, PING, ACK, 0, frame + FRAME_HEAD, 8);
+        if (type == DATA) check_body(client, frame + FRAME_HEAD, count);
+        if ((type == DATA || type == HEADERS) && (flags & END_STREAM)) is_complete = true;
+    }
+    client->held -= used;
+    memmove(client->input, client->input + used, client->held);
+    require(!is_complete || client->body == BODY_BYTES, "a body is too short");
+    return is_complete;
+}
+
+static void receive(struct client *client, bool is_measured) {
+    do {
+        int count = SSL_read(client->tls, client->input + client->held, (int)(INPUT_BYTES - client->held));
+        if (count <= 0) {
+            require(SSL_get_error(client->tls, count) == SSL_ERROR_WANT_READ, "a connection ended");
+            return;
+        }
+        client->held += (size_t)count;
+        if (!(is_http2 ? take_http2(client) : take_http1(client))) continue;
+        total += 1;
+        if (is_measured) latencies[measured++ % LATENCIES_MAX] = (float)((now() - client->sent_at) * 1e6);
+        send_request(client);
+    } while (SSL_has_pending(client->tls));
+}
+
+static void open_client(struct client *client, SSL_CTX *context, int port, int poller) {
+    int descriptor = socket(AF_INET, SOCK_STREAM, 0), on = 1;
+    struct sockaddr_in address = {.sin_family = AF_INET, .sin_port = htons((uint16_t)port), .sin_addr = {htonl(INADDR_LOOPBACK)}};
+    setsockopt(descriptor, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
+    require(connect(descriptor, (struct sockaddr *)&address, sizeof address) == 0, "cannot connect");
+    client->tls = SSL_new(context);
+    SSL_set_fd(client->tls, descriptor);
+    require(SSL_connect(client->tls) == 1, "a handshake failed");
+    if (is_http2) {
+        send_bytes(client, "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", 24);
+        send_frame(client, SETTINGS, 0, 0, "", 0);
+    }
+    fcntl(descriptor, F_SETFL, O_NONBLOCK);
+    epoll_ctl(poller, EPOLL_CTL_ADD, descriptor, &(struct epoll_event){.events = EPOLLIN, .data.ptr = client});
+}
+
+// Returns how long it ran.
+static double run(int poller, double seconds, bool is_measured) {
+    double began = now();
+    while (now() < began + seconds) {
+        struct epoll_event events[256];
+        int count = epoll_wait(poller, events, 256, 20000);
+        require(count != 0, "no response came for 20 seconds");
+        for (int index = 0; index < count; index += 1) receive(events[index].data.ptr, is_measured);
+    }
+    return now() - began;
+}
+
+static int compare(const void *one, const void *other) {
+    float first = *(const float *)one, second = *(const float *)other;
+    return (first > second) - (first < second);
+}
+
+int main(int count, char **words) {
+    require(count == 6, "usage: browsers PORT http1|http2 CONNECTIONS ENDPOINTS SECONDS");
+    is_http2 = strcmp(words[2], "http2") == 0;
+    endpoints = atoi(words[4]);
+    int connections = atoi(words[3]), poller = epoll_create1(0);
+    struct client *clients = calloc((size_t)connections, sizeof *clients);
+    require(endpoints > 0 && clients != NULL && pattern_make() == 0, "cannot start");
+    srandom((unsigned)getpid());
+    setvbuf(stdout, NULL, _IOLBF, 0);
+    for (int index = 0; index < HEADER_COUNT; index += 1) {
+        sprintf(header_lines + strlen(header_lines), "%s: %s\r\n", headers[index][0], headers[index][1]);
+    }
+    SSL_CTX *context = SSL_CTX_new(TLS_client_method());
+    SSL_CTX_set_min_proto_version(context, TLS1_3_VERSION);
+    SSL_CTX_set_ciphersuites(context, "TLS_AES_128_GCM_SHA256");
+    SSL_CTX_set_read_ahead(context, 1);
+    SSL_CTX_set_alpn_protos(context, (const uint8_t *)(is_http2 ? "\x02h2" : "\x08http/1.1"), is_http2 ? 3 : 9);
+    for (int index = 0; index < connections; index += 1) open_client(&clients[index], context, atoi(words[1]), poller);
+    for (int index = 0; index < connections; index += 1) send_request(&clients[index]);
+
+    run(poller, WARMUP_SECONDS, false);
+    puts("begin");
+    double seconds = run(poller, atof(words[5]), true);
+    puts("end");
+    size_t kept = measured < LATENCIES_MAX ? measured : LATENCIES_MAX;
+    require(kept > 0, "no response came");
+    qsort(latencies, kept, sizeof *latencies, compare);
+    printf("{\"exchanges\": %zu, \"total\": %zu, \"seconds\": %f, \"p50\": %.0f, \"p99\": %.0f}\n", measured, total, seconds,
+           latencies[kept / 2], latencies[kept * 99 / 100]);
+    while (getchar() != EOF) continue;
+    return 0;
+}
