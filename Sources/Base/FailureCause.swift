@@ -60,8 +60,14 @@ public enum FailureCause: UInt8, CaseIterable, Sendable {
     case workerFailed = 34
     case descriptorLimit = 35
 
+    // Routes, ports and claims.
+
+    case misdirected = 36
+    case wrongKind = 37
+    case claimRefused = 38
+
     /// How many causes there is room for in shared memory.
-    public static let countMax = 36
+    public static let countMax = 41
 
     /// The word for programs.
     public var name: StaticString {
@@ -102,6 +108,9 @@ public enum FailureCause: UInt8, CaseIterable, Sendable {
         case .byteLimit: "byte_limit"
         case .workerFailed: "worker_failed"
         case .descriptorLimit: "descriptor_limit"
+        case .misdirected: "misdirected"
+        case .wrongKind: "wrong_kind"
+        case .claimRefused: "claim_refused"
         }
     }
 
@@ -143,6 +152,9 @@ public enum FailureCause: UInt8, CaseIterable, Sendable {
         case .byteLimit: "the limit of bytes per second is reached"
         case .workerFailed: "the server's worker that had the request crashed or froze"
         case .descriptorLimit: "the server is out of file descriptors"
+        case .misdirected: "no route leads from this host, path or port to an endpoint"
+        case .wrongKind: "the endpoint is for TCP or TLS, not for HTTP"
+        case .claimRefused: "the agent may not claim this host or port"
         case .noGRPC: "no agent of this endpoint can carry gRPC; upgrade or restart the agent, and use an http listener"
         }
     }

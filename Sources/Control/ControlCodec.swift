@@ -44,6 +44,9 @@ public enum ControlLimits {
     public static let connectionsToldMax = 1_000
     /// Bytes of one message about tokens' keys.
     public static let tokenKeyBytesMax = 65_536
+    /// Routes in one `hostRoutes`, and bytes of one.
+    public static let hostRoutesMax = 64
+    public static let hostRouteBytesMax = 2_000
     /// Tokens in one `revoked`.
     public static let revokedMax = 1_024
     /// Bytes of a tenant's name.
@@ -112,6 +115,7 @@ enum ControlType: UInt16 {
     case tenant = 31
     case apply = 32
     case revoked = 33
+    case hostRoutes = 40
     case workerReady = 64
     case register = 65
     case unregister = 66
@@ -203,6 +207,7 @@ extension ControlMessage {
         case .apply: .apply
         case .revoked: .revoked
         case .applied: .applied
+        case .hostRoutes: .hostRoutes
         case .inquiryPage: .inquiryPage
         case .credentials: .credentials
         case .tokenKeys: .tokenKeys
@@ -303,6 +308,10 @@ extension ControlMessage {
             Self.encode(agent: agent, of: endpoint, into: &buffer)
             if !token.isEmpty { for mark in [token.key, token.subject, token.id] { buffer.append(mark) } }
         case .agentLeft(let endpoint, let agent): Self.encode(agent: agent, of: endpoint, into: &buffer)
+        case .hostRoutes(let routes):
+            precondition(routes.count <= ControlLimits.hostRoutesMax)
+            buffer.append(UInt8(routes.count))
+            for route in routes { buffer.appendText(route, max: ControlLimits.hostRouteBytesMax) }
         case .revoked(let tokens, _):
             precondition(tokens.count <= ControlLimits.revokedMax)
             buffer.append(UInt16(tokens.count))

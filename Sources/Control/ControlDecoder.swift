@@ -56,6 +56,7 @@ extension ControlMessage {
             let id = try cursor.text(bytes, max: ControlLimits.tenantBytesMax)
             guard !id.isEmpty else { throw .invalidValue }
             return .tenant(id: id, settings: try settings(bytes, &cursor))
+        case .hostRoutes: return .hostRoutes(try hostRoutes(bytes, &cursor))
         case .apply: return .apply(generation: try cursor.u32(bytes))
         case .revoked: return .revoked(try revoked(bytes, &cursor), last: flags & flagLast != 0)
         case .accepted: return try accepted(bytes, &cursor)
@@ -118,6 +119,14 @@ extension ControlMessage {
             tokens.append(RevokedToken(mark: mark, tenant: try cursor.text(bytes, max: ControlLimits.tenantBytesMax)))
         }
         return tokens
+    }
+
+    private static func hostRoutes(_ bytes: Span<UInt8>, _ cursor: inout Cursor) throws(ControlError) -> [String] {
+        let count = Int(try cursor.u8(bytes))
+        guard count <= ControlLimits.hostRoutesMax else { throw .oversized }
+        var routes: [String] = []
+        for _ in 0..<count { routes.append(try cursor.text(bytes, max: ControlLimits.hostRouteBytesMax)) }
+        return routes
     }
 
     private static func tokenKeys(_ bytes: Span<UInt8>, _ cursor: inout Cursor) throws(ControlError) -> ControlMessage {
@@ -207,7 +216,8 @@ extension ControlMessage {
         case .noMore: return .noMore
         case .hello, .configure, .accepted, .sibling, .siblingGone, .routes, .routeChanged, .registered, .refused,
             .statusPage, .ready, .drain, .shutdown, .retire, .siblingRetires, .admitTunnels, .ping, .node,
-            .nodeGone, .dialed, .dialFailed, .shed, .reportPage, .credentials, .tokenKeys, .inquire, .settings, .tenant, .apply, .revoked:
+            .nodeGone, .dialed, .dialFailed, .shed, .reportPage, .credentials, .tokenKeys, .inquire, .settings, .tenant, .apply, .revoked,
+            .hostRoutes:
             throw .unexpectedType(type.rawValue)
         }
     }

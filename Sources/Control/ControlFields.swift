@@ -8,6 +8,10 @@ import PikoMemory
 public enum ControlField: UInt8, CaseIterable, Sendable {
     /// The feature bits of the sender (in `hello`) or of the other worker (in `sibling`).
     case features = 0
+
+    /// In `apply`, without a value: the `hostRoutes` messages since the last `apply` replace the operator's routes. A worker that
+    /// knows this field also skips settings that it doesn't know.
+    case hostRoutes = 9
 }
 
 /// The fields that a process has announced. Processes with protocol 6 or 7 announce none.

@@ -93,6 +93,8 @@ public enum ControlMessage: Equatable, Sendable {
     /// `applied`.
     case apply(generation: UInt32)
 
+    /// A part of the operator's routes, in their text form. Only for workers that know `ControlField.hostRoutes`.
+    case hostRoutes([String])
     /// A part of the list of revoked tokens, which replaces the one before with its last part. Since version 7.
     case revoked([RevokedToken], last: Bool)
 
@@ -378,6 +380,8 @@ extension ControlMessage {
             .drained, .pong, .agentLeft, .sessionTaken, .noMore, .node, .nodeGone, .dialFailed, .dial, .shed,
             .reportPage, .tokenKeys, .keyMissing, .dialAdmin, .reportRequest, .clients,
             .inquire, .inquiryPage, .settings, .tenant, .apply, .revoked, .applied:
+            0
+        case .hostRoutes:
             0
         }
     }

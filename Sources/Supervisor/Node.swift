@@ -374,7 +374,7 @@ extension Node: WorkerPoolOwner {
         case .keyMissing(let port): keys.keyIsMissing(at: port)
         case .clients(let listener, let came, let went):
             pool.dispatcher.gate.clients.changed(process.worker, listener, came: came, went: went)
-        case .hello, .configure, .settings, .tenant, .apply, .revoked, .accepted, .sibling, .siblingGone, .routes, .routeChanged,
+        case .hello, .configure, .settings, .tenant, .hostRoutes, .apply, .revoked, .accepted, .sibling, .siblingGone, .routes, .routeChanged,
             .registered, .refused,
             .statusPage, .ready, .drain, .shutdown, .retire, .siblingRetires, .admitTunnels, .ping, .node,
             .nodeGone, .dialed, .dialFailed, .shed, .reportPage, .inquire, .tokenKeys, .credentials, .move, .moveData, .agentLeft,

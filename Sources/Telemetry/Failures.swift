@@ -5,12 +5,17 @@ import PikoMemory
 
 extension Counters {
     /// The slot of a cause at a port. The ports that fail are those of clients and of agents.
+    ///
+    /// Each port has 36 slots. No agent is rejected for the first ten causes, so later causes use those slots of the agents' port.
     static func slot(_ cause: FailureCause, _ port: PortLabel) -> Int {
-        120 + (port == .upstream ? FailureCause.countMax : 0) + Int(cause.rawValue)
+        let number = Int(cause.rawValue)
+        return number < 36 ? (port == .upstream ? 156 : 120) + number : (port == .upstream ? 161 : 156) + number - 36
     }
 
     /// Counts a request that failed, or an agent that was rejected.
-    public func failed(_ cause: FailureCause, _ port: PortLabel) { slab.add(Self.slot(cause, port)) }
+    public func failed(_ cause: FailureCause, _ port: PortLabel) {
+        if port != .upstream || cause.rejectsAgents { slab.add(Self.slot(cause, port)) }
+    }
 }
 
 extension MetricsText {
@@ -21,7 +26,7 @@ extension MetricsText {
         let name: StaticString = "piko_failures_total"
         metrics.family(name, .counter, "Requests that failed (port proxy) and agents that were rejected (port upstream), by cause.")
         for (port, portName) in ports {
-            for cause in FailureCause.allCases where port == .proxy ? cause != .tunnelLimit && cause != .draining : cause.rejectsAgents {
+            for cause in FailureCause.allCases where port == .proxy ? ![.tunnelLimit, .draining, .claimRefused].contains(cause) : cause.rejectsAgents {
                 metrics.value(slot(snapshot, Counters.slot(cause, port)), [("cause", "\(cause.name)"), ("port", "\(portName)")])
             }
         }
@@ -32,7 +37,7 @@ extension FailureCause {
     /// Whether agents are rejected for it.
     var rejectsAgents: Bool {
         switch self {
-        case .invalidRequest, .unknownTenant, .tenantSuspended, .addressDenied, .tunnelLimit, .draining: true
+        case .invalidRequest, .unknownTenant, .tenantSuspended, .addressDenied, .tunnelLimit, .draining, .misdirected, .claimRefused: true
         default: rawValue >= FailureCause.tokenMissing.rawValue && rawValue <= FailureCause.tokenRevoked.rawValue
         }
     }

@@ -155,7 +155,7 @@ final class ControlClient: MessageDelegate {
             } else {
                 worker.nodes.dialFailed(request, code: code)
             }
-        case .settings, .tenant, .apply: changeConfiguration(message, worker)
+        case .settings, .tenant, .hostRoutes, .apply: changeConfiguration(message, fields, worker)
         case .hello, .configure, .credentials, .shutdown, .workerReady, .applied, .register, .release, .unregister, .lookup, .statusRequest, .drained, .move, .moveData,
             .agentLeft, .pong, .dial, .dialAdmin, .reportRequest, .inquiryPage, .keyMissing, .clients, .moveStreams, .moveSession, .sessionTaken, .noMore:
             end("control socket: unexpected message")
@@ -163,14 +163,18 @@ final class ControlClient: MessageDelegate {
     }
 
     /// Handles the messages that change the configuration.
-    private func changeConfiguration(_ message: ControlMessage, _ worker: Worker) {
+    private func changeConfiguration(_ message: ControlMessage, _ fields: ControlFields, _ worker: Worker) {
         do throws(ConfigError) {
             switch message {
-            case .settings(let setup): worker.prepare(setup, try ServerConfig(flattened: setup.settings.map { ($0.key, $0.value) }))
+            case .settings(let setup):
+                // After an upgrade, the supervisor may know more keys.
+                worker.prepare(setup, try ServerConfig(flattened: ServerConfig.understood(setup.settings.map { ($0.key, $0.value) })))
             case .tenant(let id, let settings):
-                let tenant = settings.isEmpty ? nil : try TenantConfig(flattened: settings.map { ($0.key, $0.value) })
+                let tenant = settings.isEmpty ? nil : try TenantConfig(flattened: TenantConfig.understood(settings.map { ($0.key, $0.value) }))
                 worker.authentications.prepare(tenant: id, tenant)
+            case .hostRoutes(let routes): worker.authentications.tenants.hosts.add(page: routes)
             case .apply(let generation):
+                if fields.bytes(.hostRoutes) != nil { worker.authentications.tenants.hosts.finishPages() }
                 worker.apply(generation)
                 supervisor.send(.applied(generation: generation))
             default: preconditionFailure("no part of a configuration")

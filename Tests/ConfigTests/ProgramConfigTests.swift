@@ -77,6 +77,8 @@ func refusal<Value: Configuration>(
               affinity_same_site: strict
               drop_shared_cookies: true
               error_page: Sorry
+              refuse_http_to_tcp: true
+              routes: [{host: a.test, endpoint_id: a}]
               access_log:
                 level: warn
                 disable: true
@@ -209,6 +211,8 @@ func refusal<Value: Configuration>(
         expected.proxy.visitors.sameSite = .strict
         expected.proxy.visitors.dropsSharedCookies = true
         expected.proxy.visitors.errorPage = "Sorry"
+        expected.proxy.visitors.refusesOtherKinds = true
+        expected.proxy.routes = [try HostRoute(settingText: "a.test=a")]
         expected.proxy.accessLog.level = .warn
         expected.proxy.accessLog.isDisabled = true
         expected.proxy.accessLog.form = .combined

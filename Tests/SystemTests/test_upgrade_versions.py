@@ -10,10 +10,11 @@ import pytest
 import clusters
 import conftest
 import programs
+from peer import agent as agents
 from peer import http1
 from programs import BIN, ROOT, metric
 from test_failure_causes import assert_named, row
-from test_reload import Load, command, demo, wait_for_generations  # noqa: F401 (demo is a fixture)
+from test_reload import Load, command, configure, demo, wait_for_generations  # noqa: F401 (demo is a fixture)
 from test_tls import SecureConnection, certificates, client_context, port_tls  # noqa: F401
 
 # A build that can be upgraded, and whose formats this one must still take over. A new one is added with each version.
@@ -70,6 +71,25 @@ def test_upgrade_from_an_earlier_commit(new_node, real_agent, service, demo, end
     if not node.tls:                            # released workers keep their TLS agents
         wait_for_generations(node, 1)
     assert metric(node, "piko_worker_restarts_total") == 0
+
+
+@pytest.mark.soak
+@pytest.mark.timeout(1_200)
+def test_a_reload_with_new_keys_leaves_old_workers_alive(new_node, real_agent, service, endpoint, earlier, monkeypatch):
+    monkeypatch.setattr(programs, "BIN", earlier)
+    node = new_node(config="")
+    monkeypatch.setattr(programs, "BIN", BIN)
+    real_agent(node.upstream, "tcp", endpoint, service(agents.echo).port)
+    with http1.Connection(node.proxy) as stream:
+        stream.send(f"GET /_piko/v1/tcp/{endpoint} HTTP/1.1\r\nHost: a\r\nConnection: Upgrade\r\nUpgrade: piko-raw/1\r\n\r\n")
+        assert b" 101 " in stream.read_until(b"\r\n\r\n")
+        status, said = command(node, "upgrade", "--binary", BIN / "piko")
+        assert status == 0, said
+        configure(node, "proxy: {reconnect_wait: 3s, error_page: Sorry, routes: [shop.test=shop]}")
+        status, said = command(node, "reload")
+        assert status == 0, said
+        stream.send(b"still here")
+        assert stream.read_exactly(10) == b"still here"
 
 
 @pytest.mark.soak

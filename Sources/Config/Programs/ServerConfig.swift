@@ -8,6 +8,7 @@ public struct ServerConfig: Configuration {
         public var advertiseAddress = AdvertiseAddress()
         /// Where clients reach endpoints; "*" stands for the endpoint. Empty: unknown.
         public var publicURL = ""
+        public var routes: [HostRoute] = []
         public var timeout = ResponseTimeout()
         /// How long a request waits for an agent to come back; zero means not at all.
         public var reconnectWait = Duration.seconds(2)
@@ -287,6 +288,13 @@ public struct ServerConfig: Configuration {
         return rest
     }
 
+    /// The text form without tenants and routes, which workers get separately.
+    public var workerSettings: [(String, String)] {
+        var rest = withoutTenants
+        rest.proxy.routes = []
+        return rest.flattened
+    }
+
     /// What each port, and each tenant at it, asks of tokens, with the path of its settings.
     public var tokenSettings: [(path: String, auth: AuthConfig)] {
         let ports = [("proxy.auth", proxy.auth), ("upstream.auth", upstream.auth), ("admin.auth", admin.auth)]
@@ -324,13 +332,14 @@ public struct ServerConfig: Configuration {
         try upstream.auth.validate("upstream.auth")
         try admin.auth.validate("admin.auth")
         try TenantConfig.validate(upstream.tenants, "upstream.tenants")
+        try HostOwners.validate(self)
         if upstream.tenantLimits.hasZero { throw ConfigError("upstream.tenant_defaults.limits: a limit of 0 would stop all tenants; remove it") }
         try trustedProxies.validate()
         for (path, entrance) in PortSettings.table(self).map({ ("\($0.kind)", $0.entrance) }) {
             try entrance.validate(path, hasTrusted: !trustedProxies.blocks.isEmpty)
         }
-        // It must fit into one message to a worker. Each tenant has its own message.
-        let all = withoutTenants.flattened
+        // It must fit into one message to a worker. Tenants and routes have their own messages.
+        let all = workerSettings
         for (key, value) in all where value.utf8.count > 65_536 {
             throw ConfigError("\(key): is longer than 65,536 bytes")
         }
@@ -355,6 +364,12 @@ extension ServerConfig.Proxy {
                 """
                 The URL at which clients reach endpoints, such as https://*.piko.example.com, where * stands for the endpoint. \
                 Agents show it when they connect. It does not affect routing.
+                """),
+            Setting(
+                "routes", items: \.routes,
+                """
+                Hosts and paths that lead to endpoints (docs/ports.md). In a file, each has the keys host, path, endpoint_id and \
+                strip_path. As a flag, write HOST[/PATH]=ENDPOINT, with a final slash to strip the path.
                 """),
             Setting(
                 "timeout", \.timeout,

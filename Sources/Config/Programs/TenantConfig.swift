@@ -13,6 +13,7 @@ public struct TenantConfig: Equatable, Sendable {
     public var domains: [String] = []
     /// Where clients reach its endpoints; "*" stands for the endpoint. Empty: unknown.
     public var publicURL = ""
+    public var routes: [HostRoute] = []
     public var limits = Limits()
     /// The addresses that its agents and its clients may have.
     public var access = AccessLists()
@@ -118,6 +119,7 @@ public struct TenantConfig: Equatable, Sendable {
             Setting(
                 "public_url", \.publicURL, placeholder: "URL", check: Rule.publicURL,
                 "Like proxy.public_url, for the tenant's endpoints: https://*.acme.example.com."),
+            Setting("routes", items: \.routes, "Like proxy.routes, for the tenant's own endpoints. No other owner may have the same host."),
         ]
         + Setting.group("limits", \.limits, Limits.settings)
         + Setting.group("auth", \.auth, AuthConfig.settings(hasEndpoints: true, hasTunnels: true))
@@ -149,6 +151,10 @@ public struct TenantConfig: Equatable, Sendable {
             throw ConfigError("\(path).\(key): has more than \(AddressBlocks.countMax) blocks (\(list.count)); merge or remove some")
         }
         if domains.count > Self.domainsMax { throw ConfigError("\(path).domains: has more than \(Self.domainsMax) domains; remove some") }
+        try HostOwners.validate(routes, "\(path).routes", countMax: HostOwners.tenantRoutesMax)
+        for route in routes where route.endpointID.contains("/") || id.utf8.count + route.endpointID.utf8.count >= 255 {
+            throw ConfigError("\(path).routes: \"\(route.endpointID)\" is not one of the tenant's endpoints; write its name without a tenant")
+        }
         let text = flattened
         for (key, value) in text where value.utf8.count > Self.valueBytesMax {
             throw ConfigError("\(path).\(key): is longer than \(Self.valueBytesMax) bytes")

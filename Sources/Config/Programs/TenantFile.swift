@@ -60,7 +60,7 @@ public enum TenantFile {
     }
 
     public static let bytesMax = 262_144
-    /// The supervisor reads a file in one step, so the work is bounded. A tenant whose lists are all full has about 5,200 values.
+    /// The supervisor reads a file in one step, so the work is bounded. A tenant whose lists are all full has about 5,500 values.
     private static let limits: YAMLLimits = {
         var limits = YAMLLimits()
         limits.nodesMax = 8_192
@@ -104,10 +104,13 @@ public struct TenantSet {
     private var ids: Set<String>
     /// Domains in lower case, and their tenants.
     private var domains: [String: String] = [:]
+    private var owners: HostOwners
 
     public init(_ config: ServerConfig) {
         self.config = config
         ids = Set(config.upstream.tenants.map(\.id))
+        owners = HostOwners(config.proxy.routes)
+        for tenant in config.upstream.tenants { owners.add(tenant) }
         for tenant in config.upstream.tenants { for domain in tenant.domains { domains[domain.lowercased()] = tenant.id } }
     }
 
@@ -121,9 +124,11 @@ public struct TenantSet {
             guard let other = domains[domain.lowercased()], other != tenant.id else { continue }
             return ConfigError("\(path()): domains: tenant \"\(other)\" has the domain \"\(domain)\"")
         }
+        if let conflict = owners.conflict(of: tenant) { return ConfigError("\(path()): \(conflict)") }
         // The main file may have changed since the tenant was checked.
         if let mistake = config.mistakes(of: tenant, "\(path()): \(tenant.id)").first { return ConfigError(mistake.message) }
         ids.insert(tenant.id)
+        owners.add(tenant)
         for domain in tenant.domains { domains[domain.lowercased()] = tenant.id }
         var whole = tenant
         whole.limits.fill(from: config.upstream.tenantLimits)

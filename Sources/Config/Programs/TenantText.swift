@@ -58,6 +58,9 @@ extension TenantConfig {
         return packed
     }
 
+    /// Leaves out the keys of later versions.
+    public static func understood(_ pairs: [(String, String)]) -> [(String, String)] { pairs.filter { byPath[$0.0] != nil } }
+
     /// Reads what `flattened` or `packed` returned.
     public init(flattened pairs: [(String, String)]) throws(ConfigError) {
         self.init()

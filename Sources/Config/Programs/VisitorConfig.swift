@@ -15,6 +15,8 @@ public struct VisitorConfig: Equatable, Sendable {
     /// An HTML template. Empty: the built-in page.
     public var errorPage = ""
     public var errorPageFile = ""
+    /// Whether endpoints whose agents announce TCP or TLS get no HTTP requests.
+    public var refusesOtherKinds = false
 
     public init() {}
 
@@ -41,6 +43,9 @@ public struct VisitorConfig: Equatable, Sendable {
             {{request_id}} are filled in. Defaults to a built-in page.
             """),
         Setting("error_page_file", \.errorPageFile, placeholder: "FILE", "A file of up to 64 KiB that contains proxy.error_page."),
+        Setting(
+            "refuse_http_to_tcp", \.refusesOtherKinds,
+            "Refuse HTTP requests with 403 if the endpoint's agents announce a tcp or tls listener. piko forward still works."),
     ]
 
     mutating func readFiles<Failure: Error>(_ read: (_ path: String, _ bytesMax: Int) throws(Failure) -> [UInt8]) throws(ConfigError) {

@@ -22,6 +22,18 @@ struct ConfigDecoder<Root> {
         try decodeMap(node, prefix: "", settings: schema.settings, lists: schema.lists, into: &root)
     }
 
+    /// Decodes one item of a list, whose keys all stand under `prefix`.
+    mutating func decodeItem(_ node: YAMLNode, prefix: String, into root: inout Root) throws(ConfigError) {
+        try decodeElement(node, prefix: prefix, settings: schema.settings, into: &root)
+    }
+
+    private mutating func decodeElement(_ node: YAMLNode, prefix: String, settings: [Setting<Root>], into root: inout Root) throws(ConfigError) {
+        let paths = try decodeMap(node, prefix: prefix, settings: settings, lists: [], into: &root)
+        for setting in settings where setting.isRequired && !paths.contains(setting.path) {
+            throw failure(at: node.position, "\(setting.path) is missing")
+        }
+    }
+
     /// Decodes a map whose keys stand under `prefix` (which is empty or ends with "."); returns which paths it sets.
     @discardableResult
     private mutating func decodeMap(
@@ -79,7 +91,17 @@ struct ConfigDecoder<Root> {
                 throw failure(at: node.position, "\(setting.path): expected a list such as [a, b], not \(Self.kind(of: node))")
             }
             setting.clear(&root)
-            for item in items { try assignItem(item, setting, into: &root) }
+            guard let form = setting.itemForm else {
+                for item in items { try assignItem(item, setting, into: &root) }
+                return
+            }
+            let text = form.reader(setting.path, fileName)
+            for (index, item) in items.enumerated() {
+                places["\(setting.path).\(index)"] = item.position
+                var node = item
+                if case .map = item.content { node = YAMLNode(.scalar(text: try text(item), isQuoted: true), at: item.position) }
+                try assign(node, setting, into: &root)
+            }
         } else {
             try assign(node, setting, into: &root)
         }
@@ -136,11 +158,7 @@ struct ConfigDecoder<Root> {
         for (index, item) in items.enumerated() {
             list.append(&root)
             places["\(list.path).\(index)"] = item.position
-            let settings = list.settings(index)
-            let paths = try decodeMap(item, prefix: "\(list.path).\(index).", settings: settings, lists: [], into: &root)
-            for setting in settings where setting.isRequired && !paths.contains(setting.path) {
-                throw failure(at: item.position, "\(setting.path) is missing")
-            }
+            try decodeElement(item, prefix: "\(list.path).\(index).", settings: list.settings(index), into: &root)
         }
     }
 

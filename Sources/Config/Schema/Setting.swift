@@ -48,6 +48,8 @@ public struct Setting<Root>: Sendable {
     let clear: @Sendable (inout Root) -> Void
     /// The value's texts: one, or one for each item.
     let texts: @Sendable (Root) -> [String]
+    /// Set if a file may write the list's items as maps.
+    private(set) var itemForm: ItemForm?
 
     /// A key with one value. `check` says what is wrong with a value that its type allows, or nil.
     init<Value: SettingValue>(
@@ -102,6 +104,17 @@ public struct Setting<Root>: Sendable {
         texts = { $0[keyPath: property] }
     }
 
+    /// A key with a list of items that have several keys.
+    init<Item: SettingItem>(_ path: String, items property: Property<Root, [Item]>, _ help: String) {
+        (self.path, self.help, flag, form, placeholder) = (path, help, flagName(path), .list, Item.placeholder)
+        (isRequired, isSecret, isGuard, isWord, isFlagChosen) = (false, false, false, false, false)
+        amend = { _ in nil }
+        assign = { (root: inout Root, text: String) throws(SettingError) in root[keyPath: property].append(try Item(settingText: trimmed(text))) }
+        clear = { $0[keyPath: property].removeAll() }
+        texts = { $0[keyPath: property].map(\.settingText) }
+        itemForm = ItemForm(Item.self)
+    }
+
     /// The key of a part, as a key of the whole: `path` and a "." are put in front.
     init<Part>(
         lifting setting: Setting<Part>, path: String, read: @escaping @Sendable (Root) -> Part,
@@ -119,6 +132,7 @@ public struct Setting<Root>: Sendable {
         refusesNull = setting.refusesNull
         isWord = setting.isWord
         amend = setting.amend
+        itemForm = setting.itemForm
         assign = { (root: inout Root, text: String) throws(SettingError) in
             try change(&root) { (part: inout Part) throws(SettingError) in try setting.assign(&part, text) }
         }

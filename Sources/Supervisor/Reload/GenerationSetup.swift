@@ -7,7 +7,7 @@ import PikoReactor
 /// The configuration that a generation of workers runs with.
 struct GenerationSetup {
     let config: ServerConfig
-    /// Without the tenants.
+    /// Without the tenants and routes.
     let settings: [PikoControl.Setting]
     /// What tokens are checked with.
     let tokenKeys: TokenKeyring
@@ -18,7 +18,7 @@ struct GenerationSetup {
     init(_ config: ServerConfig, after known: GenerationSetup? = nil, where isKnown: (TokenPort) -> Bool = { _ in false }) {
         self.config = config
         tokenKeys = TokenKeyring(config, after: known?.tokenKeys, where: isKnown)
-        settings = config.withoutTenants.flattened.map { PikoControl.Setting(key: $0.0, value: $0.1) }
+        settings = config.workerSettings.map { PikoControl.Setting(key: $0.0, value: $0.1) }
     }
 
     /// With the files that it names.
@@ -91,7 +91,8 @@ extension ServerConfig {
 extension TenantConfig {
     /// The message that tells a worker about the tenant. A worker before protocol 8 can't read a large tenant, and must not keep an
     /// outdated version of it, so it is told to remove the tenant.
-    func message(protocolVersion: UInt32) -> ControlMessage {
-        .tenant(id: id, settings: protocolVersion < 8 && isLarge ? [] : packed.map { PikoControl.Setting(key: $0.0, value: $0.1) })
+    func message(protocolVersion: UInt32, skipsUnknownKeys: Bool = true) -> ControlMessage {
+        let settings = protocolVersion < 8 && isLarge ? [] : packed.map { PikoControl.Setting(key: $0.0, value: $0.1) }
+        return .tenant(id: id, settings: skipsUnknownKeys ? settings : ReleasedSettings.tenant(settings))
     }
 }

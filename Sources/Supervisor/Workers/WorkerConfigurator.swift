@@ -8,6 +8,7 @@ import PikoReactor
 private struct SettingsDifference {
     let hasOtherSettings: Bool
     let hasOtherCredentials: Bool
+    let hasOtherRoutes: Bool
     let tenants: TenantChanges
     /// Ports with changed keys for tokens.
     let ports: Set<TokenPort>
@@ -15,6 +16,7 @@ private struct SettingsDifference {
     init(from old: GenerationSetup, to new: GenerationSetup) {
         hasOtherSettings = old.settings != new.settings || old.clusterKeys != new.clusterKeys
         hasOtherCredentials = new.credentials.map { fresh in old.credentials.map { !fresh.isSame(as: $0) } ?? true } ?? false
+        hasOtherRoutes = old.config.proxy.routes != new.config.proxy.routes
         tenants = TenantChanges(from: old.config.upstream.tenants, to: new.config.upstream.tenants)
         ports = new.tokenKeys.changes(since: old.tokenKeys)
     }
@@ -53,7 +55,19 @@ final class WorkerConfigurator {
         for tenant in setup.config.upstream.tenants { link.send(tenant.message(protocolVersion: link.protocolVersion)) }
         for message in setup.tokenKeys.messages(keySets) { link.send(message) }
         for message in revocations.list.messages(for: setup.config) { link.send(message) }
-        link.send(.apply(generation: process.generation))
+        apply(process, routes: setup.config.proxy.routes)
+    }
+
+    /// Ends a configuration's messages. `routes`: nil if the operator's routes stay.
+    private func apply(_ process: WorkerProcess, routes: [HostRoute]?) {
+        var fields = ControlFields()
+        if let routes, process.knowsRoutes {
+            for start in stride(from: 0, to: routes.count, by: ControlLimits.hostRoutesMax) {
+                process.link.send(.hostRoutes(routes[start...].prefix(ControlLimits.hostRoutesMax).map(\.settingText)))
+            }
+            fields.set(.hostRoutes, bytes: [])
+        }
+        process.link.send(.apply(generation: process.generation), fields: fields)
     }
 
     /// The configuration without its tenants, and the worker's place.
@@ -61,7 +75,7 @@ final class WorkerConfigurator {
         WorkerSetup(
             index: UInt32(process.place), generation: process.generation, worker: process.worker, slab: UInt32(process.slab),
             nodeStart: identity.started, directKey: identity.directKey, nodeID: registry.nodeID, clusterKeys: setup.clusterKeys,
-            settings: setup.settings)
+            settings: process.knowsRoutes ? setup.settings : ReleasedSettings.server(setup.settings))
     }
 
     /// Sends the changes. They take effect together, with the final `apply`.
@@ -69,14 +83,16 @@ final class WorkerConfigurator {
         let link = process.link
         if difference.hasOtherCredentials { tls.give(new, to: link) }
         if difference.hasOtherSettings { link.send(.settings(message(new, for: process))) }
-        for tenant in difference.tenants.changed { link.send(tenant.message(protocolVersion: link.protocolVersion)) }
+        for tenant in difference.tenants.changed {
+            link.send(tenant.message(protocolVersion: link.protocolVersion, skipsUnknownKeys: process.knowsRoutes))
+        }
         for id in difference.tenants.gone { link.send(.tenant(id: id, settings: [])) }
         let changed = Set(difference.tenants.changed.map(\.id))
         let keys = new.tokenKeys.messages(keySets) {
             difference.ports.contains($0) || ($0.tenant.isEmpty ? difference.hasOtherSettings : changed.contains($0.tenant))
         }
         for message in keys { link.send(message) }
-        link.send(.apply(generation: process.generation))
+        apply(process, routes: difference.hasOtherRoutes ? new.config.proxy.routes : nil)
     }
 
     /// Sends the changes to workers. Also returns what workers from before an upgrade can't apply.

@@ -76,7 +76,7 @@ extension HTTPConnection {
         let settings = context.settings
         rewrite.keepsAuthorization = settings.keepsAuthorization
         rewrite.keepsEndpoint = settings.keepsEndpoint
-        rewrite.keepsReplay = isReplay
+        (rewrite.keepsReplay, rewrite.routed) = (isReplay, routed)
         rewrite.forwarding = forwarding
         rewrite.isSecure = isSecure
         if settings.makesTraces { rewrite.trace = trace }

@@ -71,6 +71,8 @@ open class HTTPConnection: ChannelDelegate {
     public internal(set) final var trace = RequestTrace()
     /// Fields to add to its response, and cookies to drop; to be set by `willRespond` at the latest.
     public final var responseEdits = ResponseRewrite()
+    /// Set before `proceed` if a route chose its endpoint.
+    public final var routed: RoutedRequest?
     /// Whether the inspector sent it.
     public final var isReplay = false
     /// How often it may have reached a service.

@@ -31,6 +31,12 @@ public enum EndpointName {
         return nil
     }
 
+    /// The place of the host's name, without its port or a final dot; nil if the host is an address.
+    public static func hostRange(of head: Head, bytes: Span<UInt8>) -> Range<Int>? {
+        guard let range = head.hostRange, let name = HostName(bytes, range), name.kind == .name else { return nil }
+        return name.host
+    }
+
     /// The host's name in lower case, without its port or a final dot. Empty if the host is an address.
     public static func host(from head: Head, bytes: Span<UInt8>) -> [UInt8] {
         guard let range = head.hostRange, let name = HostName(bytes, range), name.kind == .name else { return [] }

@@ -18,6 +18,14 @@ public enum ConnectionMode: Sendable {
     case upgrade
 }
 
+/// What a route changes in a request. The client's `x-piko-endpoint` is dropped too.
+public struct RoutedRequest: Sendable {
+    /// How much of the path is left out.
+    public let strippedBytes: Int
+
+    public init(strippedBytes: Int) { self.strippedBytes = strippedBytes }
+}
+
 /// How a request is changed on its way.
 public struct RequestRewrite: Sendable {
     public var connection = ConnectionMode.keepAlive
@@ -48,6 +56,7 @@ public struct RequestRewrite: Sendable {
     public var fields: [UInt8] = []
     /// What the request is known by; nil: what it says of that goes through as it came.
     public var trace: RequestTrace?
+    public var routed: RoutedRequest?
 
     public init() {}
 }
@@ -78,7 +87,7 @@ public enum HeadWriter {
     ) {
         output.append(bytes.extracting(head.methodRange))
         output.append(0x20)
-        writeTarget(head, bytes, prefix: rewrite.targetPrefix.span, into: &output)
+        writeTarget(head, bytes, prefix: rewrite.targetPrefix.span, stripping: rewrite.routed?.strippedBytes ?? 0, into: &output)
         output.append(" HTTP/1.1\r\n")
         let isHostKept = rewrite.host.isEmpty
         if !head.contains(.host) || !isHostKept {
@@ -96,7 +105,7 @@ public enum HeadWriter {
             case .xForwardedFor, .xForwardedProto, .xForwardedHost, .forwarded, .xRealIP:
                 rewrite.client.isEmpty || rewrite.forwarding.keeps(field.known)
             case .xPikoAuthorization: rewrite.keepsAuthorization
-            case .xPikoEndpoint: rewrite.keepsEndpoint
+            case .xPikoEndpoint: rewrite.keepsEndpoint && rewrite.routed == nil
             case .xPikoReplay: rewrite.keepsReplay
             case .upgrade: rewrite.connection == .upgrade
             case .expect: head.expectContinue
@@ -178,14 +187,19 @@ public enum HeadWriter {
     }
 
     /// Appends the target as `writeRequest` writes it.
-    public static func writeTarget(_ head: Head, _ bytes: Span<UInt8>, into output: inout ByteBuffer) {
-        writeTarget(head, bytes, prefix: Span(), into: &output)
+    public static func writeTarget(_ head: Head, _ bytes: Span<UInt8>, stripping count: Int = 0, into output: inout ByteBuffer) {
+        writeTarget(head, bytes, prefix: Span(), stripping: count, into: &output)
     }
 
     private static func writeTarget(
-        _ head: Head, _ bytes: Span<UInt8>, prefix: Span<UInt8>, into output: inout ByteBuffer
+        _ head: Head, _ bytes: Span<UInt8>, prefix: Span<UInt8>, stripping count: Int, into output: inout ByteBuffer
     ) {
         switch head.targetForm {
+        case _ where count > 0:
+            let rest = bytes.extracting(head.originTarget.dropFirst(count))
+            output.append(prefix)
+            if rest.isEmpty || rest[0] != 0x2f { output.append(0x2f) }
+            output.append(rest)
         case .origin:
             output.append(prefix)
             output.append(bytes.extracting(head.target))

@@ -66,6 +66,7 @@ final class Authentications {
     /// Stores a new or changed tenant until `apply`; nil removes it.
     func prepare(tenant id: String, _ config: TenantConfig?) {
         nextTenants[id] = .some(config.map { Tenant($0, subjectKey: subjectKey) })
+        tenants.hosts.prepare(tenant: id, config?.routes ?? [])
     }
 
     /// Adds a key to the port or tenant, preferably to the one that waits for `apply`.
@@ -93,6 +94,7 @@ final class Authentications {
         let changes = nextTenants
         nextTenants = [:]
         tenants.change(changes)
+        tenants.hosts.apply()
         tenants.hasFolder = ports.hasTenantsFolder
         tenants.publicURL = ports.publicURL
         return Set(changes.compactMap { id, tenant in tenant?.isSuspended ?? true ? id : nil })

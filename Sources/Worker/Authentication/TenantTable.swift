@@ -63,6 +63,7 @@ final class TenantTable {
     private var byID: [[UInt8]: Tenant] = [:]
     private var byDomain: [[UInt8]: Tenant] = [:]
     private(set) var domains = SharedDomains()
+    let hosts = HostTable()
 
     /// Replaces tenants by name; nil removes one.
     func change(_ changes: [String: Tenant?]) {

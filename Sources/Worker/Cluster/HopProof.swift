@@ -22,11 +22,13 @@ struct HopProof {
     var isKeyed: Bool { !keys.isEmpty }
 
     /// The field lines for a request to another node. `endpoint` is the whole name, the tenant's before it.
-    func fields(_ head: borrowing Head, _ bytes: Span<UInt8>, endpoint: [UInt8], tenant: [UInt8], now: UInt64) -> [UInt8] {
+    func fields(
+        _ head: borrowing Head, _ bytes: Span<UInt8>, endpoint: [UInt8], tenant: [UInt8], routed: RoutedRequest? = nil, now: UInt64
+    ) -> [UInt8] {
         guard let key = keys.first else { return Self.bareFields + Self.tenantField(tenant) }
         var line = ByteBuffer()
         var target = ByteBuffer()
-        HeadWriter.writeTarget(head, bytes, into: &target)
+        HeadWriter.writeTarget(head, bytes, stripping: routed?.strippedBytes ?? 0, into: &target)
         var signed = ByteBuffer()
         NodeProof.writeSigned(
             node: node.span, time: now, method: bytes.extracting(head.methodRange), target: target.span, endpoint: endpoint.span,

@@ -1,7 +1,7 @@
 // Host, path and headers in; tenant and endpoint out.
 //
-// A request may mean another endpoint than it names (`AskedName`). The exact name comes first, then the supervisor searches for similar
-// ones. Siblings and nodes are told the result, so they never search.
+// A route or a claim of the host decides alone. Otherwise a request may mean another endpoint than it names (`AskedName`). The
+// exact name comes first, then the supervisor searches for similar ones. Siblings and nodes are told the result, so they never search.
 
 import PikoBase
 import PikoConfig
@@ -25,16 +25,19 @@ struct EndpointResolver {
     private var exact: Endpoint?
     /// Whether the search found another endpoint than the request names.
     private(set) var isRenamed = false
+    /// Set if a route or a claim chose the endpoint.
+    private(set) var routed: RoutedRequest?
 
     /// Tells a sibling or node the endpoint's real name. Empty if the request has it.
     var nameField: [UInt8] {
-        guard isRenamed, asked?.isHost == true, let endpoint else { return [] }
+        guard isRenamed, routed != nil || asked?.isHost == true, let endpoint else { return [] }
         return Array("x-piko-endpoint: ".utf8) + endpoint.ownBytes + [0x0D, 0x0A]
     }
 
     /// Reads the name. `isOurs`: a sibling or node sent the request, so only a header names the tenant. `last`: the endpoint of the
     /// connection's previous request, which saves a lookup.
     mutating func read(_ head: borrowing Head, _ bytes: Span<UInt8>, isOurs: Bool, last: Endpoint?, _ port: ProxyPort) throws(HTTPError) {
+        if !isOurs, !port.authentications.tenants.hosts.targets.isEmpty || port.leases.hasHosts, try readRoute(head, bytes, last, port) { return }
         let prefix = try readTenant(head, bytes, isOurs: isOurs, port.authentications.tenants)
         let path = bytes.extracting(head.path(in: bytes))
         if ReservedPath.isReserved(path) {
@@ -47,6 +50,38 @@ struct EndpointResolver {
             throw HTTPError(status: 400, reason: "missing endpoint id")
         }
     }
+
+    /// Returns false if the host has neither routes nor a claim. Headers can't lead away from a route.
+    private mutating func readRoute(_ head: borrowing Head, _ bytes: Span<UInt8>, _ last: Endpoint?, _ port: ProxyPort) throws(HTTPError) -> Bool {
+        guard let range = EndpointName.hostRange(of: head, bytes: bytes) else { return false }
+        let (tenants, path) = (port.authentications.tenants, bytes.extracting(head.path(in: bytes)))
+        let target: HostTable.Target
+        var strippedBytes = 0
+        switch tenants.hosts.tree.match(host: bytes.extracting(range), path: path) {
+        case .route(let index, let pathBytes):
+            target = tenants.hosts.targets[index]
+            if target.stripsPath { strippedBytes = pathBytes }
+        case .otherHost:
+            guard port.leases.hasHosts,
+                let name = port.leases.endpoint(ofHost: String(decoding: EndpointName.host(from: head, bytes: bytes), as: UTF8.self))
+            else { return false }
+            target = HostTable.Target(endpoint: name)
+        case .otherPath: throw Self.noRoute
+        case .ambiguous: throw HTTPError(status: 400, reason: "ambiguous path")
+        }
+        tenant = target.tenant.isEmpty ? nil : tenants.named(target.tenant)
+        guard target.tenant.isEmpty || tenant != nil else { throw Self.noRoute }
+        let found = last.flatMap { $0.isNamed(target.bytes.span) ? $0 : nil } ?? port.routes.endpoint(named: target.endpoint)
+        // A sibling or node would take a reserved path for the name of an endpoint.
+        if ReservedPath.isReserved(path.extracting(droppingFirst: strippedBytes)) {
+            guard strippedBytes == 0, try ReservedPath.tcpEndpoint(path).utf8.elementsEqual(found.ownBytes) else { throw Self.noRoute }
+            tcp = try TCPUpgrade(head, bytes)
+        }
+        (endpoint, isRenamed, routed) = (found, true, RoutedRequest(strippedBytes: strippedBytes))
+        return true
+    }
+
+    private static let noRoute = HTTPError(status: 404, reason: "no route for this path", cause: .misdirected)
 
     /// Returns the tenant's name and a slash, or nothing.
     private mutating func readTenant(
@@ -79,7 +114,7 @@ struct EndpointResolver {
     mutating func allowSimilar(_ head: borrowing Head, _ port: ProxyPort) -> Bool {
         let findsTenant = tenant == nil && port.config.infersTenant && !port.authentications.tenants.isEmpty
         let isHost = tcp == nil && !head.contains(.xPikoEndpoint)
-        guard isHost || findsTenant, let endpoint else { return false }
+        guard routed == nil, isHost || findsTenant, let endpoint else { return false }
         asked = AskedName(name: endpoint.name, isHost: isHost, findsTenant: findsTenant)
         exact = endpoint
         return !endpoint.isKnownServed

@@ -31,7 +31,7 @@ struct Admitted {
 struct RequestPhases {
     /// In the order in which they run.
     private enum Phase: UInt8 {
-        case method, origin, match, identity, address, quota, ambiguity, pace, localAnswer, end
+        case method, origin, match, identity, address, kind, quota, ambiguity, pace, localAnswer, end
     }
 
     /// Why `run` stopped.
@@ -110,6 +110,11 @@ struct RequestPhases {
             let access = tenant.proxyAccess
             guard access.isOpen || access.admits(origin.client(head, bytes, port.entrances).ip) else { throw TenantTable.notAllowed }
             if tenant.isSuspended { throw TenantTable.suspended(status: 403) }
+        case .kind:
+            guard port.config.visitors.refusesOtherKinds, target.tcp == nil, let endpoint = target.endpoint else { break }
+            if port.leases.kind(of: endpoint.name) ?? .http != .http {
+                throw HTTPError(status: 403, reason: "not an http endpoint", cause: .wrongKind)
+            }
         case .quota:
             guard origin.needsAdmission else { break }
             let own = permission?.quotas ?? addressQuota(head, bytes, port)

@@ -78,7 +78,7 @@ final class ProxyConnection: HTTPConnection, TrackedConnection, EndpointClient, 
 
     private func runPhases() {
         let outcome = withHeadBytes { request.run(self, head, $0) }
-        comesFromOurs = request.origin.isOurs
+        (comesFromOurs, routed) = (request.origin.isOurs, request.target.routed)
         switch outcome {
         case .admitted(let admitted): router.start(admitted, for: self)
         case .refuse(let error): refuseClient(error)
@@ -137,7 +137,8 @@ final class ProxyConnection: HTTPConnection, TrackedConnection, EndpointClient, 
     func send(toNode upstream: HTTPUpstream) {
         let endpoint = request.target.endpoint
         let proof = withHeadBytes {
-            port.hopProof.fields(head, $0, endpoint: endpoint?.bytes ?? [], tenant: endpoint?.tenant ?? [], now: SystemClock.unixSeconds)
+            port.hopProof.fields(
+                head, $0, endpoint: endpoint?.bytes ?? [], tenant: endpoint?.tenant ?? [], routed: routed, now: SystemClock.unixSeconds)
         }
         proceed(with: upstream, as: .node(proof + targetFields))
     }

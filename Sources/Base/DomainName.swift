@@ -1,0 +1,27 @@
+// Host names in configurations, tokens and claims. They are compared in one spelling, so that "Shop.Example.com." can't pass for a
+// second name.
+
+/// The one spelling of a host name.
+public enum DomainName {
+    public static let bytesMax = 253
+
+    /// The name in lower case and without a final dot. Nil if it is no ASCII host name, or if it is an IPv4 address.
+    public static func normalised(_ text: some StringProtocol) -> String? {
+        var bytes = text.utf8.map { (0x41...0x5A).contains($0) ? $0 | 0x20 : $0 }
+        if bytes.last == dot { bytes.removeLast() }
+        let labels = bytes.split(separator: dot, omittingEmptySubsequences: false)
+        guard bytes.count <= bytesMax, labels.allSatisfy(isLabel), labels.last?.allSatisfy(isDigit) == false else { return nil }
+        return String(decoding: bytes, as: UTF8.self)
+    }
+
+    /// What follows the first label; empty if there is only one.
+    public static func parent(_ name: String) -> String { String(name.drop { $0 != "." }.dropFirst()) }
+
+    private static let dot = UInt8(ascii: ".")
+
+    private static func isLabel(_ label: ArraySlice<UInt8>) -> Bool {
+        (1...63).contains(label.count) && label.allSatisfy { isDigit($0) || (0x61...0x7A).contains($0) || $0 == 0x2D || $0 == 0x5F }
+    }
+
+    private static func isDigit(_ byte: UInt8) -> Bool { (0x30...0x39).contains(byte) }
+}

@@ -1,0 +1,60 @@
+// The routes of the operator and of all tenants, as a worker looks them up.
+
+import PikoConfig
+import PikoMemory
+import PikoWire
+
+/// Host and path in; endpoint out.
+final class HostTable {
+    /// Where a route leads.
+    struct Target {
+        /// The whole name, "TENANT/ENDPOINT" for a tenant's endpoint.
+        let endpoint: String
+        let bytes: [UInt8]
+        /// Empty if the endpoint has no tenant.
+        let tenant: String
+        let stripsPath: Bool
+
+        init(endpoint: String, stripsPath: Bool = false) {
+            self.endpoint = endpoint
+            self.stripsPath = stripsPath
+            bytes = Array(endpoint.utf8)
+            tenant = bytes.firstIndex(of: EndpointName.separator).map { String(decoding: endpoint.utf8.prefix($0), as: UTF8.self) } ?? ""
+        }
+    }
+
+    private(set) var tree = RouteTree()
+    private(set) var targets: [Target] = []
+    /// The routes of each tenant that has any. The operator has the empty name.
+    private var routes: [String: [HostRoute]] = [:]
+    /// The operator's next routes, which arrive in pages.
+    private var pages: [HostRoute] = []
+    private var next: [String: [HostRoute]] = [:]
+
+    /// The endpoint that serves the whole host, for connections that have no path.
+    func endpoint(ofHost host: String) -> String? {
+        guard case .route(let index, _) = tree.match(host: Array(host.utf8).span, path: Span()) else { return nil }
+        return targets[index].endpoint
+    }
+
+    func add(page texts: [String]) { pages += texts.compactMap { try? HostRoute(settingText: $0) } }
+
+    /// The pages so far replace the operator's routes at `apply`.
+    func finishPages() { next[""] = exchange(&pages, with: []) }
+
+    func prepare(tenant id: String, _ own: [HostRoute]) {
+        if own != routes[id] ?? [] || next[id] != nil { next[id] = own }
+    }
+
+    func apply() {
+        if next.isEmpty { return }
+        for (owner, own) in exchange(&next, with: [:]) { routes[owner] = own.isEmpty ? nil : own }
+        (tree, targets) = (RouteTree(), [])
+        for (owner, own) in routes {
+            for route in own {
+                tree.add(host: route.host, path: route.path, route: targets.count)
+                targets.append(Target(endpoint: owner.isEmpty ? route.endpointID : "\(owner)/\(route.endpointID)", stripsPath: route.stripsPath))
+            }
+        }
+    }
+}

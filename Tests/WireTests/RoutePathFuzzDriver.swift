@@ -1,0 +1,1 @@
+../Fuzz/route_path.swift
