@@ -32,9 +32,9 @@ func library(_ name: String, _ dependencies: [String]) -> Target {
     .target(name: module(name), dependencies: modules(dependencies), path: "Sources/\(name)", swiftSettings: swiftSettings)
 }
 
-/// A library that is compiled with optimisation in debug builds too: its simulator goes through hours of a cluster's life in the
-/// everyday tests. Preconditions stay.
-func gossipLibrary(_ name: String, _ dependencies: [String], path: String? = nil) -> Target {
+/// A library that is compiled with optimisation in debug builds too, because the everyday tests send many bytes through it or simulate
+/// hours of a cluster's life. Preconditions stay.
+func optimisedLibrary(_ name: String, _ dependencies: [String], path: String? = nil) -> Target {
     .target(
         name: module(name), dependencies: modules(dependencies), path: path ?? "Sources/\(name)",
         swiftSettings: swiftSettings + [.unsafeFlags(["-O"], .when(configuration: .debug))])
@@ -102,7 +102,7 @@ let package = Package(
         library("Control", ["Base", "Memory"]),
         library("Config", ["Base"]),
         library("Telemetry", ["Base", "Memory"]),
-        gossipLibrary("Gossip", ["Crypto", "Base"]),
+        optimisedLibrary("Gossip", ["Crypto", "Base"]),
 
         // Layer 3: the edge to the kernel, and the byte channels above it.
         library("Reactor", ["CIOCore", "Base", "Memory"]),
@@ -120,7 +120,7 @@ let package = Package(
         program("DemoService", ["Reactor", "Wire", "Memory", "Base"]),
 
         // Layer 5: tests.
-        library("TestKit", ["Reactor", "Wire", "Control", "Memory", "Base"]),
+        optimisedLibrary("TestKit", ["Reactor", "Wire", "Control", "Memory", "Base"]),
         tests("BaseTests", ["Base"]),
         tests("MemoryTests", ["Memory", "Base"]),
         tests("WireTests", ["Wire", "TestKit", "Memory", "Base"]),
@@ -128,7 +128,7 @@ let package = Package(
         tests("AuthenticationTests", ["Authentication", "Crypto", "Telemetry", "Memory", "Base"], exclude: ["compare_pyjwt"]),
         .executableTarget(name: "PikoTokenVerdicts", dependencies: modules(["Authentication", "Crypto", "Telemetry", "Memory", "Base"]), path: "Tests/TokenVerdicts", swiftSettings: testSettings),
         tests("GossipTests", ["Gossip", "Base"]),
-        gossipLibrary("ClusterSimulator", ["Gossip", "Base"], path: "Tests/ClusterSimulator"),
+        optimisedLibrary("ClusterSimulator", ["Gossip", "Base"], path: "Tests/ClusterSimulator"),
         .executableTarget(
             name: "PikoSimulate", dependencies: modules(["ClusterSimulator", "Gossip", "Base"]), path: "Tests/Simulate", swiftSettings: testSettings),
         tests("SimulationTests", ["ClusterSimulator"]),

@@ -1,5 +1,6 @@
 // A channel's user that writes down what it is told.
 
+internal import PikoMemory
 public import PikoReactor
 
 /// Keeps the bytes and the events of a channel.
@@ -18,7 +19,7 @@ public final class RecordingDelegate: ChannelDelegate {
     public func forget() { bytes = [] }
 
     public override func channel(_ channel: Channel, received bytes: inout MutableSpan<UInt8>) {
-        for index in bytes.indices { self.bytes.append(bytes[index]) }
+        self.bytes += [UInt8](copying: bytes.span)
         onBytes?(channel)
     }
 

@@ -1,5 +1,6 @@
 // Manual pages: every command, flag and key is on one of them, and nothing in them is a request by accident. `script/check-packages`
 // has mandoc and man read them.
+import Foundation
 import PikoConfig
 import Testing
 
@@ -10,7 +11,7 @@ import Testing
     private func plain(_ page: String) -> String {
         var text = page
         for (code, character) in [("\\-", "-"), ("\\(aq", "'"), ("\\(dq", "\""), ("\\(ti", "~"), ("\\fB", ""), ("\\fI", ""), ("\\fR", ""), ("\\&", ""), ("\\ ", " "), ("\\e", "\\")] {
-            text = text.split(separator: code, omittingEmptySubsequences: false).joined(separator: character)
+            text = text.replacingOccurrences(of: code, with: character)
         }
         return text
     }
@@ -41,13 +42,14 @@ import Testing
 
     @Test func everyCommandAndFlagIsThere() throws {
         let overview = plain(try page("piko"))
+        let pages = try Dictionary(uniqueKeysWithValues: ManualPage.names.map { ($0, plain(try page($0))) })
         var commands: [(path: [String], spec: CommandSpec)] = [(["piko"], Commands.piko)]
         while let (path, spec) = commands.popLast() {
             let line = (path + spec.arguments.map(\.name)).joined(separator: " ")
             if path.count > 1 {
                 #expect(overview.contains("\n.TP\n\(line)\n\(spec.summary.prefix(30))"), "\(line)")
                 let name = "piko-\(path[1])"
-                let page = ManualPage.names.contains(name) ? plain(try self.page(name)) : overview
+                let page = pages[name] ?? overview
                 if path.count > 2 { #expect(page.contains("\n.SS \(line)\n"), "\(line)") }
                 for flag in spec.flags { #expect(page.contains("\n.TP\n--\(flag.name)\(flag.isTruth ? "" : " " + flag.placeholder)\n"), "\(line): \(flag.name)") }
                 for example in spec.examples { #expect(page.contains("\n.EX\n\(example.line)\n.EE\n"), "\(example.line)") }

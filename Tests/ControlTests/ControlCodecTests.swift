@@ -173,7 +173,7 @@ private func encoded(_ message: ControlMessage, _ fields: ControlFields = Contro
     var buffer = ByteBuffer()
     message.encode(into: &buffer, fields: fields)
     let span = buffer.span
-    return (0..<span.count).map { span[$0] }
+    return [UInt8](copying: span)
 }
 
 private func failure(_ bytes: [UInt8], from sender: ControlParty) -> ControlError? {
@@ -288,7 +288,7 @@ private func failure(_ bytes: [UInt8], from sender: ControlParty) -> ControlErro
                 var changed = bytes
                 changed[index] = value
                 if let (message, fields) = try? ControlMessage.decodeWithFields(changed.span, from: row.sender) {
-                    #expect(encoded(message, fields) == changed)
+                    if encoded(message, fields) != changed { Issue.record("byte \(index) as \(value) encodes differently") }
                 }
             }
         }

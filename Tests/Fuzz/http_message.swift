@@ -255,7 +255,7 @@ enum HTTPFuzz {
         return outcome
     }
 
-    private static func copy(_ span: Span<UInt8>) -> [UInt8] { span.indices.map { span[$0] } }
+    private static func copy(_ span: Span<UInt8>) -> [UInt8] { [UInt8](copying: span) }
 }
 
 #if FUZZING

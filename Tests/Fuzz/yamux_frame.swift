@@ -44,7 +44,7 @@ enum YamuxFuzz {
 
     private static func copy(_ buffer: borrowing ByteBuffer) -> [UInt8] {
         let span = buffer.span
-        return (0..<span.count).map { span[$0] }
+        return [UInt8](copying: span)
     }
 
     private static func feed(_ run: Run, _ frames: [UInt8], seed: UInt8) {

@@ -6,8 +6,8 @@ import PikoReactor
 import PikoTestKit
 import Testing
 
-/// The byte at a position of every test stream.
-private func expectedByte(_ position: Int) -> UInt8 { UInt8(truncatingIfNeeded: (position &* 0x9e37_79b1) >> 13) }
+/// What every test stream carries.
+private let pattern = BytePattern(seed: 0)
 
 /// One end: sends the sequence, checks that it receives one, and is taken out of the loop and put back now and then.
 private final class End: ChannelDelegate {
@@ -34,7 +34,7 @@ private final class End: ChannelDelegate {
 
     func write(_ count: Int) {
         guard let stream, !isFinished, !isDetaching else { return }
-        let bytes = (sent..<sent + count).map { expectedByte($0) }
+        let bytes = pattern.bytes(at: sent, count: count)
         sent += count
         stream.write(bytes.span)
     }
@@ -42,14 +42,9 @@ private final class End: ChannelDelegate {
     override func channel(_ channel: Channel, received bytes: inout MutableSpan<UInt8>) {
         if channel !== stream || isOver { problems.append("data of a dead stream") }
         if sawEnd { problems.append("data after the end") }
-        for index in 0..<bytes.count {
-            if bytes[index] != expectedByte(received) {
-                problems.append("wrong byte at \(received)")
-                break
-            }
-            received += 1
-            bytes[index] = 0
-        }
+        if !pattern.matches(bytes.span, at: received) { problems.append("wrong byte after \(received)") }
+        received += bytes.count
+        scribble(over: &bytes)
     }
     override func channelEnded(_ channel: Channel) {
         // A detached stream that is adopted again sees the end again.

@@ -11,7 +11,7 @@ import Testing
     static let functions: Set<Substring> = {
         var names: Set<Substring> = []
         for file in Tree.files(["Tests"], ["swift", "py"]) {
-            for line in file.lines {
+            for line in file.lines where line.contains("def ") || line.contains("func ") {
                 for match in line.matches(of: /\b(?:def|func) ([A-Za-z0-9_]+)\(/) { names.insert(match.output.1) }
             }
         }

@@ -104,11 +104,9 @@ private final class Sender: ChannelDelegate {
         self.seed = seed
     }
 
-    private func byte(_ index: Int) -> UInt8 { UInt8(truncatingIfNeeded: (index &* 31) ^ (index >> 8) &+ seed) }
-
     func pump(_ channel: Channel) {
         while sent < total, channel.isWritable {
-            let piece = (sent..<min(total, sent + 7_001)).map(byte)
+            let piece = BytePattern(seed: seed).bytes(at: sent, count: min(total - sent, 7_001))
             channel.write(piece.span)
             sent += piece.count
         }
@@ -116,7 +114,7 @@ private final class Sender: ChannelDelegate {
     }
 
     override func channel(_ channel: Channel, received bytes: inout MutableSpan<UInt8>) {
-        for index in bytes.indices where bytes[index] != byte(received + index) { isWrong = true }
+        if !BytePattern(seed: seed).matches(bytes.span, at: received) { isWrong = true }
         received += bytes.count
     }
 
@@ -378,16 +376,12 @@ private final class Duplex: ChannelDelegate {
 
     var isDone: Bool { hasFinished && hasEnded || failure != nil }
 
-    private static func byte(_ seed: Int, _ index: Int) -> UInt8 {
-        UInt8(truncatingIfNeeded: (index &* 31) &+ (index >> 8) &+ seed)
-    }
-
     func pump(_ channel: Channel, most: Int) {
         guard failure == nil, !hasFinished else { return }
         var left = most
         while left > 0, sent < total, channel.isWritable {
             let count = min(left, total - sent, 20_000)
-            let piece = (sent..<sent + count).map { Self.byte(seed, $0) }
+            let piece = BytePattern(seed: seed).bytes(at: sent, count: count)
             channel.write(piece.span)
             sent += count
             left -= count
@@ -399,7 +393,7 @@ private final class Duplex: ChannelDelegate {
     }
 
     override func channel(_ channel: Channel, received bytes: inout MutableSpan<UInt8>) {
-        for index in bytes.indices where bytes[index] != Self.byte(peerSeed, received + index) { isWrong = true }
+        if !BytePattern(seed: peerSeed).matches(bytes.span, at: received) { isWrong = true }
         received += bytes.count
     }
 

@@ -484,7 +484,7 @@ private final class EarlyReader: ChannelDelegate {
     var descriptor: Int32 = -1
 
     override func channel(_ channel: Channel, received bytes: inout MutableSpan<UInt8>) {
-        for index in bytes.indices { self.bytes.append(bytes[index]) }
+        self.bytes += [UInt8](copying: bytes.span)
     }
 
     override func streamDetached(_ stream: PikoReactor.Stream, descriptor: consuming OwnedDescriptor, unsent: Span<UInt8>) {

@@ -126,7 +126,7 @@ final class TLSRecorder: ChannelDelegate {
     var text: String { String(decoding: bytes, as: UTF8.self) }
 
     override func channel(_ channel: Channel, received bytes: inout MutableSpan<UInt8>) {
-        for index in bytes.indices { self.bytes.append(bytes[index]) }
+        self.bytes += [UInt8](copying: bytes.span)
         onBytes?(channel)
     }
     override func channelEnded(_ channel: Channel) { hasEnded = true }
@@ -183,7 +183,7 @@ final class Cable: ChannelDelegate {
 
     override func channel(_ channel: Channel, received bytes: inout MutableSpan<UInt8>) {
         let end = channel === left.stream ? left : right
-        for index in bytes.indices { end.waiting.append(bytes[index]) }
+        end.waiting += [UInt8](copying: bytes.span)
         pass()
     }
 
@@ -276,10 +276,5 @@ final class TLSBench {
 }
 
 func patternBytes(_ count: Int, seed: UInt64 = 1) -> [UInt8] {
-    var generator = SeededGenerator(seed: seed)
-    var bytes: [UInt8] = []
-    bytes.reserveCapacity(count + 8)
-    while bytes.count < count { withUnsafeBytes(of: generator.next()) { bytes += $0 } }
-    bytes.removeLast(bytes.count - count)
-    return bytes
+    BytePattern(seed: Int(seed)).bytes(at: 0, count: count)
 }

@@ -66,7 +66,7 @@ struct WebSocketHarness {
 
     private var controlPayload: [UInt8] {
         let span = decoder.controlPayload
-        return (0..<span.count).map { span[$0] }
+        return [UInt8](copying: span)
     }
 }
 
@@ -246,7 +246,7 @@ private let badRows: [WebSocketRow] =
                 let kind = Int.random(in: 0..<10, using: &random)
                 let most = kind < 8 ? [10, 130, 2_000, 70_000][Int.random(in: 0..<4, using: &random)] : 125
                 let step = Int.random(in: 1...255, using: &random)
-                let payload = (0..<Int.random(in: 0...most, using: &random)).map { UInt8(truncatingIfNeeded: $0 &* step) }
+                let payload = BytePattern(seed: step).bytes(at: 0, count: Int.random(in: 0...most, using: &random))
                 let mask = masked ? UInt32.random(in: 0...UInt32.max, using: &random) : nil
                 WebSocketEncoder.write(
                     kind < 8 ? .binary : kind == 8 ? .ping : .pong, payload: payload.span, maskKey: mask, into: &wire)

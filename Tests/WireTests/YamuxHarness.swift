@@ -102,10 +102,11 @@ final class YamuxHarness {
             names[id.number] = id
             log.append(.opened(id.number))
         case .data(let id, let range):
+            let piece = [UInt8](copying: bytes.span.extracting(range))
             if case .data(id.number, let before) = log.last {
-                log[log.count - 1] = .data(id.number, before + bytes[range])
+                log[log.count - 1] = .data(id.number, before + piece)
             } else {
-                log.append(.data(id.number, Array(bytes[range])))
+                log.append(.data(id.number, piece))
             }
             if consumesAtOnce { session.consumed(id, range.count) }
         case .writable(let id): log.append(.writable(id.number))
@@ -163,7 +164,7 @@ final class YamuxHarness {
 /// The bytes that wait in a buffer.
 func bytes(of buffer: borrowing ByteBuffer) -> [UInt8] {
     let span = buffer.span
-    return (0..<span.count).map { span[$0] }
+    return [UInt8](copying: span)
 }
 
 /// Every way a short input is cut in these tests: not at all, at every byte, and once at each offset.

@@ -35,10 +35,8 @@ private final class Side {
         salt = role == .client ? 0x5a : 0xc3
     }
 
-    /// The byte that this side sends at a position of a stream.
-    func pattern(_ number: UInt32, _ position: Int) -> UInt8 {
-        UInt8(truncatingIfNeeded: UInt64(number) &* 31 &+ UInt64(position) &* 7 &+ UInt64(position >> 8)) ^ salt
-    }
+    /// What this side sends on a stream.
+    func pattern(_ number: UInt32) -> BytePattern { BytePattern(seed: Int(number) << 8 | Int(salt)) }
 
     func flush() { pipe += harness.takeOutput() }
 
@@ -52,7 +50,7 @@ private final class Side {
         guard let account = streams[number], !account.finished else { return }
         let length = min(wanted, harness.session.sendWindow(account.id))
         guard length > 0 else { return }
-        pipe += harness.send(account.id, (0..<length).map { pattern(number, account.sent + $0) })
+        pipe += harness.send(account.id, pattern(number).bytes(at: account.sent, count: length))
         streams[number]!.sent += length
     }
 
@@ -93,9 +91,7 @@ private final class Side {
                 streams[number] = Account(id: id)
             case .data(let number, let bytes):
                 let start = try #require(streams[number]).received
-                for (index, byte) in bytes.enumerated() where byte != other.pattern(number, start + index) {
-                    Issue.record("stream \(number) differs at \(start + index)")
-                }
+                if !other.pattern(number).matches(bytes.span, at: start) { Issue.record("stream \(number) differs after \(start)") }
                 streams[number]!.received += bytes.count
             case .ended(let number):
                 let account = try #require(streams[number])

@@ -242,7 +242,7 @@ final class TestService: ChannelDelegate {
     private static func body(_ head: Substring, _ rest: Substring) -> (Int, Int)? {
         let lower = head.lowercased()
         if lower.contains("transfer-encoding: chunked") {
-            guard let end = rest.range(of: "0\r\n\r\n") else { return nil }
+            guard rest.utf8.last == 0x0A, let end = rest.range(of: "0\r\n\r\n") else { return nil }
             let used = rest.distance(from: rest.startIndex, to: end.upperBound)
             var count = 0
             var left = rest[..<end.lowerBound]
