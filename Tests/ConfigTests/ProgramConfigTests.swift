@@ -477,6 +477,7 @@ func refusal<Value: Configuration>(
         (
             "upstream: {bind_addr: ':8000'}\n",
             "file.yaml:1:12: upstream.bind_addr: :8000 is taken by proxy.bind_addr; each needs a port of its own"
+                + ", or the same address and upstream.host to share it"
         ),
         (
             "admin: {bind_addr: '127.0.0.1:8001'}\n",

@@ -115,13 +115,13 @@ public struct Setting<Root>: Sendable {
         itemForm = ItemForm(Item.self)
     }
 
-    /// The key of a part, as a key of the whole: `path` and a "." are put in front.
+    /// The key of a part, as a key of the whole: `path` and a "." are put in front, unless `path` is empty.
     init<Part>(
         lifting setting: Setting<Part>, path: String, read: @escaping @Sendable (Root) -> Part,
         change: @escaping @Sendable (inout Root, (inout Part) throws(SettingError) -> Void) throws(SettingError) -> Void
     ) {
-        self.path = path + "." + setting.path
-        flag = setting.isFlagChosen ? setting.flag : flagName(path) + "." + setting.flag
+        self.path = path.isEmpty ? setting.path : path + "." + setting.path
+        flag = setting.isFlagChosen || path.isEmpty ? setting.flag : flagName(path) + "." + setting.flag
         isFlagChosen = setting.isFlagChosen
         form = setting.form
         placeholder = setting.placeholder
