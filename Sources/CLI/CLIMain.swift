@@ -47,7 +47,7 @@ enum CLIMain {
             case .serverStatusUpstreamEndpoints, .serverStatusClusterNodes, .serverStatusClusterNode, .serverStatusGossipNodes,
                 .serverStatusGossipNode, .serverStatusNode, .serverStatusWorkers, .serverStatusUpstreamTunnels,
                 .serverStatusUpstreamTraffic, .serverStatusClusterSummary, .serverStatusEndpoints, .serverStatusFailures, .serverUsage,
-                .serverStatusProblems:
+                .serverStatusProblems, .serverStatusPorts:
                 text = try StatusCommand.run(invocation)
             case .tokenCreate: text = try TokenCommand.create(invocation)
             case .tokenInspect: text = try TokenCommand.inspect(invocation)

@@ -223,7 +223,7 @@ enum NodeStart {
         _ loop: Loop, _ config: ServerConfig, _ activation: ActivationSockets
     ) throws(StartError) -> ListenerTable {
         let ports = ListenerTable(loop)
-        for port in PortSettings.table(config) {
+        for port in PortSettings.table(config) where port.hasOwnSocket {
             let kind = port.kind
             // Sockets that the service manager opened for the port take the place of its address.
             let opened = activation.descriptors(named: "\(kind.name)")
@@ -240,6 +240,13 @@ enum NodeStart {
             } catch {
                 throw StartError(error.description)
             }
+        }
+        do throws(BindError) {
+            for (key, range) in config.tcpAddresses {
+                for address in range.addresses { try ports.bind(.tcp, key: key, address: address) }
+            }
+        } catch {
+            throw StartError(error.description)
         }
         return ports
     }

@@ -16,6 +16,7 @@ public enum MetricsText {
         metrics.family("piko_start_time_seconds", .gauge, "When the node started, in seconds since 1970.")
         metrics.seconds(nodeStart)
         fixedCounters(snapshot, &metrics)
+        ports(snapshot, &metrics)
         failures(snapshot, &metrics)
         http2(snapshot, &metrics)
         sizes(.requestBytes, "piko_proxy_request_size_bytes", "Size of request bodies.", snapshot, &metrics)

@@ -32,6 +32,8 @@ public enum Command: Equatable, Sendable {
     case serverStatusNode
     /// `piko server status workers`
     case serverStatusWorkers
+    /// `piko server status ports`
+    case serverStatusPorts
     /// `piko server status upstream tunnels`
     case serverStatusUpstreamTunnels
     /// `piko server status upstream traffic`

@@ -234,8 +234,13 @@ public enum Commands {
             Listens on local TCP ports and forwards each connection to an endpoint of a server. With a port and an endpoint \
             it does what piko forward tcp does.
             """,
-        command: .forwardTCP, arguments: forwardArguments, flags: CommonFlags.all + ForwardConfig.keys.map(FlagSpec.init), commonFlags: CommandSpec.commonForwardFlags,
-        examples: [ExampleSpec("piko forward 3000 my-endpoint", "Reach the endpoint through port 3000 of this machine:")],
+        command: .forwardTCP, arguments: forwardArguments,
+        flags: CommonFlags.all + [ForwardConfig.stdioFlag] + ForwardConfig.keys.map(FlagSpec.init),
+        commonFlags: CommandSpec.commonForwardFlags + [ForwardConfig.stdioFlag.name],
+        examples: [
+            ExampleSpec("piko forward 3000 my-endpoint", "Reach the endpoint through port 3000 of this machine:"),
+            ExampleSpec("piko forward --stdio my-endpoint", "Use standard input and output, as ssh's ProxyCommand does:"),
+        ],
         subcommands: [forwardStart, forwardTCP, forwardCheck])
 
     static let bench = CommandSpec(

@@ -54,6 +54,9 @@ final class SiblingTable {
     /// Whether the sibling can be told of tokens' digests.
     func knowsTokens(_ sibling: UInt32) -> Bool { links[sibling]?.knowsTokens ?? false }
 
+    /// Whether the sibling takes clients of `proxy.ports`. Workers of released builds don't, and they announce no features.
+    func knowsTCPPorts(_ sibling: UInt32) -> Bool { links[sibling]?.features.isEmpty == false }
+
     /// The living siblings of the newest generation above this one.
     func successors(of generation: UInt32) -> [UInt32] {
         var newest = generation

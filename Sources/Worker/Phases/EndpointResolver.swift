@@ -28,6 +28,14 @@ struct EndpointResolver {
     /// Set if a route or a claim chose the endpoint.
     private(set) var routed: RoutedRequest?
 
+    init() {}
+
+    /// For an endpoint that is known without a head.
+    init(_ endpoint: Endpoint, _ tenants: TenantTable) {
+        self.endpoint = endpoint
+        tenant = tenants.named(String(decoding: endpoint.tenant, as: UTF8.self))
+    }
+
     /// Tells a sibling or node the endpoint's real name. Empty if the request has it.
     var nameField: [UInt8] {
         guard isRenamed, routed != nil || asked?.isHost == true, let endpoint else { return [] }

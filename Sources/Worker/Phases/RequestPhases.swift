@@ -65,6 +65,24 @@ struct RequestPhases {
         self.last = last
     }
 
+    /// For a client of a TCP port, which has no head. Its port or its TLS name has chosen the endpoint.
+    init(_ origin: Origin, raw endpoint: Endpoint, _ port: ProxyPort) {
+        self.init(origin)
+        target = EndpointResolver(endpoint, port.authentications.tenants)
+    }
+
+    /// Runs the phases that apply to such a client: address and quota. It has no token.
+    mutating func admitRaw(_ port: ProxyPort) throws(HTTPError) -> Admitted {
+        guard let endpoint = target.endpoint else { preconditionFailure("a raw client has an endpoint") }
+        guard target.tenant != nil || endpoint.tenant.isEmpty else { throw TenantTable.unknown }
+        if let tenant = target.tenant {
+            guard tenant.proxyAccess.admits(origin.peer.ip) else { throw TenantTable.notAllowed }
+            if tenant.isSuspended { throw TenantTable.suspended(status: 403) }
+        }
+        try draw(addressQuota(of: origin.peer.ip, port) + (target.tenant?.requestQuotas ?? []), port)
+        return Admitted(endpoint, origin, isUnknown: false)
+    }
+
     /// The endpoint whose traffic this is. The node that sent a request counts it.
     var countedEndpoint: Endpoint? { origin.isNode ? nil : target.endpoint }
 
@@ -99,6 +117,7 @@ struct RequestPhases {
         switch cursor {
         case .method:
             if head.method == .connect { throw HTTPError(status: 501, reason: "CONNECT is not supported") }
+            if !origin.isRelayed { try port.entrances.roles.checkClient(head, bytes) }
         case .origin:
             return try findOrigin(head, bytes, port)
         case .match:
@@ -120,6 +139,7 @@ struct RequestPhases {
             let own = permission?.quotas ?? addressQuota(head, bytes, port)
             if let shared = target.tenant?.requestQuotas, !shared.isEmpty { try draw(own + shared, port) } else { try draw(own, port) }
         case .ambiguity:
+            if port.config.passesTLSThrough, client.isSecure, !origin.isOurs { try ServerNames(port).checkRequest(head, bytes, target) }
             guard case .severalTenants? = target.choice else { break }
             port.telemetry.accessLog.warnOfTenants(target.endpoint?.name ?? "", port.context.loop.now)
             return .unroutable(.noAgent)
@@ -193,9 +213,12 @@ struct RequestPhases {
 
     /// The quota of a request without a valid token (`proxy.limits.max_request_rate_per_ip`), or nothing.
     private func addressQuota(_ head: borrowing Head, _ bytes: Span<UInt8>, _ port: ProxyPort) -> [Quota] {
+        port.config.strangerRateMax > 0 && !origin.isOurs ? addressQuota(of: origin.client(head, bytes, port.entrances).ip, port) : []
+    }
+
+    private func addressQuota(of address: IPAddress?, _ port: ProxyPort) -> [Quota] {
         let rate = port.config.strangerRateMax
-        guard rate > 0, !origin.isOurs, let address = origin.client(head, bytes, port.entrances).ip, !port.entrances.isTrusted(address)
-        else { return [] }
+        guard rate > 0, let address, !port.entrances.isTrusted(address) else { return [] }
         return [Quota(subject: port.authentications.subject(of: address), limits: QuotaLimits(requestRate: UInt32(rate)))]
     }
 

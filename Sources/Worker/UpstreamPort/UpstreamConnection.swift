@@ -37,6 +37,7 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
     override func requestArrived() {
         if PathProbeAnswer.takes(self, self, port.connections, port.telemetry) { return }
         do throws(HTTPError) {
+            try withHeadBytes { bytes throws(HTTPError) in try port.connections.entrances.roles.checkAgent(head, bytes) }
             let path = try withHeadBytes { bytes throws(HTTPError) in try ReservedPath.upstream(bytes.extracting(head.path(in: bytes))) }
             switch path {
             case .session(let endpoint):
