@@ -7,12 +7,15 @@ public enum ListenerKind: UInt8, CaseIterable, Sendable {
     case proxy = 1
     case upstream = 2
     case admin = 3
+    /// Any port of `proxy.ports`. It has no row in the table and counts as the proxy port; a worker finds its entry by the port's number.
+    case tcp = 4
 
     private var traits: (name: StaticString, addressField: StaticString, carriesTraffic: Bool) {
         switch self {
         case .proxy: ("proxy", "proxy_addr", true)
         case .upstream: ("upstream", "upstream_addr", true)
         case .admin: ("admin", "admin_addr", false)
+        case .tcp: ("tcp", "tcp_addr", true)
         }
     }
 

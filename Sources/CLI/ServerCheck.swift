@@ -66,8 +66,8 @@ extension ServerCheck {
     /// Whether the files of TLS can be used.
     static func checkFiles(_ config: ServerConfig) throws(CommandFailure) {
         do throws(TLSFileError) {
-            for (setting, tls) in [("proxy.tls", config.proxy.tls), ("upstream.tls", config.upstream.tls), ("admin.tls", config.admin.tls)]
-            where tls.isEnabled {
+            let own = PortSettings.table(config).map { ("\($0.kind).tls", $0.tls) }
+            for (setting, tls) in own + config.tcpTLS.map({ ($0.setting, $0.tls) }) where tls.isEnabled {
                 let pairs = tls.pairs.map { TLSFilePair(certificate: $0.certificate, key: $0.key) }
                 _ = try TLSServerFiles(setting: setting, pairs: pairs, clientAuthorities: tls.clientAuthorities).read(FileContents.read)
             }

@@ -46,6 +46,7 @@ enum StatusCommand {
         case .serverStatusProblems: return ClusterProblems.path
         case .serverStatusNode: return "/status/node"
         case .serverStatusWorkers: return "/status/workers"
+        case .serverStatusPorts: return "/status/ports"
         case .serverStatusUpstreamTunnels: return "/status/upstream/tunnels"
         case .serverStatusUpstreamTraffic: return "/status/upstream/traffic"
         case .serverStatusClusterSummary: return "/status/cluster/nodes"
@@ -109,7 +110,7 @@ enum StatusCommand {
         guard let node = config.forward.isEmpty ? asked : config.forward else {
             return CommandFailure("status 404: this is not the admin port of a server (8002 by default)")
         }
-        let isNew = [ClusterEndpoints.path, ClusterFailures.path, "/status/usage"].contains(path)
+        let isNew = [ClusterEndpoints.path, ClusterFailures.path, "/status/usage", "/status/ports"].contains(path)
         let orOld = isNew ? ", or its version is too old for this command" : ""
         return CommandFailure("status 404: no such node \"\(node)\" in this cluster\(orOld); list them: piko server status cluster nodes")
     }

@@ -24,6 +24,8 @@ public enum CredentialKind: UInt8, Sendable {
     /// Who signs the certificates of other nodes (PEM); empty: everybody is taken. Without it, other nodes are talked to
     /// without TLS.
     case nodeAuthorities = 7
+    /// The first port (2 bytes, little-endian) of the entry of `proxy.ports` to which the next entries of the port `tcp` belong.
+    case tcpPort = 8
 }
 
 /// One entry of a bundle.

@@ -56,7 +56,8 @@ final class Worker {
         siblings = SiblingTable(loop, telemetry: telemetry, routes: routes, receiver: self)
         routes.isLinked = { [unowned siblings = siblings!] in siblings.isLinked($0) }
         succession = Succession(siblings, generation: setup.generation)
-        entrances = Entrances(loop, config, telemetry: telemetry, tls: tls, nodes: nodes, supervisor: supervisor)
+        entrances = Entrances(
+            loop, config, telemetry: telemetry, tls: tls, nodes: nodes, quotas: quotas, key: setup.directKey, supervisor: supervisor)
         data = DataTable(
             loop, config.upstream.direct, telemetry: telemetry, routes: routes, siblings: siblings, succession: succession,
             entrances: entrances, supervisor: supervisor)
@@ -105,6 +106,7 @@ final class Worker {
             authentications: authentications, hopProof: hopProof, nodes: nodes, tls: tls, questions: questions, connections: connections)
         ports = (proxy, upstream, admin)
         connections.ports = [proxy, upstream, admin]
+        connections.reception = Reception(proxy, tls: tls, config)
         answers = WorkerAnswers(
             loop, setup, tunnels: tunnels, agents: agents, connections: connections, waitingRoom: waitingRoom, nodes: nodes,
             succession: succession, disconnector: disconnector, telemetry: telemetry, supervisor: supervisor)
@@ -131,6 +133,7 @@ final class Worker {
         proxyContext.settings = HTTPSettings(proxy: config)
         nodes.configure(config)
         entrances.configure(config)
+        connections.reception.configure(config)
         data.configure(config.upstream.direct)
         tunnels.limits = YamuxLimits(config)
         waitingRoom.configure(config.proxy)

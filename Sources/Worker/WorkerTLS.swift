@@ -16,12 +16,20 @@ import PikoTransport
 final class WorkerTLS {
     let engine: TLSEngine
     private var contexts: [ListenerKind: TLSContext] = [:]
+    /// Of `proxy.ports`, by each entry's first port.
+    private var tcpContexts: [UInt16: TLSContext] = [:]
     /// Towards other nodes. The context is made when it is needed first: it may be of many authorities.
     private var nodeMaterial: TLSClientMaterial?
     private var nodeContext: TLSContext?
     /// The name that other nodes' certificates must be for; empty: their address.
     private(set) var nodeName = ""
     private var isWanted: [Bool] = []
+
+    /// Whose certificates a bundle's entries are. Only `tcp` has numbers.
+    private struct Owner: Hashable {
+        let kind: ListenerKind
+        let number: UInt16
+    }
 
     /// How a connection of a port begins.
     enum Beginning {
@@ -50,6 +58,9 @@ final class WorkerTLS {
         return contexts[port].map { .secure($0) } ?? .refused
     }
 
+    /// The same for an entry of `proxy.ports` that terminates TLS.
+    func beginning(_ port: TCPPortConfig) -> Beginning { tcpContexts[port.address.numbers.lowerBound].map { .secure($0) } ?? .refused }
+
     /// A connection to that port of another node, which speaks TLS if this node's own port does.
     func channelToNode(_ descriptor: consuming OwnedDescriptor, _ port: ListenerKind) throws -> Channel {
         guard isWanted[port.place] else { return try Stream(engine.loop, adopting: descriptor) }
@@ -62,7 +73,9 @@ final class WorkerTLS {
 
     /// Takes what is in the bundle in place of what was there.
     func take(_ bundle: Span<UInt8>) throws {
-        var ports: [ListenerKind: TLSServerMaterial] = [:]
+        var ports: [Owner: TLSServerMaterial] = [:]
+        var number: UInt16 = 0
+        func owner(_ port: ListenerKind) -> Owner { Owner(kind: port, number: port == .tcp ? number : 0) }
         var tickets: [SecretBytes] = []
         var nodes: TLSClientMaterial?
         var certificate: [UInt8] = []
@@ -70,11 +83,13 @@ final class WorkerTLS {
             switch (entry.kind, entry.port) {
             case (.certificate, _?), (.nodeCertificate, nil): certificate = [UInt8](copying: bundle.extracting(entry.range))
             case (.key, let port?):
-                ports[port, default: TLSServerMaterial(certificates: [])].certificates.append(
+                ports[owner(port), default: TLSServerMaterial(certificates: [])].certificates.append(
                     TLSCertificate(certificate: certificate, key: SecretBytes(copying: bundle.extracting(entry.range))))
             case (.clientAuthorities, let port?):
-                ports[port, default: TLSServerMaterial(certificates: [])].clientAuthorities = [UInt8](
+                ports[owner(port), default: TLSServerMaterial(certificates: [])].clientAuthorities = [UInt8](
                     copying: bundle.extracting(entry.range))
+            case (.tcpPort, nil) where entry.range.count == 2:
+                number = UInt16(bundle[entry.range.lowerBound]) | UInt16(bundle[entry.range.lowerBound + 1]) << 8
             case (.ticketKey, nil): tickets.append(SecretBytes(copying: bundle.extracting(entry.range)))
             case (.nodeAuthorities, nil):
                 let authorities = [UInt8](copying: bundle.extracting(entry.range))
@@ -84,12 +99,14 @@ final class WorkerTLS {
             }
         }
         var fresh: [ListenerKind: TLSContext] = [:]
+        var freshTCP: [UInt16: TLSContext] = [:]
         for (port, material) in ports {
-            let context = try material.context(name: "\(port.name)")
+            // A session is resumed only under the same name, so a ticket of one port or role opens no other.
+            let context = try material.context(name: port.kind == .tcp ? "tcp \(port.number)" : "\(port.kind.name)")
             context.setTicketKeys(tickets)
-            fresh[port] = context
+            if port.kind == .tcp { freshTCP[port.number] = context } else { fresh[port.kind] = context }
         }
-        contexts = fresh
+        (contexts, tcpContexts) = (fresh, freshTCP)
         nodeMaterial = nodes
         nodeContext = nil
     }

@@ -81,6 +81,14 @@ final class WorkerTelemetry {
         counters.subtract(PortLabel(listener).open)
     }
 
+    /// A connection of a shared port has turned out to be an agent's.
+    func connectionBecameAgent() {
+        connectionClosed(.proxy)
+        counters.add(PortLabel.upstream.open)
+    }
+
+    func count(_ counter: PortCounter) { counters.count(counter) }
+
     /// A connection that came from the supervisor could not be served.
     func connectionLost(_ listener: ListenerKind) {
         counters.add(.connectionsReceived)
@@ -407,5 +415,5 @@ private final class TurnFlush: AfterTurn {
 
 extension PortLabel {
     /// Both lists have the same order.
-    init(_ listener: ListenerKind) { self.init(rawValue: listener.place)! }
+    init(_ listener: ListenerKind) { self = listener == .tcp ? .proxy : PortLabel(rawValue: listener.place)! }
 }

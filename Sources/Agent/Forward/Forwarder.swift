@@ -21,26 +21,35 @@ final class Forwarder: ListenerDelegate {
     private var resume: CallbackTimer?
     /// Connections that are open, to be closed at the end.
     private var connections: [ObjectIdentifier: ForwardedConnection] = [:]
-    /// Where it listens.
-    let address: LocalEnd
+    /// Where it listens. Nil for standard input and output.
+    private(set) var address: LocalEnd?
+    /// Called when a connection is over, with whether both directions came to their end.
+    var ended: (Bool) -> Void = { _ in }
 
-    init(
-        _ descriptor: consuming OwnedDescriptor, address: LocalEnd, endpoint: String, loop: Loop, connector: ServerConnector,
-        logger: Logger, transport: TransportChoice = .auto
-    ) throws(SystemError) {
+    init(endpoint: String, loop: Loop, connector: ServerConnector, logger: Logger, transport: TransportChoice) {
         self.transport = transport
-        self.address = address
         self.endpoint = endpoint
         self.loop = loop
         self.connector = connector
         self.logger = logger
         super.init()
+    }
+
+    convenience init(
+        _ descriptor: consuming OwnedDescriptor, address: LocalEnd, endpoint: String, loop: Loop, connector: ServerConnector,
+        logger: Logger, transport: TransportChoice = .auto
+    ) throws(SystemError) {
+        self.init(endpoint: endpoint, loop: loop, connector: connector, logger: logger, transport: transport)
+        self.address = address
         listener = try Listener(loop, adopting: descriptor, delegate: self)
         resume = CallbackTimer(loop) { [unowned self] in self.listener?.resume() }
     }
 
     override func accepted(_ listener: Listener, descriptor: consuming OwnedDescriptor) {
-        guard let stream = try? Stream(loop, adopting: descriptor) else { return }
+        if let stream = try? Stream(loop, adopting: descriptor) { serve(stream) }
+    }
+
+    func serve(_ stream: Stream) {
         let connection = ForwardedConnection(self, stream: stream)
         connections[ObjectIdentifier(connection)] = connection
         connection.start()
@@ -123,7 +132,7 @@ private final class ForwardedConnection: ChannelDelegate {
         earlyData = nil
         channel.write(unsent.span)
         let relay: Relay = Relay(stream, channel) { [self] outcome in
-            over()
+            over(isComplete: outcome.error == nil)
             forwarder.logger.debug(.forwarder, "connection closed") {
                 $0.field("endpoint-id", forwarder.endpoint)
                 $0.field("duration", forwarder.loop.now - started)
@@ -176,8 +185,9 @@ private final class ForwardedConnection: ChannelDelegate {
         over()
     }
 
-    private func over() {
+    private func over(isComplete: Bool = false) {
         state = .over
         forwarder.remove(self)
+        forwarder.ended(isComplete)
     }
 }

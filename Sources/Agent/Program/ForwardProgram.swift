@@ -39,7 +39,7 @@ final class ForwardProgram {
             for forwarder in opened {
                 context.logger.info(.forwarder, "listening") {
                     $0.field("endpoint-id", port.endpointID)
-                    $0.field("addr", forwarder.address.description)
+                    $0.field("addr", forwarder.address?.description ?? "")
                 }
             }
             forwarders += opened
@@ -49,8 +49,18 @@ final class ForwardProgram {
         if let port = config.ports.first {
             connector.checkPath(for: ConnectTarget(endpoint: port.endpointID, transport: config.connect.transport))
         }
-        connector.keepReady()
+        if let stdio = config.stdioEndpoint { try forwardStdio(to: stdio, config.connect.transport) } else { connector.keepReady() }
         try context.watchSignals { [unowned self] _ in self.stop() }
+    }
+
+    private func forwardStdio(to endpoint: String, _ transport: TransportChoice) throws(ProgramError) {
+        let forwarder = Forwarder(endpoint: endpoint, loop: context.loop, connector: connector, logger: context.logger, transport: transport)
+        forwarders = [forwarder]
+        do throws(SystemError) {
+            _ = try StdioForward(forwarder, context)
+        } catch {
+            throw ProgramError("piko forward: cannot use standard input and output: \(error)")
+        }
     }
 
     /// Runs until a signal; the exit status.

@@ -122,6 +122,11 @@ struct ServerDiagnosis {
             report.add(Self.port(key, address, running, isTCP: true))
             if key.hasPrefix("cluster") { report.add(Self.port(key, address, running, isTCP: false)) }
         }
+        for (key, range) in config.tcpAddresses {
+            // One line for a range: its first port that fails, or else its first port.
+            let checks = range.addresses.map { Self.port(key, $0, running, isTCP: true) }
+            report.add(checks.first { $0.verdict == .fail } ?? checks[0])
+        }
     }
 
     private static func port(_ key: String, _ address: BindAddress, _ running: RunningServer?, isTCP: Bool) -> Diagnosis.Check {

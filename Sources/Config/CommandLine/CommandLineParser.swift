@@ -248,7 +248,9 @@ private struct Words {
             let names = command.subcommands.map(\.name)
             throw failure("\(path.joined(separator: " ")) needs a command: \(names.joined(separator: ", "))")
         }
-        if arguments.count < command.arguments.count, !command.omitsEndpoint(arguments) {
+        let isStdio = flags.contains { $0.name == ForwardConfig.stdioFlag.name }
+        if isStdio, let extra = arguments.first { throw failure("unexpected argument \"\(extra)\"; --stdio takes only the endpoint") }
+        if !isStdio, arguments.count < command.arguments.count, !command.omitsEndpoint(arguments) {
             if let first = arguments.first, let near = NearestName.find(first, among: command.subcommands.map(\.name)) {
                 throw failure("unknown command \"\(first)\"; did you mean \"\(near)\"?")
             }

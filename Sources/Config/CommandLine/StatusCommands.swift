@@ -7,7 +7,10 @@ enum StatusCommands {
             Queries the admin port of a local or remote server and prints the result. Use --forward to query another node of its \
             cluster.
             """,
-        subcommands: [statusProblems, statusEndpoints, statusFailures, statusNode, statusWorkers, statusUpstream, statusCluster, statusGossip])
+        subcommands: [
+            statusProblems, statusEndpoints, statusFailures, statusNode, statusWorkers, statusPorts, statusUpstream, statusCluster,
+            statusGossip,
+        ])
 
     private static let statusProblems = CommandSpec(
         name: "problems", summary: "Show what is wrong in the cluster.",
@@ -59,6 +62,12 @@ enum StatusCommands {
             """,
         command: .serverStatusWorkers, flags: statusFlags,
         examples: [ExampleSpec("piko server status workers --output table --watch 1s", "Watch a reload:")])
+
+    private static let statusPorts = CommandSpec(
+        name: "ports", summary: "Show the server's ports and where they lead.",
+        details: "Lists the ports for clients and agents, including proxy.ports, each with its route, TLS and state.",
+        command: .serverStatusPorts, flags: statusFlags,
+        examples: [ExampleSpec("piko server status ports --output table", "Find a TCP port whose endpoint has no agent:")])
 
     private static let statusFlags = StatusConfig.flags(StatusConfig.common)
 

@@ -14,10 +14,11 @@ extension ServerConfig {
             isEmpty("\(port).access") || (tls.isEnabled && tls.clientAuthorities.isEmpty && isEmpty("\(port).tls.client_cas"))
         }
         let isProxyClosed = isForNobody("proxy", proxy.tls)
-        let isUpstreamClosed = isForNobody("upstream", upstream.tls)
+        let isUpstreamClosed = isForNobody("upstream", upstreamTLS)
         proxy.auth.close("proxy.auth", isProxyClosed, isEmpty)
         upstream.auth.close("upstream.auth", isUpstreamClosed, isEmpty)
         admin.auth.close("admin.auth", isForNobody("admin", admin.tls), isEmpty)
+        for index in proxy.ports.indices { proxy.ports[index].closeIfUnguarded("proxy.ports.\(index)", isEmpty) }
         if isEmpty("upstream.tenants"), upstream.tenants.isEmpty, !upstream.auth.isEnabled { upstream.auth = .closed }
         for index in upstream.tenants.indices {
             let path = "upstream.tenants.\(index)"
@@ -43,6 +44,7 @@ extension ServerConfig {
             ("admin", admin.auth, before.admin.auth),
         ] where auth != old { closed.append(port) }
         if upstream.tenants != before.upstream.tenants { closed.append("upstream.tenants") }
+        if proxy.ports != before.proxy.ports { closed.append("proxy.ports") }
         for index in tolerated.indices where tolerated[index].isEmptyGuard {
             let error = tolerated[index]
             tolerated[index].closesPort = closed.contains { error.concerns($0) }

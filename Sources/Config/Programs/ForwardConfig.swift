@@ -1,5 +1,7 @@
 // The configuration of `forward`: local TCP ports, and the endpoint that each leads to.
 
+internal import PikoBase
+
 /// What `forward` does.
 public struct ForwardConfig: Configuration {
     /// A local port and its endpoint.
@@ -45,11 +47,26 @@ public struct ForwardConfig: Configuration {
     }
 
     public var ports: [Port] = []
+    /// The endpoint for standard input and output, in place of ports. Only the command line sets it.
+    public var stdioEndpoint: String?
     public var connect = Connect()
     public var log = LogConfig()
     public var ioBackend = IOBackend.auto
 
     public init() {}
+
+    static let stdioFlag = FlagSpec(
+        name: "stdio", placeholder: "ENDPOINT",
+        help: "Connect standard input and output to this endpoint, in place of ADDR and ENDPOINT. Logs only warnings by default.")
+
+    /// Takes `--stdio`. Returns false if it is not given.
+    mutating func completeStdio(_ invocation: Invocation) throws(ConfigError) -> Bool {
+        guard let endpoint = invocation.flags.last(where: { $0.name == Self.stdioFlag.name })?.value else { return false }
+        if let refusal = Rule.endpoint(endpoint) { throw ConfigError("--stdio: \"\(endpoint)\" \(refusal)") }
+        (ports, stdioEndpoint) = ([], endpoint)
+        if log.level == LogConfig().level, !invocation.flags.contains(where: { $0.name == "log.level" }) { log.level = .warn }
+        return true
+    }
 
     public static let schema = Schema<ForwardConfig>(
         [

@@ -124,6 +124,7 @@ extension ForwardConfig {
     public mutating func complete(_ invocation: Invocation) throws(ConfigError) {
         switch invocation.command {
         case .forwardTCP:
+            if try completeStdio(invocation) { return }
             var port = Port()
             try Port.assign("addr", "ADDR", invocation.arguments[0], to: &port)
             try Port.assign("endpoint_id", "ENDPOINT", invocation.arguments[1], to: &port)

@@ -14,14 +14,16 @@ public struct PortSettings: Sendable {
     let risk: String
     /// The time limit for a PROXY protocol header. Zero selects the default.
     public var headerTimeout = Duration.zero
+    /// False if the port's connections arrive at the proxy's socket.
+    public var hasOwnSocket = true
 
     /// The configuration key of the address.
     public var addressKey: String { "\(kind.name).bind_addr" }
 
-    /// All ports, ordered by `ListenerKind.place`.
+    /// All ports but those of `proxy.ports`, ordered by `ListenerKind.place`.
     public static func table(_ config: ServerConfig) -> [PortSettings] {
         let (proxy, upstream, admin) = (config.proxy, config.upstream, config.admin)
-        return ListenerKind.allCases.map { kind in
+        return ListenerKind.allCases.compactMap { kind in
             switch kind {
             case .proxy:
                 PortSettings(
@@ -29,12 +31,13 @@ public struct PortSettings: Sendable {
                     risk: "send requests to every endpoint", headerTimeout: proxy.http.readHeaderTimeout)
             case .upstream:
                 PortSettings(
-                    kind: kind, address: upstream.bindAddress, tls: upstream.tls, entrance: upstream.entrance, auth: upstream.auth,
-                    risk: "serve any endpoint and receive its requests")
+                    kind: kind, address: upstream.bindAddress, tls: config.upstreamTLS, entrance: upstream.entrance, auth: upstream.auth,
+                    risk: "serve any endpoint and receive its requests", hasOwnSocket: !config.sharesPort)
             case .admin:
                 PortSettings(
                     kind: kind, address: admin.bindAddress, tls: admin.tls, entrance: admin.entrance, auth: admin.auth,
                     risk: "see all endpoints, agents and clients")
+            case .tcp: nil
             }
         }
     }

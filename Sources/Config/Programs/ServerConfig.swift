@@ -26,6 +26,8 @@ public struct ServerConfig: Configuration {
         public var tls = PortTLS()
         /// Towards the proxy and admin ports of other nodes.
         public var nodeTLS = ClientTLS()
+        public var passesTLSThrough = false
+        public var ports: [TCPPortConfig] = []
         public var auth = AuthConfig()
         /// Whether a request without a tenant reaches an endpoint that only one tenant serves.
         public var infersTenant = false
@@ -74,6 +76,8 @@ public struct ServerConfig: Configuration {
     public struct Upstream: Equatable, Sendable {
         public var bindAddress = BindAddress(host: "", port: 8001)
         public var advertiseAddress = AdvertiseAddress()
+        /// The name at which agents connect. Empty: unknown.
+        public var host = ""
         public var rebalance = Rebalance()
         public var direct = Direct()
         /// Tunnels of the node.
@@ -154,6 +158,7 @@ public struct ServerConfig: Configuration {
         Setting.group("proxy", \.proxy, Proxy.settings)
             + Setting.group("proxy", \.proxy.visitors, VisitorConfig.settings)
             + Setting.group("proxy", \.proxy.entrance, Entrance.settings)
+            + SharedPort.settings
             + [
                 Setting(
                     "upstream.bind_addr", \.upstream.bindAddress,
@@ -230,7 +235,8 @@ public struct ServerConfig: Configuration {
                 """
                 Tenants, each with its own keys and endpoint names (docs/tokens.md). If any tenant is set, every agent must belong \
                 to a tenant, and upstream.auth is ignored.
-                """)
+                """),
+            TCPPortConfig.list,
         ],
         // Only the proxy port is connected to by other nodes with TLS settings of its own.
         ignored: ["upstream.tls.client", "admin.tls.client"])
@@ -310,11 +316,14 @@ public struct ServerConfig: Configuration {
             ("proxy.bind_addr", proxy.bindAddress), ("upstream.bind_addr", upstream.bindAddress), ("admin.bind_addr", admin.bindAddress),
             ("cluster.gossip.bind_addr", cluster.gossip.bindAddress),
         ]
-        for (index, (path, address)) in ports.enumerated() {
+        for (index, (path, address)) in ports.enumerated() where !(sharesPort && path == "upstream.bind_addr") {
             for (earlier, taken) in ports[..<index] where address.overlaps(taken) {
-                throw ConfigError("\(path): \(address.settingText) is taken by \(earlier); each needs a port of its own")
+                let sharing = path == "upstream.bind_addr" ? ", or the same address and upstream.host to share it" : ""
+                throw ConfigError("\(path): \(address.settingText) is taken by \(earlier); each needs a port of its own\(sharing)")
             }
         }
+        try SharedPort.validate(self)
+        try TCPPortConfig.validate(self, besides: ports)
     }
 
     public func validate() throws(ConfigError) {
@@ -326,7 +335,7 @@ public struct ServerConfig: Configuration {
         try proxy.accessLog.validate("proxy.access_log")
         try proxy.tls.validate("proxy.tls")
         try proxy.nodeTLS.validate("proxy.tls.client")
-        try upstream.tls.validate("upstream.tls")
+        try upstreamTLS.validate("upstream.tls")
         try admin.tls.validate("admin.tls")
         try proxy.auth.validate("proxy.auth")
         try upstream.auth.validate("upstream.auth")

@@ -147,6 +147,9 @@ final class ConnectionDispatcher: AfterTurn {
     /// Gives up those that wait, for another program.
     func takeWaiting() -> [TakenState.Socket] {
         retry?.cancel()
+        // The next program may not know `proxy.ports`.
+        for connection in waiting where connection.listener == .tcp { _ = OwnedDescriptor(connection.descriptor) }
+        waiting.removeAll { $0.listener == .tcp }
         defer { waiting = [] }
         return waiting.map { TakenState.Socket(kind: $0.listener, descriptor: $0.descriptor, peer: [UInt8](copying: $0.peer.bytes.span)) }
     }
@@ -190,5 +193,5 @@ final class ConnectionDispatcher: AfterTurn {
 
 extension ListenerKind {
     /// The label of the port's counters. Both enums list the ports in the same order.
-    var label: PortLabel { PortLabel(rawValue: place)! }
+    var label: PortLabel { self == .tcp ? .proxy : PortLabel(rawValue: place)! }
 }

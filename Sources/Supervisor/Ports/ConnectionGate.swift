@@ -54,7 +54,9 @@ struct ConnectionGate {
     mutating func configure(_ config: ServerConfig) {
         let trusted = AddressBlocks(checked: config.trustedProxies.blocks)
         for settings in PortSettings.table(config) {
-            let (kind, entrance) = (settings.kind, settings.entrance)
+            // Only a worker learns the role of a shared port's connection, so it applies those rules (`Worker/TCPPorts/Reception.swift`).
+            let kind = settings.kind
+            let entrance = config.sharesPort && kind.carriesTraffic ? ServerConfig.Entrance() : settings.entrance
             var port = Port()
             port.access = AddressAccess(
                 allow: AddressBlocks(checked: entrance.allow), deny: AddressBlocks(checked: entrance.deny))

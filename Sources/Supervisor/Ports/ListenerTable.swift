@@ -186,10 +186,15 @@ final class ListenerTable {
         return opened
     }
 
-    /// The addresses of a port, as the kernel says them.
+    /// The addresses of a port, as the kernel says them. Agents without a socket of their own share the proxy's. Only the first
+    /// addresses of `proxy.ports` are listed, because ranges would fill a log line.
     func addresses(_ kind: ListenerKind) -> [SocketAddress] {
-        sockets.filter { $0.kind == kind }.compactMap(\.address)
+        let own = sockets.filter { $0.kind == kind }.compactMap(\.address)
+        return kind == .upstream && own.isEmpty ? addresses(.proxy) : kind == .tcp ? Array(own.prefix(16)) : own
     }
+
+    /// The open ports of `proxy.ports`.
+    var tcpPortNumbers: Set<UInt16> { Set(sockets.filter { $0.kind == .tcp }.compactMap { $0.address?.port }) }
 
     /// For connections to come.
     func chooseCongestionControl(_ name: String, for kind: ListenerKind) throws(SystemError) {

@@ -16,15 +16,18 @@ import PikoTelemetry
 /// What the files of a configuration hold.
 struct NodeCredentials {
     var ports: [ListenerKind: TLSServerMaterial] = [:]
+    /// Of `proxy.ports`, by each entry's first port.
+    var tcpPorts: [UInt16: TLSServerMaterial] = [:]
     /// Towards other nodes; nil: none is spoken to with TLS, or the system has no authorities.
     var nodes: TLSClientMaterial?
 
     /// Reads the files, and finds out whether they can be used. Nil: no port speaks TLS.
     init?(reading config: ServerConfig) throws(ConfigError) {
         let secure = config.securePorts
-        if secure.isEmpty { return nil }
+        if secure.isEmpty, config.tcpTLS.isEmpty { return nil }
         do throws(TLSFileError) {
             for (port, files) in secure { ports[port] = try files.read(FileContents.read) }
+            for port in config.tcpTLS { tcpPorts[port.number] = try TLSServerFiles(port.setting, port.tls).read(FileContents.read) }
             nodes = try Self.readNodes(config.proxy.nodeTLS)
         } catch {
             throw ConfigError(error.description)
@@ -47,7 +50,9 @@ struct NodeCredentials {
     }
 
     func isSame(as other: NodeCredentials) -> Bool {
-        guard ports.count == other.ports.count else { return false }
+        guard ports.count == other.ports.count, tcpPorts.count == other.tcpPorts.count,
+            tcpPorts.allSatisfy({ other.tcpPorts[$0]?.isSame(as: $1) == true })
+        else { return false }
         for (port, material) in ports {
             guard let old = other.ports[port], material.isSame(as: old) else { return false }
         }
@@ -62,7 +67,8 @@ struct NodeCredentials {
     private func room(_ tickets: [SecretBytes]) -> Int {
         func size(_ pair: TLSCertificate) -> Int { pair.certificate.count + pair.key.count + 2 * CredentialBundle.entryBytes }
         var total = tickets.reduce(0) { $0 + $1.count + CredentialBundle.entryBytes }
-        for material in ports.values {
+        total += tcpPorts.count * (CredentialBundle.entryBytes + 2)
+        for material in Array(ports.values) + tcpPorts.values {
             total += material.certificates.reduce(0) { $0 + size($1) }
             total += (material.clientAuthorities?.count ?? 0) + CredentialBundle.entryBytes
         }
@@ -78,7 +84,7 @@ struct NodeCredentials {
         var buffer = ByteBuffer()
         CredentialBundle.makeRoom(room(tickets), in: &buffer)
         for key in tickets { key.withSpan { CredentialBundle.append(.ticketKey, $0, to: &buffer) } }
-        for (port, material) in ports {
+        func append(_ material: TLSServerMaterial, of port: ListenerKind) {
             for pair in material.certificates {
                 CredentialBundle.append(.certificate, port: port, pair.certificate.span, to: &buffer)
                 pair.key.withSpan { CredentialBundle.append(.key, port: port, $0, to: &buffer) }
@@ -86,6 +92,12 @@ struct NodeCredentials {
             if let authorities = material.clientAuthorities {
                 CredentialBundle.append(.clientAuthorities, port: port, authorities.span, to: &buffer)
             }
+        }
+        for (port, material) in ports { append(material, of: port) }
+        for (number, material) in tcpPorts {
+            let bytes = [UInt8(truncatingIfNeeded: number), UInt8(number >> 8)]
+            CredentialBundle.append(.tcpPort, bytes.span, to: &buffer)
+            append(material, of: .tcp)
         }
         if let nodes {
             var authorities: [UInt8] = []
@@ -105,18 +117,23 @@ struct NodeCredentials {
     }
 }
 
+extension TLSServerFiles {
+    fileprivate init(_ setting: String, _ tls: PortTLS) {
+        let pairs = tls.pairs.map { TLSFilePair(certificate: $0.certificate, key: $0.key) }
+        self.init(setting: setting, pairs: pairs, clientAuthorities: tls.clientAuthorities)
+    }
+}
+
 extension ServerConfig {
     /// The ports that speak TLS, and their files.
     fileprivate var securePorts: [(ListenerKind, TLSServerFiles)] {
-        PortSettings.table(self).filter(\.tls.isEnabled).map { port in
-            let pairs = port.tls.pairs.map { TLSFilePair(certificate: $0.certificate, key: $0.key) }
-            return (port.kind, TLSServerFiles(setting: "\(port.kind.name).tls", pairs: pairs, clientAuthorities: port.tls.clientAuthorities))
-        }
+        PortSettings.table(self).filter(\.tls.isEnabled).map { ($0.kind, TLSServerFiles("\($0.kind.name).tls", $0.tls)) }
     }
 
     /// Every file of TLS.
     fileprivate var filesOfTLS: [String] {
-        var paths = securePorts.flatMap { $0.1.pairs.flatMap { [$0.certificate, $0.key] } + [$0.1.clientAuthorities] }
+        let files = securePorts.map(\.1) + tcpTLS.map { TLSServerFiles($0.setting, $0.tls) }
+        var paths = files.flatMap { $0.pairs.flatMap { [$0.certificate, $0.key] } + [$0.clientAuthorities] }
         paths += [proxy.nodeTLS.certificate, proxy.nodeTLS.key, proxy.nodeTLS.rootAuthorities]
         return paths.filter { !$0.isEmpty }
     }

@@ -13,7 +13,14 @@ final class PortUpdater {
     private let listeners: ListenerTable
     private var hasChosenCongestionControl = false
 
-    typealias Plans = [(port: PortSettings, plan: BindPlan)]
+    typealias Binding = (kind: ListenerKind, key: String, address: BindAddress)
+
+    /// The kinds of port that changed, and all sockets that they have afterwards.
+    struct Plans {
+        let kinds: [ListenerKind]
+        var sockets: [(Binding, BindPlan)] = []
+    }
+
     typealias Prepared = [ListenerKind: [ListeningSocket]]
 
     init(log: Logger, lifecycle: Lifecycle, listeners: ListenerTable) {
@@ -22,27 +29,42 @@ final class PortUpdater {
         self.listeners = listeners
     }
 
-    /// Resolves the addresses that differ from the current ones, one at a time.
+    /// Resolves the addresses of the ports that changed, one at a time.
     func plan(_ config: ServerConfig, _ done: @escaping (Result<Plans, BindError>) -> Void) {
-        let pairs = zip(PortSettings.table(lifecycle.setup.config), PortSettings.table(config))
-        plan(pairs.filter { $0.address != $1.address }.map(\.1), [], done)
+        let old = lifecycle.setup.config
+        let kinds = ListenerKind.allCases.filter { Self.bindings($0, old).map(\.address) != Self.bindings($0, config).map(\.address) }
+        plan(kinds.flatMap { Self.bindings($0, config) }[...], Plans(kinds: kinds), done)
     }
 
-    private func plan(_ left: [PortSettings], _ found: Plans, _ done: @escaping (Result<Plans, BindError>) -> Void) {
-        guard let port = left.first else { return done(.success(found)) }
-        listeners.plan(key: port.addressKey, address: port.address) { [unowned self] answer in
-            switch answer {
-            case .failure(let error): done(.failure(error))
-            case .success(let next): plan(Array(left.dropFirst()), found + [(port, next)], done)
+    private static func bindings(_ kind: ListenerKind, _ config: ServerConfig) -> [Binding] {
+        if kind == .tcp { return config.tcpAddresses.flatMap { key, range in range.addresses.map { (kind, key, $0) } } }
+        return PortSettings.table(config).filter { $0.kind == kind && $0.hasOwnSocket }.map { (kind, $0.addressKey, $0.address) }
+    }
+
+    private func plan(_ left: ArraySlice<Binding>, _ known: Plans, _ done: @escaping (Result<Plans, BindError>) -> Void) {
+        var (left, found) = (left, known)
+        while let binding = left.popFirst() {
+            guard case .lookUp = BindPlan(binding.address) else {
+                found.sockets.append((binding, BindPlan(binding.address)))
+                continue
+            }
+            return listeners.plan(key: binding.key, address: binding.address) { [unowned self] answer in
+                switch answer {
+                case .failure(let error): done(.failure(error))
+                case .success(let next):
+                    found.sockets.append((binding, next))
+                    plan(left, found, done)
+                }
             }
         }
+        done(.success(found))
     }
 
-    /// Binds the new sockets without accepting from them.
+    /// Binds the new sockets without accepting from them. Sockets whose address stays are kept.
     func prepare(_ plans: Plans) throws(BindError) -> Prepared {
-        var prepared = Prepared()
-        for (port, plan) in plans {
-            prepared[port.kind] = try listeners.prepare(port.kind, key: port.addressKey, address: port.address, plan)
+        var prepared = Prepared(uniqueKeysWithValues: plans.kinds.map { ($0, []) })
+        for (binding, plan) in plans.sockets {
+            prepared[binding.kind]? += try listeners.prepare(binding.kind, key: binding.key, address: binding.address, plan)
         }
         return prepared
     }
@@ -72,7 +94,7 @@ final class PortUpdater {
         guard hasChosenCongestionControl else { return }
         guard let name = configured.isEmpty ? CongestionControl.ofSystem : configured else { return }
         do throws(SystemError) {
-            try listeners.chooseCongestionControl(name, for: .upstream)
+            try listeners.chooseCongestionControl(name, for: lifecycle.setup.config.sharesPort ? .proxy : .upstream)
         } catch {
             if configured.isEmpty { return }
             log.error(.server, "cannot set upstream.congestion_control; using the system's default") {

@@ -47,15 +47,15 @@ struct CertificateFile: Equatable {
     static func all(_ setup: GenerationSetup) -> [CertificateFile] {
         guard let credentials = setup.credentials else { return [] }
         var files: [CertificateFile] = []
-        for port in PortSettings.table(setup.config) {
-            guard let material = credentials.ports[port.kind] else { continue }
-            let setting = "\(port.kind.name).tls"
-            for (pair, read) in zip(port.tls.pairs, material.certificates) {
+        let own = PortSettings.table(setup.config).map { ("\($0.kind.name).tls", $0.tls, credentials.ports[$0.kind]) }
+        for (setting, tls, material) in own + setup.config.tcpTLS.map({ ($0.setting, $0.tls, credentials.tcpPorts[$0.number]) }) {
+            guard let material else { continue }
+            for (pair, read) in zip(tls.pairs, material.certificates) {
                 files.append(CertificateFile(setting: setting, path: pair.certificate, bytes: read.certificate))
             }
             if let bytes = material.clientAuthorities {
                 files.append(
-                    CertificateFile(setting: "\(setting).client_cas", path: port.tls.clientAuthorities, bytes: bytes, isOfAuthorities: true)
+                    CertificateFile(setting: "\(setting).client_cas", path: tls.clientAuthorities, bytes: bytes, isOfAuthorities: true)
                 )
             }
         }

@@ -55,6 +55,9 @@ final class Upgrader {
             let task = UpgradeTask(parts, supervisor: supervisor, worker: worker) { [unowned self] result in
                 switch result {
                 case .failure(let error): upgradeFailed(error.description, reply)
+                case .success(let report) where report["ports"] != .bool(true) && !lifecycle.setup.config.extraPortKeys.isEmpty:
+                    let keys = lifecycle.setup.config.extraPortKeys.joined(separator: " and ")
+                    upgradeFailed("the other version does not know \(keys); reload without that setting first", reply)
                 case .success(let report):
                     parts.log.info(.server, "the new program passed its trial run and takes over now") {
                         $0.field("new_version", report["version"]?.string ?? "?")

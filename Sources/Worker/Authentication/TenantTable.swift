@@ -91,6 +91,9 @@ final class TenantTable {
     /// The tenant of that name.
     func named(_ id: String) -> Tenant? { byID[Array(id.utf8)] }
 
+    /// The tenant that has the domain, which is in lower case.
+    func ofDomain(_ domain: Substring) -> Tenant? { byDomain[Array(domain.utf8)] }
+
     /// Whether agents of that tenant may be here; the empty name: agents of none.
     func admits(_ id: String) -> Bool { id.isEmpty ? isEmpty : named(id)?.isSuspended == false }
 

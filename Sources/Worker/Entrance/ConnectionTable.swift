@@ -30,6 +30,8 @@ struct Arrival {
     var sibling: UInt32?
     /// The number of its socket.
     var socket: Int32 = -1
+    /// A trusted proxy opened it for itself, as for a health check, so access lists don't apply.
+    var isVouchedFor = false
 }
 
 /// Makes the connections of one port.
@@ -46,7 +48,9 @@ final class ConnectionTable {
     private let succession: Succession
     private let admission: Admission
     private let tunnels: TunnelTable
-    private let entrances: Entrances
+    let entrances: Entrances
+    /// Sorts connections whose port does not say who serves them.
+    var reception: Reception!
     /// The handler of each port, ordered by `ListenerKind.place`.
     var ports: [any Port] = []
     private(set) var all: [any TrackedConnection] = []
@@ -56,6 +60,8 @@ final class ConnectionTable {
     private(set) var relayCount = 0
     /// TCP clients. They count in `relayCount` too.
     private(set) var streams: [ObjectIdentifier: StreamConnection] = [:]
+    /// Clients without HTTP that are not joined yet. They count in `relayCount` too.
+    private var rawClients: [ObjectIdentifier: RawConnection] = [:]
     private var shedWarning = WarningLimit()
     /// Called when one of them has ended.
     var fell: () -> Void = {}
@@ -83,10 +89,11 @@ final class ConnectionTable {
             entrances.lost(listener, peer)
             return telemetry.connectionLost(listener)
         }
-        let isAnnounced = entrances.isAnnounced(listener, peer)
+        let isSorted = reception.sorts(listener)
+        let isAnnounced = !isSorted && entrances.isAnnounced(listener, peer)
         let channel: Channel
         do {
-            switch isAnnounced ? .plain : tls.beginning(listener) {
+            switch isSorted || isAnnounced ? .plain : tls.beginning(listener) {
             case .plain: channel = try Stream(loop, adopting: descriptor)
             case .secure(let context): channel = try TLSChannel(tls.engine, adopting: descriptor, context: context)
             case .refused:
@@ -98,6 +105,7 @@ final class ConnectionTable {
             return dropped(listener, error)
         }
         begin(channel, listener, isMoved: false)
+        if isSorted, let stream = channel as? Stream { return reception.accept(stream, arrival) }
         if isAnnounced, let stream = channel as? Stream {
             return entrances.read(stream, arrival) { [unowned self] channel, arrival, input in
                 guard let channel else { return notServed(listener) }
@@ -111,13 +119,14 @@ final class ConnectionTable {
     /// A connection that was served before, without TLS: with it, nothing moves. `input`: what was read from it and not served.
     func adopt(_ descriptor: consuming OwnedDescriptor, _ arrival: Arrival, input: consuming ByteBuffer) {
         guard !arrival.listener.carriesTraffic || telemetry.descriptors.admits(descriptor.raw) else { return telemetry.shed() }
-        let channel: Channel
+        let channel: Stream
         do {
             channel = try Stream(loop, adopting: descriptor)
         } catch {
             return dropped(arrival.listener, error)
         }
         begin(channel, arrival.listener, isMoved: arrival.sibling != nil)
+        if arrival.listener == .tcp { return reception.adopt(channel, arrival, input: input) }
         entrances.lease(channel, arrival.listener)
         serve(channel, arrival, input: input)
     }
@@ -129,7 +138,7 @@ final class ConnectionTable {
     }
 
     /// Serves a connection that is counted, and whose client is known.
-    private func serve(_ channel: Channel, _ arrival: Arrival, input: consuming ByteBuffer) {
+    func serve(_ channel: Channel, _ arrival: Arrival, input: consuming ByteBuffer) {
         let connection = ports[arrival.listener.place].connection(arrival, over: channel, input: input)
         track(connection)
         connection.start(isKept: arrival.sibling != nil)
@@ -197,10 +206,25 @@ final class ConnectionTable {
         relayClosed()
     }
 
-    var count: Int { all.count + streams.count }
+    func track(_ client: RawConnection) {
+        rawClients[ObjectIdentifier(client)] = client
+        relayOpened()
+    }
+
+    /// `isOpen`: a `StreamConnection` has its socket now.
+    func untrack(_ client: RawConnection, isOpen: Bool) {
+        rawClients[ObjectIdentifier(client)] = nil
+        if !isOpen { telemetry.connectionClosed(.proxy) }
+        relayClosed()
+    }
+
+    var count: Int { all.count + streams.count + rawClients.count }
 
     /// The HTTP and TCP clients of all endpoints.
-    var clients: [any EndpointClient] { all.compactMap { $0 as? ProxyConnection } + Array(streams.values) }
+    var clients: [any EndpointClient] {
+        let http: [any EndpointClient] = all.compactMap { $0 as? ProxyConnection }
+        return http + Array(streams.values) + Array(rawClients.values)
+    }
 
     /// Counts what running requests and connections have carried so far.
     func countProgress() { for client in clients { client.countProgress() } }
@@ -239,7 +263,7 @@ final class ConnectionTable {
     // MARK: What is not served
 
     /// A connection ended that was counted and never served.
-    private func notServed(_ listener: ListenerKind) {
+    func notServed(_ listener: ListenerKind) {
         telemetry.connectionClosed(listener)
         fell()
     }

@@ -12,20 +12,19 @@ import PikoWire
 
 /// The worker's part of the ports' entrances.
 final class Entrances {
-    private struct Port {
-        var access: AddressAccess
-        var isAnnounced: Bool
-        var countsAddresses: Bool
-        var headerTime: Duration
-    }
-
     private let loop: Loop
     private let telemetry: WorkerTelemetry
     private let tls: WorkerTLS
     private let nodes: NodeTable
     private var trusted = AddressBlocks()
     private var isJudged = false
-    private var ports: [Port] = []
+    private let quotas: QuotaAccount
+    private let key: [UInt8]
+    private var ports: [EntranceRules] = []
+    /// For each port, whether the supervisor counts the connections of each address.
+    private var countsAddresses: [Bool] = []
+    private(set) var roles: PortRoles
+    private var openings: [ObjectIdentifier: OpeningReader] = [:]
     /// Connections whose header is being read.
     private var readers: [ObjectIdentifier: ProxyHeaderReader] = [:]
     /// Connections whose header was read, and whose TLS has not begun.
@@ -37,16 +36,17 @@ final class Entrances {
     /// What becomes of a connection that was announced: nil when it is gone, or was refused.
     typealias Done = (Channel?, Arrival, consuming ByteBuffer) -> Void
 
-    /// The time for a header where the port's own time for heads is without limit.
-    private static let headerTime = Duration.seconds(10)
-
     init(
-        _ loop: Loop, _ config: ServerConfig, telemetry: WorkerTelemetry, tls: WorkerTLS, nodes: NodeTable, supervisor: SupervisorLink
+        _ loop: Loop, _ config: ServerConfig, telemetry: WorkerTelemetry, tls: WorkerTLS, nodes: NodeTable, quotas: QuotaAccount,
+        key: [UInt8], supervisor: SupervisorLink
     ) {
         self.loop = loop
         self.telemetry = telemetry
         self.tls = tls
         self.nodes = nodes
+        self.quotas = quotas
+        self.key = key
+        roles = PortRoles(config)
         reports = ListenerKind.allCases.map { ClientReport(loop, supervisor, $0) }
         configure(config)
     }
@@ -55,13 +55,62 @@ final class Entrances {
     func configure(_ config: ServerConfig) {
         trusted = AddressBlocks(checked: config.trustedProxies.blocks)
         isJudged = config.trustedProxies.isConfigured
-        ports = PortSettings.table(config).map { port in
-            let (entrance, time) = (port.entrance, port.headerTimeout)
-            return Port(
-                access: AddressAccess(allow: AddressBlocks(checked: entrance.allow), deny: AddressBlocks(checked: entrance.deny)),
-                isAnnounced: entrance.usesProxyProtocol, countsAddresses: entrance.connectionsPerAddressMax > 0,
-                headerTime: time == .zero ? Self.headerTime : time)
+        roles = PortRoles(config)
+        let table = PortSettings.table(config)
+        ports = table.map { EntranceRules("\($0.kind.name)", $0.entrance, headerTime: $0.headerTimeout, key: key) }
+        countsAddresses = ListenerKind.allCases.map { kind in
+            !isShared(kind) && table.contains { $0.kind == kind && $0.entrance.connectionsPerAddressMax > 0 }
         }
+    }
+
+    private func isShared(_ listener: ListenerKind) -> Bool { roles.isShared && listener.carriesTraffic }
+
+    func rules(_ listener: ListenerKind) -> EntranceRules { ports[listener.place] }
+
+    /// Makes rules for clients of another port.
+    func rules(_ name: String, _ entrance: ServerConfig.Entrance, _ config: ServerConfig) -> EntranceRules {
+        EntranceRules(name, entrance, headerTime: config.proxy.http.readHeaderTimeout, key: key)
+    }
+
+    // MARK: Rules that the supervisor does not apply
+
+    /// Applies the access list and the limits. Returns false if the connection is closed.
+    func admit(_ stream: Stream, _ arrival: Arrival, _ rules: EntranceRules) -> Bool {
+        do throws(PortLimits.Refusal) {
+            guard arrival.isVouchedFor || rules.access.admits(arrival.peer.ip) else { throw Self.notAllowed }
+            stream.attachment = try draw(rules, arrival.peer, withRate: true)
+            return true
+        } catch {
+            refuse(stream, arrival, rules, error.counter, error.reason)
+            return false
+        }
+    }
+
+    /// Counts a connection that another worker has admitted. It stays even if the port has filled up meanwhile.
+    func recount(_ channel: Channel, _ rules: EntranceRules, _ peer: PeerAddress) {
+        channel.attachment = try? draw(rules, peer, withRate: false)
+    }
+
+    /// Proxies and other nodes bring the connections of many clients.
+    private func draw(_ rules: EntranceRules, _ peer: PeerAddress, withRate: Bool) throws(PortLimits.Refusal) -> AnyObject? {
+        let isNode = !nodes.isEmpty && nodes.isMember(peer)
+        return try rules.limits.draw(
+            from: quotas, address: isNode || isTrusted(peer.ip) ? nil : peer.ip, withRate: withRate && !isNode, now: loop.now)
+    }
+
+    private static let notAllowed = PortLimits.Refusal(counter: .refusedByAccess, reason: "the address may not connect")
+
+    /// Reads a ClientHello or a first head.
+    func read(
+        _ goal: OpeningReader.Goal, from stream: Stream, within time: Duration, input: consuming ByteBuffer,
+        _ done: @escaping (OpeningReader.Outcome, consuming ByteBuffer) -> Void
+    ) {
+        let reader = OpeningReader(stream, goal, input: input) { [unowned self] reader, outcome, input in
+            openings[ObjectIdentifier(reader)] = nil
+            done(outcome, input)
+        }
+        openings[ObjectIdentifier(reader)] = reader
+        reader.start(within: time)
     }
 
     // MARK: What requests say
@@ -82,36 +131,42 @@ final class Entrances {
         ports[listener.place].isAnnounced && isTrusted(peer.ip)
     }
 
-    /// Reads the header; `done` follows, with the client that it names.
+    /// Reads the header and begins the port's TLS; `done` follows, with the client that it names.
     func read(_ stream: Stream, _ arrival: Arrival, _ done: @escaping Done) {
-        let port = ports[arrival.listener.place]
-        // Other nodes may have a load balancer's address, and announce nobody.
-        let reader = ProxyHeaderReader(stream, time: port.headerTime, isOptional: nodes.isMember(arrival.peer)) { [unowned self] reader, outcome in
+        readHeader(stream, arrival, ports[arrival.listener.place]) { [unowned self] announced, rest in
+            guard let announced else { return done(nil, arrival, ByteBuffer()) }
+            secure(stream, announced, tls.beginning(arrival.listener), rest, done)
+        }
+    }
+
+    /// Reads the header alone. `done` gets nil if the connection is gone or was refused.
+    func readHeader(_ stream: Stream, _ arrival: Arrival, _ rules: EntranceRules, _ done: @escaping (Arrival?, consuming ByteBuffer) -> Void) {
+        // Other nodes may have a load balancer's address, and announce nobody. They never use `proxy.ports`.
+        let isOptional = arrival.listener != .tcp && nodes.isMember(arrival.peer)
+        let reader = ProxyHeaderReader(stream, time: rules.headerTime, isOptional: isOptional) { [unowned self] reader, outcome in
             readers[ObjectIdentifier(reader)] = nil
+            var announced = arrival
+            announced.isVouchedFor = arrival.listener != .tcp
             switch consume outcome {
             case .read(let header, let rest):
-                var announced = arrival
-                if let source = header.source { announced.peer = PeerAddress(ip: source.address, port: source.port) }
-                if header.source != nil, !port.access.admits(announced.peer.ip) {
-                    refuse(stream, announced, .refusedByAccess, "the address may not connect")
-                    done(nil, announced, ByteBuffer())
-                } else {
-                    secure(stream, announced, rest, done)
-                }
-            case .none(let rest): secure(stream, arrival, rest, done)
-            case .refused(let reason):
-                refuse(stream, arrival, .refusedByProxyHeader, reason)
-                done(nil, arrival, ByteBuffer())
-            case .ended: done(nil, arrival, ByteBuffer())
+                guard let source = header.source else { return done(announced, rest) }
+                announced.peer = PeerAddress(ip: source.address, port: source.port)
+                announced.isVouchedFor = false
+                if rules.access.admits(announced.peer.ip) { return done(announced, rest) }
+                refuse(stream, announced, rules, Self.notAllowed.counter, Self.notAllowed.reason)
+            case .none(let rest): return done(announced, rest)
+            case .refused(let reason): refuse(stream, arrival, rules, .refusedByProxyHeader, reason)
+            case .ended: break
             }
+            done(nil, ByteBuffer())
         }
         readers[ObjectIdentifier(reader)] = reader
         reader.start()
     }
 
-    /// Puts TLS on the connection, if the port speaks it: behind the header.
-    private func secure(_ stream: Stream, _ arrival: Arrival, _ rest: consuming ByteBuffer, _ done: @escaping Done) {
-        switch tls.beginning(arrival.listener) {
+    /// Puts TLS on the connection, if the port speaks it. `rest`: what was read of it.
+    func secure(_ stream: Stream, _ arrival: Arrival, _ beginning: WorkerTLS.Beginning, _ rest: consuming ByteBuffer, _ done: @escaping Done) {
+        switch beginning {
         case .plain: done(stream, arrival, rest)
         case .refused:
             stream.closeNow()
@@ -129,12 +184,12 @@ final class Entrances {
         }
     }
 
-    private func refuse(_ stream: Stream, _ arrival: Arrival, _ counter: Counter, _ reason: StaticString) {
+    private func refuse(_ stream: Stream, _ arrival: Arrival, _ rules: EntranceRules, _ counter: Counter, _ reason: StaticString) {
         stream.closeNow()
         telemetry.refused(counter)
         guard warning.isDue(loop.now) else { return }
         telemetry.log.warn(.server, "connection refused") {
-            $0.field("port", arrival.listener.name)
+            $0.field("port", rules.name)
             $0.field("reason", reason)
             if let address = arrival.peer.ip { $0.field("client_addr", address.description) }
         }
@@ -147,11 +202,12 @@ final class Entrances {
     }
 
     /// Whether no header is being read, and no TLS put on what had one.
-    var isIdle: Bool { readers.isEmpty && securing.isEmpty }
+    var isIdle: Bool { readers.isEmpty && openings.isEmpty && securing.isEmpty }
 
     /// Gives up connections that have not said who they are.
     func close() {
         for reader in Array(readers.values) { reader.giveUp() }
+        for reader in Array(openings.values) { reader.giveUp() }
         for beginning in Array(securing.values) { beginning.giveUp() }
     }
 
@@ -161,7 +217,10 @@ final class Entrances {
     /// connections of many. `accepted`: the supervisor has counted it already, for this address, which the socket of a client that has
     /// left meanwhile does not know any more.
     func lease(_ channel: Channel, _ listener: ListenerKind, accepted: PeerAddress? = nil) {
-        guard ports[listener.place].countsAddresses, channel.attachment == nil, let peer = accepted ?? Self.address(of: channel),
+        if isShared(listener), accepted == nil, channel.attachment == nil, let peer = Self.address(of: channel) {
+            return recount(channel, ports[listener.place], peer)
+        }
+        guard countsAddresses[listener.place], channel.attachment == nil, let peer = accepted ?? Self.address(of: channel),
             !isTrusted(peer.ip)
         else { return }
         let report = reports[listener.place]
@@ -175,7 +234,7 @@ final class Entrances {
 
     /// A connection that the supervisor has counted could not be taken.
     func lost(_ listener: ListenerKind, _ peer: PeerAddress) {
-        guard ports[listener.place].countsAddresses, !isTrusted(peer.ip) else { return }
+        guard countsAddresses[listener.place], !isTrusted(peer.ip) else { return }
         reports[listener.place].went(peer)
     }
 }

@@ -1,5 +1,5 @@
-// Puts TLS on a connection whose load balancer's header was read: its socket leaves the loop as a stream and comes back as a TLS
-// channel, which begins with what came behind the header. The channel bounds its handshake by itself.
+// Puts TLS on a connection whose first bytes were read: its socket leaves the loop as a stream and comes back as a TLS
+// channel, which begins with those bytes. The channel bounds its handshake by itself.
 
 import PikoCrypto
 import PikoMemory
@@ -12,6 +12,8 @@ final class SecureBeginning: ChannelDelegate {
     private let stream: Stream
     private let context: TLSContext
     private var early: ByteBuffer
+    /// The connection's place in its port's limits. The stream drops it when it leaves the loop.
+    private let attachment: AnyObject?
     private var done: ((SecureBeginning, TLSChannel?) -> Void)?
 
     /// `done` runs once: with the channel, or nil when the connection is gone.
@@ -23,6 +25,7 @@ final class SecureBeginning: ChannelDelegate {
         self.stream = stream
         self.context = context
         self.early = early
+        attachment = stream.attachment
         self.done = done
         super.init()
     }
@@ -47,6 +50,7 @@ final class SecureBeginning: ChannelDelegate {
     }
 
     private func end(_ channel: TLSChannel?) {
+        channel?.attachment = attachment
         let told = done
         done = nil
         told?(self, channel)

@@ -1,0 +1,28 @@
+// What is counted of `proxy.ports` and of TLS names: the slots in a slab, and the metrics.
+
+import PikoMemory
+
+/// A counter of connections that a port or a TLS name routes. The raw value is its slot.
+public enum PortCounter: Int, Sendable {
+    case tcp = 238
+    case passedThrough, redirected, unknown, invalid, timedOut
+}
+
+extension Counters {
+    public func count(_ counter: PortCounter) { slab.add(counter.rawValue) }
+}
+
+extension MetricsText {
+    static func ports(_ snapshot: CounterSnapshot, _ metrics: inout MetricsWriter) {
+        metrics.family("piko_port_connections_total", .counter, "Connections routed by their port or TLS name, by kind.")
+        for (counter, kind) in [(PortCounter.tcp, "tcp"), (.passedThrough, "sni"), (.redirected, "redirect")] {
+            metrics.value(slot(snapshot, counter.rawValue), [("kind", kind)])
+        }
+        metrics.family(
+            "piko_port_unrouted_total", .counter,
+            "Connections closed because their port or TLS name leads nowhere, or their first bytes were invalid or late.")
+        for (counter, reason) in [(PortCounter.unknown, "unknown"), (.invalid, "invalid"), (.timedOut, "timeout")] {
+            metrics.value(slot(snapshot, counter.rawValue), [("reason", reason)])
+        }
+    }
+}

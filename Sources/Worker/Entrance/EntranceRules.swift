@@ -1,0 +1,28 @@
+// Who may connect to one port or role, in the form that a worker checks.
+
+import PikoBase
+import PikoConfig
+
+/// The rules of a port.
+struct EntranceRules {
+    /// For logs.
+    let name: String
+    let access: AddressAccess
+    /// Whether trusted proxies send a PROXY protocol header.
+    let isAnnounced: Bool
+    /// The time limit for that header, and for a first request head.
+    let headerTime: Duration
+    let limits: PortLimits
+
+    /// The time limit where the configuration has none.
+    private static let defaultHeaderTime = Duration.seconds(10)
+
+    /// `key`: the node's secret for quota subjects.
+    init(_ name: String, _ entrance: ServerConfig.Entrance, headerTime: Duration, key: [UInt8]) {
+        self.name = name
+        access = AddressAccess(allow: AddressBlocks(checked: entrance.allow), deny: AddressBlocks(checked: entrance.deny))
+        isAnnounced = entrance.usesProxyProtocol
+        self.headerTime = headerTime == .zero ? Self.defaultHeaderTime : headerTime
+        limits = PortLimits(name, entrance, key: key)
+    }
+}

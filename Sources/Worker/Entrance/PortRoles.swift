@@ -1,0 +1,51 @@
+// Tells agents from clients by the host name, on a port that serves both (`upstream.host`).
+
+import PikoBase
+import PikoConfig
+import PikoTransport
+import PikoWire
+
+/// The roles of the proxy port.
+struct PortRoles {
+    /// In lower case. Empty if the port is for clients only.
+    let agentHost: String
+    private let hostBytes: [UInt8]
+
+    init(_ config: ServerConfig) {
+        agentHost = config.agentHost
+        hostBytes = Array(agentHost.utf8)
+    }
+
+    var isShared: Bool { !hostBytes.isEmpty }
+
+    /// Whether the request's host is the agents', with any port and in any case. Allocates nothing.
+    func isForAgents(_ head: borrowing Head, _ bytes: Span<UInt8>) -> Bool {
+        guard isShared, let range = head.hostRange, range.count >= hostBytes.count else { return false }
+        for index in hostBytes.indices {
+            let byte: UInt8 = bytes[range.lowerBound + index]
+            guard hostBytes[index] == ((0x41...0x5a).contains(byte) ? byte | 0x20 : byte) else { return false }
+        }
+        var end: Int = range.lowerBound + hostBytes.count
+        if end < range.upperBound, bytes[end] == UInt8(ascii: ".") { end += 1 }
+        return end == range.upperBound || bytes[end] == UInt8(ascii: ":")
+    }
+
+    /// Throws if a client's connection asks for the agents' host.
+    func checkClient(_ head: borrowing Head, _ bytes: Span<UInt8>) throws(HTTPError) {
+        if isForAgents(head, bytes) { throw .misdirected("this host is for agents; clients use another name") }
+    }
+
+    /// Throws if an agent's connection asks for another host, or for a client's path.
+    func checkAgent(_ head: borrowing Head, _ bytes: Span<UInt8>) throws(HTTPError) {
+        guard isShared else { return }
+        guard isForAgents(head, bytes) else { throw .misdirected("this connection is for agents; open another one for this host") }
+        if ReservedPath.isReserved(bytes.extracting(head.path(in: bytes))) {
+            throw .misdirected("this host is for agents; piko forward uses another name")
+        }
+    }
+}
+
+extension HTTPError {
+    /// A browser repeats such a request on a new connection (RFC 9110 section 15.5.20).
+    static func misdirected(_ reason: StaticString) -> HTTPError { HTTPError(status: 421, reason: reason, cause: .invalidRequest) }
+}

@@ -1,0 +1,232 @@
+// Takes the connections whose socket alone does not say who serves them: those of `proxy.ports`, and those of a proxy port that is
+// shared with agents or passes TLS through.
+//
+//     PROXY header ──► access list, limits ──► ClientHello or first head ──► client, agent, raw client or redirect
+//
+// On a shared port, the role's own access list and limits apply once the role is known.
+
+import PikoBase
+import PikoConfig
+import PikoControl
+import PikoCrypto
+import PikoMemory
+import PikoReactor
+import PikoTelemetry
+import PikoTransport
+import PikoWire
+
+/// Sorts new connections. All count as connections of the proxy port until one turns out to be an agent's.
+final class Reception {
+    /// One entry of `proxy.ports`.
+    private struct TCPPort {
+        let config: TCPPortConfig
+        let rules: EntranceRules
+    }
+
+    private unowned let port: ProxyPort
+    private let tls: WorkerTLS
+    private var tcpPorts: [TCPPort] = []
+    private var redirect: HTTPSRedirect
+    /// For connections of a shared port whose role is not known yet.
+    private var unsorted: EntranceRules
+
+    private static let helloTime = Duration.seconds(3)
+    private static let redirectLimits = HeadLimits(bytesMax: 32_768)
+
+    init(_ port: ProxyPort, tls: WorkerTLS, _ config: ServerConfig) {
+        self.port = port
+        self.tls = tls
+        redirect = HTTPSRedirect(config.proxy)
+        unsorted = port.entrances.rules(.proxy)
+        configure(config)
+    }
+
+    /// Applies a new configuration, after `Entrances` has. Open connections stay.
+    func configure(_ config: ServerConfig) {
+        tcpPorts = config.proxy.ports.map {
+            TCPPort(config: $0, rules: entrances.rules("\($0.address.numbers.lowerBound)", $0.entrance, config))
+        }
+        redirect = HTTPSRedirect(config.proxy)
+        unsorted = config.sharesPort ? entrances.rules("shared", config.proxy.entrance.joined(config.upstream.entrance), config) : entrances.rules(.proxy)
+    }
+
+    private var entrances: Entrances { port.entrances }
+
+    /// Whether new connections of the port come here.
+    func sorts(_ listener: ListenerKind) -> Bool {
+        listener == .tcp || listener == .proxy && (entrances.roles.isShared || port.config.passesTLSThrough)
+    }
+
+    private func tcpPort(of stream: Stream) -> (port: TCPPort, number: UInt16)? {
+        guard let number = stream.local?.port else { return nil }
+        return tcpPorts.first { $0.config.address.numbers.contains(number) }.map { ($0, number) }
+    }
+
+    /// Takes a connection that the supervisor has just accepted.
+    func accept(_ stream: Stream, _ arrival: Arrival) {
+        guard arrival.listener == .tcp else {
+            entrances.lease(stream, .proxy, accepted: arrival.peer)
+            // Without sharing, the supervisor has applied the limits.
+            return enter(stream, arrival, unsorted, isLimited: entrances.roles.isShared) { [self] in sort(stream, $0, input: $1) }
+        }
+        guard let (tcp, number) = tcpPort(of: stream) else { return turnAway(stream, arrival, .unknown, "a reload has closed the port") }
+        enter(stream, arrival, tcp.rules, isLimited: true) { [self] in serve(stream, $0, at: tcp.config, number, input: $1) }
+    }
+
+    /// Takes a raw client that a sibling has sorted.
+    func adopt(_ stream: Stream, _ arrival: Arrival, input: consuming ByteBuffer) {
+        guard let target = RawTarget(takingFrom: &input) else { return turnAway(stream, arrival, .invalid, "a sibling named no endpoint") }
+        if let tcp = tcpPort(of: stream) { entrances.recount(stream, tcp.port.rules, arrival.peer) } else { entrances.lease(stream, .proxy) }
+        RawConnection(port, arrival, target, channel: stream, early: input.span).start()
+    }
+
+    /// Reads a load balancer's header if one is due, and applies the rules to the client.
+    private func enter(
+        _ stream: Stream, _ arrival: Arrival, _ rules: EntranceRules, isLimited: Bool, next: @escaping (Arrival, consuming ByteBuffer) -> Void
+    ) {
+        let admit = { [self] (arrival: Arrival, input: consuming ByteBuffer) in
+            guard !isLimited || entrances.admit(stream, arrival, rules) else { return port.connections.notServed(.proxy) }
+            next(arrival, input)
+        }
+        guard rules.isAnnounced, entrances.isTrusted(arrival.peer.ip) else { return admit(arrival, ByteBuffer()) }
+        entrances.readHeader(stream, arrival, rules) { [self] arrival, input in
+            if let arrival { admit(arrival, input) } else { port.connections.notServed(.proxy) }
+        }
+    }
+
+    // MARK: The proxy port
+
+    private func sort(_ stream: Stream, _ arrival: Arrival, input: consuming ByteBuffer) {
+        let isSecure: Bool = port.config.tls.isEnabled
+        let parser = HeadParser(kind: .request, limits: port.context.settings.headLimits)
+        let goal: OpeningReader.Goal = isSecure ? .hello(TLSOpening(answersPostgres: port.config.passesTLSThrough)) : .head(parser)
+        entrances.read(goal, from: stream, within: isSecure ? Self.helloTime : unsorted.headerTime, input: input) { [self] in
+            sort(stream, arrival, by: $0, input: $1)
+        }
+    }
+
+    private func sort(_ stream: Stream, _ arrival: Arrival, by outcome: OpeningReader.Outcome, input: consuming ByteBuffer) {
+        switch outcome {
+        case .hello(let hello, let isPostgres):
+            if port.config.passesTLSThrough, let endpoint = hello.serverName.flatMap(ServerNames(port).passedThrough) {
+                guard takeRole(.proxy, stream, arrival) else { return }
+                return passThrough(stream, arrival, RawTarget(endpoint, isPostgres: isPostgres), input: input)
+            }
+            if isPostgres { return refuseName(stream, arrival, hello) }
+            serve(stream, arrival, as: hello.serverName == entrances.roles.agentHost ? .upstream : .proxy, input: input)
+        case .head(let head):
+            let isAgent: Bool = input.withSpan(0..<input.count) { entrances.roles.isForAgents(head, $0) }
+            serve(stream, arrival, as: isAgent ? .upstream : .proxy, input: input)
+        // The clients' side has the right answer for these, and HTTP/2 starts with such a head.
+        case .badHead, .badHello(.notTLS): serve(stream, arrival, as: .proxy, input: input)
+        case .badHello, .timedOut, .ended: failed(stream, arrival, outcome)
+        }
+    }
+
+    /// Applies the role's own rules. Returns false if the connection is closed.
+    private func takeRole(_ role: ListenerKind, _ stream: Stream, _ arrival: Arrival) -> Bool {
+        if !entrances.roles.isShared || entrances.admit(stream, arrival, entrances.rules(role)) { return true }
+        port.connections.notServed(.proxy)
+        return false
+    }
+
+    private func serve(_ stream: Stream, _ arrival: Arrival, as role: ListenerKind, input: consuming ByteBuffer) {
+        guard takeRole(role, stream, arrival) else { return }
+        if role == .upstream { port.telemetry.connectionBecameAgent() }
+        let sorted = Arrival(listener: role, peer: arrival.peer, socket: arrival.socket)
+        entrances.secure(stream, sorted, tls.beginning(role), input) { [self] channel, arrival, input in
+            if let channel { port.connections.serve(channel, arrival, input: input) } else { port.connections.notServed(role) }
+        }
+    }
+
+    // MARK: proxy.ports
+
+    private func serve(_ stream: Stream, _ arrival: Arrival, at tcp: TCPPortConfig, _ number: UInt16, input: consuming ByteBuffer) {
+        switch tcp.route {
+        case .redirect: answerWithRedirect(stream, arrival, input: input)
+        case .sni:
+            readHello(stream, arrival, input: input) { [self] hello, isPostgres, input in
+                guard let endpoint = hello.serverName.flatMap(ServerNames(port).passedThrough) else { return refuseName(stream, arrival, hello) }
+                passThrough(stream, arrival, RawTarget(endpoint, isPostgres: isPostgres), input: input)
+            }
+        case .endpoint, .agents:
+            guard let endpoint = tcp.route == .agents ? port.leases.endpoint(ofPort: number) : tcp.endpointID else {
+                return turnAway(stream, arrival, .unknown, "no agent has claimed the port")
+            }
+            port.telemetry.count(PortCounter.tcp)
+            if tcp.tls.isEnabled { return terminate(stream, arrival, RawTarget(endpoint), at: tcp, input: input) }
+            RawConnection(port, arrival, RawTarget(endpoint), channel: stream, early: input.span).start()
+        }
+    }
+
+    private func passThrough(_ stream: Stream, _ arrival: Arrival, _ target: RawTarget, input: consuming ByteBuffer) {
+        port.telemetry.count(PortCounter.passedThrough)
+        RawConnection(port, arrival, target, channel: stream, early: input.span).start()
+    }
+
+    /// Ends TLS here. It reads the ClientHello first, so that Postgres clients get their answer.
+    private func terminate(_ stream: Stream, _ arrival: Arrival, _ target: RawTarget, at tcp: TCPPortConfig, input: consuming ByteBuffer) {
+        readHello(stream, arrival, input: input) { [self] _, _, input in
+            entrances.secure(stream, arrival, tls.beginning(tcp), input) { [self] channel, arrival, _ in
+                guard let channel else { return port.connections.notServed(.proxy) }
+                RawConnection(port, arrival, target, channel: channel, early: Span()).start()
+            }
+        }
+    }
+
+    private func readHello(
+        _ stream: Stream, _ arrival: Arrival, input: consuming ByteBuffer, next: @escaping (ClientHello, Bool, consuming ByteBuffer) -> Void
+    ) {
+        entrances.read(.hello(TLSOpening(answersPostgres: true)), from: stream, within: Self.helloTime, input: input) { [self] outcome, input in
+            if case .hello(let hello, let isPostgres) = outcome { next(hello, isPostgres, input) } else { failed(stream, arrival, outcome) }
+        }
+    }
+
+    private func answerWithRedirect(_ stream: Stream, _ arrival: Arrival, input: consuming ByteBuffer) {
+        let parser = HeadParser(kind: .request, limits: Self.redirectLimits)
+        entrances.read(.head(parser), from: stream, within: unsorted.headerTime, input: input) { [self] outcome, input in
+            var location: [UInt8]?
+            switch outcome {
+            case .head(let head): location = redirect.location(head, input.span)
+            case .badHead: break
+            case .hello, .badHello, .timedOut, .ended: return failed(stream, arrival, outcome)
+            }
+            var response = ByteBuffer()
+            HTTPSRedirect.write(location, now: Int64(SystemClock.unixSeconds), into: &response)
+            stream.write(response.span)
+            stream.close()
+            port.telemetry.count(location == nil ? PortCounter.invalid : .redirected)
+            port.connections.notServed(.proxy)
+        }
+    }
+
+    // MARK: Refusals
+
+    private func failed(_ stream: Stream, _ arrival: Arrival, _ outcome: OpeningReader.Outcome) {
+        switch outcome {
+        case .badHello(let error): turnAway(stream, arrival, .invalid, error.reason, alert: error == .notTLS ? [] : ClientHello.decodeError)
+        case .timedOut: turnAway(stream, arrival, .timedOut, "no TLS ClientHello or request head in time")
+        case .hello, .head, .badHead, .ended: port.connections.notServed(.proxy)
+        }
+    }
+
+    private func refuseName(_ stream: Stream, _ arrival: Arrival, _ hello: ClientHello) {
+        turnAway(stream, arrival, .unknown, "no TLS endpoint has this name", alert: ClientHello.unrecognizedName, name: hello.serverName)
+    }
+
+    /// Strangers cause these all day, so they are counted and logged only at level debug.
+    private func turnAway(
+        _ stream: Stream, _ arrival: Arrival, _ counter: PortCounter, _ reason: StaticString, alert: [UInt8] = [], name: String? = nil
+    ) {
+        port.telemetry.count(counter)
+        port.telemetry.log.debug(.proxy, "connection not routed") {
+            $0.field("reason", reason)
+            if let name { $0.field("server_name", name) }
+            if let local = stream.local { $0.field("addr", local.description) }
+            if let address = arrival.peer.ip { $0.field("client_addr", address) }
+        }
+        stream.write(alert.span)
+        if alert.isEmpty { stream.abort() } else { stream.close() }
+        port.connections.notServed(.proxy)
+    }
+}

@@ -1,0 +1,45 @@
+// Finds the endpoint of a full host name, for TLS that is passed through. Unlike HTTP routing, the first label alone is not enough:
+// the gateway's own names must keep ending here.
+
+import PikoBase
+import PikoConfig
+import PikoWire
+
+/// Looks up names in the proxy port's tables.
+struct ServerNames {
+    private let port: ProxyPort
+
+    init(_ port: ProxyPort) { self.port = port }
+
+    /// The endpoint to which TLS for this name is passed through. `name`: in lower case, without a final dot.
+    func passedThrough(_ name: String) -> String? {
+        guard name != port.entrances.roles.agentHost, let endpoint = endpoint(of: name) else { return nil }
+        return port.leases.kind(of: endpoint) == .tls ? endpoint : nil
+    }
+
+    /// Throws if the request came on another name's connection. Browsers do that when our certificate covers both names.
+    func checkRequest(_ head: borrowing Head, _ bytes: Span<UInt8>, _ target: EndpointResolver) throws(HTTPError) {
+        guard target.tcp == nil, let endpoint = target.endpoint, port.leases.kind(of: endpoint.name) == .tls,
+            passedThrough(String(decoding: EndpointName.host(from: head, bytes: bytes), as: UTF8.self)) != nil
+        else { return }
+        throw .misdirected("this host needs a TLS connection of its own")
+    }
+
+    /// The endpoint's whole name.
+    private func endpoint(of name: String) -> String? {
+        if let claimed = port.leases.endpoint(ofHost: name) { return claimed }
+        let tenants: TenantTable = port.authentications.tenants
+        if tenants.isEmpty { return Self.endpoint(of: name, under: port.config.publicURL) }
+        guard let dot = name.firstIndex(of: "."), let tenant = tenants.ofDomain(name[dot...].dropFirst()) else { return nil }
+        return "\(tenant.id)/\(name[..<dot])"
+    }
+
+    /// What the "*" in the URL's host stands for. It covers at most one label.
+    static func endpoint(of name: String, under publicURL: String) -> String? {
+        let host: String = publicURL.drop { $0 != "/" }.dropFirst(2).prefix { $0 != "/" && $0 != ":" }.lowercased()
+        let parts: [Substring] = host.split(separator: "*", omittingEmptySubsequences: false)
+        guard parts.count == 2, name.hasPrefix(parts[0]), name.hasSuffix(parts[1]) else { return nil }
+        let label: Substring = name.dropFirst(parts[0].count).dropLast(parts[1].count)
+        return label.isEmpty || label.contains(".") ? nil : String(label)
+    }
+}
