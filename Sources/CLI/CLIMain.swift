@@ -75,6 +75,10 @@ enum CLIMain {
                     within: ControlCommand.changeTimeMax)
             case .serverDrain:
                 text = try ControlCommand.run("drain", invocation, [JSONMember("off", .bool(invocation.isOff))])
+            case .serverStatusRoutes:
+                text = try StatusCommand.run(invocation)
+            case .serverRelease:
+                text = try ControlCommand.run("release", invocation, invocation.released.map { JSONMember($0.member, .string($0.value)) })
             case .serverDisconnect:
                 text = try ControlCommand.run(
                     "disconnect", invocation, invocation.disconnected.map { JSONMember($0.member, .string($0.value)) })

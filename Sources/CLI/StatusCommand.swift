@@ -39,6 +39,7 @@ enum StatusCommand {
         switch invocation.command {
         case .serverStatusClusterNodes: return "/status/cluster/nodes"
         case .serverStatusClusterNode: return "/status/cluster/nodes/\(try name(invocation.arguments[0]))"
+        case .serverStatusRoutes: return "/status/routes"
         case .serverStatusGossipNodes: return "/status/gossip/nodes"
         case .serverStatusGossipNode: return "/status/gossip/nodes/\(try name(invocation.arguments[0]))"
         case .serverStatusEndpoints: return ClusterEndpoints.path
@@ -123,7 +124,7 @@ enum StatusCommand {
         if answer.status == 404 { throw notFound(path, config) }
         let value: JSONValue
         do throws(JSONError) {
-            value = try JSONValue.parse(answer.body.span)
+            value = try JSONValue.parse(answer.body.span, bytesMax: Questioner.answerBytesMax)
         } catch {
             throw CommandFailure("status \(answer.status), and the answer is not JSON; is this a server's admin port?")
         }

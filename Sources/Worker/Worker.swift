@@ -147,6 +147,8 @@ final class Worker {
         ports.admin.hopProof = hopProof
     }
 
+    var leases: LeaseTable { ports.proxy.leases }
+
     /// A key for tokens, or a piece of one.
     func told(_ port: TokenPort, _ kind: TokenKeyKind, _ bytes: [UInt8]) {
         authentications.told(port, kind, bytes)

@@ -20,6 +20,10 @@ public enum Command: Equatable, Sendable {
     /// `piko server drain`
     case serverDrain
     case serverDisconnect
+    /// `piko server release`
+    case serverRelease
+    /// `piko server status routes`
+    case serverStatusRoutes
     /// `piko server status upstream endpoints`
     case serverStatusUpstreamEndpoints
     /// `piko server status endpoints`
@@ -54,7 +58,7 @@ public enum Command: Equatable, Sendable {
     case agentStart
     /// `piko agent http ENDPOINT ADDR`
     case agentHTTP
-    /// `piko agent tcp ENDPOINT ADDR`
+    /// `piko agent tcp ENDPOINT ADDR` and `piko agent tls ENDPOINT ADDR`
     case agentTCP
     /// `piko agent check`
     case agentCheck

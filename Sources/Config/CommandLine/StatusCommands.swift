@@ -8,8 +8,8 @@ enum StatusCommands {
             cluster.
             """,
         subcommands: [
-            statusProblems, statusEndpoints, statusFailures, statusNode, statusWorkers, statusPorts, statusUpstream, statusCluster,
-            statusGossip,
+            statusProblems, statusEndpoints, statusFailures, statusNode, statusWorkers, statusPorts, ClaimCommands.statusRoutes,
+            statusUpstream, statusCluster, statusGossip,
         ])
 
     private static let statusProblems = CommandSpec(

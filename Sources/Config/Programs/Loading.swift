@@ -103,7 +103,7 @@ extension AgentConfig {
         case .agentHTTP, .agentTCP, .agentDiagnoseHTTP, .agentDiagnoseTCP:
             let isTCP = invocation.command == .agentTCP || invocation.command == .agentDiagnoseTCP
             var listener = ListenerConfig()
-            listener.protocol = isTCP ? .tcp : .http
+            listener.protocol = invocation.path.last == "tls" ? .tls : isTCP ? .tcp : .http
             try ListenerConfig.assign("endpoint_id", "ENDPOINT", invocation.arguments[0], to: &listener)
             try ListenerConfig.assign("addr", "ADDR", invocation.arguments[1], to: &listener)
             let settings = isTCP ? ListenerConfig.tcpOptionSettings : ListenerConfig.optionSettings

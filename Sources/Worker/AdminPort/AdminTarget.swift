@@ -33,6 +33,7 @@ enum AdminRoute: Equatable {
         case "/health": self = .health
         case "/ready": self = .ready
         case "/metrics": self = .metrics
+        case "/status/routes": self = .report("routes")
         case "/status/upstream/endpoints": self = .endpoints
         case "/status/cluster/nodes", "/status/gossip/nodes", "/status/node", "/status/workers", "/status/upstream/tunnels",
             "/status/upstream/traffic", "/status/usage", "/status/endpoints", "/status/failures", "/status/history",

@@ -51,6 +51,9 @@ final class SiblingTable {
     /// Whether the sibling's process is known to have ended.
     func hasEnded(_ sibling: UInt32) -> Bool { links[sibling]?.hasEnded ?? true }
 
+    /// Whether the sibling can be told what a tunnel's agent has announced and claimed.
+    func knowsOffers(_ sibling: UInt32) -> Bool { links[sibling]?.features.contains(ControlFeatures(field: .offers)) ?? false }
+
     /// Whether the sibling can be told of tokens' digests.
     func knowsTokens(_ sibling: UInt32) -> Bool { links[sibling]?.knowsTokens ?? false }
 
