@@ -29,6 +29,8 @@ public struct TokenClaims: Equatable, Sendable {
     public let endpoints: EndpointPermission?
     /// `piko.limits`; without any when it is absent.
     public let limits: QuotaLimits
+    /// `piko.hosts`, `piko.ports` and `piko.max_claims`.
+    public let claimable: ClaimPermission
 
     /// Reads the JSON text.
     public init(_ bytes: Span<UInt8>) throws(AuthenticationError) {
@@ -42,6 +44,7 @@ public struct TokenClaims: Equatable, Sendable {
         audiences = try Self.audiences(claims["aud"])
         endpoints = try Self.endpoints(claims["piko"])
         limits = try claims["piko"]?["limits"].map { value throws(AuthenticationError) in try QuotaLimits(claim: value) } ?? QuotaLimits()
+        claimable = ClaimPermission(claim: claims["piko"])
     }
 
     /// How many seconds the issuer's clock may be ahead. This applies to `nbf` and `iat`; `exp` is exact.

@@ -34,6 +34,8 @@ public struct TokenPermission: Equatable, Sendable {
     public var identity = TokenIdentity()
     /// What each use of it draws from, and how much that may be; at most `Quota.countMax`. Most tokens have none.
     public var quotas: [Quota] = []
+    /// The hosts and ports that its agent may claim.
+    public var claims = ClaimPermission()
 
     public init(expiry: UInt64?, endpoints: EndpointPermission, tenant: [UInt8] = []) {
         self.expiry = expiry
@@ -67,6 +69,10 @@ public struct TokenVerifier: Sendable {
         guard !permission.hasExpired(at: now) else { throw .expired }
         permission.identity = TokenIdentity(claims, key: key)
         permission.quotas = try quotas(claims, of: text, tenant: permission.tenant)
+        if !claims.claimable.scope.isEmpty {
+            permission.claims = claims.claimable
+            permission.claims.holder = TokenDigest.subject(claims.subject ?? bytes)
+        }
         return permission
     }
 

@@ -15,6 +15,8 @@ public struct NewToken: Equatable, Sendable {
     public var issuer = ""
     public var audience = ""
     public var limits = QuotaLimits()
+    public var claimable = ClaimScope()
+    public var claimsMax: UInt32?
 
     public init() {}
 
@@ -39,6 +41,10 @@ public struct NewToken: Equatable, Sendable {
         if let expiry { members.append(JSONMember("exp", .integer(Int64(clamping: expiry)))) }
         var own: [JSONMember] = []
         if !endpoints.isEmpty { own.append(JSONMember("endpoints", .array(endpoints.map { .string($0) }))) }
+        for (name, items) in [("hosts", claimable.hosts), ("ports", claimable.portTexts)] where !items.isEmpty {
+            own.append(JSONMember(name, .array(items.map { .string($0) })))
+        }
+        if let claimsMax { own.append(JSONMember("max_claims", .integer(Int64(claimsMax)))) }
         let bounds = [
             ("max_tunnels", limits.tunnels), ("max_endpoints", limits.endpoints), ("max_streams", limits.streams),
             ("max_request_rate", limits.requestRate),

@@ -23,6 +23,8 @@ enum TokenCommand {
         token.limits = QuotaLimits(
             tunnels: config.tunnelsMax.value, endpoints: config.endpointsMax.value, streams: config.streamsMax.value,
             requestRate: config.requestRateMax.value)
+        token.claimable = ClaimScope(hosts: config.hosts, ports: config.ports)
+        token.claimsMax = config.claimsMax.value
         return token.signed(with: key) + "\n"
     }
 
@@ -99,6 +101,11 @@ enum TokenCommand {
         var lines = [
             ("endpoints", claims.endpoints?.names?.joined(separator: ", ") ?? "all"), ("expires", claims.expiry.map(time) ?? "never"),
         ]
+        let scope = claims.claimable.scope
+        for (name, items) in [("hosts", scope.hosts), ("ports", scope.portTexts)] where !items.isEmpty {
+            lines.append((name, items.joined(separator: ", ")))
+        }
+        if !scope.isEmpty { lines.append(("max_claims", "\(claims.claimable.countMax)")) }
         if let notBefore = claims.notBefore { lines.append(("valid from", time(notBefore))) }
         if let issued = claims.issuedAt { lines.append(("issued", time(issued))) }
         for (name, value) in [("sub", claims.subject), ("jti", claims.id), ("iss", claims.issuer)] {

@@ -8,7 +8,12 @@ import PikoMemory
 public enum ControlField: UInt8, CaseIterable, Sendable {
     /// The feature bits of the sender (in `hello`) or of the other worker (in `sibling`).
     case features = 0
-
+    /// `OfferLine`s: of a tunnel that registers (in `register`), or of open tunnels for a new supervisor (in `pong`).
+    case offers = 1
+    /// A `ClaimVerdict`, in `registered` and `refused`.
+    case verdict = 2
+    /// `LeaseUpdate`s, in `ping`.
+    case leases = 3
     /// In `apply`, without a value: the `hostRoutes` messages since the last `apply` replace the operator's routes. A worker that
     /// knows this field also skips settings that it doesn't know.
     case hostRoutes = 9

@@ -38,6 +38,8 @@ struct EntryTable {
     /// Endpoints, and their counts in all.
     private(set) var endpoints = 0
     private(set) var listeners = 0
+    /// How many of `endpoints` are a `GossipNote`. Each has the count 1.
+    private(set) var notes = 0
 
     /// Slots of removed endpoints.
     var removed: Int { max(0, slots.count - Self.firstEndpoint) - endpoints }
@@ -181,6 +183,7 @@ struct EntryTable {
             listeners -= Int(slots[Int(places[place])].count)
         } else {
             endpoints += 1
+            if GossipNote.isNote(endpoint) { notes += 1 }
         }
         places[place] = Int32(slot)
         listeners += Int(count)
@@ -195,6 +198,7 @@ struct EntryTable {
     /// The endpoint in this slot is gone. Those that were put further because of it move up.
     private mutating func forget(_ slot: Int) {
         endpoints -= 1
+        if GossipNote.isNote(slots[slot].text) { notes -= 1 }
         listeners -= Int(slots[slot].count)
         let mask = places.count - 1
         var hole = find(slots[slot].text)

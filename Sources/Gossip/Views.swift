@@ -57,8 +57,8 @@ extension GossipMachine {
         case .dead(let since, _), .left(let since): expiresIn = since + configuration.expiry - now
         }
         return GossipNodeView(
-            node: applicationNode(place), entryVersion: member.entries.version, endpoints: member.entries.endpoints,
-            listeners: member.entries.listeners, removedEntries: member.entries.removed, expiresIn: expiresIn)
+            node: applicationNode(place), entryVersion: member.entries.version, endpoints: member.entries.endpoints - member.entries.notes,
+            listeners: member.entries.listeners - member.entries.notes, removedEntries: member.entries.removed, expiresIn: expiresIn)
     }
 
     private static func view(_ slot: Int, _ entry: EntryTable.Slot) -> GossipEntryView {

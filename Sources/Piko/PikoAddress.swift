@@ -1,6 +1,6 @@
 // The address of a local service.
 
-/// Where ``PikoClient/forward(_:to:)`` sends connections.
+/// Where ``PikoClient/forward(_:to:offer:)`` sends connections.
 public enum PikoAddress: Sendable, Hashable, CustomStringConvertible {
     /// A host name or IP address, and a TCP port.
     case tcp(host: String, port: Int)

@@ -34,7 +34,14 @@ public final class PikoClient: Sendable {
     ///
     /// - Throws: Only if the first tunnel can't be opened. After that the listener reconnects by itself and reports ``events``.
     public func serve(_ endpoint: String, handler: @escaping @Sendable (PikoConnection) async throws -> Void) async throws(PikoError) {
-        let (registration, queue): (Registration, AcceptQueue) = try await servers().listener(on: endpoint)
+        try await serve(endpoint, offer: PikoOffer(), handler: handler)
+    }
+
+    /// Like ``serve(_:handler:)``, and also claims hosts or a port.
+    public func serve(
+        _ endpoint: String, offer: PikoOffer, handler: @escaping @Sendable (PikoConnection) async throws -> Void
+    ) async throws(PikoError) {
+        let (registration, queue): (Registration, AcceptQueue) = try await servers().listener(on: endpoint, offer: offer)
         try await registration.run { [hub, executor] in
             await withDiscardingTaskGroup { handlers in
                 while let connection = await queue.next() {
@@ -52,9 +59,10 @@ public final class PikoClient: Sendable {
     ///
     /// - Throws: A ``PikoError`` if the first tunnel can't be opened, or the error of `body`.
     public func withListener<Value>(
-        on endpoint: String, isolation: isolated (any Actor)? = #isolation, _ body: (PikoListener) async throws -> Value
+        on endpoint: String, offer: PikoOffer = PikoOffer(), isolation: isolated (any Actor)? = #isolation,
+        _ body: (PikoListener) async throws -> Value
     ) async throws -> Value {
-        let (registration, queue): (Registration, AcceptQueue) = try await servers().listener(on: endpoint)
+        let (registration, queue): (Registration, AcceptQueue) = try await servers().listener(on: endpoint, offer: offer)
         try await registration.start()
         let outcome: Result<Value, any Error> = await withTaskCancellationHandler {
             do {
@@ -73,8 +81,8 @@ public final class PikoClient: Sendable {
     /// Listens on an endpoint and relays each connection to `address`, like `piko agent tcp`. HTTP requests pass through too.
     ///
     /// It starts, reconnects and stops like ``serve(_:handler:)``.
-    public func forward(_ endpoint: String, to address: PikoAddress) async throws(PikoError) {
-        try await servers().forwarder(on: endpoint, to: address).run()
+    public func forward(_ endpoint: String, to address: PikoAddress, offer: PikoOffer = PikoOffer()) async throws(PikoError) {
+        try await servers().forwarder(on: endpoint, to: address, offer: offer).run()
     }
 
     /// Connects to an endpoint through the server's proxy port, trying each configured server once.

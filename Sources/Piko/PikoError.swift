@@ -1,5 +1,6 @@
 // The library's errors, and how the agent's failures become them.
 
+internal import PikoBase
 internal import PikoConfig
 internal import PikoReactor
 internal import PikoTunnels
@@ -46,6 +47,10 @@ extension PikoError {
     init(_ error: ConnectError, server: String, port: UpgradeHints.Port, endpoint: String) {
         if error.status == 401, error.description.contains("endpoint not permitted") {
             self = .notPermitted(endpoint: endpoint)
+            return
+        }
+        if let status = error.status, error.description.contains(ClaimRefusal.prefix) {
+            self = .refused(status: status, reason: "\(server): \(error)")
             return
         }
         let hint: String? = UpgradeHints.hint(port, status: error.status, message: error.description)

@@ -20,7 +20,7 @@ public struct PikoEvent: Sendable {
         case overloaded
         /// A handler of ``PikoClient/serve(_:handler:)`` threw, and its connection was reset.
         case handlerFailed(any Error)
-        /// The service behind ``PikoClient/forward(_:to:)`` has stopped accepting connections.
+        /// The service behind ``PikoClient/forward(_:to:offer:)`` has stopped accepting connections.
         case serviceUnreachable(PikoAddress)
     }
 

@@ -39,7 +39,9 @@ final class Node {
     private lazy var portUpdater = PortUpdater(log: log, lifecycle: lifecycle, listeners: ports)
     private lazy var configurator = WorkerConfigurator(
         lifecycle: lifecycle, identity: identity, memory: memory, registry: registry, tls: tls, keySets: keySets, revocations: revocations)
-    private(set) lazy var tenants = TenantStore(parts, lifecycle: lifecycle, keySets: keySets, configurator: configurator)
+    private(set) lazy var leases = LeaseKeeper(parts, lifecycle: lifecycle, registry: registry, counters: counters, cluster: currentCluster)
+    private(set) lazy var tenants = TenantStore(
+        parts, lifecycle: lifecycle, keySets: keySets, configurator: configurator, oldNodes: leases.oldNodes)
     private lazy var reloader = Reloader(
         parts, lifecycle: lifecycle, pool: pool, registry: registry, ports: portUpdater, tenants: tenants, keySets: keySets,
         revocations: revocations, configurator: configurator, cluster: currentCluster,
@@ -53,12 +55,14 @@ final class Node {
         cluster: currentCluster)
     private lazy var status = StatusService(
         parts, lifecycle: lifecycle, identity: identity, memory: memory, traffic: traffic, registry: registry, inquiries: inquiries,
-        readiness: readiness, problems: ProblemWatch(parts, lifecycle: lifecycle, memory: memory, registry: registry, pool: pool),
+        readiness: readiness,
+        problems: ProblemWatch(parts, lifecycle: lifecycle, memory: memory, registry: registry, pool: pool, oldNodes: leases.oldNodes),
         cluster: currentCluster)
     private lazy var disconnects = DisconnectService(
         log: log, lifecycle: lifecycle, processes: processes, inquiries: inquiries, cluster: currentCluster)
     private(set) lazy var commands = ControlCommands(
-        lifecycle: lifecycle, readiness: readiness, status: status, reloader: reloader, upgrader: upgrader, disconnects: disconnects)
+        lifecycle: lifecycle, readiness: readiness, status: status, reloader: reloader, upgrader: upgrader, disconnects: disconnects,
+        leases: LeaseCommands(leases: leases, lifecycle: lifecycle, log: log))
 
     /// How often the loop's counters are copied to where they are read.
     private static let publishEvery = Duration.seconds(5)
@@ -118,6 +122,7 @@ final class Node {
             pool.dispatcher.gate.clients.nodes = Set(nodes.compactMap { $0.proxyAddress?.ip })
         }
         pool.configureLimits(setup.config)
+        configurator.changed = { [unowned self] in leases.configurationChanged() }
         keySets.changed = { [unowned self] in if !lifecycle.isFrozen { keys.refresh() } }
         lifecycle.startWorker = { [unowned pool] in pool.start($0, $1, $2, backend: $3.config.server.ioBackend.rawValue) }
         lifecycle.perform = { [unowned self] in perform($0) }
@@ -159,6 +164,7 @@ final class Node {
         tls.start()
         pool.watch()
         revocations.start()
+        leases.start()
         portUpdater.chooseCongestionControl()
         keyTimer?.schedule(after: TokenKeyring.refreshEvery)
         lifecycle.clock.schedule(at: machine.nextDeadline)
@@ -172,6 +178,7 @@ final class Node {
         publisher?.cancel()
         keyTimer?.cancel()
         revocations.stop()
+        leases.stop()
     }
 
     /// A signal came.
@@ -232,6 +239,7 @@ final class Node {
 
     private func ended() {
         saveUsage(isDurable: true)
+        leases.stop()
         log.info(.server, "server ended")
         loop.stop()
     }
@@ -312,6 +320,7 @@ extension Node: WorkerPoolOwner {
     func workerEnded(_ process: WorkerProcess, _ status: ExitStatus) {
         let worker = process.worker
         dials.workerEnded(worker)
+        leases.workerEnded(worker)
         inquiries.workerEnded(worker)
         reloader.workerEnded(worker, status)
         if case .adapting(let task) = lifecycle.change { task.settled(worker) }
@@ -323,7 +332,10 @@ extension Node: WorkerPoolOwner {
         lifecycle.handle(.workerEnded(worker))
     }
 
-    func linkGreeted(_ link: WorkerLink) { configurator.configure(link) }
+    func linkGreeted(_ link: WorkerLink) {
+        configurator.configure(link)
+        if let process = processes[link.worker] { leases.fill(process) }
+    }
 
     func linkFailed(_ link: WorkerLink, reason: String) {
         guard let process = processes[link.worker] else { return }
@@ -357,9 +369,11 @@ extension Node: WorkerPoolOwner {
         switch message {
         case .workerReady: becameReady(process)
         case .register(let tunnel, let endpoint, let kind, let quotas):
-            if !registry.register(process, tunnel, endpoint, kind, quotas) { linkFailed(link, reason: "registered tunnel \(tunnel) twice") }
+            if !leases.register(process, tunnel, endpoint, kind, quotas) { linkFailed(link, reason: "registered tunnel \(tunnel) twice") }
         case .release(let tunnel): registry.routes.release(worker: process.worker, tunnel: tunnel)
-        case .unregister(let tunnel, let endpoint): registry.unregister(process, tunnel, endpoint)
+        case .unregister(let tunnel, let endpoint):
+            registry.unregister(process, tunnel, endpoint)
+            leases.unregister(tunnel, at: process.worker)
         case .lookup(let endpoint): registry.answer(link, lookup: endpoint)
         case .dial(let request, let id): dials.dial(link, request, id)
         case .dialAdmin(let request, let id): dials.dialAdmin(link, request, id)
@@ -368,7 +382,7 @@ extension Node: WorkerPoolOwner {
         case .inquiryPage(let request, let bytes, let last): inquiries.page(from: process.worker, request, bytes, isLast: last)
         case .drained:
             if lifecycle.isFrozen { process.hasDrained = true } else { lifecycle.handle(.workerDrained(process.worker)) }
-        case .pong: break
+        case .pong: leases.takeRepeatedOffers(of: process)
         case .applied(let generation):
             if case .adapting(let task) = lifecycle.change, generation == process.generation { task.settled(process.worker) }
         case .keyMissing(let port): keys.keyIsMissing(at: port)

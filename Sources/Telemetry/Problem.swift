@@ -11,6 +11,7 @@ public struct Problem: Equatable, Sendable {
         case workerFailed = "worker_failed"
         case logDropped = "log_dropped"
         case nodeLost = "node_lost"
+        case oldNode = "old_node"
         case nodeUnreachable = "node_unreachable"
         case serviceStalled = "service_stalled"
         case agentStalled = "agent_stalled"

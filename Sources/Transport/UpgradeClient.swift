@@ -91,6 +91,8 @@ public struct Upgraded {
     public var credential: String?
     /// The URL at which clients reach the endpoint, if the server names one. Printable ASCII only.
     public var publicURL: String?
+    /// The answer to `x-piko-offer`. Nil if the server doesn't know that header.
+    public var offer: String?
 }
 
 extension UpgradeClient {
@@ -252,6 +254,9 @@ public final class UpgradeClient: ChannelDelegate {
         for field in head.fields where field.value.count <= 2_048 && equalsIgnoringCase(bytes, field.name, "x-piko-public-url") {
             let text: [UInt8] = [UInt8](copying: bytes.extracting(field.value))
             if !text.isEmpty, text.allSatisfy({ $0 > 0x20 && $0 < 0x7f }) { result.publicURL = String(decoding: text, as: UTF8.self) }
+        }
+        for field in head.fields where field.value.count <= 256 && equalsIgnoringCase(bytes, field.name, "x-piko-offer") {
+            result.offer = String(decoding: [UInt8](copying: bytes.extracting(field.value)), as: UTF8.self)
         }
         result.sendsPreambles = Direct.names(head, bytes, .xPikoTransport, Direct.preambles)
         result.permitsEarlyData = Direct.names(head, bytes, .xPikoTransport, Direct.earlyData)

@@ -58,6 +58,7 @@ final class ControlClient: MessageDelegate {
         }
         if case .hello(let version, let binary) = message {
             supervisor.features = fields.features
+            worker?.tunnels.repeatOffers()
             // A supervisor greets again around an upgrade, possibly with another version.
             hasGreeted = hasGreeted || version == ControlLimits.protocolVersion
             if !hasGreeted { end("the supervisor (\(binary)) speaks control protocol \(version), not \(ControlLimits.protocolVersion)") }
@@ -88,7 +89,19 @@ final class ControlClient: MessageDelegate {
             end("control socket: no configuration")
             return
         }
+        if !fields.isEmpty, handleClaims(message, fields, worker) { return }
         handle(message, fields, &descriptors, worker)
+    }
+
+    /// Handles the fields about leases and claims. Returns whether that settles the message.
+    private func handleClaims(_ message: ControlMessage, _ fields: ControlFields, _ worker: Worker) -> Bool {
+        for update in fields.lines(.leases).compactMap(LeaseUpdate.init) { worker.leases.apply(update) }
+        guard let verdict = fields.lines(.verdict).first.flatMap(ClaimVerdict.init) else { return false }
+        switch message {
+        case .registered(let tunnel), .refused(let tunnel, _): worker.tunnels.claimsAnswered(tunnel, verdict)
+        default: return false
+        }
+        return true
     }
 
     private func handle(_ message: ControlMessage, _ fields: ControlFields, _ descriptors: inout DescriptorList, _ worker: Worker) {

@@ -270,7 +270,7 @@ final class ListenerSet {
         let service = makeService(listener, context.target(secure, host: listener.address.host))
         let group = TunnelGroup(
             endpoint: listener.endpointID, service: service, servers: servers, connect: config.connect, context: context.tunnels,
-            metrics: registry.connections(of: listener.endpointID))
+            metrics: registry.connections(of: listener.endpointID), offer: listener.offer)
         let entry = Entry(listener, service, group)
         entry.watch.isConnected = { [weak entry] in entry?.isConnected == true }
         group.finished = { [unowned self, unowned entry] in self.ended(entry) }
@@ -314,7 +314,7 @@ final class ListenerSet {
             return HTTPService(
                 endpoint: listener.endpointID, loop: context.loop, dialer: dialer, tls: tls, settings: HTTPServiceSettings(listener),
                 metrics: registry.metrics(of: listener.endpointID), logger: context.logger)
-        case .tcp:
+        case .tcp, .tls:
             return TCPService(
                 endpoint: listener.endpointID, loop: context.loop, dialer: dialer, settings: TCPServiceSettings(listener),
                 logger: context.logger)
@@ -391,9 +391,9 @@ final class ListenerSet {
     }
 
     private func note(_ event: TunnelEvent, of entry: Entry) {
-        let known: String? = entry.watch.publicURL
+        let known: [String] = entry.watch.addresses
         entry.watch.note(event)
-        if let url = entry.watch.publicURL, url != known {
+        for url in entry.watch.addresses where !known.contains(url) {
             context.logger.info(.main, "public address") {
                 $0.field("endpoint-id", entry.endpoint)
                 $0.field("url", url)
@@ -401,7 +401,7 @@ final class ListenerSet {
         }
         switch event {
         case .connected, .refused, .lost: noteChange(of: entry)
-        case .connecting, .draining: break
+        case .connecting, .claimed, .draining: break
         }
     }
 

@@ -1,5 +1,6 @@
 // What the screen and the inspector know about one listener.
 
+internal import PikoBase
 internal import PikoConfig
 internal import PikoTransport
 internal import PikoTunnels
@@ -23,7 +24,11 @@ final class ListenerWatch {
     /// Where clients reach the endpoint, as the server says. For a TCP listener, `piko forward` connects there.
     private(set) var clientURL: String?
     /// The address to open in a browser.
-    var publicURL: String? { isHTTP ? clientURL : nil }
+    var publicURL: String? { isHTTP ? claimed.first ?? clientURL : nil }
+    /// The addresses of the listener's own hosts and port.
+    private var claimed: [String] = []
+    /// The addresses to tell the user.
+    var addresses: [String] { claimed.isEmpty ? publicURL.map { [$0] } ?? [] : claimed }
     /// The latest tunnel failure, until the next connection.
     private(set) var failure: String?
 
@@ -50,6 +55,9 @@ final class ListenerWatch {
             self.server = server
             clientURL = url.flatMap(Self.validURL)
             failure = nil
+        case .claimed(let addresses): claimed = addresses
+        case .refused(let server, let error) where error.description.contains(ClaimRefusal.prefix):
+            fail("Cannot connect to \(server): \(error)")
         case .refused(let server, let error):
             let hint: String? = UpgradeHints.hint(.upstream, status: error.status, message: error.description)
             fail("Cannot connect to \(server): \(error); \(hint ?? "check that the server is running and that --connect.url points to it")")

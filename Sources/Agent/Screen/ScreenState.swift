@@ -75,7 +75,7 @@ struct ScreenState {
 
     /// The address, or a command that reaches the endpoint. Without a public URL, the command assumes the default proxy port.
     private func address(of listener: ListenerWatch) -> Fact {
-        if let url: String = listener.publicURL { return Fact("Address", url, .strong) }
+        if let url: String = listener.addresses.first { return Fact("Address", url, .strong) }
         guard listener.isConnected(), let server: ServerURL = connect.servers.first else { return Fact("Endpoint", listener.endpoint) }
         let url: String = listener.clientURL ?? ServerURL(host: server.host, port: 8000, isSecure: server.isSecure).settingText
         let tenant: String = connect.token.tenantID

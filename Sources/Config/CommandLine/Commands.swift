@@ -83,7 +83,7 @@ public enum Commands {
         ],
         subcommands: [
             serverCheck, serverDiagnose, serverInfo, serverWorkers, serverReload, serverUpgrade, serverDrain, DisconnectFlags.command,
-            StatusCommands.serverUsage, StatusCommands.serverStatus,
+            ClaimCommands.release, StatusCommands.serverUsage, StatusCommands.serverStatus,
         ])
 
     private static let serverCheck = CommandSpec(
@@ -170,7 +170,7 @@ public enum Commands {
             Exposes local services through a server. The agent registers endpoints at the server and forwards their traffic to the \
             services. It only makes outbound connections, and reconnects automatically.
             """,
-        subcommands: [agentStart, agentHTTP, agentTCP, agentCheck, agentDiagnose, agentRequests, agentReplay, agentPassword])
+        subcommands: [agentStart, agentHTTP, agentTCP, agentTLS, agentCheck, agentDiagnose, agentRequests, agentReplay, agentPassword])
 
     private static let agentStart = CommandSpec(
         name: "start", summary: "Expose the services in a configuration file.",
@@ -201,7 +201,7 @@ public enum Commands {
             """,
         command: .agentHTTP, arguments: endpointArguments,
         flags: CommonFlags.all + ListenerConfig.keys(ListenerConfig.optionSettings) + AgentConfig.keys.map(FlagSpec.init),
-        commonFlags: CommandSpec.commonAgentFlags + ["inspect", "host-header", "basic-auth", "qr", "log.format"],
+        commonFlags: CommandSpec.commonAgentFlags + ["host", "inspect", "host-header", "basic-auth", "qr", "log.format"],
         examples: [
             ExampleSpec("piko agent http 3000 --inspect", "Expose port 3000 under a generated name, and inspect its requests:"),
             ExampleSpec("piko agent http my-endpoint 3000", "Forward requests to port 3000 of this machine:"),
@@ -213,13 +213,28 @@ public enum Commands {
     private static let agentTCP = CommandSpec(
         name: "tcp", summary: "Expose one TCP service.",
         details: """
-            Forwards the endpoint's TCP connections to the service at ADDR. Clients connect with piko forward. Listeners in a \
-            configuration file are ignored.
+            Forwards the endpoint's TCP connections to the service at ADDR. Clients connect with piko forward, or to the \
+            public port that --port claims. Listeners in a configuration file are ignored.
             """,
         command: .agentTCP, arguments: endpointArguments,
         flags: CommonFlags.all + ListenerConfig.keys(ListenerConfig.tcpOptionSettings) + AgentConfig.keys.map(FlagSpec.init),
-        commonFlags: CommandSpec.commonAgentFlags,
-        examples: [ExampleSpec("piko agent tcp my-database 5432", "Make the database on port 5432 reachable:")])
+        commonFlags: CommandSpec.commonAgentFlags + ["port"],
+        examples: [
+            ExampleSpec("piko agent tcp my-database 5432", "Make the database on port 5432 reachable:"),
+            ExampleSpec("piko agent tcp ssh 22 --port any --connect.token-file agent.token", "Get a public port for SSH:"),
+        ])
+
+    private static let agentTLS = CommandSpec(
+        name: "tls", summary: "Expose one TLS service without decrypting its traffic.",
+        details: """
+            Forwards the endpoint's connections to the TLS service at ADDR. The server picks the endpoint by the server name (SNI) that \
+            the client sends, and never sees plain text. Listeners in a configuration file are ignored.
+            """,
+        command: .agentTCP, arguments: endpointArguments, flags: agentTCP.flags, commonFlags: agentTCP.commonFlags + ["host"],
+        examples: [
+            ExampleSpec("piko agent tls my-broker 8883", "Pass TLS through to port 8883:"),
+            ExampleSpec("piko agent tls my-broker 8883 --host mqtt.example.com --connect.token-file agent.token", "Use your own name:"),
+        ])
 
     // MARK: piko forward
 

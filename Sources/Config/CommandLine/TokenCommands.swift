@@ -32,6 +32,7 @@ extension Commands {
             ExampleSpec(
                 "piko token create --key-file piko.key --endpoint 'team-a-*' --sub team-a --expires 720h --max-tunnels 10",
                 "For a team, for 30 days, with a limit:"),
+            ExampleSpec("piko token create --key-file piko.key --endpoint ssh --port any", "For an agent that claims a public port:"),
         ])
 
     private static let tokenInspect = CommandSpec(

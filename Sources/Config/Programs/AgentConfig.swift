@@ -185,7 +185,7 @@ public struct AgentConfig: Configuration {
 
 /// What a listener's connections carry.
 public enum ListenerProtocol: String, Sendable, SettingWord {
-    case http, tcp
+    case http, tcp, tls
 }
 
 /// How a TCP service is told who its client is.
@@ -230,6 +230,7 @@ public struct ListenerConfig: Equatable, Sendable {
     public var health = HealthConfig()
     public var basicAuth = BasicAuthConfig()
     public var isInspected = false
+    public var claims = ListenerClaims()
 
     /// The value of `hostHeader` that stands for the service's own address.
     public static let hostOfService = "rewrite"
@@ -255,12 +256,17 @@ public struct ListenerConfig: Equatable, Sendable {
                 """),
             Setting(
                 "protocol", \.protocol,
-                "The service's protocol. http forwards and logs each request; tcp forwards raw bytes."),
+                """
+                The service's protocol. http forwards and logs each request; tcp forwards raw bytes. tls is like tcp, and lets the server \
+                pass TLS through by its server name.
+                """),
+            ListenerClaims.hostSetting("hosts"),
             Setting("inspect.enabled", \.isInspected, "Show this listener's requests in the inspector."),
         ] + BasicAuthConfig.settings(asFlags: false) + sharedSettings + tcpOnlySettings
 
     /// The keys that are also flags of `agent http`.
-    static let optionSettings: [Setting<ListenerConfig>] = BasicAuthConfig.settings(asFlags: true) + sharedSettings
+    static let optionSettings: [Setting<ListenerConfig>] =
+        [ListenerClaims.hostSetting("host")] + BasicAuthConfig.settings(asFlags: true) + sharedSettings
 
     private static let sharedSettings: [Setting<ListenerConfig>] =
         Setting.group("access_log", \.accessLog, AccessLogConfig.settings)
@@ -310,10 +316,11 @@ public struct ListenerConfig: Equatable, Sendable {
 
     /// The keys that are also flags of `agent tcp`.
     static let tcpOptionSettings = optionSettings.filter {
-        ["access_log.level", "access_log.disable", "timeout"].contains($0.path)
+        ["host", "access_log.level", "access_log.disable", "timeout"].contains($0.path)
     } + Setting.group("health", \.health, HealthConfig.tcpSettings) + tcpOnlySettings
 
     private static let tcpOnlySettings: [Setting<ListenerConfig>] = [
+        ListenerClaims.portSetting,
         Setting(
             "proxy_protocol", \.proxyProtocol,
             """
@@ -325,19 +332,20 @@ public struct ListenerConfig: Equatable, Sendable {
     func validate(_ path: String) throws(ConfigError) {
         try accessLog.validate("\(path).access_log")
         try tls.validate("\(path).tls")
-        if self.protocol != .tcp && proxyProtocol != .off {
+        try claims.validate(path, self.protocol)
+        if self.protocol == .http && proxyProtocol != .off {
             throw ConfigError("\(path).proxy_protocol: applies only to TCP listeners; HTTP services get X-Forwarded-For")
         }
-        if self.protocol == .tcp && !health.path.isEmpty {
+        if self.protocol != .http && !health.path.isEmpty {
             throw ConfigError("\(path).health.path: applies only to HTTP listeners; set health.enabled to check that a TCP service accepts connections")
         }
-        if self.protocol == .tcp && (basicAuth.isEnabled || isInspected) {
+        if self.protocol != .http && (basicAuth.isEnabled || isInspected) {
             throw ConfigError("\(path): basic_auth and inspect.enabled only work for http listeners; remove them or change the protocol")
         }
         try validateHTTP2(path)
         try health.validate("\(path).health")
-        if self.protocol == .tcp && address.isURL {
-            throw ConfigError("\(path).addr: a tcp listener takes a port, host:port or a Unix socket, not a URL")
+        if self.protocol != .http && address.isURL {
+            throw ConfigError("\(path).addr: a \(self.protocol.rawValue) listener takes a port, host:port or a Unix socket, not a URL")
         }
     }
 }

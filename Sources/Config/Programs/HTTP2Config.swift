@@ -41,7 +41,7 @@ extension ListenerConfig {
         if address.isH2C, httpVersion == .one {
             throw ConfigError("\(path).http_version: 1.1 contradicts the h2c:// address; use an http:// address")
         }
-        if self.protocol == .tcp, httpVersion != .auto || health.isGRPC {
+        if self.protocol != .http, httpVersion != .auto || health.isGRPC {
             throw ConfigError("\(path): http_version and health.grpc need an http listener; set protocol to http")
         }
         if health.isGRPC, httpVersion == .one { throw ConfigError("\(path).health.grpc: needs HTTP/2; remove http_version") }

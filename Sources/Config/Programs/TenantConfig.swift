@@ -15,6 +15,8 @@ public struct TenantConfig: Equatable, Sendable {
     public var publicURL = ""
     public var routes: [HostRoute] = []
     public var limits = Limits()
+    /// The hosts and ports that its agents may claim.
+    public var claims = TenantClaims()
     /// The addresses that its agents and its clients may have.
     public var access = AccessLists()
     public var proxyAccess = AccessLists()
@@ -122,6 +124,7 @@ public struct TenantConfig: Equatable, Sendable {
             Setting("routes", items: \.routes, "Like proxy.routes, for the tenant's own endpoints. No other owner may have the same host."),
         ]
         + Setting.group("limits", \.limits, Limits.settings)
+        + Setting.group("claims", \.claims, TenantClaims.settings)
         + Setting.group("auth", \.auth, AuthConfig.settings(hasEndpoints: true, hasTunnels: true))
         + Setting.group("proxy_auth", \.proxyAuth, AuthConfig.settings(hasEndpoints: true, hasTunnels: false))
         + Setting.group("access", \.access, AccessLists.settings("agents"))
@@ -167,6 +170,7 @@ public struct TenantConfig: Equatable, Sendable {
     /// Rules that concern several tenants.
     static func validate(_ tenants: [TenantConfig], _ path: String) throws(ConfigError) {
         if tenants.count > countMax { throw ConfigError("\(path): are more than \(countMax)") }
+        try TenantClaims.validate(tenants, path)
         var ids: Set<String> = []
         var domains: Set<String> = []
         for (index, tenant) in tenants.enumerated() {

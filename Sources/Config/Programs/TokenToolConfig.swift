@@ -16,6 +16,9 @@ public struct TokenCreationConfig: Configuration {
     public var endpointsMax = TenantLimit()
     public var streamsMax = TenantLimit()
     public var requestRateMax = TenantLimit()
+    public var hosts: [String] = []
+    public var ports: [String] = []
+    public var claimsMax = TenantLimit()
 
     public init() {}
 
@@ -34,6 +37,13 @@ public struct TokenCreationConfig: Configuration {
             An endpoint that the token permits. "team-a-*" permits every name that starts with team-a-. By default, the token \
             permits all endpoints.
             """),
+        Setting(
+            "host", list: \.hosts, placeholder: "HOST", check: ClaimRule.hostPattern,
+            "A host that the agent may claim. *.example.com permits every host below example.com. By default, it may claim none."),
+        Setting(
+            "port", list: \.ports, placeholder: "PORTS", check: ClaimRule.ports,
+            "A port that the agent may claim: a number, a range such as 20000-20009, or any. By default, it may claim none."),
+        Setting("max_claims", \.claimsMax, "How many hosts and ports the token's owner may hold in the whole cluster. Defaults to 32."),
         Setting(
             "expires", \.expires, check: Rule.notNegative,
             "How long the token is valid. 0 means that it never expires."),

@@ -15,6 +15,7 @@ final class Registration: @unchecked Sendable {
     private let changed: Condition
     private var group: TunnelGroup?
     private var hasConnected: Bool = false
+    private var claimedAddress: String?
     private var hasEnded: Bool = false
     private var failure: PikoError?
     /// Servers whose answer says that retrying won't help.
@@ -24,12 +25,13 @@ final class Registration: @unchecked Sendable {
     private var draining: Task<Void, Never>?
 
     @LoopActor
-    init(_ endpoint: String, service: TunnelService, servers: Servers) {
+    init(_ endpoint: String, service: TunnelService, offer: EndpointOffer, servers: Servers) {
         self.endpoint = endpoint
         self.servers = servers
         changed = Condition(servers.runtime.loop)
         let group: TunnelGroup = TunnelGroup(
-            endpoint: endpoint, service: service, servers: servers.connectors, connect: servers.connect, context: servers.runtime.context)
+            endpoint: endpoint, service: service, servers: servers.connectors, connect: servers.connect, context: servers.runtime.context,
+            offer: offer)
         self.group = group
         group.observe { [weak self] in self?.note($0) }
         group.finished = { [weak self] in
@@ -102,9 +104,10 @@ final class Registration: @unchecked Sendable {
     private func note(_ event: TunnelEvent) {
         switch event {
         case .connecting(let server): publish(.connecting(server: server))
+        case .claimed(let addresses): claimedAddress = addresses.first
         case .connected(let server, let isDirect, let publicURL):
             hasConnected = true
-            publish(.connected(server: server, transport: isDirect ? .direct : .mux, publicURL: publicURL))
+            publish(.connected(server: server, transport: isDirect ? .direct : .mux, publicURL: claimedAddress ?? publicURL))
         case .refused(let server, let cause):
             let error: PikoError = PikoError(cause, server: server, port: .upstream, endpoint: endpoint)
             if !cause.isTransient || refusing.isEmpty { failure = error }

@@ -49,17 +49,17 @@ final class Servers: @unchecked Sendable {
 
     /// A registration, not yet started, whose connections go to the application.
     @LoopActor
-    func listener(on endpoint: String) throws(PikoError) -> (Registration, AcceptQueue) {
+    func listener(on endpoint: String, offer: PikoOffer) throws(PikoError) -> (Registration, AcceptQueue) {
         try check(endpoint)
         let queue: AcceptQueue = AcceptQueue(loop: runtime.loop, configuration: configuration) { [events] in
             events.publish(.overloaded, endpoint: endpoint)
         }
-        return (Registration(endpoint, service: queue, servers: self), queue)
+        return (Registration(endpoint, service: queue, offer: try offer.checked(), servers: self), queue)
     }
 
     /// A registration, not yet started, whose connections go to an address.
     @LoopActor
-    func forwarder(on endpoint: String, to address: PikoAddress) throws(PikoError) -> Registration {
+    func forwarder(on endpoint: String, to address: PikoAddress, offer: PikoOffer) throws(PikoError) -> Registration {
         let listener: ListenerConfig = try AgentSettings.listener(endpoint, address: address)
         let dialer: Dialer = Dialer(loop: runtime.loop, resolver: runtime.context.resolver, to: listener.address)
         let service: TCPService = TCPService(
@@ -67,7 +67,7 @@ final class Servers: @unchecked Sendable {
         service.reachabilityChanged = { [events, unowned service] in
             if service.isUnreachable { events.publish(.serviceUnreachable(address), endpoint: endpoint) }
         }
-        return Registration(endpoint, service: service, servers: self)
+        return Registration(endpoint, service: service, offer: try offer.checked(), servers: self)
     }
 
     /// Asks each server at most once, all within `timeout`.

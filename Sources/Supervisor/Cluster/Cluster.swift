@@ -15,6 +15,9 @@ import PikoTelemetry
 /// The node whose cluster it is.
 protocol ClusterOwner: AnyObject {
     var setup: GenerationSetup { get }
+    var counters: Counters { get }
+    var leases: LeaseKeeper { get }
+    var commands: ControlCommands { get }
     var isReady: Bool { get }
     /// Whether other nodes should choose others.
     var isLeaving: Bool { get }
@@ -53,6 +56,7 @@ final class Cluster {
     private(set) var packetsTooLong: UInt64 = 0
     private(set) var packetsNotSent: UInt64 = 0
 
+    private static let version = BuildInfo.version + GossipNote.versionMark
     private static let leaveMax = Duration.seconds(1)
 
     /// A member that begins: `sockets` are its port.
@@ -71,7 +75,7 @@ final class Cluster {
         let local = LocalNode(
             id: Self.nodeID(config.cluster), incarnation: SystemClock.unixNanoseconds / 1_000_000,
             address: GossipAddress(advertised.gossip),
-            attributes: [.proxyAddress: advertised.proxy, .adminAddress: advertised.admin, .version: BuildInfo.version])
+            attributes: [.proxyAddress: advertised.proxy, .adminAddress: advertised.admin, .version: Self.version])
         machine = GossipMachine(
             configuration: Self.configuration(config.cluster), node: local, seed: Random.number(), now: node.loop.now)
         join = Self.makeJoin(node, config, port, advertised, hasJoined: false, hasServed: false)
@@ -104,7 +108,7 @@ final class Cluster {
             advertised = AdvertisedAddresses(config, gossip: port.address, ports: node.ports)
             let local = LocalNode(
                 id: taken.nodeID, incarnation: SystemClock.unixNanoseconds / 1_000_000, address: GossipAddress(advertised.gossip),
-                attributes: [.proxyAddress: advertised.proxy, .adminAddress: advertised.admin, .version: BuildInfo.version])
+                attributes: [.proxyAddress: advertised.proxy, .adminAddress: advertised.admin, .version: Self.version])
             machine = GossipMachine(configuration: configuration, node: local, seed: Random.number(), now: node.loop.now)
             hasJoined = false
         }
@@ -196,6 +200,7 @@ final class Cluster {
             tellEndpoints(of: other.node)
         }
         takeUpEndpoints()
+        owner.leases.membersChanged()
         registry.localCountChanged = { [weak self] endpoint, count in self?.handle(.setEndpoint(endpoint, count: count)) }
         takeUpAttributes(config)
         _ = orders
@@ -210,7 +215,7 @@ final class Cluster {
     private func takeUpEndpoints() {
         let counts = Dictionary(registry.routes.localCounts.map { (ExactName($0.endpoint), $0.count) }) { $1 }
         let before = Dictionary(machine.endpoints(of: id).map { (ExactName($0.endpoint), $0.count) }) { $1 }
-        for endpoint in before.keys where counts[endpoint] == nil { handle(.setEndpoint(endpoint.text, count: 0)) }
+        for endpoint in before.keys where counts[endpoint] == nil && !GossipNote.isNote(endpoint.text) { handle(.setEndpoint(endpoint.text, count: 0)) }
         for (endpoint, count) in counts where before[endpoint] != count { handle(.setEndpoint(endpoint.text, count: count)) }
     }
 
@@ -219,7 +224,7 @@ final class Cluster {
         advertised = AdvertisedAddresses(config, gossip: port.address, ports: ports)
         if own?.proxyAddress != advertised.proxy { handle(.setAttribute(.proxyAddress, advertised.proxy)) }
         if own?.adminAddress != advertised.admin { handle(.setAttribute(.adminAddress, advertised.admin)) }
-        if own?.version != BuildInfo.version { handle(.setAttribute(.version, BuildInfo.version)) }
+        if own?.version != Self.version { handle(.setAttribute(.version, Self.version)) }
     }
 
     /// Another configuration is in force.
@@ -363,10 +368,12 @@ final class Cluster {
         case .nodeRemoved(let id, _):
             known[id] = nil
             registry.removeNode(id)
+            owner.leases.forget(node: id)
+            owner.leases.membersChanged()
             log.info(.cluster, "a node is forgotten") { $0.field("other_node", id) }
         case .endpoint(let id, let endpoint, let count):
             guard let other = known[id], other.status != .left else { return }
-            registry.setRemote(endpoint, node: id, count: count)
+            tell(endpoint, of: id, count: count)
         case .joined: join.joined()
         case .leaveFinished: left()
         case .idConflict:
@@ -397,6 +404,8 @@ final class Cluster {
         // Of a node that has just appeared, they may be old. It appears before what it says of itself is known.
         if let before, !before.version.isEmpty { for order in other.orders where !before.orders.contains(order) { owner.carryOut(order, from: other.id) } }
         tell(other)
+        if other.status == .left { owner.leases.forget(node: other.id) }
+        if before?.status != other.status || before?.version != other.version { owner.leases.membersChanged() }
         if before?.status == .left, other.status != .left { tellEndpoints(of: other) }
     }
 
@@ -417,8 +426,22 @@ final class Cluster {
 
     private func tellEndpoints(of other: GossipNode) {
         guard other.status != .left else { return }
-        for (endpoint, count) in machine.endpoints(of: other.id) { registry.setRemote(endpoint, node: other.id, count: count) }
+        for (endpoint, count) in machine.endpoints(of: other.id) { tell(endpoint, of: other.id, count: count) }
     }
+
+    private func tell(_ entry: String, of node: String, count: UInt32) {
+        guard GossipNote.isNote(entry) else { return registry.setRemote(entry, node: node, count: count) }
+        if let note = GossipNote(entry) { owner.leases.heard(note, from: node, isPresent: count > 0) }
+    }
+
+    // MARK: Notes
+
+    func publish(_ note: GossipNote, isPresent: Bool) { handle(.setEndpoint(note.text, count: isPresent ? 1 : 0)) }
+
+    var ownNotes: [GossipNote] { machine.endpoints(of: id).compactMap { GossipNote($0.endpoint) } }
+
+    /// Tells the node again what the others have published.
+    func repeatNotes() { for other in known.values { tellEndpoints(of: other) } }
 
     /// The other nodes that hear what this one says.
     var activeNodes: [String] { known.values.filter { $0.status == .active || $0.status == .draining }.map(\.id).sorted() }

@@ -42,6 +42,7 @@ extension Cluster {
         let parts = path.split(separator: "/", maxSplits: 2, omittingEmptySubsequences: false).map { String($0) }
         switch parts.count {
         case 1 where path == "metrics": return metrics
+        case 1 where path == "routes": return Report(owner.commands.leases.report)
         case 2 where path == "cluster/nodes": return Report(.array(sortedNodes.map(summary)))
         case 2 where path == "gossip/nodes": return Report(.array(sortedNodes.map { .object(gossipMembers($0)) }))
         case 3 where parts[0] == "cluster" && parts[1] == "nodes":
@@ -80,7 +81,7 @@ extension Cluster {
     }
 
     private func detail(_ view: GossipNodeView) -> [JSONMember] {
-        let endpoints = machine.endpoints(of: view.node.id).sorted { $0.endpoint < $1.endpoint }
+        let endpoints = machine.endpoints(of: view.node.id).filter { !GossipNote.isNote($0.endpoint) }.sorted { $0.endpoint < $1.endpoint }
         return head(view) + [
             JSONMember("endpoints", .object(endpoints.map { JSONMember($0.endpoint, .integer(Int64($0.count))) }))
         ]
@@ -121,6 +122,7 @@ extension Cluster {
     private var metrics: Report {
         let nodes = sortedNodes
         var metrics = MetricsWriter()
+        owner.counters.renderClaims(into: &metrics)
         metrics.family("piko_cluster_nodes", .gauge, "Nodes of the cluster, by status.")
         for status in [GossipNodeStatus.active, .draining, .unreachable, .left] {
             metrics.value(UInt64(nodes.count { $0.node.status == status }), [("status", status.rawValue)])

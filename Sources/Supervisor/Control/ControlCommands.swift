@@ -10,6 +10,7 @@ struct ControlCommands {
     let reloader: Reloader
     let upgrader: Upgrader
     let disconnects: DisconnectService
+    let leases: LeaseCommands
 
     /// Makes the reply to a request, and gives it to `reply` now or when it is done.
     func answer(_ request: JSONValue, _ reply: @escaping (JSONValue) -> Void) {
@@ -27,6 +28,7 @@ struct ControlCommands {
                 reply(failure("the node is \(lifecycle.machine.stateName)"))
             }
         case "disconnect": disconnects.disconnect(request, reply)
+        case "release": reply(leases.release(request))
         default: reply(failure("unknown command \"\(command)\""))
         }
     }

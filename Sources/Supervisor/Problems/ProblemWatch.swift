@@ -14,6 +14,7 @@ final class ProblemWatch {
     private let memory: NodeMemory
     private let registry: Registry
     private let pool: WorkerPool
+    private let oldNodes: OldNodes
     private var files: [CertificateFile] = []
     private var certificates: [CertificateDates] = []
     private var shortages = Episode(endingAfter: .seconds(60))
@@ -28,9 +29,10 @@ final class ProblemWatch {
     /// Other problems get a log line where they happen.
     private static let loggedKinds: Set<Problem.Kind> = [.certificate, .stateFolder, .descriptorLimit, .workerStalled]
     /// Only workers know the other kinds.
-    private static let ownKinds = loggedKinds.union([.workerFailed, .logDropped, .nodeLost])
+    private static let ownKinds = loggedKinds.union([.workerFailed, .logDropped, .nodeLost, .oldNode])
 
-    init(_ parts: NodeParts, lifecycle: Lifecycle, memory: NodeMemory, registry: Registry, pool: WorkerPool) {
+    init(_ parts: NodeParts, lifecycle: Lifecycle, memory: NodeMemory, registry: Registry, pool: WorkerPool, oldNodes: OldNodes) {
+        self.oldNodes = oldNodes
         self.parts = parts
         self.lifecycle = lifecycle
         self.memory = memory
@@ -41,7 +43,7 @@ final class ProblemWatch {
     /// Returns the current problems, and logs those that are new or over.
     @discardableResult
     func check() -> [Problem] {
-        let problems = certificateProblems() + diskProblems() + counterProblems() + workerProblems() + lostNodes()
+        let problems = certificateProblems() + diskProblems() + counterProblems() + workerProblems() + lostNodes() + oldNodes.problems
         var current: [[String]: Problem.Kind] = [:]
         for problem in problems where Self.loggedKinds.contains(problem.kind) {
             // A text may hold a time, so it does not identify its problem.

@@ -95,6 +95,7 @@ final class Reloader {
             var outcome = ReloadOutcome()
             outcome.changed = ServerConfig.changes(lifecycle.setup.config, config)
             if !outcome.changed.isEmpty { try refuseBlankFile() }
+            try cluster()?.owner.leases.oldNodes.check(config, after: lifecycle.setup.config)
             outcome.kept = try fixedKeys(config)
             begin(config, workers, outcome, done)
         } catch {

@@ -133,6 +133,8 @@ struct RoutingTable {
         return .added(version: version)
     }
 
+    func contains(worker: UInt32, tunnel: UInt64) -> Bool { registered[worker]?[tunnel] != nil }
+
     /// Takes a tunnel out of its quotas; it stays in the table.
     mutating func release(worker: UInt32, tunnel: UInt64) {
         guard let known = registered[worker]?[tunnel] else { return }

@@ -11,6 +11,7 @@ final class TenantStore {
     private let lifecycle: Lifecycle
     private let keySets: KeySets
     private let configurator: WorkerConfigurator
+    private let oldNodes: OldNodes
     private var folder = TenantFolder()
     /// Whether the folder has changes that the workers don't have yet.
     private var hasChanges = false
@@ -22,7 +23,8 @@ final class TenantStore {
     /// The supervisor accepts no client while it reads files, so it pauses after this time.
     private static let readingTimeMax = Duration.milliseconds(5)
 
-    init(_ parts: NodeParts, lifecycle: Lifecycle, keySets: KeySets, configurator: WorkerConfigurator) {
+    init(_ parts: NodeParts, lifecycle: Lifecycle, keySets: KeySets, configurator: WorkerConfigurator, oldNodes: OldNodes) {
+        self.oldNodes = oldNodes
         self.parts = parts
         self.lifecycle = lifecycle
         self.keySets = keySets
@@ -71,13 +73,14 @@ final class TenantStore {
         hasChanges = false
         var base = lifecycle.setup.config
         base.upstream.tenants.removeAll(where: \.isFromFile)
-        let new = folder.adding(to: base)
+        var new = folder.adding(to: base)
+        hasChanges = oldNodes.holdBackRoutes(of: &new, after: lifecycle.setup.config)
         reportProblems()
         guard new.upstream.tenants != lifecycle.setup.config.upstream.tenants else { return }
         isUpdating = true
         lifecycle.change = .preparing
         keySets.want(lifecycle.setup.config, new)
-        keySets.whenTried { [unowned self] in
+        keySets.whenTried { [unowned self, new] in
             guard lifecycle.machine.mayReload, !lifecycle.isFrozen else { return endUpdate() }
             var next = GenerationSetup(new, after: lifecycle.setup) { _ in true }
             next.credentials = lifecycle.setup.credentials

@@ -31,6 +31,8 @@ final class WorkerConfigurator {
     private let tls: NodeTLS
     private let keySets: KeySets
     private let revocations: RevocationWatcher
+    /// Called when another configuration has come into effect.
+    var changed: () -> Void = {}
 
     init(
         lifecycle: Lifecycle, identity: NodeIdentity, memory: NodeMemory, registry: Registry, tls: NodeTLS, keySets: KeySets,
@@ -119,6 +121,7 @@ final class WorkerConfigurator {
         for generation in lifecycle.setups.keys where generation <= lifecycle.machine.currentGeneration {
             lifecycle.setups[generation] = new
         }
+        self.changed()
         return (told, unheard)
     }
 }

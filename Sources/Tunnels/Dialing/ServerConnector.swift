@@ -81,7 +81,7 @@ package final class ServerConnector {
     private let dialer: Dialer
     /// To the proxy that was used last.
     private var proxyDialer: Dialer?
-    fileprivate let url: ServerURL
+    let url: ServerURL
     /// From the first look-up to the 101.
     package var timeout: Duration
     /// The time between two pings on a session, which keep its connection alive.

@@ -44,6 +44,8 @@ package enum UpgradeHints {
         guard let status else {
             return rowsWithoutStatus.first { message.hasSuffix($0.words) }?.hint ?? Hints.hint(for: message)
         }
+        // A refused claim says by itself what to do.
+        if message.contains(ClaimRefusal.prefix) { return nil }
         let row = rows.first { row in
             row.statuses.contains(status) && (row.words.isEmpty || row.words.contains(where: message.contains))
         }

@@ -6,6 +6,8 @@ package enum TunnelEvent {
     case connecting(server: String)
     /// The server accepted the tunnel. `publicURL` is its `x-piko-public-url` header.
     case connected(server: String, isDirect: Bool, publicURL: String?)
+    /// The server granted the listener's hosts and port, which clients reach at these addresses. `connected` follows.
+    case claimed(addresses: [String])
     /// The attempt failed and another will follow. The error has no status if the server did not answer.
     case refused(server: String, ConnectError)
     /// The server asked the tunnel to move. The tunnel keeps serving until its replacement is connected.

@@ -1,6 +1,6 @@
 // The tunnels of one listener: one for each degree of redundancy, each at a different server.
 
-internal import PikoBase
+package import PikoBase
 package import PikoConfig
 internal import PikoReactor
 
@@ -14,7 +14,7 @@ package final class TunnelGroup {
 
     package init(
         endpoint: String, service: TunnelService, servers: [ServerConnector], connect: AgentConfig.Connect, context: TunnelContext,
-        metrics: ConnectionMetrics? = nil
+        metrics: ConnectionMetrics? = nil, offer: EndpointOffer = EndpointOffer()
     ) {
         places = ServerPlaces(servers: servers.count, tunnels: connect.redundancy, first: Int(Random.number() & 0xffff))
         tunnelsLeft = connect.redundancy
@@ -24,6 +24,7 @@ package final class TunnelGroup {
                 transport: connect.transport, keepAlive: connect.keepAlive
             ) { [unowned self] in tunnelEnded() }
             tunnel.gauge.metrics = metrics
+            tunnel.claims = TunnelClaims(offer, endpoint: endpoint, logger: context.logger)
             tunnel.windowBytes = connect.stream.windowBytes
             tunnel.serverCount = servers.count - connect.redundancy + 1
             if servers.count > 1 { tunnel.chooseServer = { [unowned self] step in take(step, tunnel: number).map { servers[$0] } } }

@@ -60,6 +60,8 @@ package final class TunnelListener {
     var serverCount = 1
     /// The receive window of each stream.
     var windowBytes = YamuxLimits.initialWindowBytes
+    /// What the server is told about the endpoint; nil: nothing.
+    var claims: TunnelClaims?
     /// The server of the current session.
     private var sessionServer = ""
     /// Between which addresses the current session runs, and whether that way is gone.
@@ -251,6 +253,10 @@ package final class TunnelListener {
             connectFailed(ConnectError(status: 501, description: "the server does not offer the direct transport"))
             return
         }
+        if let error = claims?.take(connection.upgraded, server: connector.url) {
+            carrier.close()
+            return connectFailed(error)
+        }
         previous = current
         current = TunnelSession(
             carrier, connection, keepAlive: keepAlive, windowBytes: windowBytes, listener: self, loop: loop)
@@ -282,6 +288,7 @@ package final class TunnelListener {
         pool?.granted(connection.upgraded.pool, credential: connection.upgraded.credential, by: connector, needsClearPath: needsClearPath)
         send(.opened)
         hasTried = true
+        if let addresses = claims?.addresses, !addresses.isEmpty { report(.claimed(addresses: addresses)) }
         report(.connected(server: sessionServer, isDirect: isDirect, publicURL: connection.upgraded.publicURL))
     }
 
@@ -371,6 +378,7 @@ package final class TunnelListener {
             + (service.saysUnreached ? ["\(Direct.unreached)"] : []) + ["\(Direct.health)"] + (isHealthy ? [] : ["\(Direct.unhealthy)"])
         if service.carriesGRPC { offers.append("\(GRPC.offer)") }
         target.fields = ["x-piko-transport: \(offers.joined(separator: ", "))", "x-piko-listener: \(String(id, radix: 16))"]
+        if let claims { target.fields.append(claims.field) }
         target.hasDigest = transport == .auto
         refusedWay = nil
         // News of another address takes a moment, and the server's silence may have been noticed first.

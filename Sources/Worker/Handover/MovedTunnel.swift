@@ -12,8 +12,8 @@ enum MovedTunnel {
     /// What comes before the token's digests, where a quota's subject could be, which is never so low.
     private static let tokenMark: UInt64 = 1
 
-    /// `withToken`: whoever gets it knows what a token's digests are.
-    static func description(of tunnel: Tunnel, state: Span<UInt8>, withToken: Bool) -> ByteBuffer {
+    /// `withToken`: whoever gets it knows what a token's digests are. `withOffer`: it also knows claims, which follow the digests.
+    static func description(of tunnel: Tunnel, state: Span<UInt8>, withToken: Bool, withOffer: Bool) -> ByteBuffer {
         var writer = StateWriter()
         // One byte more where streams have preambles: whoever does not know of them can't go on with the session.
         let agent = (tunnel.agent ?? []) + (tunnel.hasPreambles ? [1] : [])
@@ -23,13 +23,15 @@ enum MovedTunnel {
         writer.write(Array(tunnel.origin.address.utf8).span)
         writer.write(Array(tunnel.origin.program.utf8).span)
         let token = tunnel.token
-        let writesToken = withToken && !token.marks.isEmpty
+        let offer = withOffer && tunnel.offer?.isTracked == true ? tunnel.offer : nil
+        let writesToken = withToken && !token.marks.isEmpty || offer != nil
         if let expiry = tunnel.expiry ?? (tunnel.quotas.isEmpty && !writesToken ? nil : .max) { writer.write(expiry) }
         for quota in tunnel.quotas { writer.write(quota) }
         if writesToken {
             for number in [tokenMark, token.marks.key, token.marks.subject, token.marks.id] { writer.write(number) }
             for text in [token.subject, token.id] { writer.write(Array(text.utf8).span) }
         }
+        if let offer { writer.write(Array(offer.text.utf8).span) }
         var bytes = ByteBuffer()
         swap(&bytes, &writer.bytes)
         return bytes
@@ -58,6 +60,7 @@ enum MovedTunnel {
                     key: try reader.number(bytes), subject: try reader.number(bytes), id: try reader.number(bytes))
                 terms.token.subject = try text(bytes, &reader)
                 terms.token.id = try text(bytes, &reader)
+                if !reader.isAtEnd(bytes) { terms.offer = try offer(bytes, &reader) }
                 break
             }
             guard terms.quotas.count < Quota.countMax else { throw StateReadError() }
@@ -65,6 +68,13 @@ enum MovedTunnel {
         }
         try reader.end(bytes)
         return terms
+    }
+
+    private static func offer(_ bytes: Span<UInt8>, _ reader: inout StateReader) throws(StateReadError) -> TunnelOffer {
+        var text = ByteBuffer()
+        try reader.string(bytes, into: &text)
+        guard let offer = ReservedPath.text(text.span).flatMap(TunnelOffer.init(text:)) else { throw StateReadError() }
+        return offer
     }
 
     private static func text(_ bytes: Span<UInt8>, _ reader: inout StateReader) throws(StateReadError) -> String {

@@ -1,20 +1,45 @@
 // A worker's copy of what agents in the cluster have claimed and announced. Endpoints have their whole names (`TENANT/ENDPOINT`).
 
 import PikoBase
+import PikoControl
 
 /// The owners of claimed hosts and ports, and the kinds of endpoints.
 final class LeaseTable {
-    var hosts: [String: String] = [:]
-    var ports: [UInt16: String] = [:]
-    var kinds: [String: EndpointKind] = [:]
+    private struct Contents {
+        var hosts: [String: String] = [:]
+        var ports: [UInt16: String] = [:]
+        var kinds: [ExactName: EndpointKind] = [:]
 
-    var hasHosts: Bool { !hosts.isEmpty }
+        mutating func apply(_ update: LeaseUpdate) {
+            switch update {
+            case .owner(.host(let host), let endpoint): hosts[host] = endpoint
+            case .owner(.port(let port), let endpoint): ports[port] = endpoint
+            case .kind(let endpoint, let kind): kinds[endpoint] = kind
+            case .begin, .end: break
+            }
+        }
+    }
+
+    private var current: Contents = Contents()
+    /// A replacement that is still arriving.
+    private var next: Contents?
+
+    var hasHosts: Bool { !current.hosts.isEmpty }
 
     /// `host`: in lower case, without port or final dot.
-    func endpoint(ofHost host: String) -> String? { hosts[host] }
+    func endpoint(ofHost host: String) -> String? { current.hosts[host] }
 
-    func endpoint(ofPort port: UInt16) -> String? { ports[port] }
+    /// Nil unless an agent claims the port now, or did a moment ago.
+    func endpoint(ofPort port: UInt16) -> String? { current.ports[port] }
 
-    /// Nil if no agent has said, as with released and original agents.
-    func kind(of endpoint: String) -> EndpointKind? { kinds[endpoint] }
+    /// Only `tcp` and `tls` are recorded. Nil for HTTP, and if no agent has said, as with released and original agents.
+    func kind(of endpoint: String) -> EndpointKind? { current.kinds.isEmpty ? nil : current.kinds[endpoint] }
+
+    func apply(_ update: LeaseUpdate) {
+        switch update {
+        case .begin: next = Contents()
+        case .end: current = next.take() ?? current
+        case .owner, .kind: if next == nil { current.apply(update) } else { next?.apply(update) }
+        }
+    }
 }

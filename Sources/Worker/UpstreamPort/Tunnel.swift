@@ -75,6 +75,8 @@ final class Tunnel: MuxSessionDelegate {
     var quotas: [Quota]
     /// Whom its token stands for; nothing when it came without one.
     let token: TokenIdentity
+    /// What its agent has announced and claimed. Once granted, the port has a number.
+    var offer: TunnelOffer?
     /// Why this node ended it; nil: it didn't.
     private(set) var cause: TunnelEnd?
     private var reminder: ExpiryTimer?
@@ -102,6 +104,7 @@ final class Tunnel: MuxSessionDelegate {
         quotas = terms.quotas
         token = terms.token
         origin = terms.origin
+        offer = terms.offer
         pool = UpstreamPool(table.loop, idleMax: Self.idleStreamsMax, idleTimeout: Self.idleStreamTime)
     }
 

@@ -10,6 +10,8 @@ enum TunnelEnd {
     case keyRemoved
     /// Somebody ended it, or its tenant is suspended or gone.
     case disconnected
+    /// It has lost a host or port. Its agent learns the reason when it connects again.
+    case claimLost
 
     /// What the log says.
     var reason: StaticString {
@@ -18,9 +20,10 @@ enum TunnelEnd {
         case .revoked: "token revoked"
         case .keyRemoved: "key of the token removed"
         case .disconnected: "disconnected by the server"
+        case .claimLost: "claim lost"
         }
     }
 
     /// Whether the agent may come back as it is.
-    var isPassing: Bool { self == .disconnected }
+    var isPassing: Bool { self == .disconnected || self == .claimLost }
 }

@@ -28,6 +28,8 @@ struct TunnelTerms {
     /// Whom its token stands for.
     var token = TokenIdentity()
     var origin = TunnelOrigin()
+    /// What it announces and claims.
+    var offer: TunnelOffer?
 }
 
 /// The worker's tunnels.
@@ -101,7 +103,42 @@ final class TunnelTable {
 
     private func sendRegistration(of tunnel: Tunnel, _ quotas: TunnelQuotas) {
         let kind = tunnel.agent == nil ? TunnelKind.session : .directSession
-        supervisor.send(.register(tunnel: tunnel.id, endpoint: tunnel.endpoint.name, kind: kind, quotas: quotas))
+        let fields = offerLine(of: tunnel).map { ControlFields(.offers, line: $0) } ?? ControlFields()
+        supervisor.send(.register(tunnel: tunnel.id, endpoint: tunnel.endpoint.name, kind: kind, quotas: quotas), fields: fields)
+    }
+
+    // MARK: Claims
+
+    /// False while the supervisor is being replaced, and after a rollback.
+    var takesClaims: Bool { supervisor.features.contains(ControlFeatures(field: .offers)) }
+
+    private func offerLine(of tunnel: Tunnel) -> String? {
+        guard let offer = tunnel.offer, offer.isTracked else { return nil }
+        return OfferLine(tunnel: tunnel.id, endpoint: tunnel.endpoint.name, offer: offer, isGranted: registering[tunnel.id] == nil).text
+    }
+
+    /// Tells a supervisor that has just taken over what the tunnels have announced and claimed.
+    func repeatOffers() {
+        guard takesClaims else { return }
+        let all = tunnels.values.filter { $0.session?.isGoingAway == false }
+            + arriving.values.map(\.tunnel) + registering.values.compactMap(\.tunnel)
+        for page in ControlFields.pages(.offers, lines: all.compactMap(offerLine)) { supervisor.send(.pong(0), fields: page) }
+    }
+
+    /// The supervisor has decided on a tunnel's claims, or has taken them away.
+    func claimsAnswered(_ id: UInt64, _ verdict: ClaimVerdict) {
+        switch verdict {
+        case .granted(let port):
+            registering[id]?.tunnel?.offer?.offer.port = port.map(PortWish.number)
+            registrationAnswered(id, refusal: nil)
+        case .refused(let status, let message):
+            if let connection = registering.removeValue(forKey: id) {
+                if let tunnel = connection.tunnel { freePlace(tunnel) }
+                connection.claimRefused(status: status, message)
+            } else if let tunnel = tunnels[id], !tunnel.isMoving {
+                tunnel.close(for: .claimLost)
+            }
+        }
     }
 
     /// The supervisor answered.
@@ -205,7 +242,7 @@ final class TunnelTable {
         case .keyRemoved:
             telemetry.tunnelRevoked()
             text = "the token's key was removed; the tunnel is closed"
-        case .disconnected: text = nil
+        case .disconnected, .claimLost: text = nil
         }
         if let text {
             telemetry.log.info(.upstream, text) {

@@ -85,11 +85,31 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
         guard port.admission.admitsTunnels else { throw HTTPError(status: 503, reason: "draining", cause: .draining) }
         let hasPreambles = withHeadBytes { bytes in Direct.names(head, bytes, .xPikoTransport, Direct.preambles) }
         let quotas = (permission?.quotas ?? []) + (tenant?.tunnelQuotas ?? [])
-        let terms = TunnelTerms(
+        var terms = TunnelTerms(
             agent: isDirect && !quotas.limitStreams ? Random.bytes(DirectCredential.agentBytes) : nil, hasPreambles: hasPreambles,
             expiry: tokens.endsTunnels ? permission?.expiry : nil,
             traits: offeredTraits, quotas: quotas, token: permission?.identity ?? TokenIdentity(), origin: origin)
+        do throws(ClaimRefusal) {
+            terms.offer = try withHeadBytes { bytes throws(ClaimRefusal) in try OfferHeader.read(head, bytes, token: permission) }
+            if let offer = terms.offer?.offer, offer.hasClaims, !port.tunnels.takesClaims { throw ClaimRefusal(.upgrading) }
+        } catch {
+            return refuseClaim(of: endpoint, status: error.status, error.message)
+        }
         tunnel = port.tunnels.register(self, endpoint: name, terms)
+    }
+
+    /// The supervisor refused a host or port.
+    func claimRefused(status: Int, _ message: String) {
+        guard let endpoint = tunnel.take()?.endpoint else { return }
+        refuseClaim(of: endpoint.ownName, status: status, message)
+    }
+
+    private func refuseClaim(of endpoint: String, status: Int, _ message: String) {
+        rejected(HTTPError(status: status, reason: "claim refused", cause: .claimRefused), endpoint)
+        guard isRouting else { return }
+        var body = ByteBuffer()
+        ErrorBody.write(message, into: &body)
+        respond(status: status, contentType: "application/json", body: body.span)
     }
 
     /// What the agent says of itself and its service.
@@ -147,6 +167,7 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
         let granted = elements.filter(\.0).map { "\($0.1)" }
         if !granted.isEmpty { answer.append("x-piko-transport: \(granted.joined(separator: ", "))\r\n") }
         if let url = publicURL(of: tunnel.endpoint) { answer.append("x-piko-public-url: \(url)\r\n") }
+        if let offer = tunnel.offer { answer.append(OfferHeader.answer(offer.offer)) }
         if let agent = tunnel.agent { writeGrant(agent, tunnel, into: &answer) }
         answer.append("\r\n")
         let lost = lostSession(of: tunnel.endpoint)

@@ -1,0 +1,60 @@
+// The things that an agent can claim for its endpoint: a host name or a TCP port.
+
+/// A host or a port.
+public enum ClaimName: Hashable, Comparable, Sendable {
+    /// In lower case, without a final dot.
+    case host(String)
+    case port(UInt16)
+
+    /// A host name or a port number. No host name consists of digits, so the text says which one it is.
+    public var text: String {
+        switch self {
+        case .host(let host): host
+        case .port(let port): "\(port)"
+        }
+    }
+
+    /// "host shop.example.com" or "port 20001", for messages.
+    public var phrase: String { (isPort ? "port " : "host ") + text }
+
+    public var isPort: Bool { if case .port = self { true } else { false } }
+
+    public init?(_ text: String) {
+        if let port = Self.portNumber(text) {
+            self = .port(port)
+        } else if let host = Self.hostName(text) {
+            self = .host(host)
+        } else {
+            return nil
+        }
+    }
+
+    /// Returns nil unless the text is a number from 1 to 65535 without a sign or leading zeros.
+    public static func portNumber(_ text: String) -> UInt16? { UInt16(text).flatMap { $0 > 0 && "\($0)" == text ? $0 : nil } }
+
+    /// The name in lower case and without a final dot. Returns nil for an address, a wildcard, a single label or anything but ASCII.
+    public static func hostName(_ text: String) -> String? {
+        var bytes: [UInt8] = text.utf8.map { (0x41...0x5a).contains($0) ? $0 | 0x20 : $0 }
+        if bytes.last == dot { bytes.removeLast() }
+        let labels: [ArraySlice<UInt8>] = bytes.split(separator: dot, omittingEmptySubsequences: false)
+        guard bytes.count <= 253, labels.count > 1, labels.allSatisfy(isLabel), labels.last?.allSatisfy(isDigit) == false else {
+            return nil
+        }
+        return String(decoding: bytes, as: UTF8.self)
+    }
+
+    private static let dot: UInt8 = UInt8(ascii: ".")
+
+    private static func isDigit(_ byte: UInt8) -> Bool { (0x30...0x39).contains(byte) }
+
+    private static func isLabel(_ label: ArraySlice<UInt8>) -> Bool {
+        (1...63).contains(label.count) && label.allSatisfy { isDigit($0) || (0x61...0x7a).contains($0) || $0 == 0x2d || $0 == 0x5f }
+    }
+}
+
+extension String {
+    /// Splits at an ASCII character and drops empty parts. Unlike `split`, it also finds a separator that an accent follows.
+    public func parts(between separator: Unicode.Scalar) -> [String] {
+        utf8.split(separator: UInt8(ascii: separator)).map { String(decoding: $0, as: UTF8.self) }
+    }
+}

@@ -1,0 +1,101 @@
+// What an agent says about its endpoint when it connects: the kind of service, and the hosts and the port that it claims.
+// The text form is the value of the `x-piko-offer` header (docs/dev/protocol.md).
+
+/// The port that an agent asks for.
+public enum PortWish: Hashable, Sendable {
+    /// The port that the endpoint already has, or else a free one.
+    case any
+    case number(UInt16)
+
+    public init?(_ text: String) {
+        guard let wish: PortWish = text == "any" ? .any : ClaimName.portNumber(text).map(PortWish.number) else { return nil }
+        self = wish
+    }
+
+    public var text: String { number.map { "\($0)" } ?? "any" }
+
+    public var number: UInt16? { if case .number(let number) = self { number } else { nil } }
+}
+
+/// An endpoint's kind and claims.
+public struct EndpointOffer: Equatable, Sendable {
+    public var kind: EndpointKind?
+    /// As `ClaimName.hostName` returns them.
+    public var hosts: [String]
+    public var port: PortWish?
+
+    /// The most hosts of one listener.
+    public static let hostsMax: Int = 32
+
+    public init(kind: EndpointKind? = nil, hosts: [String] = [], port: PortWish? = nil) {
+        self.kind = kind
+        self.hosts = hosts
+        self.port = port
+    }
+
+    public var hasClaims: Bool { !hosts.isEmpty || port != nil }
+
+    /// The hosts, and the port if it has a number.
+    public var names: [ClaimName] { hosts.map(ClaimName.host) + (port?.number.map { [ClaimName.port($0)] } ?? []) }
+
+    /// For example "kind=tls,host=db.example.com,port=any".
+    public var text: String {
+        var items: [String] = kind.map { ["kind=\($0.rawValue)"] } ?? []
+        items += hosts.map { "host=\($0)" }
+        if let port { items.append("port=\(port.text)") }
+        return items.joined(separator: ",")
+    }
+
+    /// Returns nil for an invalid claim. Items and kinds of later versions are ignored.
+    public init?(_ text: String) {
+        self.init()
+        for item in text.parts(between: ",") {
+            let pair: [String] = String(item.drop { $0 == " " }).parts(between: "=")
+            let value: String = pair.count == 2 ? pair[1] : ""
+            switch pair.first {
+            case "kind": kind = EndpointKind(rawValue: value)
+            case "host":
+                guard let host = ClaimName.hostName(value), hosts.count < Self.hostsMax else { return nil }
+                if !hosts.contains(host) { hosts.append(host) }
+            case "port":
+                guard port == nil, let wish = PortWish(value) else { return nil }
+                port = wish
+            default: break
+            }
+        }
+    }
+}
+
+/// An offer as the supervisor needs it, with the limits of the agent's token.
+public struct TunnelOffer: Equatable, Sendable {
+    public var offer: EndpointOffer
+    /// A digest of the token's subject, equal on all nodes.
+    public var holder: UInt64
+    /// How many leases the holder may have.
+    public var countMax: Int
+    /// The token's ports, from which `any` is chosen.
+    public var ports: [ClosedRange<UInt16>]
+
+    /// The most ranges that a token passes on.
+    public static let rangesMax: Int = 64
+
+    public init(_ offer: EndpointOffer, holder: UInt64 = 0, countMax: Int = 0, ports: [ClosedRange<UInt16>] = []) {
+        self.offer = offer
+        self.holder = holder
+        self.countMax = countMax
+        self.ports = Array(ports.prefix(Self.rangesMax))
+    }
+
+    /// The offer, the holder, the limit and the ranges, with spaces between them.
+    public var text: String {
+        ([offer.text, "\(holder)", "\(countMax)"] + ports.map { "\($0.lowerBound)-\($0.upperBound)" }).joined(separator: " ")
+    }
+
+    public init?(text: String) {
+        let words: [String] = text.parts(between: " ")
+        guard words.count >= 3, let offer = EndpointOffer(words[0]), let holder = UInt64(words[1]), let countMax = Int(words[2]) else {
+            return nil
+        }
+        self.init(offer, holder: holder, countMax: countMax, ports: words.dropFirst(3).compactMap(ClaimScope.portRange))
+    }
+}

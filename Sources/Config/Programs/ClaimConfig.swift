@@ -1,0 +1,103 @@
+// The settings for claims of hosts and ports: what a listener claims, and what a tenant may claim.
+
+public import PikoBase
+
+/// The operator's cap on a tenant's claims. Tenants may sign their own tokens, so a token alone permits nothing here.
+public struct TenantClaims: Equatable, Sendable {
+    public var hosts: [String] = []
+    public var ports: [String] = []
+    public var countMax: Int = 100
+
+    public init() {}
+
+    public var scope: ClaimScope { ClaimScope(hosts: hosts, ports: ports) }
+
+    static let settings: [Setting<TenantClaims>] = [
+        Setting(
+            "hosts", list: \.hosts, placeholder: "HOST", check: ClaimRule.hostPattern,
+            "The hosts that the tenant's agents may claim. *.example.com permits every host below example.com. None by default."),
+        Setting(
+            "ports", list: \.ports, placeholder: "PORTS", check: ClaimRule.tenantPorts,
+            "The ports that the tenant's agents may claim, such as 20000-20009. Two tenants can't share a port. None by default."),
+        Setting("max", \.countMax, check: Rule.within(0...16_384), "How many hosts and ports the tenant may hold in the whole cluster."),
+    ]
+
+    /// Throws if the ports of two tenants overlap.
+    static func validate(_ tenants: [TenantConfig], _ path: String) throws(ConfigError) {
+        let ranges: [(index: Int, ports: ClosedRange<UInt16>)] = tenants.indices.flatMap { index in
+            tenants[index].isFromFile ? [] : tenants[index].claims.scope.ports.map { (index, $0) }
+        }
+        var furthest: (index: Int, ports: ClosedRange<UInt16>)?
+        for range in ranges.sorted(by: { $0.ports.lowerBound < $1.ports.lowerBound }) {
+            if let furthest, furthest.index != range.index, furthest.ports.overlaps(range.ports) {
+                throw ConfigError(
+                    """
+                    \(path).\(range.index).claims.ports: tenant "\(tenants[furthest.index].id)" also has port \(range.ports.lowerBound); \
+                    give each tenant its own range
+                    """)
+            }
+            if range.ports.upperBound > furthest?.ports.upperBound ?? 0 { furthest = range }
+        }
+    }
+}
+
+/// The hosts and the port that a listener claims.
+public struct ListenerClaims: Equatable, Sendable {
+    public var hosts: [String] = []
+    /// A number or "any"; empty: none.
+    public var port: String = ""
+
+    public init() {}
+
+    /// The flag is `--host`, and the key is `hosts`.
+    static func hostSetting(_ path: String) -> Setting<ListenerConfig> {
+        Setting(
+            path, list: \.claims.hosts, placeholder: "HOST", check: ClaimRule.host,
+            """
+            Claim this host name for the endpoint. The token must permit it (piko token create --host), and the name's DNS record must \
+            point to the server.
+            """)
+    }
+
+    static let portSetting: Setting<ListenerConfig> = Setting(
+        "port", \.claims.port, placeholder: "NUMBER|any", check: { $0.isEmpty || PortWish($0) != nil ? nil : "is neither a port nor any" },
+        """
+        TCP and TLS only: claim this public port at the server. any takes a free port and keeps it. The token must permit it \
+        (piko token create --port).
+        """)
+
+    func validate(_ path: String, _ kind: ListenerProtocol) throws(ConfigError) {
+        if kind == .http, !port.isEmpty { throw ConfigError("\(path).port: applies only to tcp and tls listeners; use hosts for HTTP") }
+        if hosts.count > EndpointOffer.hostsMax {
+            throw ConfigError("\(path).hosts: has more than \(EndpointOffer.hostsMax) hosts; spread them over several listeners")
+        }
+    }
+}
+
+extension ListenerConfig {
+    /// What the listener tells the server.
+    public var offer: EndpointOffer {
+        EndpointOffer(
+            kind: EndpointKind(rawValue: self.protocol.rawValue), hosts: claims.hosts.compactMap(ClaimName.hostName),
+            port: PortWish(claims.port))
+    }
+}
+
+/// Each rule says what is wrong with a text, or returns nil.
+enum ClaimRule {
+    @Sendable static func host(_ text: String) -> String? {
+        ClaimName.hostName(text) != nil ? nil : "is not a host name (for example shop.example.com, without a port or a wildcard)"
+    }
+
+    @Sendable static func hostPattern(_ text: String) -> String? {
+        ClaimScope.hostPattern(text) != nil ? nil : "is not a host name or a wildcard (for example shop.example.com, *.example.com)"
+    }
+
+    @Sendable static func ports(_ text: String) -> String? {
+        ClaimScope.portRange(text) != nil ? nil : "is not a port, a range (20000-20009) or any"
+    }
+
+    @Sendable static func tenantPorts(_ text: String) -> String? {
+        text != "any" && ClaimScope.portRange(text) != nil ? nil : "is not a port or a range (for example 20000-20009)"
+    }
+}

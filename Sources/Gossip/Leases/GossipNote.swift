@@ -1,0 +1,46 @@
+// Facts that travel in a node's endpoint slots, so that the gossip format stays the same. No endpoint's name starts with a slash.
+// Released nodes therefore store and relay notes as endpoints that no request can name.
+
+public import PikoBase
+
+/// A fact about the agents that are connected to a node.
+public enum AgentFact: Hashable, Sendable {
+    /// An agent of the endpoint has announced this kind.
+    case kind(ExactName, EndpointKind)
+    /// An agent claims the name.
+    case use(ClaimName)
+}
+
+/// One entry of a node that is not an endpoint.
+public enum GossipNote: Equatable, Sendable {
+    case lease(Lease)
+    case fact(AgentFact)
+
+    /// A node appends this to its version if it knows routes and claims. A rollback rewrites the version and so removes it.
+    public static let versionMark: String = "+claims"
+
+    /// Also true for notes of later versions, which `init` can't read.
+    public static func isNote(_ text: String) -> Bool { text.utf8.starts(with: "//".utf8) }
+
+    public var text: String {
+        switch self {
+        case .lease(let lease): "//l \(lease.text)"
+        case .fact(.kind(let endpoint, let kind)): "//\(kind.rawValue) \(endpoint.text)"
+        case .fact(.use(let name)): "//use \(name.text)"
+        }
+    }
+
+    public init?(_ text: String) {
+        guard Self.isNote(text), text.utf8.allSatisfy({ $0 >= 0x20 }) else { return nil }
+        let words: [String] = String(decoding: text.utf8.dropFirst(2), as: UTF8.self).parts(between: " ")
+        if words.first == "l", let lease = Lease(text: words.dropFirst().joined(separator: " ")) {
+            self = .lease(lease)
+        } else if words.count == 2, words[0] == "use", let name = ClaimName(words[1]) {
+            self = .fact(.use(name))
+        } else if words.count == 2, let kind = EndpointKind(rawValue: words[0]) {
+            self = .fact(.kind(ExactName(words[1]), kind))
+        } else {
+            return nil
+        }
+    }
+}

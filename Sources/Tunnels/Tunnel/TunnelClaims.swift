@@ -1,0 +1,67 @@
+// A tunnel's side of `x-piko-offer`: what it tells the server about its endpoint, and what the server has granted.
+
+internal import PikoBase
+internal import PikoConfig
+internal import PikoTelemetry
+internal import PikoTransport
+
+/// The claims of one tunnel, over all its sessions.
+final class TunnelClaims {
+    private let offer: EndpointOffer
+    private let endpoint: String
+    private let logger: Logger
+    private var port: UInt16?
+    /// Where clients reach the claimed hosts and port.
+    private(set) var addresses: [String] = []
+
+    /// Returns nil if there is nothing to tell.
+    init?(_ offer: EndpointOffer, endpoint: String, logger: Logger) {
+        if offer == EndpointOffer() { return nil }
+        self.offer = offer
+        self.endpoint = endpoint
+        self.logger = logger
+    }
+
+    /// The header of the request.
+    var field: String { "x-piko-offer: \(offer.text)" }
+
+    /// Reads the server's answer. Returns an error if the server ignored a claim: the listener then retries, until the server is upgraded.
+    func take(_ upgraded: Upgraded, server: ServerURL) -> ConnectError? {
+        guard let answer: EndpointOffer = upgraded.offer.flatMap({ EndpointOffer($0) }) else {
+            if offer.hasClaims {
+                let name: String = offer.names.first?.phrase ?? "a port"
+                let reason: String = "the server does not support claims; upgrade it, or remove the listener's hosts and port"
+                return ConnectError(status: 501, description: "\(ClaimRefusal.prefix)\(name): \(reason)")
+            }
+            guard offer.kind == .tls else { return nil }
+            logger.warn(.client, "the server can't pass TLS through; upgrade it, or reach the endpoint with piko forward") {
+                $0.field("endpoint-id", endpoint)
+            }
+            return nil
+        }
+        if let port, port != answer.port?.number {
+            logger.warn(.client, "the public port has changed") {
+                $0.field("endpoint-id", endpoint)
+                $0.field("previous_port", Int(port))
+                $0.field("reason", "port \(port) was released, is no longer permitted, or went to an older claim")
+            }
+        }
+        port = answer.port?.number
+        let granted: EndpointOffer = EndpointOffer(kind: offer.kind, hosts: offer.hosts, port: answer.port)
+        addresses = Self.addresses(of: granted, publicURL: upgraded.publicURL, server: server)
+        return nil
+    }
+
+    /// `publicURL` is the endpoint's usual address, if the server names one. Without it, the address of the `server` has to do.
+    static func addresses(of granted: EndpointOffer, publicURL: String?, server: ServerURL) -> [String] {
+        let usual: ServerURL? = publicURL.flatMap { try? ServerURL(settingText: $0) }
+        var addresses: [String] = []
+        if let port: UInt16 = granted.port?.number {
+            let host: String = granted.hosts.first ?? (usual ?? server).host
+            addresses.append("tcp://\(host.contains(":") ? "[\(host)]" : host):\(port)")
+        }
+        let isSecure: Bool = (usual ?? server).isSecure
+        let port: String = usual.map { $0.port == (isSecure ? 443 : 80) ? "" : ":\($0.port)" } ?? ""
+        return addresses + granted.hosts.map { granted.kind == .tls ? "tls://\($0)" : "\(isSecure ? "https" : "http")://\($0)\(port)" }
+    }
+}

@@ -1,0 +1,31 @@
+// Reads an agent's `x-piko-offer` header, and checks its claims against the token. The supervisor decides the rest.
+
+import PikoAuthentication
+import PikoBase
+import PikoMemory
+import PikoWire
+
+enum OfferHeader {
+    /// Returns nil if the agent announces and claims nothing.
+    static func read(_ head: borrowing Head, _ bytes: Span<UInt8>, token: TokenPermission?) throws(ClaimRefusal) -> TunnelOffer? {
+        var values: [String] = []
+        for field in head.fields where equalsIgnoringCase(bytes, field.name, "x-piko-offer") {
+            values.append(String(decoding: [UInt8](copying: bytes.extracting(field.value)), as: UTF8.self))
+        }
+        guard let offer = EndpointOffer(values.joined(separator: ",")) else { throw ClaimRefusal(.invalid) }
+        guard offer.hasClaims else { return offer.kind == nil ? nil : TunnelOffer(offer) }
+        guard let token else { throw ClaimRefusal(.noToken, offer.names.first) }
+        return try token.claims.request(offer)
+    }
+
+    /// The header of the 101. It tells the agent that the server has understood, and which port the endpoint has.
+    static func answer(_ offer: EndpointOffer) -> String {
+        let granted: String = EndpointOffer(kind: offer.kind, port: offer.port).text
+        return "x-piko-offer: \(granted.isEmpty ? "accepted" : granted)\r\n"
+    }
+}
+
+extension TunnelOffer {
+    /// Whether the supervisor has to know the offer. Plain HTTP endpoints cost nothing.
+    var isTracked: Bool { offer.hasClaims || offer.kind != .http }
+}
