@@ -119,6 +119,21 @@ def test_nothing_comes_from_elsewhere(page, cluster):
     page.expected = ["Content Security Policy"]
 
 
+def test_routes_and_claims(browser, new_node, peers, tmp_path):
+    node = new_node(config=f"""
+server: {{state_dir: {tmp_path}}}
+proxy: {{routes: [{{host: fixed.test, path: /api, endpoint_id: api}}]}}
+upstream: {{auth: {{hmac_secret_key: "{SECRET}"}}}}
+""")
+    headers = [("x-piko-offer", "host=shop.test"), ("Authorization", "Bearer " + jwt.encode({"piko": {"hosts": ["*"]}}, SECRET))]
+    agent = peers.call(agents.Agent.connect(node.upstream, "shop", headers=headers))
+    browser.get(page_of(node))
+    browser.wait(lambda: "shop.test" in browser.text("#routes"), "the claim")
+    assert [(row["Name"], row["Type"], row["Endpoint"], row["State"]) for row in browser.rows("routes")] == [
+        ("fixed.test/api", "route", "api", "configured"), ("shop.test", "host", "shop", "active")]
+    peers.call(agent.abort())
+
+
 def test_keys_reach_everything(page):
     """Tab goes through the page in its order; what has the focus has a name, and the tables' regions can be scrolled by keys."""
     page.execute_script("""

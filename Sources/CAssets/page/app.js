@@ -7,13 +7,14 @@ import { Chart, Table, age, bytes, count, element, latency, number, percent, rat
 
 const EVERY = 2000;              // between two rounds
 const PATIENCE = 6000;           // for an answer
-const TOLD_EVERY = 10_000;       // for what changes seldom and is long: tunnels
+const TOLD_EVERY = 10_000;       // for what changes seldom and is long: tunnels and routes
 const FADING = 0.85;             // per reading: an error share covers about the last 15 seconds
 const NODES_MAX = 64;            // nodes that are asked
 const TUNNELS_MAX = 5000;        // tunnels of a node that are read
 const $ = (id) => document.getElementById(id);
 
 const nodes = new Map();         // by name
+let routesTime = -Infinity;      // when the routes were last asked for
 let token = null;
 let isPaused = false;
 let isSignedOut = false;
@@ -172,6 +173,16 @@ async function read(node) {
   }
 }
 
+/** Every node knows all claims, so one answer is enough. After a failure the previous list stays. */
+async function readRoutes() {
+  if (performance.now() - routesTime < TOLD_EVERY) return;
+  routesTime = performance.now();
+  const routes = await askIfKnown("routes", null, []).catch(() => null);
+  if (!routes) return;
+  tables.routes.set(routes);
+  $("routes").hidden = $("to-routes").hidden = routes.length === 0;
+}
+
 async function round() {
   if (isAsking || isPaused || isSignedOut || document.hidden) return;
   isAsking = true;
@@ -183,7 +194,7 @@ async function round() {
       const node = nodes.get(one.id) ?? { failures: [], reports: [], recent: [], tunnels: [], trafficRates: new Map(), problem: "" };
       nodes.set(one.id, Object.assign(node, one));
     }
-    const readings = Promise.all([...nodes.values()].map(read));
+    const readings = Promise.all([...[...nodes.values()].map(read), readRoutes()]);
     await Promise.race([readings, new Promise((done) => setTimeout(done, EVERY * 0.75))]);
     if (!isSignedOut && !isPaused) draw();
   } catch (error) {
@@ -314,6 +325,7 @@ const charts = {
 };
 
 const muted = (condition) => condition ? "muted" : "";
+const CLAIM_MARKS = { active: "good", held: "warning", blocked: "bad" };
 const WEIGHTS = { bad: 4, warning: 2, "": 0, good: 0 };
 
 /** What a tunnel is at. The service's state is missing in answers of older nodes. */
@@ -369,6 +381,13 @@ const tables = {
     { name: "From agent", isFigure: true, value: (row) => row.bytes_in, text: (row) => bytes(row.bytes_in) },
     { name: "To agent", isFigure: true, value: (row) => row.bytes_out, text: (row) => bytes(row.bytes_out) },
   ], { searched: (row) => [endpointKey(row), row.node, row.agent_addr, row.agent, row.transport], empty: "No agent has connected." }),
+  routes: new Table($("routes"), "Configured routes, and the hosts and ports that agents have claimed", [
+    { name: "Name", value: (row) => row.name, kind: () => "name", title: (row) => row.name },
+    { name: "Type", value: (row) => row.type },
+    { name: "Endpoint", value: (row) => endpointKey(row), kind: () => "name", title: (row) => endpointKey(row) },
+    { name: "State", value: (row) => row.state, kind: (row) => `badge ${CLAIM_MARKS[row.state] ?? ""}`, title: (row) => row.held_until ? `until ${row.held_until}` : "" },
+    { name: "Age", isFigure: true, value: (row) => row.age_seconds, text: (row) => age(row.age_seconds) },
+  ], { searched: (row) => [row.name, endpointKey(row), row.state] }),
   workers: new Table($("workers"), "Workers: the processes that carry the traffic", [
     { name: "Node", value: (row) => row.node },
     { name: "Worker", isFigure: true, value: (row) => row.id, text: (row) => String(row.id) },
