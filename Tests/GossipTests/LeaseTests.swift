@@ -1,0 +1,125 @@
+// The decisions about leases, as tables.
+
+import PikoBase
+import PikoGossip
+import Testing
+
+private struct Rules: ClaimRules {
+    var countMax = 100
+    func objection(to name: ClaimName, of endpoint: String, isNew: Bool) -> ClaimRefusal.Reason? { name == .port(80) ? .notOffered : nil }
+    func ports(of endpoint: String) -> [ClosedRange<UInt16>] { [100...102] }
+    func countMax(of endpoint: String) -> Int { countMax }
+}
+
+private let start: UInt64 = 1_800_000_000_000
+private let day: UInt64 = 86_400_000
+private let shop = ClaimName.host("shop.example.com")
+
+extension LeaseBook {
+    /// The granted names, or the reason for the refusal.
+    fileprivate mutating func claim(
+        _ offer: String, _ endpoint: String, holder: UInt64 = 1, countMax: Int = 10, rules: Rules = Rules(),
+        hindrance: ClaimRefusal.Reason? = nil, now: UInt64 = start
+    ) -> String {
+        let request = TunnelOffer(EndpointOffer(offer)!, holder: holder, countMax: countMax, ports: [1...65_535])
+        do {
+            let leases = try decide(request, of: endpoint, rules: rules, hindrance: hindrance, now: now)
+            for lease in leases { merge(lease, now: now) }
+            return leases.map(\.name.text).joined(separator: " ")
+        } catch {
+            return "\(error.reason)"
+        }
+    }
+}
+
+private func lease(_ endpoint: String, round: UInt32 = 0, granted: UInt64 = 5, until: UInt64 = 9, isReleased: Bool = false) -> Lease {
+    var lease = Lease(name: shop, endpoint: endpoint, holder: 1, round: round, granted: granted, heldUntil: until)
+    lease.isReleased = isReleased
+    return lease
+}
+
+@Suite struct LeaseTests {
+    @Test(arguments: [
+        (lease("b", granted: 4), lease("a"), lease("b", granted: 4)),
+        (lease("b"), lease("a"), lease("a")),
+        (lease("b", round: 1, granted: 8), lease("a", isReleased: true), lease("b", round: 1, granted: 8)),
+        (lease("a", until: 20), lease("a", isReleased: true), lease("a", until: 20, isReleased: true)),
+    ])
+    func merging(_ one: Lease, _ other: Lease, _ winner: Lease) {
+        #expect(one.merged(with: other) == winner && other.merged(with: one) == winner && winner.merged(with: one) == winner)
+    }
+
+    @Test func theTextIsFixedAndFitsIntoGossip() {
+        #expect(GossipNote.lease(lease("acme/web")).text == "//l shop.example.com acme/web 1 0 5 9 h")
+        let endpoint = String(repeating: "e", count: Lease.namesBytesMax - shop.text.count)
+        let longest = Lease(name: shop, endpoint: endpoint, holder: .max, round: .max, granted: 9_999_999_999_999, heldUntil: 9_999_999_999)
+        let notes: [GossipNote] = [.lease(longest), .fact(.use(.port(22))), .fact(.kind(ExactName("\u{301}a"), .tls))]
+        for note in notes { #expect(GossipNote(note.text) == note && note.text.utf8.count <= GossipLimits.textBytesMax) }
+        for text in ["web", "//", "//l", "//l a.b e 1 0 5 9 x", "//l a.b e\n 1 0 5 9 h", "//use *", "//udp web"] {
+            #expect(GossipNote(text) == nil)
+        }
+    }
+
+    @Test func anOfferIsGrantedWholeOrNotAtAll() {
+        var book = LeaseBook()
+        #expect(book.claim("host=shop.example.com", "a") == "shop.example.com")
+        #expect(book.claim("host=new.example.com,host=SHOP.example.com", "b") == "taken")
+        #expect(book.claim("host=new.example.com,port=80", "b") == "notOffered")
+        #expect(book.claim("host=new.example.com", String(repeating: "e", count: 200)) == "tooLong")
+        #expect(book.records.count == 1)
+    }
+
+    @Test func aHindranceStopsOnlyNewClaims() {
+        var book = LeaseBook()
+        let port = book.claim("port=any", "a")
+        #expect(book.claim("port=any", "a", countMax: 0, hindrance: .oldNode) == port)
+        #expect(book.claim("port=any", "b", hindrance: .oldNode) == "oldNode")
+    }
+
+    @Test func anyPortIsSteadyAndRunsOut() {
+        var (book, other) = (LeaseBook(), LeaseBook())
+        let ports = ["a", "b", "c"].map { book.claim("port=any", $0) }
+        #expect(Set(ports) == ["100", "101", "102"] && other.claim("port=any", "a") == ports[0])
+        #expect(book.claim("port=any", "b", now: start + day) == ports[1])
+        #expect(book.claim("port=any", "d") == "noFreePort")
+    }
+
+    @Test func limits() {
+        var book = LeaseBook(countMax: 4)
+        #expect(book.claim("host=a.b,host=b.b,host=c.b", "t/a", countMax: 2) == "tokenLimit")
+        #expect(book.claim("host=a.b,host=b.b", "t/a", countMax: 2) == "a.b b.b")
+        #expect(book.claim("host=c.b", "t/b", countMax: 2) == "tokenLimit")
+        #expect(book.claim("host=c.b", "t/b", holder: 2, rules: Rules(countMax: 2)) == "tenantLimit")
+        #expect(book.claim("host=c.b", "u/b", countMax: 2) == "c.b")
+        _ = book.release(.host("a.b"), now: start)
+        #expect(book.claim("host=d.b", "t/b", countMax: 2) == "d.b")
+        #expect(book.claim("host=e.b", "v/b") == "full")
+    }
+
+    @Test func aNameIsHeldForSevenDaysAfterItsLastUse() {
+        var book = LeaseBook()
+        _ = book.claim("host=shop.example.com", "a")
+        let first = book.records[shop]!
+        book.renew(shop, now: start + 60_000)
+        #expect(book.takeChanges().count == 1)
+        book.renew(shop, now: start + 3 * day)
+        book.expire(now: start + 10 * day)
+        #expect(book.claim("host=shop.example.com", "b", now: start + 10 * day) == "taken")
+        book.expire(now: start + 10 * day + 3_600_000)
+        #expect(book.claim("host=shop.example.com", "b", now: start + 11 * day) == "shop.example.com")
+        book.merge(first, now: start + 11 * day)
+        #expect(book[shop]?.endpoint.text == "b")
+    }
+
+    @Test func anOldCopyDoesNotUndoARelease() {
+        var book = LeaseBook()
+        _ = book.claim("host=shop.example.com", "a")
+        let first = book.records[shop]!
+        #expect(book.release(shop, now: start + day) == first)
+        book.merge(first, now: start + day)
+        #expect(book[shop] == nil && book.takeChanges().map(\.isLoss) == [false, true])
+        _ = book.claim("host=shop.example.com", "b", now: start + 2 * day)
+        book.merge(first, now: start + 2 * day)
+        #expect(book[shop]?.endpoint.text == "b")
+    }
+}

@@ -1,0 +1,100 @@
+// What the configuration lets agents claim, and the supervisor's other pure parts of claims.
+
+import PikoBase
+import PikoConfig
+import PikoControl
+import PikoGossip
+import Testing
+
+@testable import PikoSupervisor
+
+private func config(_ text: String) throws -> ServerConfig {
+    try ServerConfig(Invocation(command: .serverCheck), file: ConfigFile(name: "test.yaml", bytes: Array(text.utf8)), environment: [:])
+}
+
+private let common = """
+    proxy:
+      public_url: https://*.piko.test
+      routes: [{host: shop.test, path: /api, endpoint_id: acme/api}, {host: "*.eu.test", endpoint_id: acme/eu}]
+      ports: [{bind_addr: ":20000-20019", route: agents}]
+    upstream:
+      host: Agents.test
+
+    """
+
+private func tenant(_ id: String, _ more: String) -> String {
+    "    - {id: \(id), public: true, auth: {hmac_secret_key: a key that is long enough for tenant \(id)}, \(more)}\n"
+}
+
+private let withTenants =
+    common + "  tenants:\n" + tenant("acme", #"domains: [Acme.piko.test], claims: {hosts: ["*.test"], ports: [20000-20009, "30000"]}"#)
+    + tenant("beta", "domains: [beta.test], routes: [{host: www.beta.test, endpoint_id: www}], claims: {ports: [20010-20019]}")
+
+@Suite struct ClaimPolicyTests {
+    @Test(arguments: [
+        ("own.test", nil), ("web.acme.piko.test", nil), ("acme.piko.test", nil), ("a.b.acme.piko.test", nil),
+        ("AGENTS.test", .reserved), ("Other.ACME.piko.test", .reserved), ("web.piko.test", .reserved), ("piko.test", .reserved),
+        ("beta.test", .reserved), ("web.Beta.test", .reserved), ("a.web.beta.test", .reserved),
+        ("SHOP.test", .routed), ("x.eu.test", .routed), ("www.beta.test", .routed), ("own.example", .tenant),
+        ("20000", nil), ("20010", .tenant), ("30000", .notOffered),
+    ] as [(String, ClaimRefusal.Reason?)])
+    func ofATenant(_ text: String, _ expected: ClaimRefusal.Reason?) throws {
+        let policy = ClaimPolicy(try config(withTenants))
+        let name = try #require(ClaimName(text))
+        #expect(policy.objection(to: name, of: "acme/web", isNew: true) == expected)
+        #expect(policy.objection(to: name, of: "gone/web", isNew: true) != nil)
+    }
+
+    @Test(arguments: [
+        ("own.example", nil), ("web.piko.test", nil), ("other.piko.test", .reserved), ("other.x.piko.test", .reserved),
+        ("piko.test", .reserved), ("20019", nil), ("20020", .notOffered),
+    ] as [(String, ClaimRefusal.Reason?)])
+    func withoutTenants(_ text: String, _ expected: ClaimRefusal.Reason?) throws {
+        let policy = ClaimPolicy(try config(common.replacing("acme/", with: "")))
+        #expect(policy.objection(to: try #require(ClaimName(text)), of: "web", isNew: true) == expected)
+    }
+
+    @Test(arguments: [("own.test", "acme/web"), ("own.example", LeaseUpdate.nobody), ("web.beta.test", nil), ("20010", nil)])
+    func whereALeaseLeads(_ text: String, _ expected: String?) throws {
+        let lease = Lease(name: try #require(ClaimName(text)), endpoint: "acme/web", holder: 0, round: 0, granted: 0, heldUntil: 0)
+        #expect(ClaimPolicy(try config(withTenants)).target(of: lease) == expected)
+        #expect(LeaseUpdate(LeaseUpdate.owner(lease.name, expected).text) == .owner(lease.name, expected))
+    }
+
+    @Test func tenantsShareNoPorts() throws {
+        #expect(throws: ConfigError.self) { try config(withTenants.replacing("20010-", with: "20009-")) }
+        // Tenants' files are checked one by one.
+        var overlapping = try config(withTenants)
+        overlapping.upstream.tenants[1].claims.ports = ["20009-20019"]
+        #expect(ClaimPolicy(overlapping).objection(to: .port(20_009), of: "acme/web", isNew: true) == .sharedPort)
+        #expect(ClaimPolicy(overlapping).objection(to: .port(20_009), of: "acme/web", isNew: false) == nil)
+    }
+
+    @Test func aFactOutlivesItsLastAgentForAMoment() {
+        var facts = AgentFacts()
+        let (web, start) = (ExactName("web"), Instant(nanoseconds: 1))
+        let edges = [1, 1, -1, -1].map { facts.countLocal(.kind(web, .tcp), $0, now: start) }
+        #expect(edges == [true, false, false, true])
+        facts.set(.kind(web, .tls), at: "n2", isPresent: true, now: start)
+        #expect(facts.kind(of: web) == .tls)
+        facts.forget(node: "n2", now: start + .seconds(2))
+        facts.fade(after: .seconds(3), now: start + .seconds(4))
+        #expect(facts.all == [.kind(web, .tls)])
+        facts.fade(after: .seconds(3), now: start + .seconds(5))
+        #expect(facts.kind(of: web) == nil && !facts.isFading)
+    }
+
+    @Test func theFile() throws {
+        let text = "piko-leases 1\nshop.test acme/web z 0 1800000000000 1800608400 h\n20001 ssh 1 2 1800000000001 1800608400 r\n"
+        let read = try #require(LeaseFile.parse(Array((text + "damaged\n").utf8)))
+        #expect(read.damaged == 1 && LeaseFile.bytes(of: read.leases) == Array(text.utf8))
+        #expect(LeaseFile.parse(Array("piko-leases 2\n".utf8)) == nil)
+    }
+
+    @Test func aLargeTableFitsIntoMessages() {
+        let lines = (0..<50_000).map { LeaseUpdate.kind("tenant/endpoint-\($0)", .tcp).text }
+        let pages = ControlFields.pages(.leases, lines: lines)
+        #expect(pages.count < 40 && pages.allSatisfy { $0.bytes(.leases)?.count ?? .max < 65_536 })
+        #expect(pages.flatMap { $0.lines(.leases) } == lines)
+    }
+}
