@@ -33,23 +33,7 @@ public enum ClaimName: Hashable, Comparable, Sendable {
     public static func portNumber(_ text: String) -> UInt16? { UInt16(text).flatMap { $0 > 0 && "\($0)" == text ? $0 : nil } }
 
     /// The name in lower case and without a final dot. Returns nil for an address, a wildcard, a single label or anything but ASCII.
-    public static func hostName(_ text: String) -> String? {
-        var bytes: [UInt8] = text.utf8.map { (0x41...0x5a).contains($0) ? $0 | 0x20 : $0 }
-        if bytes.last == dot { bytes.removeLast() }
-        let labels: [ArraySlice<UInt8>] = bytes.split(separator: dot, omittingEmptySubsequences: false)
-        guard bytes.count <= 253, labels.count > 1, labels.allSatisfy(isLabel), labels.last?.allSatisfy(isDigit) == false else {
-            return nil
-        }
-        return String(decoding: bytes, as: UTF8.self)
-    }
-
-    private static let dot: UInt8 = UInt8(ascii: ".")
-
-    private static func isDigit(_ byte: UInt8) -> Bool { (0x30...0x39).contains(byte) }
-
-    private static func isLabel(_ label: ArraySlice<UInt8>) -> Bool {
-        (1...63).contains(label.count) && label.allSatisfy { isDigit($0) || (0x61...0x7a).contains($0) || $0 == 0x2d || $0 == 0x5f }
-    }
+    public static func hostName(_ text: String) -> String? { DomainName.normalised(text).flatMap { $0.contains(".") ? $0 : nil } }
 }
 
 extension String {
