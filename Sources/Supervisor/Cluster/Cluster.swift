@@ -207,7 +207,7 @@ final class Cluster {
         if isDraining != owner.isLeaving { setDraining(owner.isLeaving) }
         handle(.timer)
         book.start()
-        join.start(timeout: config.cluster.joinTimeout)
+        join.start(timeout: config.cluster.joinTimeout, readyTimeout: config.cluster.readyTimeout)
         rebalance?.start()
     }
 
