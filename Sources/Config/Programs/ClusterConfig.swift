@@ -13,6 +13,7 @@ extension ServerConfig {
         /// Addresses, or names that may stand for many, each with a port or without.
         public var join: [String] = []
         public var joinTimeout = Duration.seconds(60)
+        public var readyTimeout = Duration.seconds(5)
         public var abortsIfJoinFails = true
         public var gossip = Gossip()
 
@@ -23,6 +24,7 @@ extension ServerConfig {
             var cluster = self
             cluster.join = new.join
             cluster.joinTimeout = new.joinTimeout
+            cluster.readyTimeout = new.readyTimeout
             cluster.abortsIfJoinFails = new.abortsIfJoinFails
             cluster.gossip.secretKeys = new.gossip.secretKeys
             cluster.gossip.secretKeyFiles = new.gossip.secretKeyFiles
@@ -92,6 +94,12 @@ extension ServerConfig.Cluster {
             Setting(
                 "join_timeout", \.joinTimeout, check: Rule.positive,
                 "How long to keep trying to reach a node in cluster.join at startup."),
+            Setting(
+                "ready_timeout", \.readyTimeout, check: Rule.notNegative,
+                """
+                How long a starting node waits for a node in cluster.join before it reports ready anyway. Raise it to \
+                cluster.join_timeout if the DNS name also lists nodes that are not ready yet.
+                """),
             Setting(
                 "abort_if_join_fails", \.abortsIfJoinFails,
                 "Exit if no node in cluster.join is reached in time. If false, the server runs alone and keeps trying."),

@@ -41,7 +41,6 @@ final class ClusterJoin {
     /// The times between look-ups: while nobody is found, and from then on.
     private static let pauseFirst = Duration.seconds(1)
     private static let pauseMax = Duration.seconds(10)
-    private static let readinessMax = Duration.seconds(5)
 
     /// `isOwn`: whether an address is this node's own. `hasJoined`: the node joined before. `hasServed`: it was ready before, joined
     /// or not, and stays so.
@@ -57,8 +56,8 @@ final class ClusterJoin {
         holdsReadiness = joins && !hasServed
     }
 
-    /// Begins. `timeout`: the time to the first join.
-    func start(timeout: Duration) {
+    /// Begins. `timeout`: the time to the first join. `readyTimeout`: how long readiness waits for it.
+    func start(timeout: Duration, readyTimeout: Duration = ServerConfig.Cluster().readyTimeout) {
         timer = CallbackTimer(loop) { [unowned self] in lookUp() }
         if state == .joining {
             let limit = CallbackTimer(loop) { [unowned self] in
@@ -74,7 +73,7 @@ final class ClusterJoin {
                 holdsReadiness = false
                 changed()
             }
-            patience.schedule(after: min(timeout, Self.readinessMax))
+            patience.schedule(after: min(timeout, readyTimeout))
             self.patience = patience
         }
         lookUp()
