@@ -1,5 +1,5 @@
 // swift-tools-version: 6.2
-// The package: one C core, small Swift libraries in layers, four programs and a demo service. No dependencies
+// The package: one C core, small Swift libraries in layers, five programs and a demo service. No dependencies
 // beyond the toolchain and OpenSSL (io_uring is used through the bare system calls). Which module may import which is written in
 // ARCHITECTURE.md and checked by Tests/TidyTests.
 import PackageDescription
@@ -66,7 +66,8 @@ let package = Package(
         .executable(name: "piko", targets: ["PikoCLI"]),
         .executable(name: "piko-supervisor", targets: ["PikoSupervisor"]),
         .executable(name: "piko-worker", targets: ["PikoWorker"]),
-        .executable(name: "piko-agent", targets: ["PikoAgent"]),
+        .executable(name: "piko-agent", targets: ["PikoAgentEntry"]),
+        .executable(name: "piko-kubernetes", targets: ["PikoKubernetes"]),
         .executable(name: "piko-demo-service", targets: ["PikoDemoService"]),
     ],
     targets: [
@@ -115,7 +116,9 @@ let package = Package(
         library("Piko", ["Tunnels", "Transport", "Reactor", "Config", "Telemetry", "Memory", "Base"]),
         program("Supervisor", ["Reactor", "Gossip", "Authentication", "Crypto", "Control", "Config", "Telemetry", "Memory", "Base"]),
         program("Worker", ["CAssets", "Transport", "Reactor", "Wire", "Control", "Authentication", "Crypto", "Config", "Telemetry", "Memory", "Base"]),
-        program("Agent", ["CAssets", "Tunnels", "Transport", "Authentication", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"], linking: agentLinking),
+        library("Agent", ["CAssets", "Tunnels", "Transport", "Authentication", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"]),
+        program("AgentEntry", ["Agent"], linking: agentLinking),
+        program("Kubernetes", ["Agent", "Tunnels", "Transport", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"], linking: agentLinking),
         program("CLI", ["Transport", "Authentication", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"]),
         program("DemoService", ["Reactor", "Wire", "Memory", "Base"]),
 
@@ -144,6 +147,7 @@ let package = Package(
             "WorkerTests",
             ["Worker", "Transport", "Reactor", "Wire", "Control", "Authentication", "Crypto", "Config", "Telemetry", "TestKit", "Memory", "Base"]),
         tests("AgentTests", ["Agent", "Tunnels", "Transport", "Reactor", "Wire", "Config", "Telemetry", "TestKit", "Memory", "Base"]),
+        tests("KubernetesTests", ["Kubernetes", "Agent", "Wire", "Config", "Telemetry", "Base"]),
         .systemLibrary(name: "PikoCMalloc", path: "Tests/CMalloc"),
         .executableTarget(name: "PikoLibraryDriver", dependencies: ["Piko", "PikoCMalloc"], path: "Tests/LibraryDriver", swiftSettings: testSettings),
         tests("DemoServiceTests", ["DemoService", "Reactor", "Memory", "Base"]),

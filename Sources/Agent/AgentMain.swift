@@ -8,9 +8,8 @@ internal import Glibc
 internal import PikoReactor
 internal import PikoTunnels
 
-@main
-enum AgentMain {
-    static func main() {
+package enum AgentMain {
+    package static func main() {
         if let answer = Completion.answer(Array(ProgramEnvironment.arguments.dropFirst()), in: Commands.agentProgram) {
             return write(answer, to: 1)
         }

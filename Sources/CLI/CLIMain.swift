@@ -39,6 +39,8 @@ enum CLIMain {
             case .agentCheck, .forwardCheck, .agentStart, .agentHTTP, .agentTCP, .agentDiagnose, .agentDiagnoseHTTP, .agentDiagnoseTCP, .forwardStart, .forwardTCP, .benchHTTP,
                 .agentRequests, .agentReplay, .agentPassword:
                 text = try become("piko-agent", words: invocation.path.dropFirst() + invocation.words)
+            case .kubernetes:
+                text = try become("piko-kubernetes", words: invocation.words)
             case .serverCheck:
                 text = try ServerCheck.run(invocation)
             case .serverDiagnose:

@@ -61,6 +61,8 @@ enum Tree {
         "Supervisor": ["Reactor", "Gossip", "Authentication", "Crypto", "Control", "Config", "Telemetry", "Memory", "Base"],
         "Worker": ["CAssets", "Transport", "Reactor", "Wire", "Control", "Authentication", "Crypto", "Config", "Telemetry", "Memory", "Base"],
         "Agent": ["CAssets", "Tunnels", "Transport", "Authentication", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"],
+        "AgentEntry": ["Agent"],
+        "Kubernetes": ["Agent", "Tunnels", "Transport", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"],
         "CLI": ["Transport", "Authentication", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"],
         "DemoService": ["Reactor", "Wire", "Memory", "Base"],
         "TestKit": ["Reactor", "Wire", "Control", "Memory", "Base"],
@@ -70,7 +72,7 @@ enum Tree {
     static let systemImports: [String: Set<String>] = [
         "Memory": ["Synchronization"],
         "Reactor": ["Glibc", "Synchronization"],
-        "Tunnels": ["Glibc"], "Piko": ["Glibc", "Synchronization"],
+        "Tunnels": ["Glibc"], "Piko": ["Glibc", "Synchronization"], "Kubernetes": ["Glibc"],
         "Supervisor": ["Glibc"], "Worker": ["Glibc"], "Agent": ["Glibc"], "CLI": ["Glibc"], "DemoService": ["Glibc"],
     ]
 

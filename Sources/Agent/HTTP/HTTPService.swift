@@ -1,8 +1,8 @@
 // An HTTP listener's service: every stream of the tunnel is an HTTP connection whose requests go to the one configured
 // address, over connections that are kept and used again.
 //
-// Whatever a request says about hosts (its target, Host, Forwarded …) goes to the service as text; it never chooses where
-// the agent connects to. CONNECT, which would ask for that, is refused.
+// Whatever a request says about hosts (its target, Host, Forwarded …) goes to the service as text; it never names the address
+// that the agent connects to; at most it selects one of the listener's `routes`. CONNECT, which would ask for that, is refused.
 
 internal import PikoBase
 internal import PikoConfig
@@ -47,6 +47,8 @@ final class HTTPService: TunnelService {
     let logger: Logger
     /// nil: neither the screen nor the inspector shows this listener.
     var watch: ListenerWatch?
+    /// nil: every request goes to the listener's own address.
+    var routes: RoutedServices?
     let pool: UpstreamPool
     fileprivate let context: HTTPContext
     fileprivate let dialer: Dialer
@@ -138,6 +140,7 @@ final class HTTPService: TunnelService {
     override func close() {
         pool.close()
         http2.close()
+        routes?.close()
     }
 
     override func tryService() {
@@ -203,7 +206,9 @@ private final class ServiceUpstream: HTTPUpstream {
 
 /// A stream of the tunnel, or a data connection, with HTTP in it.
 private final class ServiceConnection: HTTPConnection, DrainableConnection {
-    private let service: HTTPService
+    private let listener: HTTPService
+    /// Where the current request goes: the listener's own service, or the one that its routes chose.
+    private var service: HTTPService
     private let owner: any StreamOwner
     private var dial: ChannelDial?
     private var log: AccessLogRecord
@@ -216,6 +221,7 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
     private static let refusalsMax = 8
 
     init(_ service: HTTPService, _ stream: consuming IncomingStream) {
+        listener = service
         self.service = service
         owner = stream.owner
         log = AccessLogRecord()
@@ -244,7 +250,19 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
             respondError(status: 405, "method not allowed")
             return
         }
+        if let routes = listener.routes { return follow(routes) }
         sendToService()
+    }
+
+    private func follow(_ routes: RoutedServices) {
+        switch withHeadBytes({ routes.choose(head, $0, preferring: dedicated == nil ? nil : service) }) {
+        case .failure(let error): respondError(error)
+        case .success(let chosen):
+            // A connection with a login belongs to the previous service.
+            if chosen !== service, let dedicated, dedicated.isIdle { dedicated.giveUp() }
+            service = chosen
+            sendToService()
+        }
     }
 
     private func sendToService(alone: Bool = false) {

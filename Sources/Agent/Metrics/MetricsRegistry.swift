@@ -2,6 +2,7 @@
 //
 // Invariant: an endpoint is known exactly while it has a listener, which says so by `use` and `forget`.
 
+internal import PikoTelemetry
 internal import PikoTunnels
 
 /// Counters by endpoint.
@@ -16,6 +17,22 @@ final class MetricsRegistry {
 
     private var places: [String: Place] = [:]
     private var nextNumber: UInt64 = 0
+
+    /// Writes the metrics of a program that embeds the agent.
+    var writeMore: (inout MetricsWriter) -> Void = { _ in }
+    /// Whether that program knows its listeners. Nil in the agent, which always does.
+    var knowsListeners: Bool?
+    private var wasReady = false
+
+    /// Whether an endpoint has connected. It stays true, because a restart would not bring a server back.
+    func checkReady() -> Bool {
+        if wasReady || knowsListeners == false { return wasReady }
+        let all = connections
+        let isReachable = all.isEmpty ? knowsListeners == true : all.contains { $0.connects > 0 }
+        // The agent's listeners may wait for a health check before their first attempt, so only one of them has to connect.
+        wasReady = isReachable && (knowsListeners == nil || all.allSatisfy { $0.connects + $0.failures > 0 })
+        return wasReady
+    }
 
     private var inOrder: [Place] { places.values.sorted { $0.number < $1.number } }
     /// The counters of requests, in the order in which the endpoints came.

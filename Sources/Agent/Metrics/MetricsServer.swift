@@ -1,4 +1,4 @@
-// The agent's own port: `GET /metrics`, for Prometheus.
+// The agent's own port: `GET /metrics` for Prometheus, and `/health` and `/ready` for probes.
 
 internal import PikoMemory
 internal import PikoReactor
@@ -89,7 +89,12 @@ private final class MetricsConnection: HTTPConnection {
     override func requestArrived() {
         hasServed = true
         if server.isReleased { finishSoon() }
-        guard isForMetrics else {
+        if isFor("/health") || isFor("/ready") {
+            if isFor("/ready"), !server.registry.checkReady() { return respondError(status: 503, "not connected yet") }
+            let body = Array("ok\n".utf8)
+            return respond(status: 200, contentType: "text/plain", body: body.span)
+        }
+        guard isFor("/metrics") else {
             respondError(status: 404, "not found")
             return
         }
@@ -100,15 +105,15 @@ private final class MetricsConnection: HTTPConnection {
         var metrics = MetricsWriter()
         AgentMetricsText.write(server.registry.endpoints, into: &metrics)
         AgentMetricsText.write(server.registry.connections, into: &metrics)
+        server.registry.writeMore(&metrics)
         respond(status: 200, contentType: MetricsText.contentType, body: metrics.text.span)
     }
 
     override func connectionClosed() { server.connections[ObjectIdentifier(self)] = nil }
 
-    private var isForMetrics: Bool {
+    private func isFor(_ path: StaticString) -> Bool {
         withHeadBytes { bytes in
             let target = bytes.extracting(head.originTarget)
-            let path: StaticString = "/metrics"
             guard target.count >= path.utf8CodeUnitCount else { return false }
             if target.count > path.utf8CodeUnitCount, target[path.utf8CodeUnitCount] != UInt8(ascii: "?") { return false }
             return equals(target, 0..<path.utf8CodeUnitCount, path)

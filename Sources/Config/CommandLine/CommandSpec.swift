@@ -80,6 +80,8 @@ public enum Command: Equatable, Sendable {
     case forwardStart
     /// `piko forward tcp ADDR ENDPOINT`, and `piko forward ADDR ENDPOINT`
     case forwardTCP
+    /// `piko kubernetes`
+    case kubernetes
     /// `piko bench http`
     case benchHTTP
     /// `piko test cluster`

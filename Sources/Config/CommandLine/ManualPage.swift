@@ -4,7 +4,9 @@
 /// The pages.
 public enum ManualPage {
     /// Groups of commands with a page of their own; the others are on the page of `piko`.
-    private static let groups = [Commands.server, Commands.agent, Commands.forward, Commands.token, Commands.bench, Commands.test]
+    private static let groups = [
+        Commands.server, Commands.agent, Commands.forward, Commands.token, Commands.bench, Commands.test, Commands.kubernetes,
+    ]
     private static let files = [ManualFile.server, ManualFile.agent, ManualFile.forward]
 
     /// The names of all pages.
@@ -71,7 +73,7 @@ public enum ManualPage {
         }
         page.section("DESCRIPTION")
         page.lead(group.details)
-        if group.name != "server" && group.name != "test" {
+        if !["server", "test", "kubernetes"].contains(group.name) {
             page.paragraphs(
                 "If only piko-agent is installed, as on an edge device, run these commands as piko-agent \(group.name).")
         }

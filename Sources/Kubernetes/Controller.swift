@@ -1,0 +1,129 @@
+// Connects the parts: watches feed the planner, the plan goes to the agent, and the reporter's writes go back to the API.
+
+internal import PikoAgent
+internal import PikoBase
+internal import PikoConfig
+internal import PikoReactor
+internal import PikoTelemetry
+internal import PikoTunnels
+
+/// A running controller.
+final class Controller {
+    private let config: KubernetesConfig
+    private let agent: EmbeddedAgent
+    private let services: [Watch<ServiceObject>]
+    private let ingresses: [Watch<IngressObject>]
+    private let slices: [Watch<SliceObject>]
+    private let watches: [any AnyWatch]
+    private let writer: Writer
+    private var reporter: Reporter
+    private var cluster = Cluster(services: [], ingresses: [], slices: [])
+    /// Nil until every watch has settled. An earlier plan could give a name to the wrong object.
+    private var plan: Plan?
+    private var objectsChanged = false
+    private var soonTimer: CallbackTimer?
+    private var laterTimer: CallbackTimer?
+    /// Collects changes. It grows with the cost of an update, so that a busy cluster leaves time for requests.
+    private var delay = Controller.delayMin
+
+    private static let delayMin = Duration.milliseconds(20)
+    /// The address of a listener whose routes choose the service. It is never dialled.
+    private static let routed = ServiceAddress(host: "ingress.invalid", port: 80)
+
+    /// A nil in `namespaces` stands for the whole cluster.
+    init(_ config: KubernetesConfig, agent: EmbeddedAgent, api: APIServer, namespaces: [String?]) {
+        self.config = config
+        self.agent = agent
+        services = namespaces.map { Watch(api, namespace: $0, config) }
+        ingresses = config.servesIngress ? namespaces.map { Watch(api, namespace: $0, config) } : []
+        slices = namespaces.map { Watch(api, namespace: $0, config) }
+        watches = (services as [any AnyWatch]) + (ingresses as [any AnyWatch]) + (slices as [any AnyWatch])
+        writer = Writer(api, className: config.className)
+        reporter = Reporter(
+            ingressAddress: (config.ingressAddress.isEmpty ? config.agent.connect.servers[0].host : config.ingressAddress).lowercased())
+    }
+
+    /// Runs until a signal, and returns the exit status.
+    func run() -> Int32 {
+        let loop = agent.tunnels.loop
+        soonTimer = CallbackTimer(loop) { [unowned self] in update() }
+        laterTimer = CallbackTimer(loop) { [unowned self] in updateSoon() }
+        agent.changed = { [unowned self] in updateSoon() }
+        writer.began = { [unowned self] write in
+            reporter.began(write, now: loop.now)
+            log(write)
+        }
+        writer.failed = { [unowned self] write, delay in
+            reporter.failed(write, retryAfter: delay, now: loop.now)
+            updateSoon()
+        }
+        for watch in watches {
+            watch.start { [unowned self] in
+                objectsChanged = true
+                updateSoon()
+            }
+        }
+        return agent.run { [unowned self] in writeMetrics(&$0) }
+    }
+
+    private func updateSoon() {
+        if soonTimer?.isScheduled == false { soonTimer?.schedule(after: delay) }
+    }
+
+    private func update() {
+        guard !agent.isStopping else { return writer.send([]) }
+        guard watches.allSatisfy(\.isSettled) else { return }
+        let started = SystemClock.now
+        if objectsChanged {
+            objectsChanged = false
+            cluster = Cluster(
+                services: services.flatMap(\.objects), ingresses: ingresses.flatMap(\.objects), slices: slices.flatMap(\.objects))
+            apply(Planner.plan(cluster, config))
+        }
+        if let plan { writer.send(reporter.writes(cluster, plan, agent.states, now: started)) }
+        laterTimer?.schedule(at: min(reporter.nextLook, started + .seconds(60)))
+        delay = min(max(Self.delayMin, (SystemClock.now - started) * 9), .seconds(1))
+    }
+
+    private func apply(_ next: Plan) {
+        let hasOtherListeners = next.listeners != plan?.listeners
+        if hasOtherListeners {
+            agent.serve(next.listeners.map(listenerConfig))
+            agent.tunnels.logger.info(.main, "updated the listeners") { $0.field("listeners", next.listeners.count) }
+        }
+        agent.route(next.routes.filter { hasOtherListeners || $0.value != plan?.routes[$0.key] }.mapValues { $0 as any RequestRouter })
+        plan = next
+    }
+
+    private func listenerConfig(_ planned: Plan.Listener) -> ListenerConfig {
+        var listener = config.listener
+        listener.endpointID = planned.endpoint
+        listener.address = planned.address ?? Self.routed
+        listener.protocol = planned.isTCP ? .tcp : .http
+        listener.claims.hosts = planned.host.map { $0.hasPrefix("*") ? [] : [$0] } ?? []
+        return listener
+    }
+
+    private func log(_ write: Write) {
+        guard case .event(_, let complaint) = write.content else { return }
+        agent.tunnels.logger.warn(.main, "an object is not fully exposed") {
+            $0.field("object", write.object.key.description)
+            $0.field("reason", complaint.reason)
+            $0.field("err", complaint.message)
+        }
+    }
+
+    private func writeMetrics(_ metrics: inout MetricsWriter) {
+        let outcomes = plan?.outcomes ?? [:]
+        metrics.gauge("piko_kubernetes_objects", "Services and Ingresses that ask to be exposed.", UInt64(outcomes.count))
+        metrics.gauge(
+            "piko_kubernetes_objects_refused", "Services and Ingresses that are refused in whole or in part. Their Events say why.",
+            UInt64(outcomes.values.count { !$0.complaints.isEmpty }))
+        metrics.gauge(
+            "piko_kubernetes_watches_down", "Watches of the Kubernetes API that are not running. Changes are delayed meanwhile.",
+            UInt64(watches.count { !$0.isWatching }))
+        metrics.counter(
+            "piko_kubernetes_api_failures_total", "Failed requests to the Kubernetes API.",
+            watches.reduce(writer.failures) { $0 + $1.failures })
+    }
+}

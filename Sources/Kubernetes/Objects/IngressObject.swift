@@ -1,0 +1,61 @@
+// An Ingress, with its rules flattened into one list.
+
+internal import PikoTelemetry
+
+/// What the controller knows of an Ingress.
+struct IngressObject: ClusterObject {
+    struct Backend: Hashable {
+        /// Nil for a backend that is a resource instead of a Service.
+        var service: String?
+        /// A number or a name.
+        var port: String
+
+        init(_ backend: JSONValue?) {
+            service = backend?["service"]?["name"]?.string
+            let port = backend?["service"]?["port"]
+            self.port = port?["number"]?.port.map { String($0) } ?? port?["name"]?.string ?? ""
+        }
+    }
+
+    struct Path: Equatable {
+        /// Empty: every host.
+        var host: String
+        var text: String
+        var isExact: Bool
+        var backend: Backend
+    }
+
+    static let kind = ObjectKind.ingress
+
+    var metadata: Metadata
+    /// Whether it has the controller's class. The rules of other Ingresses are not read.
+    var isOurs: Bool
+    var endpointAnnotation: String?
+    /// In the order of the rules, without repeats. A rule may name a host and no paths.
+    var hosts: [String] = []
+    var paths: [Path] = []
+    var defaultBackend: Backend?
+    /// The addresses in its status, as the API has them now.
+    var status: ObjectStatus
+
+    init(_ metadata: Metadata, _ object: JSONValue, className: String) {
+        self.metadata = metadata
+        let spec = object["spec"] ?? .null
+        isOurs = spec["ingressClassName"]?.string ?? object.mark("annotations", "kubernetes.io/ingress.class") == className
+        let addresses = (object["status"]?["loadBalancer"]?.items("ingress") ?? []).compactMap { ($0["hostname"] ?? $0["ip"])?.string }
+        status = addresses.isEmpty ? .empty : .address(addresses.joined(separator: ","))
+        guard isOurs else { return }
+        endpointAnnotation = object.mark("annotations", "\(className)/endpoint")
+        defaultBackend = spec["defaultBackend"].map { Backend($0) }
+        var seen: Set<String> = [""]
+        for rule in spec.items("rules") {
+            let host = rule["host"]?.string ?? ""
+            if seen.insert(host).inserted { hosts.append(host) }
+            paths += (rule["http"]?.items("paths") ?? []).map { path in
+                Path(
+                    host: host, text: path["path"]?.string ?? "", isExact: path["pathType"]?.string == "Exact",
+                    backend: Backend(path["backend"]))
+            }
+        }
+    }
+}

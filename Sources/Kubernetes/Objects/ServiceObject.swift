@@ -1,0 +1,74 @@
+// A Service, and the EndpointSlices that name the pods of a headless one.
+
+internal import PikoTelemetry
+
+/// What the controller knows of a Service.
+struct ServiceObject: ClusterObject {
+    struct Port: Equatable {
+        var name: String
+        var number: UInt16
+        var appProtocol: String
+    }
+
+    static let kind = ObjectKind.service
+
+    var metadata: Metadata
+    /// The value of the label `piko/expose`.
+    var label: String?
+    var endpointAnnotation: String?
+    var portAnnotation: String?
+    var protocolAnnotation: String?
+    /// Only those for TCP.
+    var ports: [Port]
+    /// Nil for a headless or an ExternalName Service.
+    var clusterIP: String?
+    var externalName: String?
+    var hasSelector: Bool
+    /// The controller's condition, as the API has it now.
+    var status: ObjectStatus
+
+    init(_ metadata: Metadata, _ object: JSONValue, className: String) {
+        self.metadata = metadata
+        label = object.mark("labels", "\(className)/expose")
+        endpointAnnotation = object.mark("annotations", "\(className)/endpoint")
+        portAnnotation = object.mark("annotations", "\(className)/port")
+        protocolAnnotation = object.mark("annotations", "\(className)/protocol")
+        let spec = object["spec"] ?? .null
+        ports = spec.items("ports").compactMap { port in
+            guard port["protocol"]?.string ?? "TCP" == "TCP", let number = port["port"]?.port else { return nil }
+            return Port(name: port["name"]?.string ?? "", number: number, appProtocol: port["appProtocol"]?.string ?? "")
+        }
+        clusterIP = spec["clusterIP"]?.string.flatMap { $0 == "None" || $0.isEmpty ? nil : $0 }
+        externalName = spec["type"]?.string == "ExternalName" ? spec["externalName"]?.string ?? "" : nil
+        hasSelector = if case .object(let members)? = spec["selector"] { !members.isEmpty } else { false }
+        let type = ObjectStatus.conditionType(className)
+        let condition = object["status"]?.items("conditions").first { $0["type"]?.string == type }
+        status = condition.map { .condition(reason: $0["reason"]?.string ?? "", message: $0["message"]?.string ?? "") } ?? .empty
+    }
+}
+
+/// Some of the pods of a headless Service.
+struct SliceObject: ClusterObject {
+    static let kind = ObjectKind.slice
+    static let labelSelector = "service.kubernetes.io/headless"
+
+    var metadata: Metadata
+    var serviceName: String
+    /// Whether Kubernetes made it from the Service's selector. Any other slice can hold any address.
+    var isFromSelector: Bool
+    var isIPv4: Bool
+    /// The pods' port for each port name of the Service.
+    var ports: [String: UInt16] = [:]
+    var readyAddresses: [String]
+
+    init(_ metadata: Metadata, _ object: JSONValue, className: String) {
+        self.metadata = metadata
+        serviceName = object.mark("labels", "kubernetes.io/service-name") ?? ""
+        isFromSelector = object.mark("labels", "endpointslice.kubernetes.io/managed-by") == "endpointslice-controller.k8s.io"
+        isIPv4 = object["addressType"]?.string == "IPv4"
+        for port in object.items("ports") { ports[port["name"]?.string ?? ""] = port["port"]?.port }
+        // A missing condition counts as ready.
+        readyAddresses = object.items("endpoints").filter { $0["conditions"]?["ready"] != .bool(false) }
+            .compactMap { $0.items("addresses").first?.string }
+    }
+}

@@ -1,0 +1,126 @@
+// The paths of one host, matched as the Ingress API defines it: the longest path wins, and Exact beats Prefix. Pure.
+
+internal import PikoAgent
+internal import PikoConfig
+internal import PikoMemory
+internal import PikoWire
+
+/// The routes of one endpoint.
+struct IngressRoutes: Equatable, RequestRouter {
+    /// A rule of a lower rank wins, whatever its path.
+    enum Rank: Comparable { case host, anyHost, defaultBackend }
+
+    struct Rule: Equatable {
+        var rank: Rank
+        var path: [UInt8]
+        var isExact: Bool
+        /// Empty: the backend is missing.
+        var addresses: [ServiceAddress]
+    }
+
+    /// Collects the rules of the Ingresses that share a host, oldest first.
+    struct Builder {
+        static let rulesMax = 1_000
+
+        private struct Match: Hashable {
+            var rank: Rank
+            var path: [UInt8]
+            var isExact: Bool
+        }
+
+        private let host: String?
+        private var rules: [Rule] = []
+        private var owners: [Match: ObjectKey] = [:]
+
+        init(host: String?) { self.host = host }
+
+        mutating func add(_ new: [Rule], of key: ObjectKey) -> [Complaint] {
+            var complaints: [Complaint] = []
+            for rule in new {
+                let match = Match(rank: rule.rank, path: rule.path, isExact: rule.isExact)
+                if let owner = owners[match] {
+                    // Each of the Ingresses may have a fallback. That is no mistake.
+                    guard rule.rank == .host || host == nil else { continue }
+                    let path = rule.path.isEmpty ? "/" : String(decoding: rule.path, as: UTF8.self)
+                    complaints.append(
+                        Complaint("PathTaken", "\(host ?? "")\(path) is already routed by \(owner); the later rule is ignored"))
+                } else if rules.count < Self.rulesMax {
+                    owners[match] = key
+                    rules.append(rule)
+                } else {
+                    return complaints + [
+                        Complaint("TooManyPaths", "\(host ?? "the Ingress") has more than \(Self.rulesMax) paths; the rest is ignored")
+                    ]
+                }
+            }
+            return complaints
+        }
+
+        var routes: IngressRoutes {
+            let sorted = rules.sorted { ($0.rank, -$0.path.count, $0.isExact ? 0 : 1) < ($1.rank, -$1.path.count, $1.isExact ? 0 : 1) }
+            return IngressRoutes(host: host.map { Array($0.utf8) }, rules: sorted, backends: sorted.map(\.addresses))
+        }
+    }
+
+    private static let notFound = HTTPError(status: 404, reason: "no Ingress rule matches this host and path")
+    private static let ambiguous = HTTPError(status: 400, reason: "the path is ambiguous")
+
+    /// Nil: any host. It may start with "*.".
+    let host: [UInt8]?
+    /// In the order in which they are tried.
+    let rules: [Rule]
+    let backends: [[ServiceAddress]]
+
+    func route(host: Span<UInt8>, target: Span<UInt8>) -> Result<Int, HTTPError> {
+        guard matches(host: host) else { return .failure(Self.notFound) }
+        var end = 0
+        while end < target.count, target[end] != UInt8(ascii: "?") { end += 1 }
+        let path = target.extracting(first: end)
+        // With one rule for all paths, no reading can lead elsewhere.
+        if rules.first?.path.isEmpty == true { return .success(0) }
+        if !path.isEmpty, RequestPath.isPlain(path) { return result(match(path)) }
+        let written = path.isEmpty ? [RequestPath.slash] : [UInt8](copying: path)
+        let strict = RequestPath.decoded(written, keepingSlashes: true)
+        let index = match(strict.span)
+        guard let loose = RequestPath.loose(written), match(loose.span).map({ backends[$0] }) == index.map({ backends[$0] }) else {
+            return .failure(Self.ambiguous)
+        }
+        return result(index)
+    }
+
+    private func result(_ index: Int?) -> Result<Int, HTTPError> { index.map { .success($0) } ?? .failure(Self.notFound) }
+
+    private func match(_ path: Span<UInt8>) -> Int? {
+        for index in rules.indices {
+            let rule = rules[index].path
+            guard path.count == rule.count || (!rules[index].isExact && path.count > rule.count && path[rule.count] == RequestPath.slash)
+            else {
+                continue
+            }
+            var same = 0
+            while same < rule.count, rule[same] == path[same] { same += 1 }
+            if same == rule.count { return index }
+        }
+        return rules.last?.rank == .defaultBackend ? rules.count - 1 : nil
+    }
+
+    /// The server has routed by host already, but a client can also ask for the endpoint by name. "*" covers exactly one label.
+    private func matches(host asked: Span<UInt8>) -> Bool {
+        guard let host else { return true }
+        var end = 0
+        while end < asked.count, asked[end] != UInt8(ascii: ":") { end += 1 }
+        if end > 0, asked[end - 1] == UInt8(ascii: ".") { end -= 1 }
+        var start = 0
+        let skipped = host.first == UInt8(ascii: "*") ? 1 : 0
+        if skipped == 1 {
+            while start < end, asked[start] != UInt8(ascii: ".") { start += 1 }
+            if start == 0 { return false }
+        }
+        guard end - start == host.count - skipped else { return false }
+        for offset in 0..<end - start {
+            let byte = asked[start + offset]
+            if ((65...90).contains(byte) ? byte | 0x20 : byte) != host[skipped + offset] { return false }
+        }
+        return true
+    }
+}

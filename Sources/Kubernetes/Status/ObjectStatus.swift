@@ -1,0 +1,91 @@
+// What the controller writes about an object, and the requests that write it. Pure.
+
+internal import PikoBase
+internal import PikoMemory
+internal import PikoTelemetry
+internal import PikoWire
+
+/// The controller's part of an object's status.
+enum ObjectStatus: Equatable {
+    case empty
+    /// Of a Service. The condition is true if the reason is `connected`.
+    case condition(reason: String, message: String)
+    /// Of an Ingress.
+    case address(String)
+
+    static let connected = "Connected"
+    static let notConnected = "NotConnected"
+
+    static func conditionType(_ className: String) -> String { "\(className)/Exposed" }
+}
+
+/// One change to make through the API.
+struct Write: Equatable {
+    enum Content: Equatable {
+        case status(ObjectStatus)
+        /// All replicas derive the same name, so the API keeps one Event and refuses the others.
+        case event(name: String, Complaint)
+    }
+
+    var object: Metadata
+    var content: Content
+
+    /// `time` is the current time in RFC 3339.
+    func request(className: String, time: String) -> APIRequest {
+        let key = object.key
+        switch content {
+        case .status(let status):
+            // With the version, a replica that is behind cannot overwrite a newer status.
+            let body = Self.object(["metadata": Self.texts(["resourceVersion": object.version]), "status": patch(status, className, time)])
+            return APIRequest(
+                method: .patch, target: "\(key.kind.path(in: key.namespace))/\(URLText.escaping(key.name))/status",
+                contentType: "application/strategic-merge-patch+json", body: Self.bytes(body))
+        case .event(let name, let complaint):
+            let involved = Self.texts([
+                "apiVersion": key.kind.apiVersion, "kind": key.kind.rawValue, "namespace": key.namespace, "name": key.name,
+                "uid": object.uid,
+            ])
+            let body = Self.object([
+                "metadata": Self.texts(["name": name]), "involvedObject": involved, "type": .string("Warning"),
+                "reason": .string(complaint.reason), "message": .string(complaint.message),
+                "source": Self.texts(["component": "piko-kubernetes"]),
+                "firstTimestamp": .string(time), "lastTimestamp": .string(time), "count": .integer(1),
+            ])
+            return APIRequest(method: .post, target: "/api/v1/namespaces/\(URLText.escaping(key.namespace))/events", body: Self.bytes(body))
+        }
+    }
+
+    private func patch(_ status: ObjectStatus, _ className: String, _ time: String) -> JSONValue {
+        let type = ObjectStatus.conditionType(className)
+        switch status {
+        case .empty where object.key.kind == .service:
+            return Self.object(["conditions": .array([Self.texts(["type": type, "$patch": "delete"])])])
+        case .empty:
+            return Self.object(["loadBalancer": Self.object(["ingress": .null])])
+        case .condition(let reason, let message):
+            let truth = reason == ObjectStatus.connected ? "True" : "False"
+            return Self.object([
+                "conditions": .array([
+                    Self.texts(["type": type, "status": truth, "reason": reason, "message": message, "lastTransitionTime": time])
+                ])
+            ])
+        case .address(let address):
+            let entry = IPAddress(text: address) == nil ? Self.texts(["hostname": address]) : Self.texts(["ip": address])
+            return Self.object(["loadBalancer": Self.object(["ingress": .array([entry])])])
+        }
+    }
+
+    private static func object(_ members: KeyValuePairs<String, JSONValue>) -> JSONValue {
+        .object(members.map { JSONMember($0.key, $0.value) })
+    }
+
+    private static func texts(_ members: KeyValuePairs<String, String>) -> JSONValue {
+        .object(members.map { JSONMember($0.key, .string($0.value)) })
+    }
+
+    private static func bytes(_ value: JSONValue) -> [UInt8] {
+        var text = ByteBuffer()
+        value.write(into: &text)
+        return [UInt8](copying: text.span)
+    }
+}

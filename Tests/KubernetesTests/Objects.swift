@@ -1,0 +1,65 @@
+// Builds the objects of the tests from JSON, as the API would send it.
+
+import PikoConfig
+import PikoTelemetry
+
+@testable import PikoKubernetes
+
+func object<Object: ClusterObject>(_ path: String, age: Int, marks: String, _ rest: String) -> Object {
+    let parts = path.split(separator: "/")
+    let text = """
+        {"metadata": {"namespace": "\(parts[0])", "name": "\(parts[1])", "uid": "\(path)", "resourceVersion": "7",
+         "creationTimestamp": "\(3_000 - age)-01-01T00:00:00Z", \(marks)}, \(rest)}
+        """
+    guard let json = try? APIDocument.parse(text.utf8), let metadata = Metadata(Object.kind, json) else {
+        fatalError("not an object: \(text)")
+    }
+    return Object(metadata, json, className: "piko")
+}
+
+func service(
+    _ path: String, age: Int = 0, label: String? = "true", annotations: [String: String] = [:], ports: String = #"{"port": 80}"#,
+    spec: String = #""clusterIP": "10.0.0.1", "selector": {"app": "a"}"#
+) -> ServiceObject {
+    let notes = annotations.map { #""piko/\#($0.key)": "\#($0.value)""# }.joined(separator: ",")
+    let labels = label.map { #""piko/expose": "\#($0)""# } ?? ""
+    return object(
+        path, age: age, marks: #""labels": {\#(labels)}, "annotations": {\#(notes)}"#, #""spec": {"ports": [\#(ports)], \#(spec)}"#)
+}
+
+/// A Service without the label, whose address is its name.
+func backend(_ name: String, in namespace: String = "shop") -> ServiceObject {
+    service(
+        "\(namespace)/\(name)", label: nil, ports: #"{"name": "web", "port": 80}"#,
+        spec: #""clusterIP": "\#(name)", "selector": {"a": "b"}"#)
+}
+
+/// Each rule is "HOST TYPE PATH SERVICE", where the host "-" stands for none.
+func ingress(_ path: String, age: Int = 0, className: String = "piko", _ rules: [String], fallback: String? = nil) -> IngressObject {
+    let backend: (Substring) -> String = { #"{"service": {"name": "\#($0)", "port": {"name": "web"}}}"# }
+    let list = rules.map { $0.split(separator: " ") }.map { words in
+        let path = #"{"pathType": "\#(words[1])", "path": "\#(words[2])", "backend": \#(backend(words[3]))}"#
+        return #"{"host": "\#(words[0] == "-" ? "" : words[0])", "http": {"paths": [\#(path)]}}"#
+    }
+    let more = fallback.map { #", "defaultBackend": \#(backend($0[...]))"# } ?? ""
+    return object(
+        path, age: age, marks: #""labels": {}"#,
+        #""spec": {"ingressClassName": "\#(className)", "rules": [\#(list.joined(separator: ","))]\#(more)}"#)
+}
+
+func plan(
+    _ services: [ServiceObject], _ ingresses: [IngressObject] = [], slices: [SliceObject] = [],
+    _ change: (inout KubernetesConfig) -> Void = { _ in }
+) -> Plan {
+    var config = KubernetesConfig()
+    change(&config)
+    return Planner.plan(Cluster(services: services, ingresses: ingresses, slices: slices), config)
+}
+
+extension Plan {
+    /// The listeners as "ENDPOINT ADDRESS", then the complaints as "NAMESPACE/NAME REASON".
+    var summary: [String] {
+        listeners.map { "\($0.endpoint) \($0.isTCP ? "tcp://" : "")\($0.address?.settingText ?? $0.host ?? "any host")" }
+            + outcomes.flatMap { key, outcome in outcome.complaints.map { "\(key.namespace)/\(key.name) \($0.reason)" } }.sorted()
+    }
+}
