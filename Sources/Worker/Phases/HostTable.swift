@@ -31,12 +31,6 @@ final class HostTable {
     private var pages: [HostRoute] = []
     private var next: [String: [HostRoute]] = [:]
 
-    /// The endpoint that serves the whole host, for connections that have no path.
-    func endpoint(ofHost host: String) -> String? {
-        guard case .route(let index, _) = tree.match(host: Array(host.utf8).span, path: Span()) else { return nil }
-        return targets[index].endpoint
-    }
-
     func add(page texts: [String]) { pages += texts.compactMap { try? HostRoute(settingText: $0) } }
 
     /// The pages so far replace the operator's routes at `apply`.

@@ -27,8 +27,12 @@ struct ServerNames {
 
     /// The endpoint's whole name.
     private func endpoint(of name: String) -> String? {
-        if let claimed = port.leases.endpoint(ofHost: name) { return claimed }
-        let tenants: TenantTable = port.authentications.tenants
+        let tenants = port.authentications.tenants
+        switch tenants.hosts.tree.match(host: Array(name.utf8).span, path: Span()) {
+        case .route(let index, _): return tenants.hosts.targets[index].endpoint
+        case .otherPath, .ambiguous: return nil
+        case .otherHost: if let claimed = port.leases.endpoint(ofHost: name) { return claimed }
+        }
         if tenants.isEmpty { return Self.endpoint(of: name, under: port.config.publicURL) }
         guard let dot = name.firstIndex(of: "."), let tenant = tenants.ofDomain(name[dot...].dropFirst()) else { return nil }
         return "\(tenant.id)/\(name[..<dot])"
