@@ -378,6 +378,7 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
         service.watch?.screen?.requestEnded(on: self, after: duration, isReplay: isReplay)
         writeAccessLog(duration)
         log.finish()
+        owner.carried(bodyBytes: summary.requestBodyBytes &+ summary.responseBodyBytes)
         if owner.isRetired { finishSoon() }
         owner.exchangeEnded()
     }

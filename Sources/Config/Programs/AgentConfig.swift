@@ -119,8 +119,8 @@ public struct AgentConfig: Configuration {
                 "connect.transport", \.connect.transport,
                 """
                 How traffic reaches the agent. direct uses a separate TCP connection for each stream and needs much less CPU. mux \
-                sends all streams over one connection and works with every Piko server. auto uses direct if the server supports it \
-                and no HTTP proxy or load balancer is in front of it.
+                sends all streams over one connection and works with every Piko server. auto uses direct for TCP, large bodies and \
+                busy endpoints, if the server supports it and no HTTP proxy or load balancer is in front of it.
                 """),
         ]
             + Setting.group("connect", \.connect.token, TokenConfig.settings)

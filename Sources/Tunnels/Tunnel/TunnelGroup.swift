@@ -25,6 +25,7 @@ package final class TunnelGroup {
             ) { [unowned self] in tunnelEnded() }
             tunnel.gauge.metrics = metrics
             tunnel.claims = TunnelClaims(offer, endpoint: endpoint, logger: context.logger)
+            tunnel.pool?.budget = context.idleData
             tunnel.windowBytes = connect.stream.windowBytes
             tunnel.serverCount = servers.count - connect.redundancy + 1
             if servers.count > 1 { tunnel.chooseServer = { [unowned self] step in take(step, tunnel: number).map { servers[$0] } } }

@@ -35,7 +35,7 @@ package final class TunnelListener {
     private let transport: TransportChoice
     private let keepAlive: Duration
     /// nil: only the session carries streams.
-    private let pool: DataPool?
+    let pool: DataPool?
     private var machine: ListenerMachine
     private var attempt: ConnectAttempt?
     private var current: TunnelSession?
@@ -92,7 +92,7 @@ package final class TunnelListener {
         self.transport = transport
         self.keepAlive = keepAlive
         pool = transport == .mux
-            ? nil : DataPool(endpoint: endpoint, loop: loop, service: service, logger: logger)
+            ? nil : DataPool(endpoint: endpoint, loop: loop, service: service, logger: logger, isEager: transport == .direct)
 
         self.endpoint = endpoint
         self.loop = loop

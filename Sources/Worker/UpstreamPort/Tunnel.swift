@@ -244,6 +244,8 @@ final class Tunnel: MuxSessionDelegate {
         if let place { table.agents.fellSilent(place, endpoint) }
     }
 
+    override func sessionIsAwaited(_ session: MuxSession) -> Bool { !isUnused }
+
     override func sessionWasHeard(_ session: MuxSession) {
         if let place { table.agents.wasHeard(place, endpoint) }
     }
