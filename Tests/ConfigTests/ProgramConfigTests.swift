@@ -143,7 +143,7 @@ func refusal<Value: Configuration>(
               tls: {cert: g.pem, key: g.key, certs: ["h.pem:h.key"], client_cas: i.pem}
               advertise_addr: node-1.example.com:12
               rebalance: {threshold: 0.25, shed_rate: 0.01, min_conns: 7}
-              direct: {enabled: false, max_connections: 9, max_idle: 8, idle_timeout: 7s}
+              direct: {enabled: false, max_connections: 9, max_idle: 8, max_idle_per_node: 10, idle_timeout: 7s}
               access: {allow: [10.2.0.0/16], deny: [10.2.0.1]}
               proxy_protocol: true
               limits: {max_connections: 12, max_connections_per_ip: 102, max_connection_rate: 1002, max_tunnels: 22, max_streams: 23}
@@ -238,6 +238,7 @@ func refusal<Value: Configuration>(
         expected.upstream.direct.isEnabled = false
         expected.upstream.direct.connectionsMax = 9
         expected.upstream.direct.idleMax = 8
+        expected.upstream.direct.nodeIdleMax = 10
         expected.upstream.direct.idleTimeout = .seconds(7)
         expected.admin.bindAddress = BindAddress(host: "::1", port: 3)
         expected.proxy.advertiseAddress = AdvertiseAddress(host: "10.0.0.1")

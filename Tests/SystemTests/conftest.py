@@ -305,9 +305,11 @@ def real_agent(program, backend, transport):
     """A factory: `piko agent http|tcp ENDPOINT ADDR` connected to a node (or to the Python server)."""
     def make(upstream, kind, endpoint, address, *arguments, wait=True, **options):
         server = ["--connect.url", upstream] if isinstance(upstream, str) else connect_flags(upstream)
-        # Against a server that does not know the direct transport, auto falls back to mux.
+        # With auto, a test's few small requests would all use the session. Other servers may need auto's fallback to mux.
+        is_node = any(getattr(living, "upstream", None) == upstream for living in list(Program.living))
+        choice = "mux" if transport == "mux" else "direct" if kind == "http" and is_node else "auto"
         one = program("agent", kind, endpoint, address, *server, "--io-backend", backend,
-                      "--connect.transport", "auto" if transport == "direct" else "mux", *arguments, **options)
+                      "--connect.transport", choice, *arguments, **options)
         if wait:
             one.wait_log("connected", **{"endpoint-id": endpoint})
         return one
