@@ -56,9 +56,36 @@ import Testing
         harness.session.noteUse(now: harness.now)
         _ = pings(harness, for: YamuxLimits.useTime + .seconds(3))
         #expect(pings(harness, for: .seconds(60)).count == 2)
-        // The next use has it watched again.
+        // Steady use has it watched again.
+        for _ in 0..<3 {
+            harness.session.noteUse(now: harness.now)
+            _ = pings(harness, for: .seconds(2))
+        }
+        #expect(pings(harness, for: .seconds(10)).count >= 3)
+    }
+
+    @Test func rareRequestsStartNoQuickPings() {
+        let harness = YamuxHarness(.client, limits: Self.limits)
         harness.session.noteUse(now: harness.now)
-        #expect(pings(harness, for: .seconds(5)).count >= 1)
+        _ = pings(harness, for: .seconds(30))
+        for _ in 0..<4 {
+            for _ in 0..<3 { harness.session.noteUse(now: harness.now) }
+            #expect(pings(harness, for: .seconds(30)).count == 1)
+        }
+    }
+
+    /// Requests at these seconds; whether one still waits; the second from which the session is no longer watched.
+    @Test(arguments: [
+        ([0], false, 10), ([0, 30], false, 30), ([0, 30], true, 90), ([0, 30, 31], false, 35), ([0, 30, 39], false, 75),
+        ([0, 9, 18, 27], false, 87), ([0, 9, 18, 27, 50], false, 87),
+    ])
+    func quickPingsFollowTheRhythm(requests: [Int], isAwaited: Bool, end: Int) {
+        let start = Instant(nanoseconds: 1_000_000_000_000)
+        var use = YamuxUse()
+        #expect(!use.isWatched(at: start, isAwaited: true))
+        for second in requests { use.note(now: start + .seconds(second)) }
+        #expect(use.isWatched(at: start + .milliseconds(end * 1_000 - 1), isAwaited: isAwaited))
+        #expect(!use.isWatched(at: start + .seconds(end), isAwaited: isAwaited))
     }
 
     @Test func silenceIsToldOnceAndItsEnd() {

@@ -32,6 +32,12 @@ open class MuxSessionDelegate {
     /// The peer was silent, and no longer is.
     open func sessionWasHeard(_ session: MuxSession) {}
 
+    /// Whether a request waits for the peer.
+    open func sessionIsAwaited(_ session: MuxSession) -> Bool { false }
+
+    /// The session has carried the bytes that `reportTraffic` named.
+    open func sessionCarriedMore(_ session: MuxSession) {}
+
     /// The session was full and no longer is: a stream may be opened again, or never any more.
     open func sessionMayOpen(_ session: MuxSession) {}
 
@@ -74,6 +80,7 @@ public final class MuxSession: ChannelDelegate {
     /// Bytes of streams received and sent over the session's life.
     public internal(set) var bytesReceived: UInt64 = 0
     public internal(set) var bytesSent: UInt64 = 0
+    private var trafficMark = UInt64.max
 
     /// Takes over the carrier and starts to read it.
     public init(
@@ -108,6 +115,19 @@ public final class MuxSession: ChannelDelegate {
     /// Streams that are open.
     public var streamCount: Int { yamux.streamCount }
 
+    /// The state of the TCP connection below; nil if it can't tell.
+    public var sendState: SendState? { carrier.sendState }
+
+    /// Asks for one `sessionCarriedMore`, after this many more bytes in both directions together.
+    public func reportTraffic(after bytes: UInt64) { trafficMark = bytesSent &+ bytesReceived &+ bytes }
+
+    /// Called at the turn's end, when no exchange is in the middle of a write.
+    private func tellOfTraffic() {
+        guard bytesSent &+ bytesReceived >= trafficMark, !isOver else { return }
+        trafficMark = .max
+        delegate?.sessionCarriedMore(self)
+    }
+
     /// Whether no stream can be opened now because as many are open, or wait to be accepted, as the peer bears.
     public var isFull: Bool { !isOver && !yamux.isGoingAway && (!yamux.mayOpen || isFrozen) }
 
@@ -130,7 +150,7 @@ public final class MuxSession: ChannelDelegate {
         flush()
     }
 
-    /// Somebody uses the session, or another connection to the same peer: for a while, its silence is noticed soon.
+    /// Somebody uses the session, or another connection to the same peer: while that is steady, its silence is noticed soon.
     public func noteUse() {
         guard !isOver, !isFrozen else { return }
         yamux.noteUse(now: loop.now)
@@ -220,6 +240,7 @@ public final class MuxSession: ChannelDelegate {
                     }
                     // Acknowledgements may have come with these bytes.
                     if awaitsCredit { resumeTransfers() }
+                    if bytesSent &+ bytesReceived >= trafficMark { runAtTurnEnd() }
                     flush()
                     schedule()
                     return
@@ -312,6 +333,7 @@ public final class MuxSession: ChannelDelegate {
         carrier.writeMessage(scratch.span, bytes)
         scratch.removeAll()
         if bytesSent < Self.busyBytes { scratch.releaseIfEmpty() }
+        if bytesSent &+ bytesReceived >= trafficMark { runAtTurnEnd() }
     }
 
     /// A session keeps its scratch buffer only after it has sent this much. Most of a node's tunnels are rarely used.
@@ -362,6 +384,7 @@ public final class MuxSession: ChannelDelegate {
         let channels = early
         early = []
         for channel in channels { channel.deliverEarly() }
+        tellOfTraffic()
         if !isOver { flush() }
     }
 
@@ -395,7 +418,7 @@ public final class MuxSession: ChannelDelegate {
         timerDeadline = .never
         guard !isOver else { return }
         while true {
-            switch yamux.tick(now: loop.now) {
+            switch yamux.tick(now: loop.now, isAwaited: delegate?.sessionIsAwaited(self) ?? false) {
             case .quiet:
                 flush()
                 schedule()

@@ -33,7 +33,7 @@ public struct YamuxLimits: Sendable {
     public var answerTimeMax = Duration.seconds(10)
     /// How long the peer of a session that is in use may be silent before it is asked for an answer; nil: until the next ping.
     public var silenceMax: Duration?
-    /// For how long a session counts as in use.
+    /// The longest time that a session counts as in use after a request.
     public static let useTime = Duration.seconds(60)
     /// How late an answer may be before the peer counts as silent; on a long path, four round trips if that is more.
     public var patience = Duration.seconds(1)

@@ -100,8 +100,7 @@ public struct YamuxSession: ~Copyable {
     private var pingSentAt: Instant?
     /// The value of the latest ping.
     private var pingValue: UInt32 = 0
-    /// When the session was last used.
-    private var usedAt = Instant(nanoseconds: 0)
+    private var use = YamuxUse()
     /// When a silence is looked for; nil: the session has not been used lately.
     private var watchAt: Instant?
     private var isSilent = false
@@ -246,10 +245,10 @@ public struct YamuxSession: ~Copyable {
         send(YamuxHeader(.ping, flags: .synchronize, length: pingValue))
     }
 
-    /// Somebody uses the session, or another connection to the same peer: for a while, silence is noticed soon (`YamuxLimits.silenceMax`).
+    /// Somebody uses the session, or another connection to the same peer: while that is steady, silence is noticed soon (`YamuxUse`).
     public mutating func noteUse(now: Instant) {
         advance(now)
-        usedAt = clock
+        use.note(now: clock)
         if watchAt == nil, let silenceMax = limits.silenceMax { watchAt = clock + silenceMax }
     }
 
@@ -278,8 +277,8 @@ public struct YamuxSession: ~Copyable {
         return next
     }
 
-    /// Sends pings and finds what has waited too long. Called until it says `quiet` or `dead`.
-    public mutating func tick(now: Instant) -> TickResult {
+    /// Sends pings and finds what has waited too long. Called until it says `quiet` or `dead`. `isAwaited`: a request waits for the peer.
+    public mutating func tick(now: Instant, isAwaited: Bool = false) -> TickResult {
         if let failure { return .dead(failure) }
         advance(now)
         if let answerDeadline, answerDeadline <= now { return .dead(fail(.keepAliveTimeout)) }
@@ -303,16 +302,16 @@ public struct YamuxSession: ~Copyable {
             let theirs = peerPings.map { receivedAt + $0 + limits.answerTimeMax / 2 }
             if let theirs, theirs > clock, roundTrip != nil { pingAt = theirs } else { sendPing() }
         }
-        watch()
+        watch(isAwaited)
         return .quiet
     }
 
     /// Sends a ping if the peer of a session in use has been silent for too long. What is received only puts that off, and moves no timer.
-    private mutating func watch() {
+    private mutating func watch(_ isAwaited: Bool) {
         guard let watchAt, var silenceMax = limits.silenceMax, watchAt <= clock, pingSentAt == nil else { return }
         // A peer that announced its pings sends them ten times as often while in use. It may want few, to save its battery.
         if let peerPings { silenceMax = max(silenceMax, peerPings / 10 + .seconds(1)) }
-        if usedAt + YamuxLimits.useTime <= clock { return self.watchAt = nil }
+        if !use.isWatched(at: clock, isAwaited: isAwaited) { return self.watchAt = nil }
         let isDue = receivedAt + silenceMax <= clock
         if isDue { sendPing() }
         self.watchAt = (isDue ? clock : receivedAt) + silenceMax
