@@ -24,6 +24,7 @@ int cio_socket_send_state(int descriptor, struct cio_send_state *state) {
         .congestion_window = (int64_t)info.tcpi_snd_cwnd * info.tcpi_snd_mss,
         .peer_window = info.tcpi_snd_wnd,
         .round_trip_us = info.tcpi_min_rtt,
+        .losses = info.tcpi_total_retrans + info.tcpi_rcv_ooopack,
         .is_in_slow_start = info.tcpi_snd_cwnd < info.tcpi_snd_ssthresh && info.tcpi_ca_state == TCP_CA_Open,
     };
     return 0;

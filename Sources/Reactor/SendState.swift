@@ -15,6 +15,8 @@ public struct SendState: Equatable, Sendable {
     public var isInSlowStart: Bool = false
     /// The shortest recent round trip.
     public var roundTrip: Duration = .zero
+    /// Segments that were sent again or arrived out of order. It may wrap around.
+    public var losses: UInt32 = 0
 
     public init() {}
 
@@ -29,6 +31,7 @@ public struct SendState: Equatable, Sendable {
         peerWindow = Int(raw.peer_window)
         isInSlowStart = raw.is_in_slow_start
         roundTrip = .microseconds(raw.round_trip_us)
+        losses = raw.losses
     }
 
     /// Adds bytes that wait in a layer above the socket.

@@ -312,9 +312,12 @@ int cio_socket_unacknowledged(int descriptor);
 /* The sending side of a TCP socket: sizes in bytes, and the shortest recent round trip. Returns 0 or -errno. */
 struct cio_send_state {
     int64_t unsent, unacknowledged, in_flight, congestion_window, peer_window, round_trip_us;
+    uint32_t losses;
     bool is_in_slow_start;
 };
 int cio_socket_send_state(int descriptor, struct cio_send_state *state);
+/* Gives the free pages of the heap back to the kernel. */
+void cio_heap_trim(void);
 /* Credentials of the process at the other end of a Unix socket. */
 int cio_socket_credentials(int descriptor, pid_t *pid, uid_t *uid, gid_t *gid);
 /* What a descriptor is: 1 stream socket, 2 seqpacket, 3 datagram, 4 listening stream, 5 regular file or memfd, 0 other. */

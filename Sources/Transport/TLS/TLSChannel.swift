@@ -37,6 +37,8 @@ public final class TLSChannel: Channel {
     public let isServer: Bool
     private var phase = Phase.handshaking
     private var isQueued = false
+    /// Whether the handshake has had a step.
+    private var hasBegun = false
     private var sendsInKernel = false
     /// Whether bytes may reach the stream without passing `write`.
     private var mayBePumpedTo = false
@@ -110,7 +112,7 @@ public final class TLSChannel: Channel {
         input.append(early)
         stream.delegate = Adapter(self)
         stream.resumeReading()
-        engine.counters.inProgress += 1
+        engine.countInProgress(1)
         setTimer(limit)
         if !isServer || !early.isEmpty { workSoon() }
     }
@@ -239,6 +241,7 @@ public final class TLSChannel: Channel {
 
     func stepHandshake() {
         isQueued = false
+        hasBegun = true
         guard phase == .handshaking, let session else { return }
         let progress: TLSProgress = shakeHands(session)
         if progress != .wantsWrite { stream.resumeReading() }
@@ -266,7 +269,7 @@ public final class TLSChannel: Channel {
         encryptOutput()
         inspect?(session)
         inspect = nil
-        engine.counters.inProgress -= 1
+        engine.countInProgress(-1)
         engine.counters.handshakes += 1
         if session.isResumed { engine.counters.resumed += 1 }
         if sendsInKernel { engine.counters.inKernel += 1 }
@@ -294,7 +297,7 @@ public final class TLSChannel: Channel {
             engine.loop.afterTurn(task)
         } else if phase == .handshaking, !isQueued {
             isQueued = true
-            engine.enqueue(self)
+            engine.enqueue(self, hasBegun: hasBegun)
         }
     }
 
@@ -460,7 +463,8 @@ public final class TLSChannel: Channel {
     private func streamFailed(_ error: ChannelError) {
         guard let session else { return }
         session.leaveSocket { _ in }
-        if phase == .handshaking, shakeHands(session) == .failed { return broke(.failed) }
+        // A client that gave up in the queue is not worth a signature: under overload, those would crowd out the others.
+        if phase == .handshaking, hasBegun || !isServer, shakeHands(session) == .failed { return broke(.failed) }
         if !input.isEmpty { readInput() }
         if peerEnded, !sendsAfterPeerEnded, !mayBePumpedTo, !isClosing { return }
         guard case .system(let code) = error else { return broke(.reset, "the connection was reset") }
@@ -517,7 +521,7 @@ public final class TLSChannel: Channel {
 
     /// Lets go of the session and everything else; the stream is what is left.
     private func die() -> Stream {
-        if phase == .handshaking { engine.counters.inProgress -= 1 }
+        if phase == .handshaking { engine.countInProgress(-1) }
         if isClosing { engine.counters.closing -= 1 }
         phase = .dead
         delegate = nil

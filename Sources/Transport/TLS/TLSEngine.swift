@@ -1,7 +1,7 @@
 // What the TLS channels of one loop share: a buffer into which records are read, and the queue of handshakes.
 //
 // A handshake's step may cost a millisecond of arithmetic (a signature with an RSA key). When many are ready at once, only a
-// few are done in each turn of the loop, in the order in which they became ready, so that other connections wait for one
+// few are done in each turn of the loop, in the order of `HandshakeQueue`, so that other connections wait for one
 // slice and not for all of them.
 
 internal import PikoBase
@@ -45,13 +45,14 @@ public final class TLSEngine {
     /// Several records are delivered at once. The buffer is made at its first use.
     private static let bufferBytes = 5 * recordBytesMax - 1
     private var buffer: [UInt8] = []
-    private var waiting: [TLSChannel?] = []
-    private var next = 0
+    private var waiting = HandshakeQueue<TLSChannel>()
+    private let cleanup: BurstCleanup
     private var task: HandshakeTask?
 
     public init(_ loop: Loop, sliceTime: Duration = .milliseconds(1)) {
         self.loop = loop
         self.sliceTime = sliceTime
+        cleanup = BurstCleanup(loop)
     }
 
     /// OpenSSL writes handshakes to the socket itself. A peer that has left must not end the process.
@@ -66,9 +67,15 @@ public final class TLSEngine {
 
     func giveBuffer(_ given: consuming [UInt8]) { buffer = given }
 
+    /// A handshake was started (1) or is over (-1).
+    func countInProgress(_ change: Int) {
+        counters.inProgress += change
+        cleanup.note(inProgress: counters.inProgress)
+    }
+
     /// The channel's handshake can go on; its `stepHandshake` follows.
-    func enqueue(_ channel: TLSChannel) {
-        waiting.append(channel)
+    func enqueue(_ channel: TLSChannel, hasBegun: Bool) {
+        waiting.append(channel, hasBegun: hasBegun)
         let task = task ?? HandshakeTask(self)
         self.task = task
         loop.afterTurn(task)
@@ -77,23 +84,12 @@ public final class TLSEngine {
     fileprivate func runSlice() {
         let end = SystemClock.now + sliceTime
         lastSlice = 0
-        repeat {
-            let channel = waiting[next]
-            waiting[next] = nil
-            next += 1
+        while let channel = waiting.take() {
             lastSlice += 1
-            channel?.stepHandshake()
-        } while next < waiting.count && SystemClock.now < end
-        if next == waiting.count {
-            waiting.removeAll(keepingCapacity: waiting.count <= 64)
-            next = 0
-            task = nil
-            return
+            channel.stepHandshake()
+            if SystemClock.now >= end { break }
         }
-        if next >= 1_024 {
-            waiting.removeFirst(next)
-            next = 0
-        }
+        if waiting.isEmpty { task = nil }
         if let task { loop.afterTurn(task) }
     }
 

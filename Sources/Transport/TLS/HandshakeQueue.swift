@@ -1,0 +1,52 @@
+// The order in which handshakes get their steps. Pure.
+//
+// A handshake holds about 40 KB of buffers from its first step to its last. So those that have begun go first: a burst then has only as
+// many in progress as one round trip needs, and an overloaded worker completes handshakes instead of beginning ones that will time out.
+
+/// Two first-in, first-out queues.
+struct HandshakeQueue<Element> {
+    private struct Line {
+        private var elements: [Element?] = []
+        private var next: Int = 0
+
+        var isEmpty: Bool { next == elements.count }
+
+        mutating func append(_ element: Element) { elements.append(element) }
+
+        mutating func take() -> Element? {
+            guard !isEmpty else { return nil }
+            let element: Element? = elements[next].take()
+            next += 1
+            if isEmpty {
+                elements.removeAll(keepingCapacity: elements.count <= 64)
+                next = 0
+            } else if next >= 1_024 {
+                elements.removeFirst(next)
+                next = 0
+            }
+            return element
+        }
+    }
+
+    /// A new handshake is overtaken this often at most, so that peers that send byte by byte cannot starve it.
+    private static var overtakingMax: Int { 8 }
+
+    private var fresh: Line = Line()
+    private var begun: Line = Line()
+    private var overtaken: Int = 0
+
+    var isEmpty: Bool { fresh.isEmpty && begun.isEmpty }
+
+    mutating func append(_ element: Element, hasBegun: Bool) {
+        if hasBegun { begun.append(element) } else { fresh.append(element) }
+    }
+
+    mutating func take() -> Element? {
+        if !begun.isEmpty, fresh.isEmpty || overtaken < Self.overtakingMax {
+            if !fresh.isEmpty { overtaken += 1 }
+            return begun.take()
+        }
+        overtaken = 0
+        return fresh.take()
+    }
+}
