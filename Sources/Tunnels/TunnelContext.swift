@@ -13,6 +13,7 @@ package final class TunnelContext {
     package let logger: Logger
     package let resolver: Resolver
     package let secure: TLSEngine
+    let idleData: IdleBudget = IdleBudget()
 
     package init(loop: Loop, logger: Logger) {
         self.loop = loop

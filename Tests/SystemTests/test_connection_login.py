@@ -90,7 +90,8 @@ def test_another_client_of_a_trusted_proxy_must_log_in(new_node, real_agent, ser
 
 def test_idle_logins_do_not_use_up_an_agents_streams(new_node, real_agent, service, endpoint, host):
     node = new_node(arguments=["--upstream.auth.hmac-secret-key", SECRET])
-    real_agent(node.upstream, "http", endpoint, service(mail).port, "--connect.token", token(sub="a", piko={"limits": {"max_streams": 3}}))
+    real_agent(node.upstream, "http", endpoint, service(mail).port, "--connect.token", token(sub="a", piko={"limits": {"max_streams": 3}}),
+               "--connect.transport", "auto")
     clients = [Connection(node.proxy) for _ in range(6)]
     assert [client.request(host=host, headers=[("Authorization", "NTLM ticket/ann")]).status for client in clients] == [200] * 6
     assert clients[-2].request(host=host).body == b"ann"  # the oldest logins gave way

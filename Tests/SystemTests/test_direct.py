@@ -387,7 +387,7 @@ async def abort_session(agent):
 def test_one_endpoint_uses_all_workers(new_node, real_agent, service, endpoint, host):
     """One agent, one busy endpoint, four workers: each of them serves over data connections of its own."""
     node = new_node(workers=4)
-    real_agent(node.upstream, "http", endpoint, service().port, "--access-log.disable")
+    real_agent(node.upstream, "http", endpoint, service().port, "--access-log.disable", "--connect.transport", "auto")
     stop, failures = threading.Event(), []
 
     def client():
@@ -425,7 +425,9 @@ def test_one_endpoint_uses_all_workers(new_node, real_agent, service, endpoint, 
 def agent_pair(python_server, real_agent, service, endpoint, kind, handler, *arguments, pool="connections=64, idle=16"):
     server = python_server(pool=pool)
     target = service(handler)
-    return server, real_agent(server.upstream_address, kind, endpoint, target.port, *arguments), target
+    # With auto, small HTTP requests open no data connections.
+    eager = ["--connect.transport", "direct"] if kind == "http" else []
+    return server, real_agent(server.upstream_address, kind, endpoint, target.port, *eager, *arguments), target
 
 
 def test_agent_opens_none_before_it_is_called(python_server, peers, real_agent, service, endpoint):

@@ -34,7 +34,8 @@ def far_away(two_hosts, backend, peers, endpoint):
     service = peers.call(in_namespace(far, Service(recorder)))
     node = Node(backend, workers=1, host=server.address, command=server.command, arguments=["--proxy.timeout", "7s"])
     agent = Program(far.command(BIN / "piko-agent", "agent", "http", endpoint, service.port, "--connect.url",
-                                f"http://{server.address}:{node.upstream[1]}", "--io-backend", backend), name="piko agent")
+                                f"http://{server.address}:{node.upstream[1]}", "--io-backend", backend, "--connect.transport", "direct"),
+                    name="piko agent")
     agent.wait_log("connected")
     yield server, far, node, agent
     assert agent.stop() == 0

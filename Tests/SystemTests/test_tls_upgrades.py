@@ -196,12 +196,12 @@ def test_a_request_that_is_cut_before_its_response_is_not_blamed_on_the_service(
 
 def test_requests_wait_for_an_agent_that_left_just_before_an_upgrade(new_node, real_agent, demo, endpoint, host):
     node = new_node(arguments=["--proxy.reconnect-wait", "50s", "--upstream.direct.enabled=false"])
-    real_agent(node.upstream, "http", endpoint, demo[0]).stop()
+    real_agent(node.upstream, "http", endpoint, demo[0], "--connect.transport", "auto").stop()
     changed(node, "upgrade")
     with Connection(node.proxy) as client:
         client.send(f"GET / HTTP/1.1\r\nHost: {host}\r\n\r\n")
         wait_until(lambda: metric(node, "piko_proxy_reconnect_waits_total"), 10 * SLOW, "a waiting request")
-        real_agent(node.upstream, "http", endpoint, demo[0])
+        real_agent(node.upstream, "http", endpoint, demo[0], "--connect.transport", "auto")
         assert client.read_response().status == 200
 
 

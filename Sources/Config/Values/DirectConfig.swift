@@ -7,6 +7,8 @@ public struct DirectConfig: Equatable, Sendable {
     public var connectionsMax: Int = 1_024
     /// Those of one listener of an agent that may wait for a stream.
     public var idleMax: Int = 128
+    /// The same for all listeners together.
+    public var nodeIdleMax: Int = 2_048
     /// How long a data connection may wait for a stream.
     public var idleTimeout: Duration = .seconds(60)
 
@@ -25,6 +27,12 @@ public struct DirectConfig: Equatable, Sendable {
         Setting(
             "max_idle", \.idleMax, check: Rule.within(1...65_536),
             "The maximum number of idle direct connections per agent listener."),
+        Setting(
+            "max_idle_per_node", \.nodeIdleMax, check: Rule.within(1...1_000_000),
+            """
+            Refuse new direct connections while the node has this many idle ones. Each worker gets an equal share. Extra streams use \
+            the agents' main connections.
+            """),
         Setting(
             "idle_timeout", \.idleTimeout, check: Rule.positive,
             "Close a direct connection after it has been idle for this long."),

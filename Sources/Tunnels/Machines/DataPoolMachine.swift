@@ -78,8 +78,8 @@ struct DataPoolMachine {
         return min(periodEnd, blockedUntil ?? .never)
     }
 
-    /// Takes an event and returns how many connections to open now.
-    mutating func handle(_ event: Event, now: Instant) -> Int {
+    /// Takes an event and returns how many connections to open now, at most `allowed`.
+    mutating func handle(_ event: Event, now: Instant, allowed: Int = .max) -> Int {
         var least = 0
         switch event {
         case .granted(let server):
@@ -121,7 +121,7 @@ struct DataPoolMachine {
         case .tick: tick(now)
         case .stop: isStopped = true
         }
-        return open(atLeast: least, now)
+        return open(atLeast: least, atMost: allowed, now)
     }
 
     private mutating func noteDemand(_ now: Instant) {
@@ -141,13 +141,13 @@ struct DataPoolMachine {
         }
     }
 
-    private mutating func open(atLeast least: Int, _ now: Instant) -> Int {
+    private mutating func open(atLeast least: Int, atMost allowed: Int, _ now: Instant) -> Int {
         guard !isStopped, let server, lastDemand != nil else { return 0 }
         if let until = blockedUntil, now < until { return 0 }
         let missing = max(min(wanted, server.idleMax) - idle - opening, least)
         let room = min(
             limits.openingMax - opening, server.connectionsMax - idle - busy - opening, server.idleMax - idle - opening)
-        let count = max(0, min(missing, room))
+        let count = max(0, min(missing, room, allowed))
         opening += count
         return count
     }

@@ -5,6 +5,7 @@
 
 internal import PikoMemory
 internal import PikoReactor
+internal import PikoTransport
 internal import PikoWire
 
 /// A data connection after its upgrade. Keeps itself alive through its stream or through what serves it.
@@ -117,7 +118,20 @@ final class DataConnection: ChannelDelegate, StreamOwner {
 
     func remove(_ connection: any DrainableConnection) { over() }
 
-    func exchangeBegan() { beUsed() }
+    func exchangeBegan() {
+        beUsed()
+        if pool.isSurplus { closeAfterExchange() }
+    }
+
+    /// Rare requests would keep the connection open for ever. The response announces the close, so that no request can cross it.
+    private func closeAfterExchange() {
+        guard case .serving(let connection as HTTPConnection) = state, !connection.head.upgradePresent, connection.dedicated == nil,
+            !connection.withHeadBytes({ ConnectionLogin.isAttempted(connection.head, $0) })
+        else { return }
+        connection.finishSoon()
+    }
+
+    func carried(bodyBytes: UInt64) { pool.carried(bodyBytes: bodyBytes) }
 
     private func beUsed() {
         guard countsAsIdle else { return }

@@ -1,5 +1,5 @@
-// The data connections of one listener: opens them as `DataPoolMachine` says, with the credential that the session's 101
-// brought, and lets them serve. docs/dev/protocol-direct.md specifies what goes over the wire.
+// The data connections of one listener: opens them as `DataPoolMachine` says, while they pay (`DataDemand`), with the credential
+// that the session's 101 brought, and lets them serve. docs/dev/protocol-direct.md specifies what goes over the wire.
 
 internal import PikoBase
 internal import PikoReactor
@@ -16,6 +16,11 @@ final class DataPool {
     private var connector: ServerConnector?
     private let logger: Logger
     private var machine: DataPoolMachine
+    private var demand: DataDemand = DataDemand()
+    /// Whether any request is a reason to open a connection.
+    private let isEager: Bool
+    /// Set before the first session.
+    var budget: IdleBudget = IdleBudget()
     /// That of the last session; nil: it had none.
     private(set) var credential: String?
     /// Counts the sessions; a connection that was asked for in an earlier one brings nothing for this one.
@@ -36,7 +41,8 @@ final class DataPool {
     /// Called when a connection gets a stream or a request.
     var used: () -> Void = {}
 
-    init(endpoint: String, loop: Loop, service: TunnelService, logger: Logger) {
+    init(endpoint: String, loop: Loop, service: TunnelService, logger: Logger, isEager: Bool = false) {
+        self.isEager = isEager
         self.endpoint = endpoint
         self.loop = loop
         self.service = service
@@ -58,10 +64,31 @@ final class DataPool {
     }
 
     /// A stream or an exchange came through the session: no data connection was at hand.
-    func missed() { send(.missed) }
+    func missed() {
+        demand.noteRequest(now: loop.now)
+        if !isSurplus { send(.missed) }
+    }
 
     /// A stream, of whatever way, carries bytes until its end.
-    func consumed() { send(.consumed) }
+    func consumed() {
+        demand.noteStream(now: loop.now)
+        send(.consumed)
+    }
+
+    /// An exchange of either transport has carried this many bytes of bodies.
+    func carried(bodyBytes: UInt64) {
+        let wasSurplus: Bool = isSurplus
+        demand.noteBodies(bodyBytes, now: loop.now)
+        if wasSurplus, !isSurplus { send(.missed) }
+    }
+
+    /// Lost packets delay the session's requests.
+    func sessionLostPackets() { demand.noteLoss(now: loop.now) }
+
+    var level: DataDemand.Level { isEager ? .heavy : demand.level(at: loop.now) }
+
+    /// Whether the session alone would serve the traffic as well.
+    var isSurplus: Bool { level == .none }
 
     /// Changes whenever the server's machine acknowledges something of a connection; nil: none waits for that.
     var acknowledged: UInt64? {
@@ -73,6 +100,7 @@ final class DataPool {
 
     func taken() {
         used()
+        demand.noteRequest(now: loop.now)
         send(.taken)
     }
 
@@ -91,7 +119,12 @@ final class DataPool {
     // MARK: Opening
 
     private func send(_ event: DataPoolMachine.Event) {
-        for _ in 0..<machine.handle(event, now: loop.now) { open() }
+        let before: Int = machine.idle + machine.opening
+        // The listener's only spare connection may be the one that this event takes away.
+        let own: Int = event == .taken || event == .closed(wasIdle: true) ? before - 1 : before
+        let count: Int = machine.handle(event, now: loop.now, allowed: budget.room(for: level, own: own))
+        budget.count += machine.idle + machine.opening - before
+        for _ in 0..<count { open() }
         let deadline = machine.nextDeadline
         if deadline == .never { timer?.cancel() } else { timer?.schedule(at: deadline) }
     }

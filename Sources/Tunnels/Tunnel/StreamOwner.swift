@@ -23,4 +23,10 @@ package protocol StreamOwner: AnyObject {
     func exchangeEnded()
     /// The stream carries bytes until its end: it is a TCP listener's, or was upgraded.
     func becameRaw()
+    /// The size of an HTTP exchange that is about to end.
+    func carried(bodyBytes: UInt64)
+}
+
+extension StreamOwner {
+    package func carried(bodyBytes: UInt64) {}
 }

@@ -18,6 +18,9 @@ final class TunnelSession: MuxSessionDelegate, StreamOwner {
     /// How long requests on other connections than the session may be on their way when go-away was said.
     static let settleTime = Duration.milliseconds(500)
     private static let idleWait = Duration.seconds(1)
+    /// The session looks for a running transfer after this many bytes, and at most this often.
+    private static let searchBytes: UInt64 = 65_536
+    private static let searchInterval = Duration.milliseconds(100)
 
     /// The server's address as text, for X-Forwarded-For.
     let peerHost: String
@@ -29,6 +32,8 @@ final class TunnelSession: MuxSessionDelegate, StreamOwner {
     private var mux: MuxSession?
     private var connections: [ObjectIdentifier: any DrainableConnection] = [:]
     private var settle: CallbackTimer?
+    private var lossWatch = LossWatch()
+    private var nextSearch = Instant(nanoseconds: 0)
     private var isHeard = false
     private var isTimeOver = false
     private var hasSettled = false
@@ -47,6 +52,7 @@ final class TunnelSession: MuxSessionDelegate, StreamOwner {
         var limits = Self.limits(keepAlive: keepAlive)
         limits.windowBytesMax = windowBytes
         mux = MuxSession(loop, carrier: carrier, role: .client, limits: limits, delegate: self)
+        if listener.pool != nil { mux?.reportTraffic(after: Self.searchBytes) }
     }
 
     private static func limits(keepAlive: Duration) -> YamuxLimits {
@@ -114,10 +120,14 @@ final class TunnelSession: MuxSessionDelegate, StreamOwner {
 
     func exchangeBegan() {
         noteUse()
-        if !isRetired { listener.sessionWasUsed() }
+        guard !isRetired, let pool = listener.pool else { return }
+        if lossWatch.exchangeBegan(now: loop.now, state: { mux?.sendState }) { pool.sessionLostPackets() }
+        listener.sessionWasUsed()
     }
 
-    func exchangeEnded() {}
+    func exchangeEnded() { lossWatch.exchangeEnded() }
+
+    func carried(bodyBytes: UInt64) { listener.pool?.carried(bodyBytes: bodyBytes) }
 
     func becameRaw() {
         noteUse()
@@ -140,6 +150,17 @@ final class TunnelSession: MuxSessionDelegate, StreamOwner {
 
     override func session(_ session: MuxSession, accepted channel: YamuxChannel) {
         listener.serve(channel, of: self)
+    }
+
+    /// Reports a transfer while it runs, so that the requests beside it get data connections.
+    override func sessionCarriedMore(_ session: MuxSession) {
+        session.reportTraffic(after: Self.searchBytes)
+        guard loop.now >= nextSearch, let pool = listener.pool, pool.level != .heavy else { return }
+        nextSearch = loop.now + Self.searchInterval
+        for case let connection as HTTPConnection in connections.values {
+            let bytes: UInt64 = connection.carriedBytes.received &+ connection.carriedBytes.sent
+            if bytes >= DataDemand.bulkBytes { return pool.carried(bodyBytes: bytes) }
+        }
     }
 
     override func sessionWentAway(_ session: MuxSession) {

@@ -114,7 +114,14 @@ final class DataPool {
         return false
     }
 
-    /// Whether one of that agent does.
+    var idleCount: Int { groups.reduce(0) { $0 + $1.idle.count } }
+
+    /// Closes those that have been idle for at least this long.
+    func closeIdle(for time: Duration) {
+        for group in groups { group.idle.close { $0.idleSince + time <= table.loop.now } }
+    }
+
+    /// Whether one of that agent waits.
     func hasIdle(of agent: UInt64) -> Bool { groups.contains { $0.number == agent && $0.idle.count > 0 } }
 
     /// Whether another one is taken.

@@ -23,6 +23,8 @@ final class DataTable {
     /// Those that are open.
     private(set) var count = 0
     private var leftAgents = LeftAgents()
+    private var pools: [UInt64: DataPool] = [:]
+    private var idleLimit = IdleDataLimit()
     /// Called when there is one less.
     var fell: () -> Void = {}
 
@@ -66,6 +68,7 @@ final class DataTable {
         if let pool = endpoint.data { return pool }
         let pool = DataPool(self, id: supervisor.newNumber(), endpoint: endpoint)
         endpoint.data = pool
+        pools[pool.id] = pool
         supervisor.send(.register(tunnel: pool.id, endpoint: endpoint.name, kind: .dataConnections))
         return pool
     }
@@ -74,6 +77,7 @@ final class DataTable {
     func poolEmptied(_ endpoint: Endpoint) {
         guard let pool = endpoint.data else { return }
         endpoint.data = nil
+        pools[pool.id] = nil
         pool.close()
         supervisor.send(.unregister(tunnel: pool.id, endpoint: endpoint.name))
         routes.forgetIfEmpty(endpoint)
@@ -108,7 +112,15 @@ final class DataTable {
     }
 
     /// Whether one more connection of the endpoint is taken.
-    func hasRoom(_ endpoint: Endpoint) -> Bool { endpoint.data?.hasRoom ?? true }
+    func hasRoom(_ endpoint: Endpoint) -> Bool {
+        if let pool = endpoint.data {
+            guard pool.hasRoom else { return false }
+            // An endpoint that uses all of its connections may grow, however many others leave idle.
+            if pool.count > 0, !pool.hasIdle { return true }
+        }
+        let share = max(1, limits.nodeIdleMax / max(1, routes.workerCount))
+        return count < share || idleLimit.admits(beside: pools.values, share: share, now: loop.now)
+    }
 
     /// A connection that another worker gave.
     func take(_ stream: Stream, endpoint name: String, agent: [UInt8], isUsed: Bool, token: TokenMarks) {

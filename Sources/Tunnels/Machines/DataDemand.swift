@@ -1,0 +1,67 @@
+// Whether data connections pay for a listener. Pure; `DataPool` reports the traffic.
+//
+// A data connection costs a handshake, memory at both ends and keep-alive packets. The session carries occasional small requests for less.
+
+internal import PikoBase
+
+/// What a listener's recent traffic asks for.
+struct DataDemand {
+    enum Level: Equatable {
+        /// The session is enough.
+        case none
+        /// Many small requests. Data connections save the relay between the server's workers.
+        case busy
+        /// The session would delay other streams, cost much more CPU time, or tie the endpoint to one worker.
+        case heavy
+    }
+
+    /// Requests within `period` that make a listener busy, and that are too many for one worker.
+    private static let period: Duration = .seconds(2)
+    private static let busyRequests: Int = 100
+    private static let heavyRequests: Int = 2_000
+    /// Shorter bodies are never spliced, so they don't count as bulk.
+    private static let bodyBytesMin: UInt64 = 32_768
+    /// Bulk data is one exchange of this size, or several within `period`.
+    static let bulkBytes: UInt64 = 262_144
+    /// How long each cause counts. Transfers are remembered longest, because one that has begun in the session stays there.
+    private static let requestsTime: Duration = .seconds(60)
+    private static let streamTime: Duration = .seconds(120)
+    private static let transferTime: Duration = .seconds(300)
+
+    private var periodEnd: Instant = Instant(nanoseconds: 0)
+    private var requests: Int = 0
+    private var bytes: UInt64 = 0
+    private var busyUntil: Instant = Instant(nanoseconds: 0)
+    private var heavyUntil: Instant = Instant(nanoseconds: 0)
+
+    func level(at now: Instant) -> Level { now < heavyUntil ? .heavy : now < busyUntil ? .busy : .none }
+
+    /// A request arrived, by either transport.
+    mutating func noteRequest(now: Instant) {
+        advance(now)
+        requests += 1
+        if requests == Self.busyRequests { busyUntil = now + Self.requestsTime }
+        if requests == Self.heavyRequests { heavyUntil = max(heavyUntil, now + Self.requestsTime) }
+    }
+
+    /// An exchange has carried this many bytes of bodies.
+    mutating func noteBodies(_ count: UInt64, now: Instant) {
+        guard count >= Self.bodyBytesMin else { return }
+        advance(now)
+        bytes &+= count
+        if bytes >= Self.bulkBytes { heavyUntil = now + Self.transferTime }
+    }
+
+    /// A raw stream or an upgrade began. Its size is unknown, and so is that of the next one.
+    mutating func noteStream(now: Instant) { heavyUntil = max(heavyUntil, now + Self.streamTime) }
+
+    /// The session lost a packet on a long path, and its requests overlap. Each loss delays all of them by a round trip.
+    mutating func noteLoss(now: Instant) { heavyUntil = now + Self.transferTime }
+
+    private mutating func advance(_ now: Instant) {
+        guard now >= periodEnd else { return }
+        periodEnd = now + Self.period
+        requests = 0
+        bytes = 0
+    }
+}

@@ -1,0 +1,20 @@
+// Bounds the idle data connections of all listeners of an agent, so that they don't grow with endpoints times workers.
+
+/// Shared by the pools of one event loop.
+final class IdleBudget {
+    /// Busy listeners stop at half of the budget. The rest is for those that the session serves badly.
+    private static let busyMax: Int = 512
+    private static let heavyMax: Int = 1_024
+
+    /// Connections that are idle or being opened.
+    var count: Int = 0
+
+    /// How many more a listener may open. `own`: its part of `count`.
+    func room(for level: DataDemand.Level, own: Int) -> Int {
+        switch level {
+        case .none: 0
+        case .busy: max(0, Self.busyMax - count)
+        case .heavy: max(own == 0 ? 1 : 0, Self.heavyMax - count)
+        }
+    }
+}

@@ -1,0 +1,25 @@
+// Bounds the idle data connections of a worker, whatever its agents ask for.
+//
+// A full worker refuses new connections, and agents then back off. Closing an old one for each new one would cost a handshake for nearly
+// every request, because agents of earlier versions open a connection whenever they miss one.
+
+import PikoBase
+
+/// This worker's share of `upstream.direct.max_idle_per_node`.
+struct IdleDataLimit {
+    /// While the worker is full, connections that have been idle for this long make room.
+    private static let shortIdleTime: Duration = .seconds(30)
+    private static let sweepInterval: Duration = .seconds(1)
+
+    private var nextSweep: Instant = Instant(nanoseconds: 0)
+
+    /// Whether one more connection fits beside those of `pools`.
+    mutating func admits(beside pools: some Collection<DataPool>, share: Int, now: Instant) -> Bool {
+        func hasRoom() -> Bool { pools.reduce(0) { $0 + $1.idleCount } < share }
+        if hasRoom() { return true }
+        guard now >= nextSweep else { return false }
+        nextSweep = now + Self.sweepInterval
+        for pool in pools { pool.closeIdle(for: Self.shortIdleTime) }
+        return hasRoom()
+    }
+}

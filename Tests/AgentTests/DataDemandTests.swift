@@ -1,0 +1,67 @@
+// When data connections pay, and how many idle ones an agent may have.
+
+import PikoBase
+import PikoReactor
+import PikoWire
+import Testing
+
+@testable import PikoTunnels
+
+@Suite struct DataDemandTests {
+    private let start = Instant(nanoseconds: 1_000_000_000_000)
+
+    /// Ten seconds of requests: how many a second, and the size of each.
+    @Test(arguments: [
+        (1, 4_096, DataDemand.Level.none), (40, 4_096, .none), (40, 30_000, .none), (60, 13, .busy), (900, 13, .busy), (1_100, 13, .heavy),
+        (1, 100_000, .none), (4, 65_536, .heavy), (1, 300_000, .heavy),
+    ])
+    func trafficDecides(rate: Int, bytes: Int, expected: DataDemand.Level) {
+        var demand = DataDemand()
+        for index in 0..<rate * 10 {
+            let now: Instant = start + .microseconds(index * 1_000_000 / rate)
+            demand.noteRequest(now: now)
+            demand.noteBodies(UInt64(bytes), now: now)
+        }
+        #expect(demand.level(at: start + .seconds(60)) == expected)
+        #expect(demand.level(at: start + .seconds(311)) == .none)
+    }
+
+    @Test func aStreamDoesNotShortenWhatATransferEarned() {
+        var demand = DataDemand()
+        demand.noteStream(now: start)
+        #expect(demand.level(at: start + .seconds(119)) == .heavy && demand.level(at: start + .seconds(120)) == .none)
+        demand.noteBodies(1_000_000, now: start)
+        demand.noteStream(now: start)
+        #expect(demand.level(at: start + .seconds(299)) == .heavy)
+    }
+
+    @Test(arguments: [
+        (0, DataDemand.Level.none, 0, 0), (500, .busy, 0, 12), (600, .busy, 0, 0), (600, .heavy, 3, 424), (2_000, .heavy, 1, 0),
+        (2_000, .heavy, 0, 1),
+    ])
+    func budgetIsShared(count: Int, level: DataDemand.Level, own: Int, room: Int) {
+        let budget = IdleBudget()
+        budget.count = count
+        #expect(budget.room(for: level, own: own) == room)
+    }
+
+    @Test func poolOpensNoMoreThanAllowed() {
+        var machine = DataPoolMachine(seed: 1)
+        _ = machine.handle(.granted(DirectPoolLimits(connectionsMax: 64, idleMax: 16)), now: start)
+        for _ in 0..<5 { #expect(machine.handle(.consumed, now: start, allowed: 0) == 0) }
+        #expect(machine.handle(.missed, now: start, allowed: 2) == 2)
+    }
+
+    @Test(arguments: [(80, 1, true, true), (80, 0, true, false), (1, 1, true, false), (80, 1, false, false)])
+    func lossCountsOnALongPathWithOverlap(milliseconds: Int, losses: Int, overlaps: Bool, expected: Bool) {
+        var state = SendState()
+        state.roundTrip = .milliseconds(milliseconds)
+        state.losses = UInt32(losses)
+        var watch = LossWatch()
+        let first: Bool = watch.exchangeBegan(now: start) { state }
+        if !overlaps { watch.exchangeEnded() }
+        let second: Bool = watch.exchangeBegan(now: start) { state }
+        let later: Bool = watch.exchangeBegan(now: start + .seconds(2)) { overlaps ? state : nil }
+        #expect(!first && second == expected && !later)
+    }
+}

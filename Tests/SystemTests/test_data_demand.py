@@ -1,0 +1,100 @@
+"""The default transport opens data connections only when they pay, and a node bounds the idle ones."""
+
+import asyncio
+import threading
+import time
+
+import pytest
+from peer import agent as agents
+from peer import direct, http1, websocket
+from peer.http1 import request, response, wait_until
+from programs import SLOW, metric
+
+pytestmark = pytest.mark.parametrize("transport", ["direct"])
+AUTO = ("--connect.transport", "auto")
+
+
+def sized(seen):
+    return response(body=bytes(int(seen.target[1:] or 5)))
+
+
+def data_connections(node):
+    return metric(node, "piko_direct_connections")
+
+
+@pytest.mark.also_tls
+@pytest.mark.parametrize("bulk", [{"target": "/300000"}, {"method": "POST", "body": bytes(300_000)}], ids=["down", "up"])
+def test_small_requests_use_the_session_and_bulk_data_does_not(new_node, real_agent, service, endpoint, host, bulk):
+    node = new_node()
+    real_agent(node.upstream, "http", endpoint, service(agents.Recorder(sized)).port, *AUTO)
+    for _ in range(20):
+        assert request(node.proxy, target="/4096", host=host).status == 200
+    assert metric(node, "piko_connections_accepted_total", port="upstream") == 1
+
+    def uses_data_connection():
+        assert request(node.proxy, host=host, **bulk).status == 200
+        return metric(node, "piko_direct_streams_total") > 0
+    wait_until(uses_data_connection, 10 * SLOW, "a transfer on a data connection")
+
+
+def test_a_running_download_makes_room_beside_it(new_node, real_agent, service, endpoint, host):
+    finish = threading.Event()
+
+    async def download(stream):
+        await http1.read_message(stream)
+        await stream.write(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n")
+        while not finish.is_set():
+            await stream.write(b"8000\r\n" + bytes(0x8000) + b"\r\n")
+            await asyncio.sleep(0.02)
+        await stream.write(b"0\r\n\r\n")
+
+    node = new_node(workers=1)
+    real_agent(node.upstream, "http", endpoint, service(download).port, *AUTO)
+    answers = []
+    client = threading.Thread(target=lambda: answers.append(request(node.proxy, host=host, timeout=30 * SLOW)))
+    client.start()
+    try:
+        wait_until(lambda: data_connections(node) == 1, 10 * SLOW, "a spare connection")
+    finally:
+        finish.set()
+        client.join()
+    assert answers[0].status == 200
+
+
+@pytest.mark.soak
+@pytest.mark.timeout(300)
+def test_rare_requests_do_not_keep_a_connection_open(new_node, real_agent, service, endpoint, host):
+    node = new_node(workers=1)
+    real_agent(node.upstream, "http", endpoint, service().port, *AUTO)
+    wait_until(lambda: all(request(node.proxy, host=host).status == 200 for _ in range(50)) and data_connections(node), 30, "a busy endpoint")
+
+    def have_ended():
+        assert request(node.proxy, "POST", host=host, body=b"x").status == 200
+        time.sleep(1)  # makes the requests rare
+        return data_connections(node) == 0
+    wait_until(have_ended, 150, "the end of the data connections")
+
+
+def test_a_node_bounds_idle_connections_of_all_agents(new_node, peers, endpoint, transport):
+    node = new_node(workers=1, arguments=["--upstream.direct.max-idle-per-node", "5"])
+    names = [f"{endpoint}-{number}" for number in range(8)]
+    sessions = [peers.call(agents.Agent.connect(node.upstream, name, agents.Recorder(), headers=[direct.OFFER])) for name in names]
+    writers, refusals = [], []
+    for name, session in zip(names, sessions):
+        try:
+            writers.append(peers.call(direct.open_data(node.upstream, name, session.answer["x-piko-credential"]))[1])
+        except websocket.Refused as refused:
+            refusals.append(refused.status)
+    assert refusals == [429] * 3
+    assert (data_connections(node), metric(node, "piko_direct_refused_total")) == (5, 3)
+    assert request(node.proxy, host=f"{names[-1]}.example.com").status == 200, "the session serves"
+
+    async def close(writer):
+        writer.close()
+    peers.call(close(writers.pop()))
+    wait_until(lambda: data_connections(node) == 4, 10 * SLOW, "room")
+    writers.append(peers.call(direct.open_data(node.upstream, names[-1], sessions[-1].answer["x-piko-credential"]))[1])
+    for writer in writers:
+        peers.call(close(writer))
+    for session in sessions:
+        peers.call(session.close())
