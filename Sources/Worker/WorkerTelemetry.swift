@@ -107,6 +107,7 @@ final class WorkerTelemetry {
     func moved() { counters.add(.connectionsMovedOut) }
     func moveFailed() { counters.add(.controlErrors) }
     func relayed() { counters.add(.connectionsRelayed) }
+    func count(_ counter: RelayCounter) { counters.count(counter) }
     func controlMessageRefused() { counters.add(.controlErrors) }
     func lookupRefused() { counters.add(.refusedByLimit) }
     func tunnelRefused() { counters.add(.refusedByLimit) }

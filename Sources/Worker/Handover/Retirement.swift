@@ -199,7 +199,7 @@ final class Retirement {
     }
 
     /// Whether connections that were closed have sent what was queued.
-    var isSent: Bool { loop.counters.handlesLingering == 0 && tls.engine.counters.closing == 0 }
+    var isSent: Bool { loop.counters.handlesLingering == 0 && tls.engine.counters.closing == 0 && siblings.isFlushed }
 
     /// Says that nothing is left, when that is so: once until it is parted, and once after that, whatever still comes. What
     /// is said twice before would be taken for the second.
