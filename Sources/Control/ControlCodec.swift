@@ -116,6 +116,7 @@ enum ControlType: UInt16 {
     case apply = 32
     case revoked = 33
     case hostRoutes = 40
+    case leases = 41
     case workerReady = 64
     case register = 65
     case unregister = 66
@@ -131,6 +132,7 @@ enum ControlType: UInt16 {
     case release = 84
     case inquiryPage = 85
     case applied = 86
+    case offers = 87
     case move = 128
     case moveData = 129
     case agentLeft = 130
@@ -219,6 +221,8 @@ extension ControlMessage {
         case .lookup: .lookup
         case .statusRequest: .statusRequest
         case .drained: .drained
+        case .leases: .leases
+        case .offers: .offers
         case .pong: .pong
         case .dial: .dial
         case .dialAdmin: .dialAdmin
@@ -354,7 +358,7 @@ extension ControlMessage {
         case .sessionTaken(let handover, let isTaken):
             buffer.append(handover)
             buffer.append(UInt8(isTaken ? 1 : 0))
-        case .shutdown, .workerReady, .drained, .noMore:
+        case .shutdown, .workerReady, .drained, .noMore, .leases, .offers:
             break
         }
     }

@@ -103,7 +103,8 @@ extension ControlMessage {
         case .drain: return .drain(milliseconds: try cursor.u64(bytes))
         case .credentials: return .credentials(bytes: try cursor.u64(bytes))
         case .shutdown: return .shutdown
-        case .workerReady, .register, .release, .inquiryPage, .unregister, .lookup, .statusRequest, .drained, .pong, .dial, .dialAdmin, .reportRequest,
+        case .leases: return .leases
+        case .offers, .workerReady, .register, .release, .inquiryPage, .unregister, .lookup, .statusRequest, .drained, .pong, .dial, .dialAdmin, .reportRequest,
             .keyMissing, .clients, .applied, .move, .moveData, .agentLeft, .moveStreams, .moveSession, .sessionTaken, .noMore:
             throw .unexpectedType(type.rawValue)
         }
@@ -172,6 +173,7 @@ extension ControlMessage {
             let request = try cursor.u64(bytes)
             return .statusRequest(request: request, kind: try cursor.statusKind(bytes))
         case .drained: return .drained
+        case .offers: return .offers
         case .pong: return .pong(try cursor.u64(bytes))
         case .dial:
             let request = try cursor.u64(bytes)
@@ -217,7 +219,7 @@ extension ControlMessage {
         case .hello, .configure, .accepted, .sibling, .siblingGone, .routes, .routeChanged, .registered, .refused,
             .statusPage, .ready, .drain, .shutdown, .retire, .siblingRetires, .admitTunnels, .ping, .node,
             .nodeGone, .dialed, .dialFailed, .shed, .reportPage, .credentials, .tokenKeys, .inquire, .settings, .tenant, .apply, .revoked,
-            .hostRoutes:
+            .hostRoutes, .leases:
             throw .unexpectedType(type.rawValue)
         }
     }

@@ -8,11 +8,11 @@ import PikoMemory
 public enum ControlField: UInt8, CaseIterable, Sendable {
     /// The feature bits of the sender (in `hello`) or of the other worker (in `sibling`).
     case features = 0
-    /// `OfferLine`s: of a tunnel that registers (in `register`), or of open tunnels for a new supervisor (in `pong`).
+    /// `OfferLine`s: of a tunnel that registers (in `register`), or of open tunnels for a new supervisor (in `offers`).
     case offers = 1
     /// A `ClaimVerdict`, in `registered` and `refused`.
     case verdict = 2
-    /// `LeaseUpdate`s, in `ping`.
+    /// `LeaseUpdate`s, in `leases`.
     case leases = 3
     /// In `move`, without a value: the socket is a link for relayed requests, and not a client.
     case link = 4

@@ -95,6 +95,8 @@ public enum ControlMessage: Equatable, Sendable {
 
     /// A part of the operator's routes, in their text form. Only for workers that know `ControlField.hostRoutes`.
     case hostRoutes([String])
+    /// Its field `leases` changes the worker's table. Only for workers that know that field.
+    case leases
     /// A part of the list of revoked tokens, which replaces the one before with its last part. Since version 7.
     case revoked([RevokedToken], last: Bool)
 
@@ -116,6 +118,8 @@ public enum ControlMessage: Equatable, Sendable {
     case statusRequest(request: UInt64, kind: StatusKind)
     /// Nothing runs any more.
     case drained
+    /// Its field `offers` repeats the offers of open tunnels. Only for supervisors that know that field.
+    case offers
     /// The answer to `ping`.
     case pong(UInt64)
     /// Asks for a connection to another node's proxy port: a worker can make none. Answered by `dialed` or `dialFailed`.
@@ -379,9 +383,7 @@ extension ControlMessage {
             .retire, .siblingRetires, .admitTunnels, .ping, .workerReady, .register, .release, .unregister, .lookup, .statusRequest,
             .drained, .pong, .agentLeft, .sessionTaken, .noMore, .node, .nodeGone, .dialFailed, .dial, .shed,
             .reportPage, .tokenKeys, .keyMissing, .dialAdmin, .reportRequest, .clients,
-            .inquire, .inquiryPage, .settings, .tenant, .apply, .revoked, .applied:
-            0
-        case .hostRoutes:
+            .inquire, .inquiryPage, .settings, .tenant, .apply, .revoked, .applied, .hostRoutes, .leases, .offers:
             0
         }
     }

@@ -93,9 +93,8 @@ final class ControlClient: MessageDelegate {
         handle(message, fields, &descriptors, worker)
     }
 
-    /// Handles the fields about leases and claims. Returns whether that settles the message.
+    /// Handles the verdict on a tunnel's claims. Returns whether that settles the message.
     private func handleClaims(_ message: ControlMessage, _ fields: ControlFields, _ worker: Worker) -> Bool {
-        for update in fields.lines(.leases).compactMap(LeaseUpdate.init) { worker.leases.apply(update) }
         guard let verdict = fields.lines(.verdict).first.flatMap(ClaimVerdict.init) else { return false }
         switch message {
         case .registered(let tunnel), .refused(let tunnel, _): worker.tunnels.claimsAnswered(tunnel, verdict)
@@ -151,6 +150,8 @@ final class ControlClient: MessageDelegate {
             worker.admitTunnels(admits)
         case .ping(let number):
             supervisor.send(.pong(number))
+        case .leases:
+            for update in fields.lines(.leases).compactMap(LeaseUpdate.init) { worker.leases.apply(update) }
         case .shed(let count):
             worker.tunnels.shed(Int(count))
         case .reportPage(let request, let status, let bytes, let last):
@@ -170,7 +171,7 @@ final class ControlClient: MessageDelegate {
             }
         case .settings, .tenant, .hostRoutes, .apply: changeConfiguration(message, fields, worker)
         case .hello, .configure, .credentials, .shutdown, .workerReady, .applied, .register, .release, .unregister, .lookup, .statusRequest, .drained, .move, .moveData,
-            .agentLeft, .pong, .dial, .dialAdmin, .reportRequest, .inquiryPage, .keyMissing, .clients, .moveStreams, .moveSession, .sessionTaken, .noMore:
+            .agentLeft, .offers, .pong, .dial, .dialAdmin, .reportRequest, .inquiryPage, .keyMissing, .clients, .moveStreams, .moveSession, .sessionTaken, .noMore:
             end("control socket: unexpected message")
         }
     }

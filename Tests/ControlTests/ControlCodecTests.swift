@@ -149,6 +149,8 @@ private let rows: [Row] = [
         message: .revoked([RevokedToken(mark: 9, tenant: ""), RevokedToken(mark: 1 << 63, tenant: "acme")], last: false)),
     Row(name: "revoked-last", sender: .supervisor, message: .revoked([], last: true)),
     Row(name: "host-routes", sender: .supervisor, message: .hostRoutes(["a.test=a", "b.test/c=d/"])),
+    Row(name: "leases", sender: .supervisor, message: .leases),
+    Row(name: "offers", sender: .worker, message: .offers),
     Row(name: "applied", sender: .worker, message: .applied(generation: 9)),
     Row(name: "inquire", sender: .supervisor, message: .inquire(request: 9, path: "tunnels")),
     Row(name: "inquiry-page", sender: .worker, message: .inquiryPage(request: 9, bytes: Array("{\"a\":1}".utf8), last: false)),

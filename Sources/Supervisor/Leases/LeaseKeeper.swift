@@ -329,7 +329,7 @@ final class LeaseKeeper {
     private func send(_ updates: [LeaseUpdate], to workers: [WorkerProcess]) {
         let pages: [ControlFields] = ControlFields.pages(.leases, lines: updates.map(\.text))
         for process in workers where process.link.features.contains(ControlFeatures(field: .leases)) {
-            for page in pages { process.link.send(.ping(process.pinged), fields: page) }
+            for page in pages { process.link.send(.leases, fields: page) }
         }
     }
 }

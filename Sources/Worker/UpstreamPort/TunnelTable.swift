@@ -122,7 +122,7 @@ final class TunnelTable {
         guard takesClaims else { return }
         let all = tunnels.values.filter { $0.session?.isGoingAway == false }
             + arriving.values.map(\.tunnel) + registering.values.compactMap(\.tunnel)
-        for page in ControlFields.pages(.offers, lines: all.compactMap(offerLine)) { supervisor.send(.pong(0), fields: page) }
+        for page in ControlFields.pages(.offers, lines: all.compactMap(offerLine)) { supervisor.send(.offers, fields: page) }
     }
 
     /// The supervisor has decided on a tunnel's claims, or has taken them away.
