@@ -55,7 +55,7 @@ open class HTTPConnection: ChannelDelegate {
     #endif
     public internal(set) final var channel: Channel
     /// The client's address as text, for X-Forwarded-For and logs.
-    public final let clientHost: [UInt8]
+    public private(set) final var clientHost: [UInt8]
     /// What becomes of what requests say about how they came.
     public final var forwarding = Forwarding.append
     /// Whether another process or node of ours sent the request, which may hold its body back until it is told that it is served.
@@ -164,6 +164,12 @@ open class HTTPConnection: ChannelDelegate {
         if !input.isEmpty { advance() }
     }
 
+    /// Names another client for the next request. Only a link between workers mixes clients like this.
+    public final func setClientHost(_ host: Span<UInt8>) {
+        clientHost.removeAll(keepingCapacity: true)
+        for index in host.indices { clientHost.append(host[index]) }
+    }
+
     /// Bytes that the running exchange or byte stream has carried so far.
     public final var carriedBytes: (received: UInt64, sent: UInt64) {
         if let relay { return relay.carriedBytes }
@@ -266,7 +272,8 @@ open class HTTPConnection: ChannelDelegate {
     /// that can't move says `Connection: close` with its next response instead.
     public final func moveSoon() {
         guard canMove else {
-            let idle = context.settings.idleTimeout
+            // A link's channel can close while it is idle without losing a request.
+            let idle = channel is LinkChannel ? .milliseconds(100) : context.settings.idleTimeout
             return finishSoon(quiet: idle == .zero ? .seconds(86_400) : idle)
         }
         movesAtBoundary = true

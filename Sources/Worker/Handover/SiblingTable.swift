@@ -6,11 +6,14 @@ import PikoControl
 import PikoMemory
 import PikoReactor
 import PikoTelemetry
+import PikoTransport
 
 /// Who takes what siblings send.
 protocol SiblingReceiver: AnyObject {
     /// A client's connection, with what was read from it and not served.
     func take(_ descriptor: consuming OwnedDescriptor, _ arrival: Arrival, input: consuming ByteBuffer)
+    /// A channel of a link, with a relayed request.
+    func serve(_ channel: LinkChannel, _ arrival: Arrival)
     /// A data connection.
     func take(_ stream: Stream, endpoint: String, agent: [UInt8], isUsed: Bool, token: TokenMarks)
     /// Whether a data connection of the endpoint is taken.
@@ -69,14 +72,15 @@ final class SiblingTable {
     }
 
     /// Whether every sibling has said that it sends nothing more.
-    var isQuiet: Bool { links.values.allSatisfy(\.isQuiet) }
+    var isQuiet: Bool { links.values.allSatisfy { $0.isQuiet && $0.relays.isQuiet } }
 
     /// Whether nothing that was sent waits in this process.
-    var isFlushed: Bool { links.values.allSatisfy { $0.output.waitingCount == 0 } }
+    var isFlushed: Bool { links.values.allSatisfy { $0.output.waitingCount == 0 && $0.relays.isFlushed } }
 
     /// That sibling is about to end: it is sent nothing more, and told so.
     func part(_ sibling: UInt32) {
         guard let link = links[sibling] else { return }
+        link.relays.part()
         tell(sibling, .noMore)
         link.isParted = true
         routes.siblingGone(sibling)
@@ -208,6 +212,28 @@ final class SiblingTable {
         for sibling in links.keys { tell(sibling, .agentLeft(endpoint: endpoint, agent: agent)) }
     }
 
+    /// A channel of the link to the sibling, which is made on first use. Nil if the sibling knows no links, or the link is full.
+    func takeRelay(to sibling: UInt32) -> HTTPUpstream? {
+        guard let link = links[sibling], !link.isParted, link.features.contains(ControlFeatures(field: .link)) else { return nil }
+        if link.relays.isEmpty { openLink(link, to: sibling) }
+        return link.relays.take()
+    }
+
+    private func openLink(_ link: SiblingLink, to sibling: UInt32) {
+        guard var pair = try? Sockets.pair(.stream) else { return }
+        let own = pair.takeFirst()
+        guard telemetry.descriptors.admits(own.raw), let stream = try? Stream(loop, adopting: own) else { return }
+        var fields = ControlFields()
+        fields.set(.link, bytes: [], mustUnderstand: true)
+        encode(.move(listener: .proxy, client: .none, moves: 0, bytes: .inline([])), fields: fields, for: link)
+        if send(link, [pair.takeSecond().take()]) { link.relays.add(stream, isPreferred: routes.worker < sibling) } else { stream.abort() }
+    }
+
+    fileprivate func accept(link descriptor: consuming OwnedDescriptor?, from sibling: UInt32) {
+        guard let descriptor, let stream = try? Stream(loop, adopting: descriptor) else { return telemetry.controlMessageRefused() }
+        links[sibling]?.relays.add(stream, isPreferred: sibling < routes.worker)
+    }
+
     /// A connection to the sibling that it serves as a plain client's, for a client that stays here. `moves` tells it so.
     func openRelay(to sibling: UInt32, client: PeerAddress, moves: UInt8) -> Stream? {
         do {
@@ -229,6 +255,8 @@ private final class SiblingLink: MessageDelegate {
     private let socket: MessageSocket
     /// What is sent to it.
     let output: MessageBacklog
+    /// They outlive this socket until they have delivered what the sibling wrote.
+    let relays: RelayLinks
     private unowned let table: SiblingTable
     private let sibling: UInt32
     let generation: UInt32
@@ -252,6 +280,7 @@ private final class SiblingLink: MessageDelegate {
         knowsTokens = protocolVersion >= ControlLimits.settingsVersion
         socket = try MessageSocket(table.loop, adopting: descriptor)
         output = MessageBacklog(socket)
+        relays = RelayLinks(table.loop, sibling: sibling, telemetry: table.telemetry, receiver: table.receiver)
         super.init()
         socket.delegate = self
     }
@@ -264,7 +293,7 @@ private final class SiblingLink: MessageDelegate {
     }
 
     override func message(_ socket: MessageSocket, bytes: Span<UInt8>, descriptors: inout DescriptorList) {
-        guard let message = try? ControlMessage.decode(bytes, from: .sibling),
+        guard let (message, fields) = try? ControlMessage.decodeWithFields(bytes, from: .sibling),
             descriptors.isShort || descriptors.count == message.descriptorCount
         else {
             table.telemetry.controlMessageRefused()
@@ -278,6 +307,7 @@ private final class SiblingLink: MessageDelegate {
             return
         }
         switch message {
+        case .move where fields.bytes(.link) != nil: table.accept(link: descriptors.take(.streamSocket), from: sibling)
         case .move(let listener, let client, let moves, let moved): take(listener, client, moves, moved, &descriptors)
         case .moveData(let endpoint, let agent, let isUsed, let token): takeData(endpoint, agent, isUsed, token, &descriptors)
         case .agentLeft(let endpoint, let agent): table.receiver.agentLeft(endpoint, agent)

@@ -44,6 +44,19 @@ final class ProxyConnection: HTTPConnection, TrackedConnection, EndpointClient, 
         isSecure = channel is TLSChannel || RelayMark.isSecure(origin.moves)
     }
 
+    /// A channel of a link carries its next request, which may be another client's. Returns false if this connection can't serve it.
+    func serveNext(_ client: RelayedClient, host: Span<UInt8>) -> Bool {
+        let last = request.origin
+        guard isIdle else { return false }
+        if client.peer == last.peer, client.moves == last.moves { return true }
+        guard dedicated == nil else { return false }
+        router.close()
+        request = RequestPhases(Origin(peer: client.peer, moves: client.moves, sibling: last.sibling), last: request.target.endpoint)
+        isSecure = RelayMark.isSecure(client.moves)
+        setClientHost(host)
+        return true
+    }
+
     var isRelayed: Bool { request.origin.isRelayed }
     var mayBeRetried: Bool { comesFromOurs && summary.status == 0 && head.method.isIdempotent }
     var clientAddress: PeerAddress { withHeadBytes { request.origin.client(head, $0, port.entrances) } }
@@ -248,6 +261,6 @@ final class ProxyConnection: HTTPConnection, TrackedConnection, EndpointClient, 
     override func connectionClosed() {
         router.close()
         request.giveBack(port)
-        port.connections.untrack(self, isOpen: http2 != nil)
+        port.connections.untrack(self, isOpen: http2 != nil || channel is LinkChannel)
     }
 }

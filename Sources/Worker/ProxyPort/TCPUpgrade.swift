@@ -42,7 +42,7 @@ enum TCPUpgrade {
         let hasEnded = client.clientHasEnded
         let channel = client.takeOver(leftover: &leftover)
         channel.write(answer.span)
-        let hasOwnSocket = !(channel is HTTP2Channel)
+        let hasOwnSocket = !(channel is HTTP2Channel || channel is LinkChannel)
         if self == .raw {
             return .init(channel: channel, early: [UInt8](copying: leftover.span), hasEnded: hasEnded, hasOwnSocket: hasOwnSocket)
         }

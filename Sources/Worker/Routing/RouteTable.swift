@@ -154,7 +154,7 @@ final class Endpoint {
 /// The endpoints of one worker.
 final class RouteTable {
     private var endpoints: [ExactName: Endpoint] = [:]
-    private let worker: UInt32
+    let worker: UInt32
     /// Workers that share the node's clients.
     var workerCount = 1
     /// Whether clients can be sent to that sibling. The table may name one that is about to end.

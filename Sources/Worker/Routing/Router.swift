@@ -1,7 +1,7 @@
 // Choice, waiting and failover for one client connection. `RouteMachine` decides; the router gathers its facts and carries out its decisions.
 //
 // A request goes to an agent of this worker, to a sibling or to another node. To reach a sibling, the client's socket moves there, or the
-// request is relayed over a socket pair.
+// request is relayed (`SiblingRelay`).
 
 import PikoBase
 import PikoConfig
@@ -24,7 +24,7 @@ final class Router {
     private(set) var route = Route()
     /// Whether this worker has served or relayed a request of the client.
     private var hasServed = false
-    private var relays: [UInt32: HTTPUpstream] = [:]
+    private var relays = SiblingRelay()
     private var login: LoginRoute?
 
     init(_ port: ProxyPort) { self.port = port }
@@ -77,7 +77,8 @@ final class Router {
     /// The client has left this worker.
     func close() {
         finish()
-        closeRelays()
+        relays.closePairs()
+        login = nil
     }
 
     // MARK: Decisions
@@ -124,6 +125,7 @@ final class Router {
         var facts = port.routes.facts(endpoint)
         facts.now = port.context.loop.now
         facts.hasLogin = login?.suits(endpoint, needs, client: client?.clientAddress.ip) ?? false
+        if facts.hasLogin, case .sibling(let sibling)? = login?.route.way { facts.hasLogin = port.siblings.isLinked(sibling) }
         facts.reconnectWait = port.config.reconnectWait
         facts.isInCluster = !port.nodes.isEmpty
         if route.nodes.isUnreachable, facts.lostAt == nil { facts.lostAt = port.nodes.lostAt(endpoint.remote) }
@@ -162,7 +164,7 @@ final class Router {
             route.nodes.waiting = node
             nodeConnected(login.upstream, node)
         } else if case .sibling(let sibling) = login.route.way {
-            relay(client, origin, to: sibling)
+            relay(client, origin, to: sibling, login: login.upstream)
         } else {
             beginService(by: login.route.servedBy, login.route.way)
             port.telemetry.upstreamRequest()
@@ -177,7 +179,7 @@ final class Router {
         // Sharing out later clients, and failing over to another node, need to know who else has the endpoint.
         if endpoint.route == nil, !hasServed && origin.moves == 0 || !port.nodes.isEmpty { port.ask(endpoint, for: nil) }
         hasServed = true
-        if !relays.isEmpty { closeRelays() }
+        relays.closePairs()
         guard let carrier = choice.take(preferring: route.chosen) else { return advance(.noStream(mayOpen: choice.mayOpenLater)) }
         beginService(by: carrier.agent, carrier.way)
         switch carrier.kind {
@@ -225,23 +227,14 @@ final class Router {
 
     // MARK: Siblings
 
-    private func relay(_ client: any RouterClient, _ origin: Origin, to sibling: UInt32) {
+    private func relay(_ client: any RouterClient, _ origin: Origin, to sibling: UInt32, login: HTTPUpstream? = nil) {
         hasServed = true
         route.way = .sibling(sibling)
-        if let idle = relays[sibling], idle.isIdle { return client.send(toSibling: idle) }
-        let mark = RelayMark.next(origin.moves, isSecure: client.isSecure)
-        guard let stream = port.siblings.openRelay(to: sibling, client: origin.peer, moves: mark) else {
+        let relayed = RelayedClient(peer: origin.peer, moves: RelayMark.next(origin.moves, isSecure: client.isSecure))
+        guard let upstream = relays.connect(relayed, host: client.clientHost, to: sibling, login: login, port) else {
             return advance(.siblingUnreachable)
         }
-        port.telemetry.relayed()
-        let upstream = HTTPUpstream(stream, pool: nil, keepsOpen: true)
-        relays.updateValue(upstream, forKey: sibling)?.retire()
         client.send(toSibling: upstream)
-    }
-
-    private func closeRelays() {
-        for upstream in relays.values { upstream.retire() }
-        relays = [:]
     }
 
     // MARK: Nodes

@@ -26,6 +26,8 @@ protocol RouterClient: AnyObject {
     var isRouting: Bool { get }
     var needs: RouteNeeds { get }
     var clientAddress: PeerAddress { get }
+    /// The address of the connection's other end, as text.
+    var clientHost: [UInt8] { get }
     var isSecure: Bool { get }
     /// The memory that the request holds while it waits.
     var keptBytes: Int { get }

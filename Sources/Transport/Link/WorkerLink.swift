@@ -1,0 +1,205 @@
+// One socket between two workers that carries all their relayed requests, in both directions. See docs/dev/protocol-link.md.
+//
+// The frames of one turn leave in one system call. The link always reads, so a slow client delays nobody else.
+
+internal import PikoMemory
+public import PikoReactor
+
+/// Serves the exchanges that the other worker begins.
+public protocol WorkerLinkDelegate: AnyObject {
+    /// An exchange begins on a new channel. Set the channel's delegate, or the exchange is reset. Its first bytes follow at once.
+    func link(_ link: WorkerLink, accepted channel: LinkChannel, introduction: Span<UInt8>)
+    /// An exchange begins where an earlier one ran. Return false if that channel's user can't serve it; `accepted` then follows.
+    func link(_ link: WorkerLink, reuses channel: LinkChannel, introduction: Span<UInt8>) -> Bool
+    /// The other worker begins no more exchanges.
+    func linkFellQuiet(_ link: WorkerLink)
+    /// The link is over. Its channels fail next.
+    func linkEnded(_ link: WorkerLink, isMalformed: Bool)
+}
+
+/// A link and its channels.
+public final class WorkerLink: ChannelDelegate {
+    /// What the next bytes are.
+    private enum Expecting {
+        case header
+        case introduction(LinkFrame)
+        /// The frame's `length` counts down.
+        case payload(LinkFrame)
+    }
+
+    private let stream: Stream
+    private var delegate: (any WorkerLinkDelegate)?
+    /// By slot: the channels that this side has opened, and those that the peer has.
+    private var opened: [LinkChannel?] = []
+    private var accepted: [LinkChannel?] = []
+    private var freeSlots: [UInt16] = []
+    private var serial: UInt32 = 0
+    private var waiting: [LinkChannel] = []
+    #if !DEBUG
+        @safe @exclusivity(unchecked)
+    #endif
+    private var expecting = Expecting.header
+    /// The start of a header that is not whole yet.
+    private var partial = ByteBuffer()
+    private var introduction = ByteBuffer()
+    /// Whether `introduction` waits for the first byte of its exchange. An idle user could otherwise close between the two.
+    private var isBeginning = false
+    private var hasSaidLast = false
+    /// Whether the peer begins no more exchanges.
+    public private(set) var isQuiet = false
+
+    /// Takes over the stream and starts to read it.
+    public init(_ stream: Stream, delegate: any WorkerLinkDelegate) {
+        self.stream = stream
+        self.delegate = delegate
+        super.init()
+        stream.delegate = self
+        stream.resumeReading()
+    }
+
+    /// Whether the kernel has taken every frame.
+    public var isFlushed: Bool { stream.pendingBytes == 0 }
+
+    /// A new channel, on which `begin` comes first. Nil if the link is full or ending.
+    public func open() -> LinkChannel? {
+        guard stream.isAlive, !hasSaidLast else { return nil }
+        if freeSlots.isEmpty, opened.count < LinkFrame.slotsMax {
+            freeSlots.append(UInt16(opened.count))
+            opened.append(nil)
+        }
+        guard let slot = freeSlots.popLast() else { return nil }
+        let channel = LinkChannel(self, slot: slot, isOpener: true)
+        opened[Int(slot)] = channel
+        return channel
+    }
+
+    /// Promises to begin no more exchanges. Running ones go on.
+    public func sayLast() {
+        if !exchange(&hasSaidLast, with: true) { send(LinkFrame(kind: .last)) }
+    }
+
+    // MARK: For channels
+
+    var hasRoom: Bool { stream.isWritable }
+
+    func wakeWhenDrained(_ channel: LinkChannel) { waiting.append(channel) }
+
+    func nextSerial() -> UInt32 {
+        serial = serial == .max ? 1 : serial + 1
+        return serial
+    }
+
+    func send(_ frame: LinkFrame, _ payload: Span<UInt8> = Span()) {
+        let header = frame.encoded
+        stream.write(header.span)
+        if !payload.isEmpty { stream.write(payload) }
+    }
+
+    func remove(_ channel: LinkChannel) {
+        guard channel.isOpener else { return accepted[Int(channel.slot)] = nil }
+        opened[Int(channel.slot)] = nil
+        freeSlots.append(channel.slot)
+    }
+
+    // MARK: From the socket
+
+    public override func channel(_ channel: Channel, received bytes: inout MutableSpan<UInt8>) {
+        var offset = 0
+        while offset < bytes.count, stream.isAlive {
+            switch expecting {
+            case .header:
+                offset += readHeader(bytes.span.extracting(offset...))
+            case .introduction(let frame):
+                let count = min(bytes.count - offset, Int(frame.length) - introduction.count)
+                introduction.append(bytes.span.extracting(offset..<offset + count))
+                offset += count
+                if introduction.count == frame.length { (expecting, isBeginning) = (.header, true) }
+            case .payload(var frame):
+                let count = min(bytes.count - offset, Int(frame.length))
+                frame.length -= UInt32(count)
+                expecting = frame.length == 0 ? .header : .payload(frame)
+                if exchange(&isBeginning, with: false) { begin(frame) }
+                var piece = bytes._mutatingExtracting(offset..<offset + count)
+                offset += count
+                addressee(frame)?.receive(&piece)
+            }
+        }
+    }
+
+    /// Returns the bytes used.
+    private func readHeader(_ bytes: Span<UInt8>) -> Int {
+        if partial.isEmpty, bytes.count >= LinkFrame.bytes {
+            handle(LinkFrame(bytes))
+            return LinkFrame.bytes
+        }
+        let count = min(bytes.count, LinkFrame.bytes - partial.count)
+        partial.append(bytes.extracting(0..<count))
+        if partial.count == LinkFrame.bytes {
+            let frame = LinkFrame(partial.span)
+            partial.removeAll()
+            handle(frame)
+        }
+        return count
+    }
+
+    private func handle(_ frame: LinkFrame?) {
+        guard let frame, !isBeginning || frame.kind == .data && frame.isFromOpener else { return end(isMalformed: true) }
+        switch frame.kind {
+        case .begin:
+            introduction.removeAll()
+            expecting = .introduction(frame)
+        case .data: if frame.length > 0 { expecting = .payload(frame) }
+        case .window: addressee(frame)?.peerTook(Int(frame.length))
+        case .finish: addressee(frame)?.peerFinished()
+        case .close: addressee(frame)?.peerClosed()
+        case .reset: addressee(frame)?.fail(.reset)
+        case .last:
+            isQuiet = true
+            delegate?.linkFellQuiet(self)
+        }
+    }
+
+    /// Nil for a frame of an exchange that is over.
+    private func addressee(_ frame: LinkFrame) -> LinkChannel? {
+        let slot = Int(frame.slot)
+        guard slot < (frame.isFromOpener ? accepted.count : opened.count), let channel = frame.isFromOpener ? accepted[slot] : opened[slot]
+        else { return nil }
+        return channel.serial == frame.serial ? channel : nil
+    }
+
+    private func begin(_ frame: LinkFrame) {
+        let slot = Int(frame.slot)
+        guard let delegate else { return }
+        var text = ByteBuffer()
+        swap(&text, &introduction)
+        defer { swap(&text, &introduction) }
+        while accepted.count <= slot { accepted.append(nil) }
+        if let used = accepted[slot] {
+            if used.isReusable, delegate.link(self, reuses: used, introduction: text.span) {
+                return used.restart(serial: frame.serial)
+            }
+            used.fail(.reset)
+        }
+        let channel = LinkChannel(self, slot: frame.slot, isOpener: false)
+        channel.restart(serial: frame.serial)
+        accepted[slot] = channel
+        delegate.link(self, accepted: channel, introduction: text.span)
+        if channel.delegate == nil { channel.abort() }
+    }
+
+    public override func channelDrained(_ channel: Channel) {
+        for channel in exchange(&waiting, with: []) { channel.linkDrained() }
+    }
+
+    public override func channelEnded(_ channel: Channel) { end(isMalformed: false) }
+
+    public override func channelFailed(_ channel: Channel, error: ChannelError) { end(isMalformed: false) }
+
+    private func end(isMalformed: Bool) {
+        stream.closeNow()
+        waiting = []
+        // The delegate hears first, so that requests which are sent again don't take this link.
+        delegate.take()?.linkEnded(self, isMalformed: isMalformed)
+        for channel in opened + accepted { channel?.fail(.reset) }
+    }
+}
