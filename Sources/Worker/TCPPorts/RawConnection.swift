@@ -83,6 +83,7 @@ final class RawConnection: ChannelDelegate, EndpointClient, RouterClient {
 
     var isRouting: Bool { if case .routing = state { true } else { false } }
     var clientAddress: PeerAddress { request.origin.peer }
+    var clientHost: [UInt8] { clientAddress.hostText }
     var isSecure: Bool { client.channel is TLSChannel }
     var keptBytes: Int { client.early.count }
 
