@@ -8,6 +8,8 @@
 // http   each connection asks for --path, whose response has a body of --bytes; connections are kept
 // close  as http, with a new connection for each request
 //
+// With --hello 1 (echo, up, down) each connection starts with a TLS ClientHello for --host, which the service skips.
+//
 // With --rate (echo, http, close) so many exchanges a second begin at times laid down before, whoever is late, and a latency counts from
 // the time when its exchange should have begun: a system that stalls can't hide it by slowing the load down. Without it the
 // next exchange begins when the last has ended.

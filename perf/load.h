@@ -43,6 +43,7 @@ struct settings {
     double seconds, warmup;
     double rate;          // exchanges a second of all connections together; 0: the next when the last has ended
     const char *host, *path;
+    bool sends_hello;     // a TLS ClientHello for `host` comes before the request
 };
 
 struct connection {

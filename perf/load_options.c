@@ -46,14 +46,29 @@ void totals_print(double seconds) {
     puts("}");
 }
 
+// The smallest ClientHello that names the host. Returns its length.
+static size_t hello_write(char *text, size_t capacity) {
+    size_t name = strlen(settings.host);
+    const uint8_t head[61] = {22, 3, 1, 0, (uint8_t)(name + 56), 1, 0, 0, (uint8_t)(name + 52), 3, 3,
+                              [43] = 0, 0, 2, 0x13, 1, 1, 0,    // after the random: no session, one cipher suite, no compression
+                              0, (uint8_t)(name + 9), 0, 0, 0, (uint8_t)(name + 5), 0, (uint8_t)(name + 3), 0, 0, (uint8_t)name};
+    if (name > 128 || sizeof head + name >= capacity) fail("the host is too long");
+    memcpy(text, head, sizeof head);
+    memcpy(text + sizeof head, settings.host, name);
+    return sizeof head + name;
+}
+
 size_t settings_request(char *text, size_t capacity) {
+    size_t hello = settings.sends_hello ? hello_write(text, capacity) : 0;
+    text += hello;
+    capacity -= hello;
     const char *path = settings.mode == MODE_ECHO ? "/echo" : settings.mode == MODE_UP ? "/sink" : settings.mode == MODE_DOWN ? "/source" : settings.path;
     const char *connection = settings.mode == MODE_HTTP    ? ""
                            : settings.mode == MODE_CLOSE ? "Connection: close\r\n"
                                                          : "Connection: Upgrade\r\nUpgrade: perf\r\n";
     int count = snprintf(text, capacity, "GET %s HTTP/1.1\r\nHost: %s\r\n%s\r\n", path, settings.host, connection);
     if (count < 0 || (size_t)count >= capacity) fail("the path is too long");
-    return (size_t)count;
+    return hello + (size_t)count;
 }
 
 static enum mode mode_named(const char *name) {
@@ -69,7 +84,7 @@ void settings_read(int argument_count, char **arguments) {
         {"port", required_argument, NULL, 'p'},    {"mode", required_argument, NULL, 'm'},  {"connections", required_argument, NULL, 'c'},
         {"seconds", required_argument, NULL, 's'}, {"warmup", required_argument, NULL, 'w'}, {"bytes", required_argument, NULL, 'b'},
         {"path", required_argument, NULL, 'a'},    {"host", required_argument, NULL, 'h'},  {"rate", required_argument, NULL, 'r'},
-        {NULL, 0, NULL, 0},
+        {"hello", required_argument, NULL, 'e'},   {NULL, 0, NULL, 0},
     };
     int option;
     while ((option = getopt_long(argument_count, arguments, "", options, NULL)) != -1) {
@@ -82,6 +97,7 @@ void settings_read(int argument_count, char **arguments) {
         case 'b': settings.bytes = strtoull(optarg, NULL, 10); break;
         case 'a': settings.path = optarg; break;
         case 'h': settings.host = optarg; break;
+        case 'e': settings.sends_hello = strcmp(optarg, "1") == 0; break;
         case 'r': settings.rate = strtod(optarg, NULL); break;
         default: fail("see the head of load.c for the options");
         }

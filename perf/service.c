@@ -132,6 +132,15 @@ static int process_input(struct connection *connection) {
             continue;
         }
         if (connection->mode == MODE_SOURCE) return -1;
+        // The load's TLS ClientHello is one record of under 256 bytes.
+        if (connection->input[0] == 22) {
+            if (connection->input_count < 5) return 1;
+            uint32_t hello = 5u + (uint8_t)connection->input[4];
+            if (connection->input_count < hello) return 1;
+            connection->input_count -= hello;
+            memmove(connection->input, connection->input + hello, connection->input_count);
+            continue;
+        }
         connection->input[connection->input_count] = 0;
         char *end = strstr(connection->input, "\r\n\r\n");
         if (end == NULL) return connection->input_count < HEAD_BYTES_MAX ? 1 : -1;

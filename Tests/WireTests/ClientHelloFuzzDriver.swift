@@ -1,0 +1,1 @@
+../Fuzz/client_hello.swift
