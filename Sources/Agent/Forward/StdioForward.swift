@@ -13,7 +13,7 @@ final class StdioForward: ChannelDelegate {
     init(_ forwarder: Forwarder, _ context: ProgramContext) throws(SystemError) {
         self.context = context
         super.init()
-        var ends: DescriptorPair = try StandardStreams.open()
+        var ends = try StandardStreams.open()
         forwarder.ended = { [self] isComplete in
             status = isComplete ? 0 : 1
             endIfDone()

@@ -13,15 +13,15 @@ enum PortReport {
             return .object(columns.map { JSONMember($0, .string($1)) })
         }
         func words(_ tls: PortTLS) -> String { !tls.isEnabled ? "off" : tls.clientAuthorities.isEmpty ? "on" : "client certificates" }
-        let own: [JSONValue] = PortSettings.table(config).filter(\.kind.carriesTraffic).map { port in
-            let bound: SocketAddress? = listeners.addresses(port.kind).first
+        let own = PortSettings.table(config).filter(\.kind.carriesTraffic).map { port in
+            let bound = listeners.addresses(port.kind).first
             let address = BindAddress(host: port.address.host, port: bound?.port ?? port.address.port)
             return row(address.settingText, "\(port.kind.name)", "", words(port.tls), bound == nil ? "closed" : "open")
         }
-        let open: Set<UInt16> = listeners.tcpPortNumbers
-        let listed: [JSONValue] = config.proxy.ports.map { port in
+        let open = listeners.tcpPortNumbers
+        let listed = config.proxy.ports.map { port in
             let isServed = port.route != .endpoint || routes.localCount(port.endpointID) > 0 || routes.remote.listeners(of: port.endpointID) > 0
-            let state: String = !port.address.numbers.allSatisfy(open.contains) ? "closed" : isServed ? "open" : "no agent"
+            let state = !port.address.numbers.allSatisfy(open.contains) ? "closed" : isServed ? "open" : "no agent"
             return row(port.address.settingText, port.route.rawValue, port.endpointID, port.route == .sni ? "passed through" : words(port.tls), state)
         }
         return .array(own + listed)

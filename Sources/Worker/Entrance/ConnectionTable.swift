@@ -91,6 +91,11 @@ final class ConnectionTable {
         }
         let isSorted = reception.sorts(listener)
         let isAnnounced = !isSorted && entrances.isAnnounced(listener, peer)
+        // When a reload ends the sharing of a port, workers hear of it before the supervisor applies access lists again.
+        guard isSorted && entrances.roles.isShared || listener == .tcp || entrances.mayConnect(listener, peer) else {
+            entrances.lost(listener, peer)
+            return telemetry.connectionLost(listener)
+        }
         let channel: Channel
         do {
             switch isSorted || isAnnounced ? .plain : tls.beginning(listener) {

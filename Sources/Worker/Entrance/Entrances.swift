@@ -74,6 +74,12 @@ final class Entrances {
 
     // MARK: Rules that the supervisor does not apply
 
+    /// Whether the port's access list admits the address. A load balancer's client is judged after its header.
+    func mayConnect(_ listener: ListenerKind, _ peer: PeerAddress) -> Bool {
+        let access = ports[listener.place].access
+        return access.isOpen || isAnnounced(listener, peer) || access.admits(peer.ip)
+    }
+
     /// Applies the access list and the limits. Returns false if the connection is closed.
     func admit(_ stream: Stream, _ arrival: Arrival, _ rules: EntranceRules) -> Bool {
         do throws(PortLimits.Refusal) {

@@ -84,7 +84,7 @@ final class OpeningReader: ChannelDelegate {
         defer { opening = state }
         do throws(ClientHelloError) {
             while true {
-                let step: TLSOpening.Step = try input.withSpan(0..<input.count) { bytes throws(ClientHelloError) in try state.next(bytes) }
+                let step = try input.withSpan(0..<input.count) { bytes throws(ClientHelloError) in try state.next(bytes) }
                 switch step {
                 case .needMore: return nil
                 case .hello(let hello): return .hello(hello, isPostgres: state.isPostgres)

@@ -38,13 +38,13 @@ struct PortLimits {
             [Quota(subject: subjects.tenant(Array("\(name) ".utf8) + suffix), limits: limits)]
         }
         if let address, let perAddressMax {
-            let own: [Quota] = quota(address.source.bytes, QuotaLimits(streams: perAddressMax))
+            let own = quota(address.source.bytes, QuotaLimits(streams: perAddressMax))
             guard let hold = try? account.draw(own, now: now.nanoseconds) else {
                 throw Refusal(counter: .refusedByAddress, reason: "max_connections_per_ip")
             }
             place.ofAddress = hold
         }
-        let all: [Quota] = quota([], QuotaLimits(streams: connectionsMax, requestRate: withRate ? rateMax : nil))
+        let all = quota([], QuotaLimits(streams: connectionsMax, requestRate: withRate ? rateMax : nil))
         do throws(QuotaRefusal) {
             place.ofPort = try account.draw(all, now: now.nanoseconds)
         } catch {

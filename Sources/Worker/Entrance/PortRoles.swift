@@ -25,7 +25,7 @@ struct PortRoles {
             let byte: UInt8 = bytes[range.lowerBound + index]
             guard hostBytes[index] == ((0x41...0x5a).contains(byte) ? byte | 0x20 : byte) else { return false }
         }
-        var end: Int = range.lowerBound + hostBytes.count
+        var end = range.lowerBound + hostBytes.count
         if end < range.upperBound, bytes[end] == UInt8(ascii: ".") { end += 1 }
         return end == range.upperBound || bytes[end] == UInt8(ascii: ":")
     }
@@ -47,5 +47,5 @@ struct PortRoles {
 
 extension HTTPError {
     /// A browser repeats such a request on a new connection (RFC 9110 section 15.5.20).
-    static func misdirected(_ reason: StaticString) -> HTTPError { HTTPError(status: 421, reason: reason, cause: .invalidRequest) }
+    static func misdirected(_ reason: StaticString) -> HTTPError { HTTPError(status: 421, reason: reason, cause: .misdirected) }
 }

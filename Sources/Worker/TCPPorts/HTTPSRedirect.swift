@@ -12,7 +12,7 @@ struct HTTPSRedirect {
 
     /// The port is that of an https `public_url`, or else the proxy port if it speaks TLS, or else 443.
     init(_ proxy: ServerConfig.Proxy) {
-        let url: ServerURL? = try? ServerURL(settingText: String(proxy.publicURL.map { $0 == "*" ? "x" : $0 }))
+        let url = try? ServerURL(settingText: String(proxy.publicURL.map { $0 == "*" ? "x" : $0 }))
         let own: UInt16 = proxy.tls.isEnabled && proxy.bindAddress.port != 0 ? proxy.bindAddress.port : 443
         let number: UInt16 = url.flatMap { $0.isSecure ? $0.port : nil } ?? own
         portSuffix = number == 443 ? "" : ":\(number)"
@@ -24,7 +24,7 @@ struct HTTPSRedirect {
         var host = [UInt8](copying: bytes.extracting(range))
         if host.last != UInt8(ascii: "]"), let colon = host.lastIndex(of: UInt8(ascii: ":")) { host.removeSubrange(colon...) }
         let target = [UInt8](copying: bytes.extracting(head.originTarget))
-        let slash: String = target.first == UInt8(ascii: "/") ? "" : "/"
+        let slash = target.first == UInt8(ascii: "/") ? "" : "/"
         return Array("https://".utf8) + host + Array((portSuffix + slash).utf8) + target
     }
 

@@ -92,7 +92,7 @@ final class RawConnection: ChannelDelegate, EndpointClient, RouterClient {
     }
 
     func limitRouting() {
-        let time: Duration = port.context.settings.routingTimeout
+        let time = port.context.settings.routingTimeout
         if time != .zero { limitRouting(until: routingSince + time) }
     }
 
@@ -111,19 +111,19 @@ final class RawConnection: ChannelDelegate, EndpointClient, RouterClient {
 
     func send(toNode upstream: HTTPUpstream) {
         guard let endpoint = request.target.endpoint else { return }
-        let bare: [UInt8] = RawHop.request(endpoint.ownBytes, fields: [])
+        let bare = RawHop.request(endpoint.ownBytes, fields: [])
         var parser = HeadParser(kind: .request)
         var head = Head()
         _ = try? parser.parse(bare.span, into: &head)
-        let proof: [UInt8] = port.hopProof.fields(
+        let proof = port.hopProof.fields(
             head, bare.span, endpoint: endpoint.bytes, tenant: endpoint.tenant, now: SystemClock.unixSeconds)
-        let address: [UInt8] = Array("X-Forwarded-For: ".utf8) + clientAddress.hostText + [0x0D, 0x0A]
+        let address = Array("X-Forwarded-For: ".utf8) + clientAddress.hostText + [0x0D, 0x0A]
         hop(upstream, RawHop.request(endpoint.ownBytes, fields: proof + address))
     }
 
     private func hop(_ upstream: HTTPUpstream, _ request: [UInt8]) {
         summary.attempts += 1
-        let channel: Channel = upstream.takeChannel()
+        let channel = upstream.takeChannel()
         state = .hopping(channel)
         ask(channel, request)
     }
@@ -139,7 +139,7 @@ final class RawConnection: ChannelDelegate, EndpointClient, RouterClient {
     }
 
     private func hopAnswered(_ channel: Channel) {
-        let bytes: [UInt8] = answer
+        let bytes = answer
         switch RawHop.answer(bytes.span) {
         case .incomplete: break
         case .declined: hopFailed(channel, .declined)
@@ -258,7 +258,7 @@ final class RawConnection: ChannelDelegate, EndpointClient, RouterClient {
     }
 
     private func report(_ error: HTTPError, _ endpoint: Endpoint) {
-        let cause: FailureCause = error.cause ?? .serviceUnreachable
+        let cause = error.cause ?? .serviceUnreachable
         (summary.status, summary.cause, summary.reason) = (error.status, cause, error.reason)
         summary.outcome = cause == .clientLeft ? .client : .gateway
         port.telemetry.requestFailed(cause, endpoint) {

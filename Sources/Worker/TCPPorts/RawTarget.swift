@@ -44,9 +44,9 @@ enum RawHop {
 
     /// `name`: without the tenant. `fields`: whole lines.
     static func request(_ name: [UInt8], fields: [UInt8]) -> [UInt8] {
-        var text: String = "GET /_piko/v1/tcp/"
+        var text = "GET /_piko/v1/tcp/"
         for byte in name {
-            let isPlain: Bool = (0x61...0x7a).contains(byte | 0x20) || (0x30...0x39).contains(byte) || "-_".utf8.contains(byte)
+            let isPlain = (0x61...0x7a).contains(byte | 0x20) || (0x30...0x39).contains(byte) || "-_".utf8.contains(byte)
             text += isPlain ? String(UnicodeScalar(byte)) : (byte < 16 ? "%0" : "%") + String(byte, radix: 16)
         }
         text += " HTTP/1.1\r\nHost: 0.0.0.0\r\nConnection: Upgrade\r\nUpgrade: \(Direct.rawProtocol)\r\n"

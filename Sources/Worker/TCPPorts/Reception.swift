@@ -97,7 +97,7 @@ final class Reception {
     // MARK: The proxy port
 
     private func sort(_ stream: Stream, _ arrival: Arrival, input: consuming ByteBuffer) {
-        let isSecure: Bool = port.config.tls.isEnabled
+        let isSecure = port.config.tls.isEnabled
         let parser = HeadParser(kind: .request, limits: port.context.settings.headLimits)
         let goal: OpeningReader.Goal = isSecure ? .hello(TLSOpening(answersPostgres: port.config.passesTLSThrough)) : .head(parser)
         entrances.read(goal, from: stream, within: isSecure ? Self.helloTime : unsorted.headerTime, input: input) { [self] in
@@ -115,7 +115,7 @@ final class Reception {
             if isPostgres { return refuseName(stream, arrival, hello) }
             serve(stream, arrival, as: hello.serverName == entrances.roles.agentHost ? .upstream : .proxy, input: input)
         case .head(let head):
-            let isAgent: Bool = input.withSpan(0..<input.count) { entrances.roles.isForAgents(head, $0) }
+            let isAgent = input.withSpan(0..<input.count) { entrances.roles.isForAgents(head, $0) }
             serve(stream, arrival, as: isAgent ? .upstream : .proxy, input: input)
         // The clients' side has the right answer for these, and HTTP/2 starts with such a head.
         case .badHead, .badHello(.notTLS): serve(stream, arrival, as: .proxy, input: input)

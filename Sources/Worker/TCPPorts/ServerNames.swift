@@ -40,10 +40,10 @@ struct ServerNames {
 
     /// What the "*" in the URL's host stands for. It covers at most one label.
     static func endpoint(of name: String, under publicURL: String) -> String? {
-        let host: String = publicURL.drop { $0 != "/" }.dropFirst(2).prefix { $0 != "/" && $0 != ":" }.lowercased()
-        let parts: [Substring] = host.split(separator: "*", omittingEmptySubsequences: false)
+        let host = publicURL.drop { $0 != "/" }.dropFirst(2).prefix { $0 != "/" && $0 != ":" }.lowercased()
+        let parts = host.split(separator: "*", omittingEmptySubsequences: false)
         guard parts.count == 2, name.hasPrefix(parts[0]), name.hasSuffix(parts[1]) else { return nil }
-        let label: Substring = name.dropFirst(parts[0].count).dropLast(parts[1].count)
+        let label = name.dropFirst(parts[0].count).dropLast(parts[1].count)
         return label.isEmpty || label.contains(".") ? nil : String(label)
     }
 }
