@@ -101,6 +101,18 @@ def test_a_port_leads_to_its_endpoint_through_any_worker_and_node(clusters, tunn
         wait_until(lambda node=node: status(node, "node")["connections"]["proxy"] == 0, 10 * SLOW)
 
 
+def test_a_client_gets_the_agent_that_reaches_its_service(clusters, real_agent, service, endpoint):
+    port = free_port()
+    front = clusters.node(workers=2, config=ports(entry(port, endpoint_id=endpoint)))
+    broken, working = clusters.node(join=[front]), clusters.node(join=[front])
+    for node in (front, broken):
+        node.expected_errors.append('"connection"')
+        real_agent(node.upstream, "tcp", endpoint, free_port())
+    real_agent(working.upstream, "tcp", endpoint, service(agents.echo).port)
+    wait_until(lambda: endpoints(front, broken.id) and endpoints(front, working.id), 10 * SLOW)
+    assert all(is_served(port) for _ in range(8))
+
+
 def test_reloads_and_upgrades_cut_nothing(new_node, agent, endpoint):
     old, new = free_port(), free_port()
     node = new_node(config=ports(entry(old, endpoint_id=endpoint)))
@@ -242,6 +254,21 @@ def test_one_plain_port(new_node, agent, endpoint, host):
             assert stack.enter_context(connect(port)).request(host=host).status == 401
         assert answer_to(port, f"GET / HTTP/1.1\r\nHost: {host}\r\n\r\n") == b""
         assert http1.request(node.proxy, target=path, host="piko.test").status == 401
+
+
+def test_a_reload_joins_and_parts_the_ports(new_node, agent, endpoint, host):
+    port, own = free_port(), free_port()
+
+    def config(upstream):
+        return json.dumps({"proxy": entry(port), "upstream": entry(upstream, host="piko.test"), "admin": entry(0)})
+    node = new_node(ports=(), config=config(own))
+    agent(node.upstream, endpoint, agents.Recorder())
+    for upstream in (port, own):
+        configure(node, config(upstream))
+        changed(node, "reload")
+        agent(("127.0.0.1", upstream), f"at{upstream}", agents.Recorder(), host="piko.test")
+        assert [http1.request(node.proxy, host=name).status for name in (host, f"at{upstream}.example.com")] == [200, 200]
+        assert bool(answer_to(own, b"?\r\n\r\n")) == (upstream == own)
 
 
 def test_one_tls_port(new_node, real_agent, service, endpoint, host, certificates):  # noqa: F811

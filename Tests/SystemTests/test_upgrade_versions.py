@@ -14,7 +14,8 @@ from peer import agent as agents
 from peer import http1
 from programs import BIN, ROOT, metric
 from test_failure_causes import assert_named, row
-from test_reload import Load, command, configure, demo, wait_for_generations  # noqa: F401 (demo is a fixture)
+from test_ports import connect, echoes, entry, is_served, ports
+from test_reload import Load, changed, command, configure, demo, free_port, wait_for_generations  # noqa: F401 (demo is a fixture)
 from test_tls import SecureConnection, certificates, client_context, port_tls  # noqa: F401
 
 # A build that can be upgraded, and whose formats this one must still take over. A new one is added with each version.
@@ -206,3 +207,31 @@ def test_a_cluster_of_all_builds(new_node, real_agent, demo, monkeypatch):
             assert status == 0, said
     for report in [load.stop() for load in loads]:
         assert report["failures"] == 0, report["first"]
+
+
+@pytest.mark.soak
+@pytest.mark.timeout(1_200)
+def test_tcp_ports_between_versions(new_node, real_agent, demo, endpoint, earlier, monkeypatch):
+    """Earlier workers keep their streams when they hear of new settings, and the way back is open only without TCP ports."""
+    monkeypatch.setattr(programs, "BIN", earlier)
+    node = new_node(config="{}")
+    monkeypatch.setattr(programs, "BIN", BIN)
+    real_agent(node.upstream, "tcp", endpoint, demo[1], "--access-log.disable")
+    port = free_port()
+    with http1.Connection(node.proxy, timeout=60) as before:
+        before.send(f"GET /_piko/v1/tcp/{endpoint} HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: piko-raw/1\r\n\r\n")
+        before.read_until(b"\r\n\r\n")
+        status, said = command(node, "upgrade", "--binary", BIN / "piko")
+        assert status == 0, said
+        configure(node, ports(entry(port, endpoint_id=endpoint)))
+        changed(node, "reload")
+        assert echoes(before) and is_served(port)
+    node.expected_errors.append("not upgraded")
+    with connect(port) as client:
+        assert echoes(client)
+        configure(node, "{}")
+        status, said = command(node, "upgrade", "--binary", earlier / "piko")
+        assert status == 1 and "does not know proxy.ports" in said and is_served(port), said
+        changed(node, "reload")
+        status, said = command(node, "upgrade", "--binary", earlier / "piko")
+        assert status == 0 and echoes(client), said
