@@ -36,7 +36,6 @@ import Testing
             "/api;v=1", "/api/..;/x", "/api%00", "/api#x", "/api/../api/x", "/api/a%2fb/../../x", "/api/a//../b",
         ]
         for path in paths { #expect(match("shop.test", path) == .ambiguous, "\(path)") }
-        #expect(match("shop.test", "/" + String(repeating: "%41", count: 6_000)) == .ambiguous)
     }
 
     @Test func everyShortPathAgreesWithAllReadings() {

@@ -36,8 +36,6 @@ public struct RouteTree: Sendable {
     private var nodes: [Node] = []
     private var byHash: [UInt64: Int] = [:]
 
-    /// A longer path must be plain.
-    private static let oddPathBytesMax = 16_384
     private static let exactHosts = -1
     private static let wildcardHosts = -2
     private static let slash = UInt8(ascii: "/")
@@ -71,7 +69,7 @@ public struct RouteTree: Sendable {
                     start = end + 1
                 }
             } else {
-                guard path.count <= Self.oddPathBytesMax, let agreed = walkCarefully(from: place, path) else { return .ambiguous }
+                guard let agreed = walkCarefully(from: place, path) else { return .ambiguous }
                 place = agreed
             }
         }
