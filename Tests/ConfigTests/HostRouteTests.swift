@@ -45,14 +45,24 @@ import Testing
     }
 
     @Test func aHostHasOneOwner() {
-        let start = "proxy: {routes: [own.test=web]}\nupstream:\n  tenants:\n"
-        let acme = tenant("acme", "domains: [Acme.test], routes: [shop.test/a=web]")
-        #expect(problem(start + acme + tenant("beta", "routes: ['*.test=web']")) == "accepted")
-        #expect(problem(start + acme + tenant("beta", "routes: [SHOP.test/b=web]")).contains("tenant \"acme\" has the host"))
-        #expect(problem(start + tenant("beta", "routes: [own.test/b=web]")).contains("proxy.routes has the host"))
-        #expect(problem(start + acme + tenant("beta", "routes: [web.acme.test=web]")).contains("in a domain of tenant \"acme\""))
-        #expect(problem(start + tenant("beta", "routes: ['*.acme.test=web']") + acme).contains("tenant \"beta\" has a route in"))
-        #expect(problem(start + tenant("beta", "routes: [b.test=acme/web]")).contains("is not one of the tenant's endpoints"))
+        let start = "proxy: {public_url: 'https://*.all.test', routes: [own.test=acme/web]}\nupstream:\n  tenants:\n"
+        let acme = tenant("acme", "domains: [Acme.test], public_url: 'http://*.url.test:80', routes: [shop.test/a=web, '*.wild.test=web']")
+        let table = [
+            ("beta.test=web", "accepted"), ("a.b.wild.test=web", "accepted"), ("SHOP.test/b=web", "tenant \"acme\" has the host"),
+            ("own.test/b=web", "proxy.routes has the host"), ("*.all.test=web", "in a domain of proxy.public_url"),
+            ("*.test=web", "tenant \"acme\" has a route in"), ("b.test=acme/web", "is not one of the tenant's endpoints"),
+        ]
+        for (route, message) in table { #expect(problem(start + acme + tenant("beta", "routes: ['\(route)']")).contains(message), "\(route)") }
+        for host in ["web.acme.test", "acme.test", "*.acme.test", "*.url.test", "www.wild.test"] {
+            let beta = tenant("beta", "routes: ['\(host)=web']")
+            #expect(problem(start + acme + beta).contains("in a domain of tenant \"acme\""), "\(host)")
+            #expect(problem(start + beta + acme).contains("tenant \"beta\" has a route in"), "\(host)")
+        }
+    }
+
+    @Test func routesThatCanNeverWork() {
+        #expect(problem("proxy: {routes: [a.test=web]}\nupstream: {tenants_dir: /t}").contains("write TENANT/web"))
+        #expect(problem("proxy: {routes: [a.test=web]}\nupstream: {bind_addr: ':8000', host: A.test}").contains("only agents connect"))
     }
 
     @Test func namesHaveOneSpelling() {

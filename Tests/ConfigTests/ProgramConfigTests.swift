@@ -78,7 +78,7 @@ func refusal<Value: Configuration>(
               drop_shared_cookies: true
               error_page: Sorry
               refuse_http_to_tcp: true
-              routes: [{host: a.test, endpoint_id: a}]
+              routes: [{host: a.test, endpoint_id: a/b}]
               access_log:
                 level: warn
                 disable: true
@@ -212,7 +212,7 @@ func refusal<Value: Configuration>(
         expected.proxy.visitors.dropsSharedCookies = true
         expected.proxy.visitors.errorPage = "Sorry"
         expected.proxy.visitors.refusesOtherKinds = true
-        expected.proxy.routes = [try HostRoute(settingText: "a.test=a")]
+        expected.proxy.routes = [try HostRoute(settingText: "a.test=a/b")]
         expected.proxy.accessLog.level = .warn
         expected.proxy.accessLog.isDisabled = true
         expected.proxy.accessLog.form = .combined

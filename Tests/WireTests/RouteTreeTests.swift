@@ -5,12 +5,13 @@ import PikoWire
 import Testing
 
 @Suite struct RouteTreeTests {
-    private func match(_ host: String, _ path: String) -> RouteTree.Match {
+    /// Without a path, the whole host is meant.
+    private func match(_ host: String, _ path: String?) -> RouteTree.Match {
         var tree = RouteTree()
         let routes = [("shop.test", ""), ("shop.test", "/api"), ("shop.test", "/api/v2"), ("*.test", ""), ("part.test", "/café")]
         for (index, (host, path)) in routes.enumerated() { tree.add(host: host, path: path, route: index) }
-        let (name, bytes) = (Array(host.utf8), Array(path.utf8))
-        return tree.match(host: name.span, path: bytes.span)
+        let (name, bytes) = (Array(host.utf8), Array((path ?? "").utf8))
+        return path == nil ? tree.match(wholeHost: name.span) : tree.match(host: name.span, path: bytes.span)
     }
 
     @Test func hosts() {
@@ -18,6 +19,11 @@ import Testing
         #expect(match("other.test", "/api") == .route(3, pathBytes: 0))
         #expect(match("part.test", "/") == .otherPath)
         for host in ["test", ".test", "a.b.test", "shop.test.evil", ""] { #expect(match(host, "/") == .otherHost, "\(host)") }
+    }
+
+    @Test func aHostWithPathsIsNeverGivenAwayWhole() {
+        #expect(match("other.test", nil) == .route(3, pathBytes: 0))
+        #expect(match("shop.test", nil) == .otherPath && match("part.test", nil) == .otherPath && match("test", nil) == .otherHost)
     }
 
     @Test func paths() {

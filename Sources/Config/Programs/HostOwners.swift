@@ -1,5 +1,5 @@
 // Rules that concern several routes. A host has one owner, the operator or one tenant: two tenants on one host could read each other's
-// cookies.
+// cookies. A tenant also can't route a name by which clients reach other tenants.
 
 internal import PikoBase
 
@@ -10,19 +10,30 @@ struct HostOwners {
 
     /// The tenant of each host; empty for the operator.
     private var hosts: [String: String] = [:]
-    /// The tenants that route a host directly below a domain.
-    private var parents: [String: Set<String>] = [:]
-    /// The tenant of each domain.
+    /// For each host of a tenant's route, and for its parent, one such tenant.
+    private var routers: [String: String] = [:]
+    /// For each domain whose names lead to a tenant, one such tenant; empty for the domain that all share.
     private var domains: [String: String] = [:]
+    private let agentHost: String
 
-    init(_ routes: [HostRoute]) {
-        for route in routes { hosts[route.host] = "" }
+    /// Starts with the operator's names.
+    init(_ config: ServerConfig) {
+        agentHost = config.agentHost
+        for route in config.proxy.routes { hosts[route.host] = "" }
+        if let shared = Self.domain(of: config.proxy.publicURL) { domains[shared] = "" }
     }
 
     /// Checks the operator's routes and those of all tenants.
     static func validate(_ config: ServerConfig) throws(ConfigError) {
         try validate(config.proxy.routes, "proxy.routes", countMax: operatorRoutesMax)
-        var owners = HostOwners(config.proxy.routes)
+        var owners = HostOwners(config)
+        let hasTenants = !config.upstream.tenants.isEmpty || !config.upstream.tenantsFolder.isEmpty
+        for (index, route) in config.proxy.routes.enumerated() {
+            if route.host == owners.agentHost { throw ConfigError("proxy.routes.\(index): \(owners.takenByAgents)") }
+            if hasTenants, !route.endpointID.contains("/") {
+                throw ConfigError("proxy.routes.\(index): every agent belongs to a tenant; write TENANT/\(route.endpointID)")
+            }
+        }
         for (index, tenant) in config.upstream.tenants.enumerated() {
             if let conflict = owners.conflict(of: tenant) { throw ConfigError("upstream.tenants.\(index).\(conflict)") }
             owners.add(tenant)
@@ -38,28 +49,44 @@ struct HostOwners {
         }
     }
 
-    /// The key and the reason if the tenant's hosts or domains collide with those of another owner.
+    /// The key and the reason if the tenant's hosts or domains collide with those of an owner that was added before.
     func conflict(of tenant: TenantConfig) -> String? {
-        for route in tenant.routes {
-            if let owner = hosts[route.host] {
-                return "routes: \(owner.isEmpty ? "proxy.routes" : "tenant \"\(owner)\"") has the host \"\(route.host)\"; remove it from one"
+        for host in tenant.routes.map(\.host) {
+            if host == agentHost { return "routes: \(takenByAgents)" }
+            if let owner = hosts[host] {
+                let name = owner.isEmpty ? "proxy.routes" : "tenant \"\(owner)\""
+                return "routes: \(name) has the host \"\(host)\"; remove it from one"
             }
-            if let owner = domains[DomainName.parent(route.host)] {
-                return "routes: \"\(route.host)\" is in a domain of tenant \"\(owner)\"; choose another host"
+            if let owner = domains[host] ?? domains[DomainName.parent(host)] {
+                let name = owner.isEmpty ? "proxy.public_url" : "tenant \"\(owner)\""
+                return "routes: \"\(host)\" is in a domain of \(name); choose another host"
             }
         }
-        for domain in parents.isEmpty ? [] : tenant.domains {
-            guard let owner = parents[domain.lowercased()]?.min() else { continue }
+        for domain in routers.isEmpty ? [] : Self.domains(of: tenant) {
+            guard let owner = routers[domain] else { continue }
             return "domains: tenant \"\(owner)\" has a route in \"\(domain)\"; remove the route or the domain"
         }
         return nil
     }
 
     mutating func add(_ tenant: TenantConfig) {
-        for route in tenant.routes {
-            hosts[route.host] = tenant.id
-            parents[DomainName.parent(route.host), default: []].insert(tenant.id)
+        for host in tenant.routes.map(\.host) {
+            hosts[host] = tenant.id
+            (routers[host], routers[DomainName.parent(host)]) = (tenant.id, tenant.id)
         }
-        for domain in tenant.domains { domains[domain.lowercased()] = tenant.id }
+        for domain in Self.domains(of: tenant) where domains[domain] == nil { domains[domain] = tenant.id }
+    }
+
+    private var takenByAgents: String { "\"\(agentHost)\" is upstream.host, where only agents connect; choose another host" }
+
+    private static func domains(of tenant: TenantConfig) -> [String] {
+        let wildcards = tenant.routes.filter { $0.host.hasPrefix("*.") }.map { DomainName.parent($0.host) }
+        return tenant.domains.map { $0.lowercased() } + wildcards + [domain(of: tenant.publicURL)].compactMap(\.self)
+    }
+
+    /// What follows the endpoint's label in a public URL's host.
+    private static func domain(of publicURL: String) -> String? {
+        let host = publicURL.drop { $0 != "/" }.dropFirst(2).prefix { $0 != "/" && $0 != ":" }
+        return host.contains("*") ? DomainName.normalised(DomainName.parent(String(host))) : nil
     }
 }

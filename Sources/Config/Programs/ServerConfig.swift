@@ -372,7 +372,7 @@ extension ServerConfig.Proxy {
                 "public_url", \.publicURL, placeholder: "URL", check: Rule.publicURL,
                 """
                 The URL at which clients reach endpoints, such as https://*.piko.example.com, where * stands for the endpoint. \
-                Agents show it when they connect. It does not affect routing.
+                Agents show it when they connect. TLS is passed through for these names, and nobody can claim them.
                 """),
             Setting(
                 "routes", items: \.routes,

@@ -109,7 +109,7 @@ public struct TenantSet {
     public init(_ config: ServerConfig) {
         self.config = config
         ids = Set(config.upstream.tenants.map(\.id))
-        owners = HostOwners(config.proxy.routes)
+        owners = HostOwners(config)
         for tenant in config.upstream.tenants { owners.add(tenant) }
         for tenant in config.upstream.tenants { for domain in tenant.domains { domains[domain.lowercased()] = tenant.id } }
     }

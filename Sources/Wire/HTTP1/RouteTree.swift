@@ -79,6 +79,12 @@ public struct RouteTree: Sendable {
         return .route(route, pathBytes: end)
     }
 
+    /// For a connection whose paths nobody sees. A host with routes for parts of it gets `otherPath`.
+    public func match(wholeHost host: Span<UInt8>) -> Match {
+        guard let root = root(of: host) else { return .otherHost }
+        return nodes[root].hasChildren ? .otherPath : match(host: host, path: Span())
+    }
+
     // MARK: The tree
 
     private func root(of host: Span<UInt8>) -> Int? {
