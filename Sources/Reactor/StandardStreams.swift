@@ -8,8 +8,8 @@ public enum StandardStreams {
     /// Returns a socket that receives standard input and sends to standard output, and one that becomes readable when all output is
     /// written. It delivers a byte first if the output failed.
     public static func open() throws(SystemError) -> DescriptorPair {
-        var data: DescriptorPair = try Sockets.pair(.stream)
-        var done: DescriptorPair = try Sockets.pair(.stream)
+        var data = try Sockets.pair(.stream)
+        var done = try Sockets.pair(.stream)
         let (socket, signal) = (data.takeSecond().take(), done.takeSecond().take())
         try GuestThread.start {
             _ = copy(from: 0, to: socket)
@@ -31,7 +31,7 @@ public enum StandardStreams {
     private static func copy(from source: Int32, to target: Int32) -> Bool {
         var buffer = [UInt8](repeating: 0, count: 65_536)
         while true {
-            let count: Int = unsafe buffer.withUnsafeMutableBytes { unsafe read(source, $0.baseAddress, $0.count) }
+            let count = unsafe buffer.withUnsafeMutableBytes { unsafe read(source, $0.baseAddress, $0.count) }
             if count < 0, waits(for: POLLIN, on: source) { continue }
             guard count > 0 else { return true }
             guard send(buffer, count: count, to: target) else { return false }
@@ -39,9 +39,9 @@ public enum StandardStreams {
     }
 
     private static func send(_ buffer: [UInt8], count: Int, to target: Int32) -> Bool {
-        var sent: Int = 0
+        var sent = 0
         while sent < count {
-            let written: Int = unsafe buffer[sent..<count].withUnsafeBytes { unsafe write(target, $0.baseAddress, $0.count) }
+            let written = unsafe buffer[sent..<count].withUnsafeBytes { unsafe write(target, $0.baseAddress, $0.count) }
             if written >= 0 { sent += written } else if !waits(for: POLLOUT, on: target) { return false }
         }
         return true

@@ -10,6 +10,14 @@ public enum PortCounter: Int, Sendable {
 
 extension Counters {
     public func count(_ counter: PortCounter) { slab.add(counter.rawValue) }
+
+    /// How many of the proxy port's open connections came to `proxy.ports`. Only the worker's own slab is meaningful.
+    public var openAtTCPPorts: UInt64 {
+        get { slab.value(Self.openAtTCPPortsSlot) }
+        set { slab.set(Self.openAtTCPPortsSlot, newValue) }
+    }
+
+    private static let openAtTCPPortsSlot = 255
 }
 
 extension MetricsText {

@@ -88,6 +88,8 @@ final class WorkerTelemetry {
     }
 
     func count(_ counter: PortCounter) { counters.count(counter) }
+    func tcpClientCame() { counters.openAtTCPPorts &+= 1 }
+    func tcpClientLeft() { counters.openAtTCPPorts &-= 1 }
 
     /// A connection that came from the supervisor could not be served.
     func connectionLost(_ listener: ListenerKind) {

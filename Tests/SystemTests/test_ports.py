@@ -3,6 +3,7 @@
 import contextlib
 import json
 import os
+import signal
 import socket
 import ssl
 import subprocess
@@ -103,13 +104,15 @@ def test_a_port_leads_to_its_endpoint_through_any_worker_and_node(clusters, tunn
 
 def test_a_client_gets_the_agent_that_reaches_its_service(clusters, real_agent, service, endpoint):
     port = free_port()
-    front = clusters.node(workers=2, config=ports(entry(port, endpoint_id=endpoint)))
+    front = clusters.node(config=ports(entry(port, endpoint_id=endpoint)))
     broken, working = clusters.node(join=[front]), clusters.node(join=[front])
     for node in (front, broken):
         node.expected_errors.append('"connection"')
         real_agent(node.upstream, "tcp", endpoint, free_port())
     real_agent(working.upstream, "tcp", endpoint, service(agents.echo).port)
     wait_until(lambda: endpoints(front, broken.id) and endpoints(front, working.id), 10 * SLOW)
+    # A worker learns of the other nodes' agents with its first client.
+    wait_until(lambda: is_served(port), 10 * SLOW)
     assert all(is_served(port) for _ in range(8))
 
 
@@ -161,11 +164,11 @@ def test_each_port_has_its_own_rules(new_node, agent, endpoint):
         entry(listed, endpoint_id=endpoint, access={"allow": ["127.0.0.7"]}),
         entry(limited, endpoint_id=endpoint, limits={"max_connections": 2, "max_connections_per_ip": 1}),
         entry(announced, endpoint_id=endpoint, proxy_protocol=True, access={"deny": ["192.0.2.2"]}),
-        entry(free, route="agents"), trusted_proxies=["127.0.0.9"]))
+        entry(free, route="agents"), proxy={"limits": {"max_connections": 2}}, trusted_proxies=["127.0.0.9"]))
     agent(node.upstream, endpoint)
     assert is_served(listed, source="127.0.0.7") and not is_served(listed) and not is_served(free)
     with connect(limited) as one, connect(limited, source="127.0.0.2") as two:
-        assert echoes(one) and echoes(two)
+        assert echoes(one) and echoes(two) and http1.request(node.proxy, host="single").status == 400
         assert not is_served(limited) and not is_served(limited, source="127.0.0.3")
     wait_until(lambda: is_served(limited), 10 * SLOW)
     header = b"PROXY TCP4 192.0.2.%d 127.0.0.1 1 2\r\n"
@@ -217,6 +220,18 @@ def test_a_port_with_tls_and_client_certificates(new_node, agent, endpoint, cert
     for client in clients:
         client.close()
     assert len(opened) == 3
+
+
+def test_a_stream_goes_on_while_the_node_drains(new_node, real_agent, service, endpoint):
+    port = free_port()
+    node = new_node(config=ports(entry(port, endpoint_id=endpoint)))
+    real_agent(node.upstream, "tcp", endpoint, service(agents.echo).port)
+    with connect(port) as client:
+        assert echoes(client)
+        node.send_signal(signal.SIGTERM)
+        wait_until(lambda: not is_served(port), 10 * SLOW)
+        assert all(echoes(client) for _ in range(500))
+    assert node.wait() == 0
 
 
 def test_redirect(new_node):
@@ -300,7 +315,7 @@ def test_agents_on_a_shared_port_can_need_certificates(new_node, host, certifica
 def test_tls_is_passed_through_by_name(clusters, real_agent, service, endpoint, host, certificates):  # noqa: F811
     port = free_port()
     flags = [*port_tls(certificates, "proxy"), "--proxy.tls.client.root-cas", certificates / "authority.pem", "--proxy.tls.passthrough",
-             "--proxy.public-url", "https://*.example.com"]
+             "--proxy.public-url", "https://*.example.com", "--proxy.tls.client.server-name", "node.example.com"]
     far = clusters.node(arguments=flags)
     node = clusters.node(join=[far], workers=2, arguments=flags, config=ports(entry(port, route="sni")))
     wait_all_active([far, node])
@@ -310,6 +325,8 @@ def test_tls_is_passed_through_by_name(clusters, real_agent, service, endpoint, 
         await stream.write(b"S" if first == SSL_REQUEST else first)
         await agents.echo(stream)
     real_agent(far.upstream, "tcp", "plain", service(agents.echo).port)
+    for name in ("node", "forward"):
+        real_agent(far.upstream, "tls", name, service(database).port)
     real_agent(far.upstream, "tls", endpoint, service(database).port)
     real_agent(node.upstream, "tls", "near", service(database).port)
     hello = client_hello(host, ("acme-tls/1",))
@@ -327,7 +344,7 @@ def test_tls_is_passed_through_by_name(clusters, real_agent, service, endpoint, 
                 client.send(request)
                 assert client.read_exactly(1) == answer
             assert echoes(client, client_hello(name))
-    for name in ("plain.example.com", f"{endpoint}.other.test", "nobody.example.com", None):
+    for name in ("plain.example.com", "node.example.com", "forward.example.com", f"{endpoint}.other.test", "nobody.example.com", None):
         assert answer_to(port, client_hello(name)) == UNRECOGNIZED_NAME
     with SecureConnection(node.proxy, client_context(certificates), "other.example.com") as browser:
         assert browser.request(host=host).status == 421

@@ -10,7 +10,7 @@ extension ServerConfig {
     /// The agents' TLS. On a shared port the proxy's certificates are the default.
     public var upstreamTLS: PortTLS {
         guard sharesPort, !upstream.tls.isEnabled, upstream.tls.certificates.isEmpty else { return upstream.tls }
-        var tls: PortTLS = proxy.tls
+        var tls = proxy.tls
         tls.clientAuthorities = upstream.tls.clientAuthorities
         return tls
     }
@@ -23,7 +23,7 @@ extension ServerConfig.Entrance {
     /// Rules that admit whatever either role admits. They apply to a shared port's connections until their role is known.
     public func joined(_ other: ServerConfig.Entrance) -> ServerConfig.Entrance {
         func sum(_ left: Int, _ right: Int) -> Int { left > 0 && right > 0 ? left + right : 0 }
-        var both: ServerConfig.Entrance = self
+        var both = self
         both.allow = allow.isEmpty || other.allow.isEmpty ? [] : allow + other.allow
         both.deny = deny.filter(Set(other.deny).contains)
         both.connectionsMax = sum(connectionsMax, other.connectionsMax)

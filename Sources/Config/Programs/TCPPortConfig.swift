@@ -11,9 +11,9 @@ public struct PortRange: SettingValue, Hashable {
     init() {}
 
     public init(settingText text: String) throws(SettingError) {
-        let wrong: SettingError = SettingError("is not an address with a port or a range (for example :5432 or :20000-20099)")
+        let wrong = SettingError("is not an address with a port or a range (for example :5432 or :20000-20099)")
         guard let colon = text.lastIndex(of: ":") else { throw wrong }
-        let dash: String.Index = text[colon...].firstIndex(of: "-") ?? text.endIndex
+        let dash = text[colon...].firstIndex(of: "-") ?? text.endIndex
         guard let first = try? BindAddress(settingText: String(text[..<dash])),
             let last = dash == text.endIndex ? first.port : AddressText.port(text[dash...].dropFirst())
         else { throw wrong }
@@ -77,7 +77,7 @@ public struct TCPPortConfig: Equatable, Sendable {
 
     /// Checks the entries, and that none takes one of the server's other ports.
     static func validate(_ config: ServerConfig, besides others: [(String, BindAddress)]) throws(ConfigError) {
-        let ports: [TCPPortConfig] = config.proxy.ports
+        let ports = config.proxy.ports
         guard ports.reduce(0, { $0 + $1.address.numbers.count }) <= portsMax else {
             throw ConfigError("proxy.ports: has more than \(portsMax) ports; shorten the ranges")
         }

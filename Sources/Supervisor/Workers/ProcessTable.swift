@@ -79,7 +79,10 @@ final class WorkerProcess {
     func connections(of listener: ListenerKind) -> UInt64 {
         let received = counters.value(.connectionsReceived)
         let waiting = passed >= received ? passed - received : 0
-        return min(counters.value(listener.label.open), UInt64(UInt32.max)) + min(waiting, UInt64(UInt32.max))
+        let open = counters.value(listener.label.open)
+        // Clients of `proxy.ports` have limits of their own.
+        let others = listener == .proxy ? min(counters.openAtTCPPorts, open) : 0
+        return min(open - others, UInt64(UInt32.max)) + min(waiting, UInt64(UInt32.max))
     }
 }
 

@@ -37,7 +37,7 @@ public struct ClientHello: Equatable, Sendable {
         var name: Range<Int>?
         guard fields.isEmpty else { throw .malformed }
         while !extensions.isEmpty {
-            let type: Int = try extensions.number(2, body)
+            let type = try extensions.number(2, body)
             var content = Vectors(try extensions.vector(2, body))
             guard type == 0 else { continue }
             // With two names, the service might read another one than we do.
@@ -52,7 +52,7 @@ public struct ClientHello: Equatable, Sendable {
     private static func hostName(_ bytes: Span<UInt8>) -> String? {
         var name: [UInt8] = [UInt8](copying: bytes).map { (0x41...0x5a).contains($0) ? $0 | 0x20 : $0 }
         if name.last == UInt8(ascii: ".") { name.removeLast() }
-        let isHost: Bool = name.allSatisfy { (0x61...0x7a).contains($0) || CharacterClass.isDigit($0) || "-._".utf8.contains($0) }
+        let isHost = name.allSatisfy { (0x61...0x7a).contains($0) || CharacterClass.isDigit($0) || "-._".utf8.contains($0) }
         return isHost && (1...253).contains(name.count) ? String(decoding: name, as: UTF8.self) : nil
     }
 }
@@ -72,11 +72,11 @@ public struct ClientHelloReader: Sendable {
     /// `bytes` starts at the first record. After nil, call again with the same bytes and more.
     public mutating func read(_ bytes: Span<UInt8>) throws(ClientHelloError) -> ClientHello? {
         while offset < bytes.count {
-            let isHandshake: Bool = bytes[offset] == 22 && (offset + 1 == bytes.count || bytes[offset + 1] == 3)
+            let isHandshake = bytes[offset] == 22 && (offset + 1 == bytes.count || bytes[offset + 1] == 3)
             guard isHandshake else { throw offset == 0 ? .notTLS : .malformed }
             guard offset + 5 <= bytes.count else { return nil }
-            let length: Int = Int(bytes[offset + 3]) << 8 | Int(bytes[offset + 4])
-            let end: Int = offset + 5 + length
+            let length = Int(bytes[offset + 3]) << 8 | Int(bytes[offset + 4])
+            let end = offset + 5 + length
             guard length > 0 else { throw .malformed }
             guard length <= Self.bytesMax, end <= Self.wireBytesMax else { throw .tooLong }
             guard end <= bytes.count else { return nil }
@@ -84,9 +84,9 @@ public struct ClientHelloReader: Sendable {
             offset = end
             guard message[0] == 1 else { throw .malformed }
             guard message.count >= 4 else { continue }
-            let total: Int = 4 + (Int(message[1]) << 16 | Int(message[2]) << 8 | Int(message[3]))
+            let total = 4 + (Int(message[1]) << 16 | Int(message[2]) << 8 | Int(message[3]))
             guard total <= Self.bytesMax else { throw .tooLong }
-            let whole: [UInt8] = message
+            let whole = message
             if whole.count >= total { return try ClientHello(body: whole.span.extracting(4..<total)) }
         }
         return nil
@@ -108,7 +108,7 @@ private struct Vectors {
     }
 
     mutating func number(_ width: Int, _ bytes: Span<UInt8>) throws(ClientHelloError) -> Int {
-        var value: Int = 0
+        var value = 0
         for index in try take(width) { value = value << 8 | Int(bytes[index]) }
         return value
     }

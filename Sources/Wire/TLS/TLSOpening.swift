@@ -27,7 +27,7 @@ public struct TLSOpening: Sendable {
     /// `bytes`: everything received and not dropped.
     public mutating func next(_ bytes: Span<UInt8>) throws(ClientHelloError) -> Step {
         for (index, request) in requests.enumerated() {
-            var matched: Int = 0
+            var matched = 0
             while matched < min(bytes.count, request.count), bytes[matched] == request[matched] { matched += 1 }
             if matched == request.count {
                 requests.removeFirst(index + 1)

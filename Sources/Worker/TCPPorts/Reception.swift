@@ -15,6 +15,21 @@ import PikoTelemetry
 import PikoTransport
 import PikoWire
 
+/// Keeps a client of `proxy.ports` out of `proxy.limits.max_connections` while its channel lives.
+private final class TCPClientMark {
+    private let telemetry: WorkerTelemetry
+    /// The client's place in its own port's limits.
+    private let place: AnyObject?
+
+    init(_ telemetry: WorkerTelemetry, holding place: AnyObject?) {
+        self.telemetry = telemetry
+        self.place = place
+        telemetry.tcpClientCame()
+    }
+
+    deinit { telemetry.tcpClientLeft() }
+}
+
 /// Sorts new connections. All count as connections of the proxy port until one turns out to be an agent's.
 final class Reception {
     /// One entry of `proxy.ports`.
@@ -70,13 +85,21 @@ final class Reception {
             return enter(stream, arrival, unsorted, isLimited: entrances.roles.isShared) { [self] in sort(stream, $0, input: $1) }
         }
         guard let (tcp, number) = tcpPort(of: stream) else { return turnAway(stream, arrival, .unknown, "a reload has closed the port") }
-        enter(stream, arrival, tcp.rules, isLimited: true) { [self] in serve(stream, $0, at: tcp.config, number, input: $1) }
+        enter(stream, arrival, tcp.rules, isLimited: true) { [self] in
+            stream.attachment = TCPClientMark(port.telemetry, holding: stream.attachment)
+            serve(stream, $0, at: tcp.config, number, input: $1)
+        }
     }
 
     /// Takes a raw client that a sibling has sorted.
     func adopt(_ stream: Stream, _ arrival: Arrival, input: consuming ByteBuffer) {
         guard let target = RawTarget(takingFrom: &input) else { return turnAway(stream, arrival, .invalid, "a sibling named no endpoint") }
-        if let tcp = tcpPort(of: stream) { entrances.recount(stream, tcp.port.rules, arrival.peer) } else { entrances.lease(stream, .proxy) }
+        if let tcp = tcpPort(of: stream) {
+            entrances.recount(stream, tcp.port.rules, arrival.peer)
+            stream.attachment = TCPClientMark(port.telemetry, holding: stream.attachment)
+        } else {
+            entrances.lease(stream, .proxy)
+        }
         RawConnection(port, arrival, target, channel: stream, early: input.span).start()
     }
 

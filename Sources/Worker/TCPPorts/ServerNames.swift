@@ -13,8 +13,14 @@ struct ServerNames {
 
     /// The endpoint to which TLS for this name is passed through. `name`: in lower case, without a final dot.
     func passedThrough(_ name: String) -> String? {
-        guard name != port.entrances.roles.agentHost, let endpoint = endpoint(of: name) else { return nil }
+        guard !isOwn(name), let endpoint = endpoint(of: name) else { return nil }
         return port.leases.kind(of: endpoint) == .tls ? endpoint : nil
+    }
+
+    /// Whether agents, other nodes or `piko forward` connect to the name. Whoever got its connections could obtain a certificate for it,
+    /// and then read their tokens and traffic.
+    private func isOwn(_ name: String) -> Bool {
+        name == port.entrances.roles.agentHost || name == port.config.nodeTLS.serverName.lowercased() || name.hasPrefix("forward.")
     }
 
     /// Throws if the request came on another name's connection. Browsers do that when our certificate covers both names.
