@@ -58,6 +58,10 @@ final class Upgrader {
                 case .success(let report) where report["ports"] != .bool(true) && !lifecycle.setup.config.extraPortKeys.isEmpty:
                     let keys = lifecycle.setup.config.extraPortKeys.joined(separator: " and ")
                     upgradeFailed("the other version does not know \(keys); reload without that setting first", reply)
+                case .success(let report) where report["ports"] != .bool(true) && cluster()?.owner.leases.hasLeases == true:
+                    upgradeFailed(
+                        "the other version does not know claims, and would send claimed hosts to other endpoints; "
+                            + "list them with piko server status routes, and free them with piko server release", reply)
                 case .success(let report):
                     parts.log.info(.server, "the new program passed its trial run and takes over now") {
                         $0.field("new_version", report["version"]?.string ?? "?")
