@@ -373,7 +373,7 @@ extension Node: WorkerPoolOwner {
         case .release(let tunnel): registry.routes.release(worker: process.worker, tunnel: tunnel)
         case .unregister(let tunnel, let endpoint):
             registry.unregister(process, tunnel, endpoint)
-            leases.unregister(tunnel, at: process.worker)
+            leases.unregister(tunnel, at: process.worker, endpoint)
         case .lookup(let endpoint): registry.answer(link, lookup: endpoint)
         case .dial(let request, let id): dials.dial(link, request, id)
         case .dialAdmin(let request, let id): dials.dialAdmin(link, request, id)

@@ -16,6 +16,7 @@ private let common = """
     proxy:
       public_url: https://*.piko.test
       routes: [{host: shop.test, path: /api, endpoint_id: acme/api}, {host: "*.eu.test", endpoint_id: acme/eu}]
+      tls: {client: {server_name: Node.test}}
       ports: [{bind_addr: ":20000-20019", route: agents}]
     upstream:
       host: Agents.test
@@ -31,13 +32,14 @@ private let withTenants =
     + tenant("beta", "domains: [beta.test], routes: [{host: www.beta.test, endpoint_id: www}], claims: {ports: [20010-20019]}")
 
 @Suite struct ClaimPolicyTests {
-    @Test(arguments: [
-        ("own.test", nil), ("web.acme.piko.test", nil), ("acme.piko.test", nil), ("a.b.acme.piko.test", nil),
-        ("AGENTS.test", .reserved), ("Other.ACME.piko.test", .reserved), ("web.piko.test", .reserved), ("piko.test", .reserved),
-        ("beta.test", .reserved), ("web.Beta.test", .reserved), ("a.web.beta.test", .reserved),
-        ("SHOP.test", .routed), ("x.eu.test", .routed), ("www.beta.test", .routed), ("own.example", .tenant),
-        ("20000", nil), ("20010", .tenant), ("30000", .notOffered),
-    ] as [(String, ClaimRefusal.Reason?)])
+    @Test(
+        arguments: [
+            ("own.test", nil), ("web.acme.piko.test", .reserved), ("acme.piko.test", nil), ("a.b.acme.piko.test", nil),
+            ("AGENTS.test", .reserved), ("Other.ACME.piko.test", .reserved), ("web.piko.test", .reserved), ("piko.test", .reserved),
+            ("beta.test", .reserved), ("web.Beta.test", .reserved), ("a.web.beta.test", .reserved),
+            ("SHOP.test", .routed), ("x.eu.test", .routed), ("www.beta.test", .routed), ("own.example", .tenant),
+            ("20000", nil), ("20010", .tenant), ("30000", .notOffered),
+        ] as [(String, ClaimRefusal.Reason?)])
     func ofATenant(_ text: String, _ expected: ClaimRefusal.Reason?) throws {
         let policy = ClaimPolicy(try config(withTenants))
         let name = try #require(ClaimName(text))
@@ -45,10 +47,11 @@ private let withTenants =
         #expect(policy.objection(to: name, of: "gone/web", isNew: true) != nil)
     }
 
-    @Test(arguments: [
-        ("own.example", nil), ("web.piko.test", nil), ("other.piko.test", .reserved), ("other.x.piko.test", .reserved),
-        ("piko.test", .reserved), ("20019", nil), ("20020", .notOffered),
-    ] as [(String, ClaimRefusal.Reason?)])
+    @Test(
+        arguments: [
+            ("own.example", nil), ("web.piko.test", .reserved), ("node.test", .reserved), ("other.piko.test", .reserved), ("other.x.piko.test", .reserved),
+            ("piko.test", .reserved), ("20019", nil), ("20020", .notOffered),
+        ] as [(String, ClaimRefusal.Reason?)])
     func withoutTenants(_ text: String, _ expected: ClaimRefusal.Reason?) throws {
         let policy = ClaimPolicy(try config(common.replacing("acme/", with: "")))
         #expect(policy.objection(to: try #require(ClaimName(text)), of: "web", isNew: true) == expected)
@@ -76,10 +79,10 @@ private let withTenants =
         let edges = [1, 1, -1, -1].map { facts.countLocal(.kind(web, .tcp), $0, now: start) }
         #expect(edges == [true, false, false, true])
         facts.set(.kind(web, .tls), at: "n2", isPresent: true, now: start)
-        #expect(facts.kind(of: web) == .tls)
+        #expect(facts.kind(of: web) == .tcp)
         facts.forget(node: "n2", now: start + .seconds(2))
         facts.fade(after: .seconds(3), now: start + .seconds(4))
-        #expect(facts.all == [.kind(web, .tls)])
+        #expect(facts.kind(of: web) == .tls)
         facts.fade(after: .seconds(3), now: start + .seconds(5))
         #expect(facts.kind(of: web) == nil && !facts.isFading)
     }

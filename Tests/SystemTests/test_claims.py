@@ -1,7 +1,9 @@
 """Hosts and ports that agents claim: who gets them, how long they last, and what the losers are told."""
 
+import contextlib
 import json
 import socket
+import ssl
 import subprocess
 
 import pytest
@@ -194,6 +196,32 @@ def test_after_a_partition_the_older_claim_wins(clusters, setup):
     assert [(one["endpoints"], one["upstreams"]) for one in status(second, "cluster/nodes") if one["id"] == first.id] == [(2, 2)]
 
 
+@pytest.mark.parametrize("other", ["kind=tcp", "kind=http"])
+def test_tls_is_passed_through_only_while_all_agents_speak_it(clusters, setup, other):
+    def config(number):
+        sni = f'{{bind_addr: "127.0.0.{number}:{port}", route: sni}}, '
+        return setup.config(number, proxy='public_url: "https://*.piko.test"').replace("ports: [", f"ports: [{sni}")
+
+    def is_passed():
+        """The service echoes the ClientHello. The gateway would send an alert."""
+        sent = ssl.MemoryBIO()
+        with contextlib.suppress(ssl.SSLWantReadError):
+            ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).wrap_bio(ssl.MemoryBIO(), sent, server_hostname="db.piko.test").do_handshake()
+        with socket.create_connection(("127.0.0.1", port), timeout=10 * SLOW) as client:
+            client.sendall(sent.read())
+            return client.recv(1) == b"\x16"
+
+    port = free_port()
+    first = clusters.node(config=config(1), arguments=CLUSTER_KEY)
+    second = clusters.node(config=config(2), arguments=CLUSTER_KEY, join=[first])
+    setup.real_agent(first.upstream, "tls", "db", setup.service(agents.echo).port, "--connect.token", token(KEY))
+    assert is_passed()
+    setup.offer(second, "db", other)
+    wait_until(lambda: not is_passed(), 10 * SLOW, every=0.05)
+    setup.disconnect()
+    wait_until(is_passed, 20 * SLOW, every=0.1)
+
+
 def test_a_cluster_needs_a_key(clusters, setup):
     first = clusters.node(config=setup.config(1))
     wait_all_active([first, clusters.node(join=[first])])
@@ -238,7 +266,8 @@ def test_an_agent_says_that_the_server_knows_no_claims(python_server, real_agent
     server = python_server()
     agent = real_agent(server.upstream_address, "http", "web", 1, "--host", SHOP, wait=False)
     assert f"cannot claim host {SHOP}: the server does not support claims" in agent.wait_log("^connect failed$")["err"]
-    real_agent(server.upstream_address, "tls", "db", 1).wait_log("can't pass TLS through")
+    agent = real_agent(server.upstream_address, "tls", "db", 1, wait=False)
+    assert "can't pass TLS through" in agent.wait_log("^connect failed$")["err"]
 
 
 def test_the_library_claims_a_port(new_node, setup, start):  # noqa: F811
@@ -275,10 +304,35 @@ def test_a_released_node_stops_new_routes_and_claims(clusters, setup, earlier, m
     assert code == 1 and "proxy.routes: can't be added or changed" in said and old.id in said
     wait_until(lambda: served(old.proxy, "web.piko.test") == "web" and "//tcp db" not in endpoints(old, node.id), 10 * SLOW)
 
-    for binary, problems in [(BIN, 0), (earlier, 1), (BIN, 0)]:
-        code, said = command(old, "upgrade", "--binary", binary / "piko")
-        assert code == 0, said
-        wait_until(lambda expected=problems: len(status(node, "problems")["problems"]) == expected, 10 * SLOW)
+    def upgrade(binary):
+        return command(old, "upgrade", "--binary", binary / "piko")
+
+    assert upgrade(BIN)[0] == 0
     wait_served(old.proxy, "web")
+    wait_until(lambda: not status(node, "problems")["problems"], 10 * SLOW)
     changed(node, "reload")
-    assert setup.offer(node, "web", "host=new.test") == "accepted"
+    old.expected_errors.append("not upgraded")
+    code, said = upgrade(earlier)
+    assert code == 1 and "piko server release" in said
+    setup.disconnect()
+    assert command(old, "release", "--host", SHOP)[0] == 0
+    assert upgrade(earlier)[0] == 0
+    wait_until(lambda: status(node, "problems")["problems"], 10 * SLOW)
+
+
+@pytest.mark.soak
+@pytest.mark.timeout(1_200)
+def test_routes_in_a_tenants_file_wait_for_a_released_node(clusters, setup, earlier, monkeypatch, tmp_path):  # noqa: F811
+    (tmp_path / "tenants").mkdir()
+    node = clusters.node(config=setup.config(upstream=f"tenants_dir: {tmp_path / 'tenants'}"))
+    node.expected_errors.append("new routes wait")
+    with monkeypatch.context() as patch:
+        patch.setattr(programs, "BIN", earlier)
+        old = clusters.node(join=[node])
+    wait_all_active([node, old])
+    (tmp_path / "acme").write_text(f'auth: {{hmac_secret_key: "{KEY}"}}\npublic: true\nroutes: [{{host: {SHOP}, endpoint_id: web}}]\n')
+    (tmp_path / "acme").rename(tmp_path / "tenants" / "acme.yaml")
+    node.wait_log("^tenants updated$", changed=["acme"])
+    assert old.id in node.wait_log("new routes wait")["err"] and claims(node) == {}
+    assert old.stop() == 0
+    wait_claims(node, {SHOP: ("web", "configured")})

@@ -17,7 +17,7 @@ public enum GossipNote: Equatable, Sendable {
     case fact(AgentFact)
 
     /// A node appends this to its version if it knows routes and claims. A rollback rewrites the version and so removes it.
-    public static let versionMark: String = "+claims"
+    public static let versionMark = "+claims"
 
     /// Also true for notes of later versions, which `init` can't read.
     public static func isNote(_ text: String) -> Bool { text.utf8.starts(with: "//".utf8) }
@@ -32,7 +32,7 @@ public enum GossipNote: Equatable, Sendable {
 
     public init?(_ text: String) {
         guard Self.isNote(text), text.utf8.allSatisfy({ $0 >= 0x20 }) else { return nil }
-        let words: [String] = String(decoding: text.utf8.dropFirst(2), as: UTF8.self).parts(between: " ")
+        let words = String(decoding: text.utf8.dropFirst(2), as: UTF8.self).parts(between: " ")
         if words.first == "l", let lease = Lease(text: words.dropFirst().joined(separator: " ")) {
             self = .lease(lease)
         } else if words.count == 2, words[0] == "use", let name = ClaimName(words[1]) {

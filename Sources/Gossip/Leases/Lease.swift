@@ -16,14 +16,14 @@ public struct Lease: Equatable, Sendable {
     public var granted: UInt64
     /// When all nodes forget the record, in seconds since 1970.
     public var heldUntil: UInt64
-    public var isReleased: Bool = false
+    public var isReleased = false
 
     /// How long a name stays with its endpoint after the last agent has left, in seconds.
     public static let holdSeconds: UInt64 = 7 * 86_400
     /// A renewal adds this much, so a lease in use changes about once an hour, and nothing has to be written when its agent leaves.
     static let renewalSeconds: UInt64 = 3_600
     /// The most bytes of a name and its endpoint together. A record must fit into one gossip entry.
-    public static let namesBytesMax: Int = 200
+    public static let namesBytesMax = 192
 
     public init(name: ClaimName, endpoint: String, holder: UInt64, round: UInt32, granted: UInt64, heldUntil: UInt64) {
         self.name = name
@@ -38,7 +38,7 @@ public struct Lease: Equatable, Sendable {
     public var tenant: String { Self.tenant(of: endpoint.text) }
 
     public static func tenant(of endpoint: String) -> String {
-        let parts: [String] = endpoint.parts(between: "/")
+        let parts = endpoint.parts(between: "/")
         return parts.count > 1 ? parts[0] : ""
     }
 
@@ -47,7 +47,7 @@ public struct Lease: Equatable, Sendable {
         if round != other.round { return round > other.round ? self : other }
         if granted != other.granted { return granted < other.granted ? self : other }
         if endpoint != other.endpoint { return endpoint.text.utf8.lexicographicallyPrecedes(other.endpoint.text.utf8) ? self : other }
-        var both: Lease = self
+        var both = self
         both.holder = min(holder, other.holder)
         both.heldUntil = max(heldUntil, other.heldUntil)
         both.isReleased = isReleased || other.isReleased
@@ -60,7 +60,7 @@ public struct Lease: Equatable, Sendable {
     }
 
     public init?(text: String) {
-        let words: [String] = text.parts(between: " ")
+        let words = text.parts(between: " ")
         guard words.count == 7, text.utf8.allSatisfy({ $0 >= 0x20 }), let name = ClaimName(words[0]),
             words[0].utf8.count + words[1].utf8.count <= Self.namesBytesMax, let holder = UInt64(words[2], radix: 36),
             let round = UInt32(words[3]), let granted = UInt64(words[4]), let heldUntil = UInt64(words[5]),

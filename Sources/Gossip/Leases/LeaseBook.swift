@@ -60,14 +60,14 @@ public struct LeaseBook {
     public func decide(
         _ request: TunnelOffer, of endpoint: String, rules: some ClaimRules, hindrance: ClaimRefusal.Reason?, now: UInt64
     ) throws(ClaimRefusal) -> [Lease] {
-        var names: [ClaimName] = request.offer.names
+        var names = request.offer.names
         if request.offer.port == .any { names.append(.port(try choosePort(request, endpoint, rules))) }
-        let tenant: String = Lease.tenant(of: endpoint)
+        let tenant = Lease.tenant(of: endpoint)
         var leases: [Lease] = []
-        var added: Int = 0
+        var added = 0
         for name in names {
-            let known: Lease? = self[name]
-            let isNew: Bool = known?.endpoint != ExactName(endpoint)
+            let known = self[name]
+            let isNew = known?.endpoint != ExactName(endpoint)
             if let reason = rules.objection(to: name, of: endpoint, isNew: isNew) { throw ClaimRefusal(reason, name) }
             if let known {
                 if isNew { throw ClaimRefusal(.taken, name) }
@@ -82,8 +82,8 @@ public struct LeaseBook {
                 (records[name] == nil && records.count + added > countMax, .full),
             ]
             if let reason = hindrance ?? limits.first(where: \.isReached)?.reason { throw ClaimRefusal(reason, name) }
-            let round: UInt32 = records[name].map { $0.round &+ 1 } ?? 0
-            let lease: Lease = Lease(name: name, endpoint: endpoint, holder: request.holder, round: round, granted: now, heldUntil: 0)
+            let round = records[name].map { $0.round &+ 1 } ?? 0
+            let lease = Lease(name: name, endpoint: endpoint, holder: request.holder, round: round, granted: now, heldUntil: 0)
             leases.append(Self.renewed(lease, now))
         }
         return leases
@@ -95,12 +95,12 @@ public struct LeaseBook {
         func isPermitted(_ port: UInt16, isNew: Bool) -> Bool {
             request.ports.contains { $0.contains(port) } && rules.objection(to: .port(port), of: endpoint, isNew: isNew) == nil
         }
-        let own: [UInt16] = ports(of: endpoint).filter { isPermitted($0, isNew: false) }
+        let own = ports(of: endpoint).filter { isPermitted($0, isNew: false) }
         if let port = own.min(by: { self[.port($0)]?.granted ?? 0 < self[.port($1)]?.granted ?? 0 }) { return port }
-        let all: [UInt16] = rules.ports(of: endpoint).flatMap { $0 }
+        let all = rules.ports(of: endpoint).flatMap { $0 }
         if all.isEmpty { throw ClaimRefusal(.noFreePort) }
         let hash: UInt32 = endpoint.utf8.reduce(2_166_136_261) { ($0 ^ UInt32($1)) &* 16_777_619 }
-        let start: Int = Int(hash % UInt32(all.count))
+        let start = Int(hash % UInt32(all.count))
         let free = (all[start...] + all[..<start]).lazy.filter { self[.port($0)] == nil && isPermitted($0, isNew: true) }
         // A released port may still get its previous owner's clients, so it comes last.
         guard let port = free.first(where: { records[.port($0)] == nil }) ?? free.first else { throw ClaimRefusal(.noFreePort) }
@@ -122,8 +122,8 @@ public struct LeaseBook {
     }
 
     private static func renewed(_ lease: Lease, _ now: UInt64) -> Lease {
-        let needed: UInt64 = now / 1_000 + Lease.holdSeconds
-        var lease: Lease = lease
+        let needed = now / 1_000 + Lease.holdSeconds
+        var lease = lease
         if lease.heldUntil < needed + 120 { lease.heldUntil = needed + Lease.renewalSeconds }
         return lease
     }
@@ -131,7 +131,7 @@ public struct LeaseBook {
     /// Frees a name. Returns its lease, or nil if nobody has the name.
     public mutating func release(_ name: ClaimName, now: UInt64) -> Lease? {
         guard let lease = self[name] else { return nil }
-        var released: Lease = Self.renewed(lease, now)
+        var released = Self.renewed(lease, now)
         released.isReleased = true
         set(name, released)
         return lease
@@ -140,13 +140,13 @@ public struct LeaseBook {
     /// Forgets the records whose hold has ended. Returns whether there were any: a rival record may win now.
     @discardableResult
     public mutating func expire(now: UInt64) -> Bool {
-        let ended: [ClaimName] = records.values.filter { $0.heldUntil <= now / 1_000 }.map(\.name).sorted()
+        let ended = records.values.filter { $0.heldUntil <= now / 1_000 }.map(\.name).sorted()
         for name in ended { set(name, nil) }
         return !ended.isEmpty
     }
 
     private mutating func set(_ name: ClaimName, _ new: Lease?) {
-        let old: Lease? = records[name]
+        let old = records[name]
         guard old != new else { return }
         if let old { index(old, -1) }
         if let new { index(new, 1) }
@@ -157,12 +157,12 @@ public struct LeaseBook {
     private mutating func index(_ lease: Lease, _ step: Int) {
         if lease.isReleased { return }
         for holder in [Holder(tenant: lease.tenant, subject: lease.holder), Holder(tenant: lease.tenant, subject: nil)] {
-            let count: Int = counts[holder, default: 0] + step
+            let count = counts[holder, default: 0] + step
             counts[holder] = count > 0 ? count : nil
         }
         guard case .port(let port) = lease.name else { return }
-        let own: Set<UInt16> = ports[lease.endpoint] ?? []
-        let changed: Set<UInt16> = step > 0 ? own.union([port]) : own.subtracting([port])
+        let own = ports[lease.endpoint] ?? []
+        let changed = step > 0 ? own.union([port]) : own.subtracting([port])
         ports[lease.endpoint] = changed.isEmpty ? nil : changed
     }
 }

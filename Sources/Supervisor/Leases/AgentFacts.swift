@@ -22,11 +22,20 @@ struct AgentFacts {
 
     func holds(_ fact: AgentFact) -> Bool { sources[fact] != nil || fading[fact] != nil }
 
-    func kind(of endpoint: ExactName) -> EndpointKind? { [.tls, .tcp].first { holds(.kind(endpoint, $0)) } }
+    /// An endpoint is `tls` only if all its agents are. Nodes state the fact `http` only to say that they are not.
+    func kind(of endpoint: ExactName) -> EndpointKind? {
+        if holds(.kind(endpoint, .tcp)) { return .tcp }
+        return holds(.kind(endpoint, .tls)) && !holds(.kind(endpoint, .http)) ? .tls : nil
+    }
+
+    /// An agent of any kind has come or gone. That matters if the endpoint has TLS agents.
+    mutating func agentsChanged(of endpoint: ExactName) {
+        if holds(.kind(endpoint, .tls)) { changed.insert(.kind(endpoint, .tls)) }
+    }
 
     /// Counts a tunnel of this node in or out. Returns whether it was the first or the last one with this fact.
     mutating func countLocal(_ fact: AgentFact, _ step: Int, now: Instant) -> Bool {
-        let before: Int = local[fact, default: 0]
+        let before = local[fact, default: 0]
         local[fact] = before + step > 0 ? before + step : nil
         guard before == 0 || before + step == 0 else { return false }
         countSource(fact, step, now)
@@ -34,7 +43,7 @@ struct AgentFacts {
     }
 
     mutating func set(_ fact: AgentFact, at node: String, isPresent: Bool, now: Instant) {
-        let isChange: Bool = isPresent ? remote[node, default: []].insert(fact).inserted : remote[node]?.remove(fact) != nil
+        let isChange = isPresent ? remote[node, default: []].insert(fact).inserted : remote[node]?.remove(fact) != nil
         if isChange { countSource(fact, isPresent ? 1 : -1, now) }
     }
 
@@ -54,7 +63,7 @@ struct AgentFacts {
 
     private mutating func countSource(_ fact: AgentFact, _ step: Int, _ now: Instant) {
         if !holds(fact) { changed.insert(fact) }
-        let count: Int = sources[fact, default: 0] + step
+        let count = sources[fact, default: 0] + step
         sources[fact] = count > 0 ? count : nil
         fading[fact] = count > 0 ? nil : now
     }

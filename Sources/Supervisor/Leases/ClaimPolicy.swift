@@ -20,11 +20,12 @@ struct ClaimPolicy: ClaimRules {
 
     init(_ config: ServerConfig) {
         agentPorts = config.proxy.agentPorts
-        own = Set([config.upstream.host].compactMap(ClaimName.hostName))
+        let advertised = [config.proxy.advertiseAddress, config.upstream.advertiseAddress, config.admin.advertiseAddress].map(\.host)
+        own = Set(([config.upstream.host, config.proxy.nodeTLS.serverName] + advertised).compactMap(ClaimName.hostName))
         routed = Set(config.proxy.routes.map(\.host))
         reserve(url: config.proxy.publicURL, for: "")
         for tenant in config.upstream.tenants {
-            let scope: ClaimScope = tenant.claims.scope
+            let scope = tenant.claims.scope
             tenants[tenant.id] = (scope, tenant.claims.countMax)
             routed.formUnion(tenant.routes.map(\.host))
             for domain in tenant.domains { reserve(domain: domain.lowercased(), for: tenant.id) }
@@ -35,25 +36,24 @@ struct ClaimPolicy: ClaimRules {
     }
 
     private mutating func reserve(domain: String, for tenant: String) {
-        let isShared: Bool = domains[domain].map { $0 != tenant } ?? false
+        let isShared = domains[domain].map { $0 != tenant } ?? false
         domains.updateValue(isShared ? nil : tenant, forKey: domain)
     }
 
     /// A host with a `*` reserves the domain behind that label. Any other host reserves itself.
     private mutating func reserve(url: String, for tenant: String) {
-        let authority: Substring = url.split(separator: "/").dropFirst().first ?? ""
-        let labels: [Substring] = authority.prefix { $0 != ":" }.lowercased().split(separator: ".")
+        let authority = url.split(separator: "/").dropFirst().first ?? ""
+        let labels = authority.prefix { $0 != ":" }.lowercased().split(separator: ".")
         guard let star = labels.firstIndex(where: { $0.contains("*") }) else {
             own.insert(labels.joined(separator: "."))
             return
         }
-        let domain: String = labels[(star + 1)...].joined(separator: ".")
-        // Only with a plain `*` in front is the first label an endpoint's name.
-        if labels[0] == "*" { reserve(domain: domain, for: tenant) } else { domains.updateValue(nil, forKey: domain) }
+        let domain = labels[(star + 1)...].joined(separator: ".")
+        if star == 0 { reserve(domain: domain, for: tenant) } else { domains.updateValue(nil, forKey: domain) }
     }
 
     func objection(to name: ClaimName, of endpoint: String, isNew: Bool) -> ClaimRefusal.Reason? {
-        let tenant: String = NameSearch.tenant(endpoint)
+        let tenant = NameSearch.tenant(endpoint)
         switch name {
         case .host(let host):
             if let reason = reservation(of: host, against: endpoint) { return reason }
@@ -68,21 +68,20 @@ struct ClaimPolicy: ClaimRules {
 
     /// Why the host belongs to someone else by configuration, or nil. The nearest reserved domain above it decides.
     func reservation(of host: String, against endpoint: String) -> ClaimRefusal.Reason? {
-        let labels: [String] = host.parts(between: ".")
+        let labels = host.parts(between: ".")
         if own.contains(host) { return .reserved }
         if routed.contains(host) || routed.contains((["*"] + labels.dropFirst()).joined(separator: ".")) { return .routed }
-        let tenant: String = NameSearch.tenant(endpoint)
+        let tenant = NameSearch.tenant(endpoint)
         for depth in labels.indices {
-            guard let owner: String? = domains[labels[depth...].joined(separator: ".")] else { continue }
-            guard owner == tenant else { return .reserved }
-            let isUsualName: Bool = depth == 1 || tenant.isEmpty
-            return !isUsualName || depth == 1 && labels[0] == NameSearch.ownName(endpoint) ? nil : .reserved
+            guard let owner = domains[labels[depth...].joined(separator: ".")] else { continue }
+            // Not even its own usual name: clients may use that host with x-piko-endpoint, and a claim would override the header.
+            return owner == tenant && !tenant.isEmpty && depth != 1 ? nil : .reserved
         }
         return nil
     }
 
     func ports(of endpoint: String) -> [ClosedRange<UInt16>] {
-        let tenant: String = NameSearch.tenant(endpoint)
+        let tenant = NameSearch.tenant(endpoint)
         return tenant.isEmpty ? agentPorts : tenants[tenant]?.scope.ports ?? []
     }
 

@@ -14,15 +14,15 @@ struct LeaseCommands {
 
     /// The configured routes, then the claimed hosts and ports.
     var report: JSONValue {
-        let config: ServerConfig = leases.config
-        var rows: [JSONValue] = config.proxy.routes.map { Self.row($0, endpoint: $0.endpointID) }
+        let config = leases.config
+        var rows = config.proxy.routes.map { Self.row($0, endpoint: $0.endpointID) }
         for tenant in config.upstream.tenants { rows += tenant.routes.map { Self.row($0, endpoint: "\(tenant.id)/\($0.endpointID)") } }
-        let held: [Lease] = leases.store.book.records.values.filter { !$0.isReleased }.sorted { $0.name < $1.name }
+        let held = leases.store.book.records.values.filter { !$0.isReleased }.sorted { $0.name < $1.name }
         return .array(rows + held.map(row))
     }
 
     private static func row(_ type: String, _ name: String, _ endpoint: String, _ state: String, _ more: [JSONMember]) -> JSONValue {
-        let tenant: String = NameSearch.tenant(endpoint)
+        let tenant = NameSearch.tenant(endpoint)
         let texts: [(String, String)] = [
             ("type", type), ("name", name), ("endpoint", NameSearch.ownName(endpoint)), ("tenant", tenant), ("state", state),
         ]
@@ -34,10 +34,10 @@ struct LeaseCommands {
     }
 
     private func row(_ lease: Lease) -> JSONValue {
-        let isBlocked: Bool = leases.policy.objection(to: lease.name, of: lease.endpoint.text, isNew: false) != nil
-        let state: String = isBlocked ? "blocked" : leases.facts.holds(.use(lease.name)) ? "active" : "held"
-        let now: UInt64 = LeaseStore.now
-        var more: [JSONMember] = [JSONMember("age_seconds", .integer(Int64((now - min(now, lease.granted)) / 1_000)))]
+        let isBlocked = leases.policy.objection(to: lease.name, of: lease.endpoint.text, isNew: false) != nil
+        let state = isBlocked ? "blocked" : leases.facts.holds(.use(lease.name)) ? "active" : "held"
+        let now = LeaseStore.now
+        var more = [JSONMember("age_seconds", .integer(Int64((now - min(now, lease.granted)) / 1_000)))]
         if state != "active" { more.append(JSONMember("held_until", .string(Timestamp.text(unixSeconds: lease.heldUntil)))) }
         return Self.row(lease.name.isPort ? "port" : "host", lease.name.text, lease.endpoint.text, state, more)
     }
@@ -55,7 +55,7 @@ struct LeaseCommands {
             }
             names.append(name)
         }
-        let released: [Lease] = leases.store.change { book, now in names.compactMap { book.release($0, now: now) } }
+        let released = leases.store.change { book, now in names.compactMap { book.release($0, now: now) } }
         leases.flush()
         leases.store.save()
         for lease in released {
@@ -64,7 +64,7 @@ struct LeaseCommands {
                 $0.field("endpoint-id", lease.endpoint.text)
             }
         }
-        let rows: [JSONValue] = released.map { Self.row($0.name.isPort ? "port" : "host", $0.name.text, $0.endpoint.text, "", []) }
+        let rows = released.map { Self.row($0.name.isPort ? "port" : "host", $0.name.text, $0.endpoint.text, "", []) }
         return .object([JSONMember("released", .array(rows))])
     }
 }

@@ -9,12 +9,12 @@ import PikoTelemetry
 /// Reads and writes the file. It never overwrites a file that it could not read.
 struct LeaseFile {
     private var path: String?
-    private var wasRead: Bool = false
+    private var wasRead = false
     /// Why the last attempt to read or write failed.
     private(set) var failure: String?
 
-    private static let header: String = "piko-leases 1"
-    private static let bytesMax: Int = 16 << 20
+    private static let header = "piko-leases 1"
+    private static let bytesMax = 16 << 20
 
     static func bytes(of leases: some Sequence<Lease>) -> [UInt8] {
         Array(([header] + leases.sorted { $0.name < $1.name }.map(\.text)).map { $0 + "\n" }.joined().utf8)
@@ -22,15 +22,15 @@ struct LeaseFile {
 
     /// Returns nil for another format. A damaged line costs only its own lease.
     static func parse(_ bytes: [UInt8]) -> (leases: [Lease], damaged: Int)? {
-        let lines: [String] = String(decoding: bytes, as: UTF8.self).parts(between: "\n")
+        let lines = String(decoding: bytes, as: UTF8.self).parts(between: "\n")
         guard lines.isEmpty || lines.first == header else { return nil }
-        let leases: [Lease] = lines.dropFirst().compactMap(Lease.init(text:))
+        let leases = lines.dropFirst().compactMap(Lease.init(text:))
         return (leases, lines.dropFirst().count - leases.count)
     }
 
     /// Returns the stored leases if the folder is new or could not be read before, and otherwise nil.
     mutating func open(_ folder: String, log: Logger) -> [Lease]? {
-        let wanted: String? = folder.isEmpty ? nil : "\(folder)/leases"
+        let wanted = folder.isEmpty ? nil : "\(folder)/leases"
         if wanted != path { (path, wasRead, failure) = (wanted, false, nil) }
         guard let path, !wasRead else { return nil }
         var bytes: [UInt8] = []

@@ -22,7 +22,7 @@ final class LeaseKeeper {
 
     let store: LeaseStore
     let oldNodes: OldNodes
-    private(set) var facts: AgentFacts = AgentFacts()
+    private(set) var facts = AgentFacts()
     private let loop: Loop
     private let log: Logger
     private let counters: Counters
@@ -34,17 +34,17 @@ final class LeaseKeeper {
     /// Names that workers have to be told about.
     private var changedNames: Set<ClaimName> = []
     /// Whether a lease has changed hands, so that a tunnel may have lost it.
-    private var hasLosses: Bool = false
-    private var hasKey: Bool = false
+    private var hasLosses = false
+    private var hasKey = false
     /// Released nodes would count the notes of ordinary TCP endpoints as endpoints.
-    private var withholdsTCP: Bool = false
-    private lazy var flusher: CallbackTimer = CallbackTimer(loop) { [unowned self] in flush() }
-    private lazy var fader: CallbackTimer = CallbackTimer(loop) { [unowned self] in fade() }
-    private lazy var ticker: CallbackTimer = CallbackTimer(loop) { [unowned self] in tick() }
-    private lazy var settler: CallbackTimer = CallbackTimer(loop) { [unowned self] in settle() }
+    private var withholdsTCP = false
+    private lazy var flusher = CallbackTimer(loop) { [unowned self] in flush() }
+    private lazy var fader = CallbackTimer(loop) { [unowned self] in fade() }
+    private lazy var ticker = CallbackTimer(loop) { [unowned self] in tick() }
+    private lazy var settler = CallbackTimer(loop) { [unowned self] in settle() }
 
     /// The source of the facts that this node published before an upgrade, until the workers have repeated theirs.
-    private static let formerSelf: String = ""
+    private static let formerSelf = ""
 
     init(_ parts: NodeParts, lifecycle: Lifecycle, registry: Registry, counters: Counters, cluster: @escaping () -> Cluster?) {
         loop = parts.loop
@@ -67,10 +67,12 @@ final class LeaseKeeper {
 
     /// Made when it is first needed: most servers have no claims.
     var policy: ClaimPolicy {
-        let policy: ClaimPolicy = knownPolicy ?? ClaimPolicy(config)
+        let policy = knownPolicy ?? ClaimPolicy(config)
         knownPolicy = policy
         return policy
     }
+
+    var hasLeases: Bool { store.book.records.values.contains { !$0.isReleased } }
 
     // MARK: Life
 
@@ -82,7 +84,7 @@ final class LeaseKeeper {
             case .fact(let fact): facts.set(fact, at: Self.formerSelf, isPresent: true, now: loop.now)
             }
         }
-        settler.schedule(after: .seconds(3))
+        if cluster()?.ownNotes.isEmpty == false { settler.schedule(after: .seconds(3)) }
         configurationChanged()
         tick()
         for process in registry.processes.workers { fill(process) }
@@ -111,7 +113,7 @@ final class LeaseKeeper {
     private func tick() {
         store.open(config.stateFolder)
         let used: [ClaimName] = facts.local.keys.compactMap { if case .use(let name) = $0 { name } else { nil } }
-        let hasExpired: Bool = store.change { book, now in
+        let hasExpired = store.change { book, now in
             for name in used { book.renew(name, now: now) }
             return book.expire(now: now)
         }
@@ -123,6 +125,7 @@ final class LeaseKeeper {
     /// Withdraws the notes from before an upgrade that no longer apply.
     private func settle() {
         forget(node: Self.formerSelf)
+        for case .kind(let endpoint, .tls) in facts.all { facts.agentsChanged(of: endpoint) }
         for note in cluster()?.ownNotes ?? [] {
             switch note {
             case .lease(let lease): cluster()?.publish(note, isPresent: store.book.records[lease.name] == lease)
@@ -135,7 +138,7 @@ final class LeaseKeeper {
 
     /// Why nothing new can be granted now.
     private var hindrance: ClaimRefusal.Reason? {
-        let others: [GossipNode] = cluster()?.known.values.filter { $0.status != .left } ?? []
+        let others = cluster()?.known.values.filter { $0.status != .left } ?? []
         if config.stateFolder.isEmpty { return .noStateFolder }
         if !hasKey, !others.isEmpty || !config.cluster.join.isEmpty { return .noClusterKey }
         if !oldNodes.names.isEmpty { return .oldNode }
@@ -155,17 +158,20 @@ final class LeaseKeeper {
     /// Registers a tunnel if its claims are granted. Returns false if the worker already has a tunnel of that number.
     func register(_ process: WorkerProcess, _ tunnel: UInt64, _ endpoint: String, _ kind: TunnelKind, _ quotas: TunnelQuotas) -> Bool {
         if facts.isFading, kind != .dataConnections {
-            for fact in [.kind(ExactName(endpoint), .tcp), .kind(ExactName(endpoint), .tls)] as [AgentFact] { facts.cutShort(fact) }
+            facts.cutShort(.kind(ExactName(endpoint), .tcp))
             for port in store.book.ports(of: endpoint) { facts.cutShort(.use(.port(port))) }
         }
         guard let line = process.link.receivedFields.lines(.offers).first.flatMap(OfferLine.init), line.tunnel == tunnel,
             ExactName(line.endpoint) == ExactName(endpoint)
         else {
-            flushIfIdle()
-            return registry.register(process, tunnel, endpoint, kind, quotas)
+            return registry.register(process, tunnel, endpoint, kind, quotas) {
+                facts.agentsChanged(of: ExactName(endpoint))
+                flushIfIdle()
+                return ControlFields()
+            }
         }
         if line.isGranted {
-            let isNew: Bool = registry.register(process, tunnel, endpoint, kind, quotas)
+            let isNew = registry.register(process, tunnel, endpoint, kind, quotas)
             resume(line, of: process)
             return isNew
         }
@@ -213,17 +219,22 @@ final class LeaseKeeper {
 
     private func hold(_ leases: [Lease], _ line: OfferLine, at worker: UInt32) {
         store.merge(leases)
-        let holding: Holding = Holding(endpoint: ExactName(line.endpoint), kind: line.offer.offer.kind, names: leases.map(\.name))
+        let holding = Holding(endpoint: ExactName(line.endpoint), kind: line.offer.offer.kind, names: leases.map(\.name))
         count(holding, 1)
+        facts.agentsChanged(of: holding.endpoint)
         if let former = holdings[worker, default: [:]].updateValue(holding, forKey: line.tunnel) { count(former, -1) }
     }
 
-    func unregister(_ tunnel: UInt64, at worker: UInt32) {
+    func unregister(_ tunnel: UInt64, at worker: UInt32, _ endpoint: String) {
         if let holding = holdings[worker]?.removeValue(forKey: tunnel) { count(holding, -1) }
+        facts.agentsChanged(of: ExactName(endpoint))
+        if !facts.changed.isEmpty { flushSoon() }
     }
 
     func workerEnded(_ worker: UInt32) {
         for holding in (holdings.removeValue(forKey: worker) ?? [:]).values { count(holding, -1) }
+        for case .kind(let endpoint, .http) in facts.local.keys { facts.agentsChanged(of: endpoint) }
+        flushSoon()
     }
 
     private func count(_ holding: Holding, _ step: Int) {
@@ -239,7 +250,7 @@ final class LeaseKeeper {
             $0.field("endpoint-id", endpoint)
             if let owner = name.flatMap({ store.book[$0] }) { $0.field("owner", owner.endpoint.text) }
         }
-        unregister(tunnel, at: worker)
+        unregister(tunnel, at: worker, endpoint)
         let verdict: ClaimVerdict = .refused(status: 503, message: "\(ClaimRefusal.prefix)\(name?.phrase ?? "a port"): it was just lost")
         registry.processes[worker]?.link.send(.refused(tunnel: tunnel), fields: ControlFields(.verdict, line: verdict.text))
     }
@@ -248,7 +259,7 @@ final class LeaseKeeper {
         hasLosses = false
         for (worker, tunnels) in holdings {
             for (tunnel, holding) in tunnels {
-                let lost: ClaimName? = holding.names.first { store.book[$0].flatMap(policy.target).map(ExactName.init) != holding.endpoint }
+                let lost = holding.names.first { store.book[$0].flatMap(policy.target).map(ExactName.init) != holding.endpoint }
                 if let lost { takeAway(tunnel, at: worker, holding.endpoint.text, lost) }
             }
         }
@@ -257,7 +268,7 @@ final class LeaseKeeper {
     // MARK: Other nodes
 
     private func publish(_ fact: AgentFact) {
-        var isPresent: Bool = facts.local[fact] != nil
+        var isPresent = facts.local[fact] != nil
         if withholdsTCP, case .kind(_, .tcp) = fact { isPresent = false }
         cluster()?.publish(.fact(fact), isPresent: isPresent)
     }
@@ -277,7 +288,6 @@ final class LeaseKeeper {
     }
 
     func membersChanged() {
-        let hasLeases: Bool = store.book.records.values.contains { !$0.isReleased }
         oldNodes.follow(cluster().map { Array($0.known.values) } ?? [], isHarmful: hasLeases || OldNodes.hasRoutes(config))
         guard withholdsTCP == oldNodes.names.isEmpty else { return }
         withholdsTCP.toggle()
@@ -287,7 +297,7 @@ final class LeaseKeeper {
     // MARK: Workers' tables
 
     private func update(of name: ClaimName) -> LeaseUpdate {
-        // A port is open only while an agent claims it. An agent that comes back without --port must not stay exposed.
+        // A port is open only while an agent claims it. An endpoint whose agents come back without --port must not stay exposed.
         .owner(name, name.isPort && !facts.holds(.use(name)) ? nil : store.book[name].flatMap { policy.target(of: $0) })
     }
 
@@ -315,10 +325,20 @@ final class LeaseKeeper {
 
     func flush() {
         if hasLosses { takeAwayLosses() }
+        // Right after an upgrade, the workers may not have repeated their offers yet.
+        if !settler.isScheduled { for case .kind(let endpoint, .tls) in facts.changed { noteOtherAgents(of: endpoint) } }
         if !changedNames.isEmpty, !oldNodes.names.isEmpty { membersChanged() }
         send(changedNames.map(update(of:)) + facts.changed.map(update(of:)), to: registry.processes.workers)
         (changedNames, facts.changed) = ([], [])
         if facts.isFading, !fader.isScheduled { fader.schedule(after: .seconds(1)) }
+    }
+
+    /// Passing TLS through asks for no token, so it stops while the endpoint has any agent that has not announced `tls`.
+    private func noteOtherAgents(of endpoint: ExactName) {
+        let sessions = registry.routes.lookup(endpoint.text).entries.reduce(0) { $0 + Int($1.tunnels) }
+        let (tls, other) = (AgentFact.kind(endpoint, .tls), AgentFact.kind(endpoint, .http))
+        let isMixed = facts.holds(tls) && sessions > facts.local[tls, default: 0]
+        if isMixed != (facts.local[other] != nil), facts.countLocal(other, isMixed ? 1 : -1, now: loop.now) { publish(other) }
     }
 
     private func fade() {
@@ -327,7 +347,7 @@ final class LeaseKeeper {
     }
 
     private func send(_ updates: [LeaseUpdate], to workers: [WorkerProcess]) {
-        let pages: [ControlFields] = ControlFields.pages(.leases, lines: updates.map(\.text))
+        let pages = ControlFields.pages(.leases, lines: updates.map(\.text))
         for process in workers where process.link.features.contains(ControlFeatures(field: .leases)) {
             for page in pages { process.link.send(.leases, fields: page) }
         }

@@ -10,11 +10,11 @@ final class LeaseStore {
     private let loop: Loop
     private let log: Logger
     private let cluster: () -> Cluster?
-    private(set) var book: LeaseBook = LeaseBook()
-    private(set) var file: LeaseFile = LeaseFile()
-    private var isUnsaved: Bool = false
-    private var nextSave: Instant = Instant(nanoseconds: 0)
-    private lazy var saver: CallbackTimer = CallbackTimer(loop) { [unowned self] in save() }
+    private(set) var book = LeaseBook()
+    private(set) var file = LeaseFile()
+    private var isUnsaved = false
+    private var nextSave = Instant(nanoseconds: 0)
+    private lazy var saver = CallbackTimer(loop) { [unowned self] in save() }
     /// Receives every change after it is published.
     var changed: (LeaseBook.Change) -> Void = { _ in }
 
@@ -38,7 +38,7 @@ final class LeaseStore {
 
     /// Runs `body` on the book, then publishes and saves what has changed.
     func change<Value>(_ body: (inout LeaseBook, _ now: UInt64) -> Value) -> Value {
-        let value: Value = body(&book, Self.now)
+        let value = body(&book, Self.now)
         for change in book.takeChanges() {
             if let new = change.new { cluster()?.publish(.lease(new), isPresent: true) }
             if let old = change.old { cluster()?.publish(.lease(old), isPresent: false) }
@@ -59,7 +59,7 @@ final class LeaseStore {
     func save() {
         saver.cancel()
         guard isUnsaved else { return }
-        let start: Instant = SystemClock.now
+        let start = SystemClock.now
         isUnsaved = !file.save(book.records.values, log: log)
         nextSave = start + (SystemClock.now - start) * 10
     }

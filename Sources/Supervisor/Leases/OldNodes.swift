@@ -21,7 +21,7 @@ final class OldNodes {
     /// `isHarmful`: this node has routes or claims.
     func follow(_ members: [GossipNode], isHarmful: Bool) {
         // A member's version is empty for a moment after it appears.
-        let old: [GossipNode] = members.filter { $0.status != .left && !$0.version.isEmpty && !$0.version.hasSuffix(GossipNote.versionMark) }
+        let old = members.filter { $0.status != .left && !$0.version.isEmpty && !$0.version.hasSuffix(GossipNote.versionMark) }
         names = old.map(\.id).sorted()
         harmfulSince = harmfulSince.filter { isHarmful && names.contains($0.key) }
         for member in old where isHarmful && harmfulSince[member.id] == nil {
@@ -55,8 +55,8 @@ final class OldNodes {
     func holdBackRoutes(of new: inout ServerConfig, after old: ServerConfig) -> Bool {
         let waiting: [(index: Int, before: [HostRoute])] = names.isEmpty ? [] : Self.tenantsWithNewRoutes(new, old)
         for (index, before) in waiting {
-            let tenant: TenantConfig = new.upstream.tenants[index]
-            let wanted: Set<String> = Set(tenant.routes.map(\.settingText))
+            let tenant = new.upstream.tenants[index]
+            let wanted = Set(tenant.routes.map(\.settingText))
             new.upstream.tenants[index].routes = before.filter { wanted.contains($0.settingText) }
             if heldTenants.contains(tenant.id) { continue }
             log.error(.server, "a tenant's new routes wait") {
@@ -77,7 +77,7 @@ final class OldNodes {
     }
 
     private static func tenantsWithNewRoutes(_ new: ServerConfig, _ old: ServerConfig) -> [(index: Int, before: [HostRoute])] {
-        let before: [String: [HostRoute]] = Dictionary(old.upstream.tenants.map { ($0.id, $0.routes) }) { first, _ in first }
+        let before = Dictionary(old.upstream.tenants.map { ($0.id, $0.routes) }) { first, _ in first }
         return new.upstream.tenants.enumerated().compactMap { index, tenant in
             adds(tenant.routes, to: before[tenant.id] ?? []) ? (index, before[tenant.id] ?? []) : nil
         }

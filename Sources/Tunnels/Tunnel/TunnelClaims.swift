@@ -25,7 +25,7 @@ final class TunnelClaims {
     /// The header of the request.
     var field: String { "x-piko-offer: \(offer.text)" }
 
-    /// Reads the server's answer. Returns an error if the server ignored a claim: the listener then retries, until the server is upgraded.
+    /// Reads the server's answer. Returns an error if the server ignored a claim or `tls`. The listener retries until an upgrade.
     func take(_ upgraded: Upgraded, server: ServerURL) -> ConnectError? {
         guard let answer: EndpointOffer = upgraded.offer.flatMap({ EndpointOffer($0) }) else {
             if offer.hasClaims {
@@ -34,10 +34,8 @@ final class TunnelClaims {
                 return ConnectError(status: 501, description: "\(ClaimRefusal.prefix)\(name): \(reason)")
             }
             guard offer.kind == .tls else { return nil }
-            logger.warn(.client, "the server can't pass TLS through; upgrade it, or reach the endpoint with piko forward") {
-                $0.field("endpoint-id", endpoint)
-            }
-            return nil
+            let reason = "the server can't pass TLS through; upgrade it, or use a tcp listener and piko forward"
+            return ConnectError(status: 501, description: "\(ClaimRefusal.prefix)a TLS server name: \(reason)")
         }
         if let port, port != answer.port?.number {
             logger.warn(.client, "the public port has changed") {

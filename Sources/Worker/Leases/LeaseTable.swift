@@ -20,7 +20,7 @@ final class LeaseTable {
         }
     }
 
-    private var current: Contents = Contents()
+    private var current = Contents()
     /// A replacement that is still arriving.
     private var next: Contents?
 

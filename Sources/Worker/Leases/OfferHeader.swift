@@ -20,7 +20,7 @@ enum OfferHeader {
 
     /// The header of the 101. It tells the agent that the server has understood, and which port the endpoint has.
     static func answer(_ offer: EndpointOffer) -> String {
-        let granted: String = EndpointOffer(kind: offer.kind, port: offer.port).text
+        let granted = EndpointOffer(kind: offer.kind, port: offer.port).text
         return "x-piko-offer: \(granted.isEmpty ? "accepted" : granted)\r\n"
     }
 }
