@@ -20,7 +20,7 @@ public struct OfferLine: Equatable, Sendable {
     public var text: String { "\(tunnel) \(endpoint) \(isGranted ? "granted" : "new") \(offer.text)" }
 
     public init?(_ text: String) {
-        let words: [String] = text.parts(between: " ")
+        let words = text.parts(between: " ")
         guard words.count > 3, let tunnel = UInt64(words[0]), words[1].utf8.count <= ControlLimits.endpointBytesMax,
             let offer = TunnelOffer(text: words.dropFirst(3).joined(separator: " "))
         else { return nil }
@@ -44,7 +44,7 @@ public enum ClaimVerdict: Equatable, Sendable {
 
     public init?(_ text: String) {
         guard let status = Int(text.prefix(3)), status == 101 || (400...599).contains(status) else { return nil }
-        let rest: String = String(text.dropFirst(4))
+        let rest = String(text.dropFirst(4))
         self = status == 101 ? .granted(port: ClaimName.portNumber(rest)) : .refused(status: status, message: rest)
     }
 }
@@ -68,11 +68,11 @@ public enum LeaseUpdate: Equatable, Sendable {
     }
 
     /// An endpoint that no agent can register, because its name has a space. It holds a host that its owner may no longer use.
-    public static let nobody: String = "(blocked host)"
+    public static let nobody = "(blocked host)"
 
     public init?(_ text: String) {
-        let words: [String] = text.parts(between: " ")
-        let value: String? = words.count > 2 ? words.dropFirst(2).joined(separator: " ") : nil
+        let words = text.parts(between: " ")
+        let value = words.count > 2 ? words.dropFirst(2).joined(separator: " ") : nil
         switch words.first {
         case "begin": self = .begin
         case "end": self = .end
@@ -86,7 +86,7 @@ public enum LeaseUpdate: Equatable, Sendable {
 }
 
 extension ControlFields {
-    private static let pageBytesMax: Int = 60_000
+    private static let pageBytesMax = 60_000
 
     /// A field with one line.
     public init(_ field: ControlField, line: String) {
@@ -108,7 +108,7 @@ extension ControlFields {
             pages[pages.count - 1].append(UInt8(ascii: "\n"))
         }
         return pages.map { page in
-            var fields: ControlFields = ControlFields()
+            var fields = ControlFields()
             fields.set(field, bytes: page)
             return fields
         }

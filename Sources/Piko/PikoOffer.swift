@@ -36,8 +36,10 @@ public struct PikoOffer: Hashable, Sendable {
     }
 
     func checked() throws(PikoError) -> EndpointOffer {
-        if hosts.count > EndpointOffer.hostsMax { throw .invalidConfiguration(reason: "hosts: has more than \(EndpointOffer.hostsMax) hosts") }
-        var offer: EndpointOffer = EndpointOffer(kind: kind.flatMap { EndpointKind(rawValue: $0.rawValue) })
+        if hosts.count > EndpointOffer.hostsMax {
+            throw .invalidConfiguration(reason: "hosts: has more than \(EndpointOffer.hostsMax) hosts")
+        }
+        var offer = EndpointOffer(kind: kind.flatMap { EndpointKind(rawValue: $0.rawValue) })
         for host in hosts {
             guard let name = ClaimName.hostName(host) else {
                 throw .invalidConfiguration(reason: "hosts: \"\(host)\" is not a host name (for example shop.example.com)")

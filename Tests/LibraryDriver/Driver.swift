@@ -53,7 +53,7 @@ enum Driver {
         switch CommandLine.arguments[1] {
         case "serve": try await piko.serve(endpoint, handler: handle)
         case "claim":
-            let offer: PikoOffer = PikoOffer(kind: .tcp, port: number("port").map { .number(UInt16($0)) })
+            let offer = PikoOffer(kind: .tcp, port: number("port").map { .number(UInt16($0)) })
             try await piko.serve(endpoint, offer: offer, handler: handle)
         case "listen":
             try await piko.withListener(on: endpoint) { listener in

@@ -49,7 +49,8 @@ private let withTenants =
 
     @Test(
         arguments: [
-            ("own.example", nil), ("web.piko.test", .reserved), ("node.test", .reserved), ("other.piko.test", .reserved), ("other.x.piko.test", .reserved),
+            ("own.example", nil), ("web.piko.test", .reserved), ("node.test", .reserved), ("other.piko.test", .reserved),
+            ("other.x.piko.test", .reserved),
             ("piko.test", .reserved), ("20019", nil), ("20020", .notOffered),
         ] as [(String, ClaimRefusal.Reason?)])
     func withoutTenants(_ text: String, _ expected: ClaimRefusal.Reason?) throws {

@@ -28,18 +28,18 @@ public struct ClaimRefusal: Error, Equatable, Sendable {
     }
 
     /// Every message starts with these words.
-    public static let prefix: String = "cannot claim "
+    public static let prefix = "cannot claim "
 
     public var message: String { "\(Self.prefix)\(name?.phrase ?? "a host or port"): \(explanation)" }
 
     private var explanation: String {
-        let flag: String = name?.isPort == false ? "--host" : "--port"
+        let flag = name?.isPort == false ? "--host" : "--port"
         return switch reason {
         case .invalid: "the x-piko-offer header is invalid"
         case .noToken: "only a token can permit a claim, and the server checks none; the operator must set upstream.auth"
         case .token: "the token does not permit it; create one with piko token create \(flag)"
         case .tenant: "the tenant may not claim it; ask the operator to add it to the tenant's claims"
-        case .reserved: "the name belongs to the server, to another tenant or to another endpoint; choose another name"
+        case .reserved: "the name belongs to the server or another tenant, or is an endpoint's usual name; choose another one"
         case .routed: "a configured route has this host; choose another name, or ask the operator to remove the route"
         case .notOffered: "the server does not offer it to agents; the operator must list it in proxy.ports with route: agents"
         case .tooLong: "the host and the endpoint's name are too long together; shorten one of them"

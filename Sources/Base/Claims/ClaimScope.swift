@@ -38,7 +38,7 @@ public struct ClaimScope: Equatable, Sendable {
     /// Reads "20001", "20000-20099" or "any".
     public static func portRange(_ text: String) -> ClosedRange<UInt16>? {
         if text == "any" { return allPorts }
-        let ends: [UInt16?] = text.split(separator: "-", omittingEmptySubsequences: false).map { ClaimName.portNumber(String($0)) }
+        let ends = text.split(separator: "-", omittingEmptySubsequences: false).map { ClaimName.portNumber(String($0)) }
         guard ends.count <= 2, let first = ends[0], let last = ends[ends.count - 1], first <= last else { return nil }
         return first...last
     }

@@ -25,7 +25,7 @@ public struct EndpointOffer: Equatable, Sendable {
     public var port: PortWish?
 
     /// The most hosts of one listener.
-    public static let hostsMax: Int = 32
+    public static let hostsMax = 32
 
     public init(kind: EndpointKind? = nil, hosts: [String] = [], port: PortWish? = nil) {
         self.kind = kind
@@ -40,7 +40,7 @@ public struct EndpointOffer: Equatable, Sendable {
 
     /// For example "kind=tls,host=db.example.com,port=any".
     public var text: String {
-        var items: [String] = kind.map { ["kind=\($0.rawValue)"] } ?? []
+        var items = kind.map { ["kind=\($0.rawValue)"] } ?? []
         items += hosts.map { "host=\($0)" }
         if let port { items.append("port=\(port.text)") }
         return items.joined(separator: ",")
@@ -50,8 +50,8 @@ public struct EndpointOffer: Equatable, Sendable {
     public init?(_ text: String) {
         self.init()
         for item in text.parts(between: ",") {
-            let pair: [String] = String(item.drop { $0 == " " }).parts(between: "=")
-            let value: String = pair.count == 2 ? pair[1] : ""
+            let pair = String(item.drop { $0 == " " }).parts(between: "=")
+            let value = pair.count == 2 ? pair[1] : ""
             switch pair.first {
             case "kind": kind = EndpointKind(rawValue: value)
             case "host":
@@ -77,7 +77,7 @@ public struct TunnelOffer: Equatable, Sendable {
     public var ports: [ClosedRange<UInt16>]
 
     /// The most ranges that a token passes on.
-    public static let rangesMax: Int = 64
+    public static let rangesMax = 64
 
     public init(_ offer: EndpointOffer, holder: UInt64 = 0, countMax: Int = 0, ports: [ClosedRange<UInt16>] = []) {
         self.offer = offer
@@ -92,7 +92,7 @@ public struct TunnelOffer: Equatable, Sendable {
     }
 
     public init?(text: String) {
-        let words: [String] = text.parts(between: " ")
+        let words = text.parts(between: " ")
         guard words.count >= 3, let offer = EndpointOffer(words[0]), let holder = UInt64(words[1]), let countMax = Int(words[2]) else {
             return nil
         }

@@ -1,7 +1,7 @@
 // The commands that show and release claimed hosts and ports.
 
 enum ClaimCommands {
-    static let statusRoutes: CommandSpec = CommandSpec(
+    static let statusRoutes = CommandSpec(
         name: "routes", summary: "Show the configured routes and the claimed hosts and ports.",
         details: """
             Lists the server's routes, then the hosts and ports that agents in the cluster have claimed. A claim is active while its \
@@ -15,7 +15,7 @@ enum ClaimCommands {
         FlagSpec(name: "port", placeholder: "NUMBER", help: "Release this port."),
     ]
 
-    static let release: CommandSpec = CommandSpec(
+    static let release = CommandSpec(
         name: "release", summary: "Release a claimed host or port in the whole cluster.",
         details: """
             Frees a host or port before its seven days are over, so that another endpoint can claim it. Stop the previous owner's agent \

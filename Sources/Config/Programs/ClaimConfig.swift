@@ -6,7 +6,7 @@ public import PikoBase
 public struct TenantClaims: Equatable, Sendable {
     public var hosts: [String] = []
     public var ports: [String] = []
-    public var countMax: Int = 100
+    public var countMax = 100
 
     public init() {}
 
@@ -45,7 +45,7 @@ public struct TenantClaims: Equatable, Sendable {
 public struct ListenerClaims: Equatable, Sendable {
     public var hosts: [String] = []
     /// A number or "any"; empty: none.
-    public var port: String = ""
+    public var port = ""
 
     public init() {}
 
@@ -59,7 +59,7 @@ public struct ListenerClaims: Equatable, Sendable {
             """)
     }
 
-    static let portSetting: Setting<ListenerConfig> = Setting(
+    static let portSetting = Setting<ListenerConfig>(
         "port", \.claims.port, placeholder: "NUMBER|any", check: { $0.isEmpty || PortWish($0) != nil ? nil : "is neither a port nor any" },
         """
         TCP and TLS only: claim this public port at the server. any takes a free port and keeps it. The token must permit it \

@@ -27,10 +27,10 @@ final class TunnelClaims {
 
     /// Reads the server's answer. Returns an error if the server ignored a claim or `tls`. The listener retries until an upgrade.
     func take(_ upgraded: Upgraded, server: ServerURL) -> ConnectError? {
-        guard let answer: EndpointOffer = upgraded.offer.flatMap({ EndpointOffer($0) }) else {
+        guard let answer = upgraded.offer.flatMap({ EndpointOffer($0) }) else {
             if offer.hasClaims {
-                let name: String = offer.names.first?.phrase ?? "a port"
-                let reason: String = "the server does not support claims; upgrade it, or remove the listener's hosts and port"
+                let name = offer.names.first?.phrase ?? "a port"
+                let reason = "the server does not support claims; upgrade it, or remove the listener's hosts and port"
                 return ConnectError(status: 501, description: "\(ClaimRefusal.prefix)\(name): \(reason)")
             }
             guard offer.kind == .tls else { return nil }
@@ -45,21 +45,21 @@ final class TunnelClaims {
             }
         }
         port = answer.port?.number
-        let granted: EndpointOffer = EndpointOffer(kind: offer.kind, hosts: offer.hosts, port: answer.port)
+        let granted = EndpointOffer(kind: offer.kind, hosts: offer.hosts, port: answer.port)
         addresses = Self.addresses(of: granted, publicURL: upgraded.publicURL, server: server)
         return nil
     }
 
     /// `publicURL` is the endpoint's usual address, if the server names one. Without it, the address of the `server` has to do.
     static func addresses(of granted: EndpointOffer, publicURL: String?, server: ServerURL) -> [String] {
-        let usual: ServerURL? = publicURL.flatMap { try? ServerURL(settingText: $0) }
+        let usual = publicURL.flatMap { try? ServerURL(settingText: $0) }
         var addresses: [String] = []
-        if let port: UInt16 = granted.port?.number {
-            let host: String = granted.hosts.first ?? (usual ?? server).host
+        if let port = granted.port?.number {
+            let host = granted.hosts.first ?? (usual ?? server).host
             addresses.append("tcp://\(host.contains(":") ? "[\(host)]" : host):\(port)")
         }
-        let isSecure: Bool = (usual ?? server).isSecure
-        let port: String = usual.map { $0.port == (isSecure ? 443 : 80) ? "" : ":\($0.port)" } ?? ""
+        let isSecure = (usual ?? server).isSecure
+        let port = usual.map { $0.port == (isSecure ? 443 : 80) ? "" : ":\($0.port)" } ?? ""
         return addresses + granted.hosts.map { granted.kind == .tls ? "tls://\($0)" : "\(isSecure ? "https" : "http")://\($0)\(port)" }
     }
 }
