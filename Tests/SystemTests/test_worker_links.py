@@ -41,7 +41,7 @@ async def serve(stream):
             while True:
                 await stream.write(bytes(65_536))
                 await asyncio.sleep(0)
-        await stream.write(http1.response(body=" ".join(message.all("x-forwarded-for")).encode() + message.body))
+        await stream.write(http1.response(body=message.all("x-forwarded-for")[0].split(",")[0].encode() + message.body))
 
 
 @pytest.fixture
@@ -57,7 +57,6 @@ def relayed_client(node, stack, source=None):
         assert client.request(host="web.example.com").status == 200
         if metric(node, RELAYED) > before:
             return client
-        client.close()
     pytest.fail("no client was relayed")
 
 
