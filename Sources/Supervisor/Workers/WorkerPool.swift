@@ -127,12 +127,14 @@ final class WorkerPool {
         return lost
     }
 
-    /// ESRCH.
+    /// ESRCH and EPIPE.
     private static let noSuchProcess: Int32 = 3
+    private static let brokenPipe: Int32 = 32
 
     private func sayLost(_ taken: TakenState.Worker, _ error: SystemError) {
         // Programs before this one name workers that ended while they wrote.
-        if error.code == Self.noSuchProcess {
+        // A worker that has just died may also show only as a closed socket.
+        if error.code == Self.noSuchProcess || error.code == Self.brokenPipe {
             return log.log(taken.isLeaving ? .info : .warn, .server, "worker ended") {
                 $0.field("ended_worker", UInt64(taken.worker))
                 $0.field("pid", Int(taken.pid))
