@@ -12,7 +12,7 @@ import pytest
 from peer import http1
 from peer.http1 import Connection, wait_until
 from peer.secure import SecureAddress
-from programs import SLOW, metric, resident_bytes
+from programs import SLOW, descriptors, metric, resident_bytes
 from test_own_faults import worker_with_the_agent
 from test_tls import certificates, port_tls  # noqa: F401
 
@@ -82,6 +82,25 @@ def test_a_client_that_does_not_read_delays_nobody(node, web, stack):
     for _ in range(300):
         assert quick.request(host="web.example.com").status == 200
     assert sum(map(resident_bytes, node.workers())) - before < 24_000_000
+
+
+def test_requests_do_not_pile_up_for_a_frozen_worker(node, web, stack):
+    """Frames stay in the link's queue after their client has left, so the link takes only 8 MiB."""
+    clients = [stack.enter_context(Connection(node.secure, timeout=20 * SLOW)) for _ in range(400)]
+    last = relayed_client(node, stack)
+    frozen = worker_with_the_agent(node)
+    (healthy,) = set(node.workers()) - {frozen}
+    before = len(descriptors(healthy))
+    os.kill(frozen, signal.SIGSTOP)
+    try:
+        for client in clients:
+            client.send(b"POST / HTTP/1.1\r\nHost: web.example.com\r\nContent-Length: 60000\r\n\r\n" + bytes(60_000))
+        wait_until(lambda: len(descriptors(healthy)) > before + 10, 5 * SLOW, "socket pairs")
+    finally:
+        os.kill(frozen, signal.SIGCONT)
+    assert all(client.read_until(b"\r\n\r\n").startswith(b"HTTP/1.1 200") for client in clients)
+    assert last.request(host="web.example.com").status == 200
+    assert metric(node, "piko_relay_socket_pairs_total") > 0
 
 
 def test_clients_outlive_the_worker_that_had_their_tunnel(node, web, stack):

@@ -60,6 +60,11 @@ public final class WorkerLink: ChannelDelegate {
     /// Whether the kernel has taken every frame.
     public var isFlushed: Bool { stream.pendingBytes == 0 }
 
+    /// Whether the peer is so far behind that new exchanges should go another way. Queued frames stay when their client leaves.
+    public var isBacklogged: Bool { stream.pendingBytes > Self.backlogBytesMax }
+
+    private static let backlogBytesMax = 8_388_608
+
     /// A new channel, on which `begin` comes first. Nil if the link is full or ending.
     public func open() -> LinkChannel? {
         guard stream.isAlive, !hasSaidLast else { return nil }

@@ -69,7 +69,8 @@ final class RelayLinks: WorkerLinkDelegate {
 
     /// A connection for one exchange; nil if the link is full.
     func take() -> HTTPUpstream? {
-        pool.take() ?? links.first?.open().map { HTTPUpstream($0, pool: pool) }
+        if links.contains(where: \.isBacklogged) { return nil }
+        return pool.take() ?? links.first?.open().map { HTTPUpstream($0, pool: pool) }
     }
 
     /// The sibling is about to end, and gets no more requests.
