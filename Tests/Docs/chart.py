@@ -1,6 +1,6 @@
 """The Helm chart and objects of Kubernetes in documents, with Helm's own library.
 
-    chart.py values FILE           renders operations/helm/piko with the values of FILE
+    chart.py values FILE           renders the server's or the agent's chart with the values of FILE
     chart.py objects FILE          FILE has objects of Kubernetes: kinds that Kubernetes has must fit its schemas
     chart.py command WORDS…        the words of a `helm install`, `upgrade` or `template`: renders the chart with the values that they give
 
@@ -85,8 +85,10 @@ def main():
                 for one in yaml.safe_load_all(file):
                     # A part of somebody's values: the image, which the chart needs, is in another.
                     values = {"image": {"repository": "registry.example.com/piko"}}
+                    is_agent = "controller" in one or "listeners" in one
+                    merge(values, {"server": {"url": "https://piko.example.com:8001"}} if is_agent else {})
                     merge(values, one)
-                    render(CHART, values)
+                    render(f"{CHART}-agent" if is_agent else CHART, values)
         elif action == "objects":
             with open(words[0]) as file:
                 check([one for one in yaml.safe_load_all(file) if one])

@@ -14,7 +14,7 @@ several lines is a block of its own, which is run and not shown: the marks on it
     names                    (of output) the names in its JSON are compared, and nothing else
     file NAME                (of a file's content) blocks below find it under this name
     server, agent, forward   (of yaml) a configuration file: the program reads it
-    values                   (of yaml) values for the Helm chart: it is rendered with them
+    values                   (of yaml) values for a Helm chart, which is rendered with them: the agent's if they have a key of that chart
     kubernetes               (of yaml) objects of Kubernetes, of which form and kind are looked at
     part of FILE             (of a file's content) these lines, in this order, are in FILE
     COMMAND is not run: WHY  lines that begin with COMMAND (or several: A, B are not run) can't be run by a test; they are listed

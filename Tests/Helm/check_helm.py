@@ -27,6 +27,7 @@ import server_file  # noqa: E402
 ROOT = Path(__file__).resolve().parents[2]
 HERE = ROOT / "Tests/Helm"
 CHART = ROOT / "operations/helm/piko"
+AGENT_CHART = ROOT / "operations/helm/piko-agent"
 PLAIN = ROOT / "operations/kubernetes"
 # The oldest and the newest version of Kubernetes that the manifests are held to; Chart.yaml names the oldest, too.
 VERSIONS = ("1.25.16", "1.37.0")
@@ -95,7 +96,8 @@ def check_references(place, objects):
         if not service["spec"]["selector"].items() <= labels:
             report(place, f"service {name} selects something else")
         for port in service["spec"]["ports"]:
-            if ports.get(port["targetPort"], (0, ""))[1] != port.get("protocol", "TCP"):
+            # A number is one of server.ports, which check_server_file compares.
+            if isinstance(port["targetPort"], str) and ports.get(port["targetPort"], (0, ""))[1] != port.get("protocol", "TCP"):
                 report(place, f'service {name}: there is no port {port["targetPort"]}')
     headless = services.get(stateful["spec"]["serviceName"])
     if headless is None or headless["spec"]["clusterIP"] != "None" or not headless["spec"].get("publishNotReadyAddresses"):
@@ -150,6 +152,11 @@ def check_server_file(place, objects):
     text = names_of(objects, "ConfigMap")[stateful["metadata"]["name"]]["data"]["server.yaml"]
     config = yaml.safe_load(text)
     ports = {port["name"]: port["containerPort"] for port in container["ports"]}
+    ports.setdefault("upstream", ports["proxy"])
+    ranges = [one["bind_addr"][1:].split("-") for one in config["proxy"].get("ports", [])]
+    published = [port["targetPort"] for one in names_of(objects, "Service").values() for port in one["spec"]["ports"]]
+    if {number for one in ranges for number in range(int(one[0]), int(one[-1]) + 1)} != {port for port in published if isinstance(port, int)}:
+        report(place, "proxy.ports and the ports of the Service differ")
     said = {port: config[port]["bind_addr"] for port in ("proxy", "upstream", "admin")} | {"gossip": config["cluster"]["gossip"]["bind_addr"]}
     for port, address in said.items():
         if address != f":{ports[port]}":
@@ -245,8 +252,8 @@ def check_values():
             report("README.md of the chart", f"does not name {key}")
 
 
-def check_lint(place, values):
-    found = helm.lint(CHART, values, strict=True, namespace="piko")
+def check_lint(place, values, chart=CHART):
+    found = helm.lint(chart, values, strict=True, namespace="piko")
     for message in found["messages"]:
         if message["severity"] > 1:
             report(place, f'lint: {message["path"]}: {message["error"]}')
@@ -269,12 +276,35 @@ def check_refused(chart):
     return len(cases)
 
 
+def check_agent_chart(write):
+    """Each document of agent-values.yaml is rendered, or refused with what it `says`."""
+    texts = []
+    with helm.Chart.load(AGENT_CHART) as chart:
+        for case in yaml.safe_load_all((HERE / "agent-values.yaml").read_text()):
+            place, says = f"agent-values.yaml {case}", case.pop("says", None)
+            values = with_image(case)
+            try:
+                chart.validate_schema(values)
+                texts.append(render(chart, values, name="edge"))
+            except helm.HelmError as error:
+                if not says or says not in str(error):
+                    report(place, f"is refused: {error}")
+                continue
+            if says:
+                report(place, "is not refused")
+            check_schema(place, documents(texts[-1]))
+            check_lint(place, values, AGENT_CHART)
+    compare(HERE / "agent-golden.yaml", "".join(texts), write)
+    print(f"the agent's chart: {len(texts)} renders")
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--write", action="store_true", help="rewrite golden renders and plain manifests")
     write = parser.parse_args().write
     print(f"Helm {helm.helm_sdk_version()}")
     check_values()
+    check_agent_chart(write)
     cases = sorted((HERE / "values").glob("*.yaml"))
     with helm.Chart.load(CHART) as chart, tempfile.TemporaryDirectory() as scratch:
         rendered = []

@@ -39,3 +39,21 @@
   says: hosts
 - values: {serviceMonitor: {tokenSecret: {name: a}}}
   says: tokenSecret
+- values: {fullnameOverride: 1piko}
+  says: must start with a letter
+- values: {service: {proxy: {nodePort: 30080}}}
+  says: need the type NodePort or LoadBalancer
+- values: {service: {upstream: {externalTrafficPolicy: Local}}}
+  says: need the type NodePort or LoadBalancer
+- values: {service: {proxy: {type: NodePort, loadBalancerClass: example.com/lb}}}
+  says: need the type LoadBalancer
+- values: {server: {ports: [{name: a, port: 5432}]}}
+  says: needs either endpointId or route
+- values: {server: {ports: [{name: a, port: 7990, lastPort: 8010, route: agents}]}}
+  says: used twice
+- values: {server: {ports: [{name: a, port: 5432, lastPort: 5440, endpointId: a}]}}
+  says: "needs route: agents"
+- values: {server: {ports: [{name: a, port: 5432, servicePort: 80, route: agents}]}}
+  says: can't have a servicePort
+- values: {server: {agentHost: piko.example.com}, networkPolicy: {upstreamFrom: [{podSelector: {}}]}}
+  says: use networkPolicy.proxyFrom

@@ -304,7 +304,8 @@ spec:
         - name: piko
           image: registry.example.com/piko:0.2.0
           imagePullPolicy: IfNotPresent
-          command: [piko, server, --config.path, /etc/piko/server.yaml, --config.expand-env]
+          # DNS may cache an empty answer for the headless Service. A node stays unready until it has joined.
+          command: [piko, server, --config.path, /etc/piko/server.yaml, --config.expand-env, --cluster.ready-timeout, "1m"]
           env:
             - name: POD_NAME
               valueFrom:

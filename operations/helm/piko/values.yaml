@@ -50,6 +50,11 @@ server:
   adminPort: 8002
   # -- The port for the nodes' gossip, by TCP and UDP.
   gossipPort: 8003
+  # -- The host name at which agents connect. If set, the proxy port serves agents too, and upstreamPort stays closed.
+  agentHost: ""
+  # -- More ports for clients (docs/ports.md), which the proxy Service publishes. Each has a name, a port, and an endpointId or a route
+  # (sni, redirect or agents). Optional: servicePort, lastPort for a range of agents' ports, and config for other keys of proxy.ports.
+  ports: []
   # -- Worker processes of a node. 0 means one for each processor that the container may use, which is all of the machine's without a
   # limit of CPU.
   workers: 2
@@ -263,7 +268,8 @@ readinessProbe:
 lifecycle: {}
 
 # -- The pod's security context.
-# For agents that are far away, docs/kubernetes.md has a sysctl to set here.
+# Distant agents benefit from a sysctl here, but before Kubernetes 1.37 the baseline and restricted Pod Security levels forbid it. Read
+# docs/kubernetes.md first.
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 10001
@@ -378,8 +384,9 @@ minReadySeconds: 10
 podManagementPolicy: Parallel
 
 state:
-  # -- Whether each node keeps the usage totals of tenants on a persistent volume. Otherwise they are lost when its pod is replaced. To change
-  # this for an installed release, first run: kubectl delete statefulset NAME --cascade=orphan
+  # -- Whether each node keeps tenants' usage totals and agents' claims on a persistent volume. Otherwise a replaced pod loses the
+  # totals, and the claims are lost if all pods end at once.
+  # To change this for an installed release, first run: kubectl delete statefulset NAME --cascade=orphan
   persistent: false
   # -- The storage class of the volumes. Empty: the cluster's default.
   storageClassName: ""

@@ -69,6 +69,22 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- if ne (len (uniq $ports)) 4 }}
 {{- fail "server.proxyPort, upstreamPort, adminPort and gossipPort must differ" }}
 {{- end }}
+{{- if not (regexMatch "^[a-z]" (include "piko.fullname" .)) }}
+{{- fail "the names of Services must start with a letter: choose another release name, or set fullnameOverride" }}
+{{- end }}
+{{- range $port := list "proxy" "upstream" }}
+{{- $service := index $.Values.service $port }}
+{{- if and (eq $service.type "ClusterIP") (or $service.nodePort $service.externalTrafficPolicy) }}
+{{- fail (printf "service.%s: nodePort and externalTrafficPolicy need the type NodePort or LoadBalancer" $port) }}
+{{- end }}
+{{- if and (ne $service.type "LoadBalancer") (or $service.loadBalancerClass $service.loadBalancerSourceRanges) }}
+{{- fail (printf "service.%s: loadBalancerClass and loadBalancerSourceRanges need the type LoadBalancer" $port) }}
+{{- end }}
+{{- end }}
+{{- if and .Values.server.agentHost .Values.networkPolicy.upstreamFrom }}
+{{- fail "networkPolicy.upstreamFrom has no effect with server.agentHost, because agents use the proxy port: use networkPolicy.proxyFrom" }}
+{{- end }}
+{{- include "piko.checkPorts" . }}
 {{- if and .Values.tls.proxy.secretName (not .Values.tls.nodes.serverName) }}
 {{- fail "tls.nodes.serverName is needed with tls.proxy.secretName: nodes speak TLS to each other's proxy ports, and check this name" }}
 {{- end }}
@@ -103,6 +119,33 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- range $port := list "proxy" "upstream" }}
 {{- if and (index $.Values.gateway $port).enabled (not (index $.Values.gateway $port).parentRefs) }}
 {{- fail (printf "gateway.%s.parentRefs must name a Gateway" $port) }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- define "piko.checkPorts" -}}
+{{- $server := .Values.server }}
+{{- $numbers := list (int $server.proxyPort) (int $server.upstreamPort) (int $server.adminPort) (int $server.gossipPort) }}
+{{- $published := list (int .Values.service.proxy.port) }}
+{{- $names := list "proxy" }}
+{{- range $server.ports }}
+{{- if eq (empty .endpointId) (empty .route) }}
+{{- fail (printf "server.ports: %s needs either endpointId or route" .name) }}
+{{- end }}
+{{- if and .lastPort (or (ne (toString .route) "agents") (lt (int .lastPort) (int .port)) (ge (sub (int .lastPort) (int .port)) 1000)) }}
+{{- fail (printf "server.ports: lastPort of %s needs route: agents, and a range of 1 to 1000 ports" .name) }}
+{{- end }}
+{{- if and .servicePort (eq (toString .route) "agents") }}
+{{- fail (printf "server.ports: %s can't have a servicePort, because the server tells agents the number in port" .name) }}
+{{- end }}
+{{- $range := untilStep (int .port) (int (add1 (default .port .lastPort))) 1 }}
+{{- $numbers = concat $numbers $range }}
+{{- $published = concat $published (ternary (list (int .servicePort)) $range (not (empty .servicePort))) }}
+{{- $names = append $names .name }}
+{{- end }}
+{{- range list $numbers $published $names }}
+{{- if ne (len (uniq .)) (len .) }}
+{{- fail "server.ports: a name, a port or a servicePort is used twice" }}
 {{- end }}
 {{- end }}
 {{- end }}
@@ -150,6 +193,19 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- if $tls }}{{ $_ := set $keys "tls" $tls }}{{ end }}
 {{- $_ := set $config $port $keys }}
 {{- end }}
+{{- with $values.server.agentHost }}
+{{- $_ := set $config.upstream "host" . }}
+{{- $_ := set $config.upstream "bind_addr" $config.proxy.bind_addr }}
+{{- end }}
+{{- $ports := list }}
+{{- range $values.server.ports }}
+{{- $port := dict "bind_addr" (printf ":%d" (int .port)) }}
+{{- with .lastPort }}{{ $_ := set $port "bind_addr" (printf "%s-%d" $port.bind_addr (int .)) }}{{ end }}
+{{- with .endpointId }}{{ $_ := set $port "endpoint_id" . }}{{ end }}
+{{- with .route }}{{ $_ := set $port "route" . }}{{ end }}
+{{- $ports = append $ports (merge $port (deepCopy (default dict .config))) }}
+{{- end }}
+{{- with $ports }}{{ $_ := set $config.proxy "ports" . }}{{ end }}
 {{- $gossip := dict "bind_addr" (printf ":%d" (int $values.server.gossipPort)) }}
 {{- if $values.gossip.auth }}
 {{- $files := list }}

@@ -36,10 +36,18 @@ spec:
     - ports:
         - port: {{ $server.proxyPort }}
           protocol: TCP
+        {{- range $server.ports }}
+        - port: {{ .port }}
+          {{- with .lastPort }}
+          endPort: {{ . }}
+          {{- end }}
+          protocol: TCP
+        {{- end }}
       {{- with $policy.proxyFrom }}
       from:
         {{- toYaml . | nindent 8 }}
       {{- end }}
+    {{- if not $server.agentHost }}
     # Agents.
     - ports:
         - port: {{ $server.upstreamPort }}
@@ -48,6 +56,7 @@ spec:
       from:
         {{- toYaml . | nindent 8 }}
       {{- end }}
+    {{- end }}
     {{- with $policy.adminFrom }}
     # Prometheus and people. The kubelet's probes come from the pod's own machine, which is always let in.
     - ports:

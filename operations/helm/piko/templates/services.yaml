@@ -16,9 +16,11 @@ spec:
     - name: proxy
       port: {{ .Values.server.proxyPort }}
       targetPort: proxy
+    {{- if not .Values.server.agentHost }}
     - name: upstream
       port: {{ .Values.server.upstreamPort }}
       targetPort: upstream
+    {{- end }}
     - name: admin
       port: {{ .Values.server.adminPort }}
       targetPort: admin
@@ -61,10 +63,19 @@ spec:
   ports:
     - name: {{ $port }}
       port: {{ $service.port }}
-      targetPort: {{ $port }}
+      targetPort: {{ ternary $port "proxy" (empty $.Values.server.agentHost) }}
       {{- if $service.nodePort }}
       nodePort: {{ $service.nodePort }}
       {{- end }}
+    {{- if eq $port "proxy" }}
+    {{- range $more := $.Values.server.ports }}
+    {{- range untilStep (int $more.port) (int (add1 (default $more.port $more.lastPort))) 1 }}
+    - name: {{ $more.name }}{{ if $more.lastPort }}-{{ . }}{{ end }}
+      port: {{ default . $more.servicePort }}
+      targetPort: {{ . }}
+    {{- end }}
+    {{- end }}
+    {{- end }}
 {{- end }}
 ---
 apiVersion: v1

@@ -22,6 +22,11 @@ metadata:
 spec:
   {{- if not .Values.autoscaling.enabled }}
   replicas: {{ .Values.replicaCount }}
+  {{- else }}
+  {{- /* If an upgrade removed the field, Kubernetes would reset it to 1. */}}
+  {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (include "piko.fullname" .) }}
+  replicas: {{ .spec.replicas }}
+  {{- end }}
   {{- end }}
   serviceName: {{ include "piko.headless" . }}
   podManagementPolicy: {{ .Values.podManagementPolicy }}
@@ -69,7 +74,10 @@ spec:
         - name: piko
           image: {{ include "piko.image" . }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
-          command: [piko, server, --config.path, /etc/piko/server.yaml, --config.expand-env]
+          {{- /* A flag, because pods of the previous version still read the ConfigMap during an upgrade, and would refuse the key. */}}
+          {{- $readyTimeout := dig "cluster" "ready_timeout" (dig "cluster" "join_timeout" "1m" .Values.server.config) .Values.server.config }}
+          # DNS may cache an empty answer for the headless Service. A node stays unready until it has joined.
+          command: [piko, server, --config.path, /etc/piko/server.yaml, --config.expand-env, --cluster.ready-timeout, {{ quote $readyTimeout }}]
           {{- with .Values.extraArgs }}
           args:
             {{- toYaml . | nindent 12 }}
@@ -93,8 +101,10 @@ spec:
           ports:
             - name: proxy
               containerPort: {{ .Values.server.proxyPort }}
+            {{- if not .Values.server.agentHost }}
             - name: upstream
               containerPort: {{ .Values.server.upstreamPort }}
+            {{- end }}
             - name: admin
               containerPort: {{ .Values.server.adminPort }}
             - name: gossip

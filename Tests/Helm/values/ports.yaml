@@ -1,0 +1,8 @@
+# One port for clients and agents, and TCP ports beside it.
+server:
+  agentHost: piko.example.com
+  ports:
+    - {name: database, port: 5432, endpointId: database}
+    - {name: sni, port: 8443, servicePort: 443, route: sni}
+    - {name: agents, port: 20000, lastPort: 20002, route: agents}
+state: {persistent: true}
