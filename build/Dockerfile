@@ -23,7 +23,7 @@ COPY Sources Sources
 # functions stay in the programs: without them perf on a slow node shows numbers (docs/tuning.md). They are a third of the size.
 RUN --mount=type=cache,target=/src/.build,sharing=locked \
     mkdir -p /programs /demo /symbols \
-    && for program in piko piko-supervisor piko-worker piko-agent piko-demo-service; do \
+    && for program in piko piko-supervisor piko-worker piko-agent piko-kubernetes piko-demo-service; do \
         swift build -c release --product "$program" || exit 1; \
         folder=/programs; \
         if [ "$program" = piko-demo-service ]; then folder=/demo; fi; \

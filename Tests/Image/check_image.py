@@ -21,7 +21,7 @@ from network import Network  # noqa: E402
 from report import bad, expect, finish, ok, say, skipped, step  # noqa: E402
 
 IMAGE, DEMO = "piko", "piko-demo-service"
-PROGRAMS = {IMAGE: {"piko", "piko-supervisor", "piko-worker", "piko-agent"}, DEMO: {"piko-demo-service"}}
+PROGRAMS = {IMAGE: {"piko", "piko-supervisor", "piko-worker", "piko-agent", "piko-kubernetes"}, DEMO: {"piko-demo-service"}}
 LOADER = "ld-linux"
 # The only places that somebody else than root may write to.
 WRITABLE = {"tmp": (0, 0o1777), "run/piko": (0, 0o1777)}
