@@ -1,0 +1,219 @@
+"""`piko kubernetes` with a real server and a mock of the Kubernetes API. Tests/KubernetesTests has the tables of its decisions."""
+
+import shutil
+import signal
+import socket
+import subprocess
+
+import pytest
+
+from peer import http1
+from peer.http1 import Connection, request, wait_until
+from peer.kubernetes import KubernetesAPI
+from programs import BIN, SLOW, address_of, certificate_folder, metric
+
+EXPOSE = {"piko/expose": "true"}
+
+
+class Cluster:
+    """The API, a server, and the controllers between them."""
+
+    def __init__(self, folder, new_node, program, service):
+        self.folder, self.new_node, self.program, self.service = folder, new_node, program, service
+        self.api = KubernetesAPI(certificate_folder().name)
+        self.node = None
+        shutil.copy(f"{certificate_folder().name}/cert", folder / "ca.crt")
+        (folder / "token").write_text("first\n")
+        (folder / "namespace").write_text("shop")
+
+    def controller(self, *arguments):
+        self.node = self.node or self.new_node(workers=1)
+        one = self.program(
+            "kubernetes", "--connect.url", self.node.upstream_url, "--api.account-dir", self.folder, "--server.enabled",
+            "--server.bind-addr", "127.0.0.1:0", "--api.url", f"https://127.0.0.1:{self.api.port}", *arguments)
+        one.admin = address_of(one.wait_log("listening")["addr"])
+        return one
+
+    def backend(self, text):
+        """The port of a service that answers with the text."""
+        async def handle(stream):
+            while True:
+                await http1.read_message(stream)
+                await stream.write(http1.response(body=text.encode()))
+        return self.service(handle).port
+
+    def put(self, name, labels=EXPOSE, annotations=None, namespace="shop", port=None, **spec):
+        spec = {"clusterIP": "127.0.0.1", "selector": {"app": name}, "ports": [{"port": port or self.backend(name)}]} | spec
+        self.api.put("services", namespace, name, labels, annotations, spec=spec)
+        return spec["ports"][0]["port"]
+
+    def ask(self, host, path="/"):
+        response = request(self.node.proxy, target=path, host=host if "." in host else f"{host}.example.com")
+        return response.body.decode() if response.status == 200 else response.status
+
+    def wait(self, host, expected, path="/"):
+        wait_until(lambda: self.ask(host, path) == expected, 15 * SLOW, lambda: f"{host}{path}: {self.ask(host, path)}, not {expected}")
+
+    def wait_reason(self, name, expected):
+        def reason():
+            return next((one["reason"] for one in self.api.status("services", "shop", name).get("conditions", [])), None)
+        wait_until(lambda: reason() == expected, 15 * SLOW, lambda: f"{name} is {reason()}, not {expected}")
+
+
+@pytest.fixture
+def cluster(tmp_path, new_node, service, program):
+    one = Cluster(tmp_path, new_node, program, service)
+    yield one
+    one.api.close()
+
+
+def ingress(host, *paths):
+    rules = [{"path": path, "pathType": "Prefix", "backend": {"service": {"name": name, "port": {"number": port}}}} for path, name, port in paths]
+    return {"ingressClassName": "piko", "rules": [{"host": host, "http": {"paths": rules}}]}
+
+
+def test_a_label_exposes_a_service_until_it_goes(cluster):
+    port = cluster.put("web", labels={})
+    cluster.put("other")
+    controller = cluster.controller()
+    cluster.wait("other--shop", "other")
+    assert cluster.ask("web--shop") == 502
+    cluster.put("web", port=port)
+    cluster.wait("web--shop", "web")
+    cluster.wait_reason("web", "Connected")
+    cluster.put("web", labels={}, port=port)
+    cluster.wait("web--shop", 502)
+    cluster.wait_reason("web", None)
+    assert len(controller.logged("connected", **{"endpoint-id": "other--shop"})) == 1
+    controller.check_log()
+
+
+def test_connections_of_a_removed_tcp_service_end(cluster, service, program):
+    async def echo(stream):
+        while data := await stream.read():
+            await stream.write(data)
+    cluster.put("db", annotations={"piko/protocol": "tcp", "piko/endpoint": "db"}, port=service(echo).port)
+    cluster.controller("--reload.drain-timeout", "200ms")
+    cluster.wait_reason("db", "Connected")
+    forward = program("forward", "tcp", "127.0.0.1:0", "db", "--connect.url", cluster.node.proxy_url)
+    with socket.create_connection(address_of(forward.wait_log("listening")["addr"]), 15 * SLOW) as connection:
+        connection.sendall(b"hello")
+        assert connection.recv(5) == b"hello"
+        cluster.api.delete("services", "shop", "db")
+        try:
+            assert connection.recv(5) == b""
+        except ConnectionResetError:
+            pass
+
+
+def test_bad_objects_get_one_event_from_two_replicas_and_harm_no_other(cluster):
+    cluster.put("old", annotations={"piko/endpoint": "api"})
+    cluster.put("new", annotations={"piko/endpoint": "api"})
+    cluster.put("outside", type="ExternalName", externalName="localhost")
+    cluster.put("large", annotations={"piko/protocol": "\u00e9" * 250_000})
+    cluster.api.forbidden.add("secret")
+    controllers = [cluster.controller("--namespaces", "shop,secret") for _ in range(2)]
+    for name, reason in ("old", "Connected"), ("new", "EndpointTaken"), ("outside", "ExternalService"), ("large", "InvalidAnnotation"):
+        cluster.wait_reason(name, reason)
+    wait_until(lambda: sum(method == "POST" for method, *_ in cluster.api.requests) == 6, 15 * SLOW, "both replicas send their Events")
+    assert [cluster.api.events(name) for name in ("old", "new", "outside")] == [[], ["EndpointTaken"], ["ExternalService"]]
+    assert {cluster.ask("api") for _ in range(8)} == {"old"}
+    assert metric(controllers[0], "piko_kubernetes_objects_refused") == 3 and metric(controllers[0], "piko_kubernetes_watches_down") == 3
+    controllers[0].process.send_signal(signal.SIGKILL)
+    controllers[0].wait()
+    cluster.api.delete("services", "shop", "old")
+    cluster.wait("api", "new")
+
+
+def test_no_change_is_missed_when_the_api_fails(cluster):
+    api = cluster.api
+    cluster.put("steady")
+    cluster.put("doomed")
+    controller = cluster.controller("--api.watch-timeout", "1s")
+    cluster.wait("doomed--shop", "doomed")
+
+    api.stop()
+    controller.wait_log("cannot watch the Kubernetes API; serving the last known objects and retrying", watch="shop/services")
+    api.delete("services", "shop", "doomed")
+    cluster.put("restart")
+    assert cluster.ask("doomed--shop") == "doomed"
+    api.start()
+    cluster.wait("restart--shop", "restart")
+    cluster.wait("doomed--shop", 502)
+
+    port = cluster.backend("late")
+    with api.changed:
+        cluster.put("expiry", port=port)
+        api.oldest = len(api.history)
+    cluster.wait("expiry--shop", "late")
+
+    api.era += 1
+    cluster.put("silence", port=port)
+    cluster.wait("silence--shop", "late")
+
+    api.token = "second"
+    wait_until(lambda: any(status == 401 and "services" in path for _, path, status in api.requests), 15 * SLOW, "the old token is refused")
+    cluster.put("token", port=port)
+    (cluster.folder / "token").write_text("second")
+    cluster.wait("token--shop", "late")
+    assert len(controller.logged("connected", **{"endpoint-id": "steady--shop"})) == 1
+
+
+def test_it_is_ready_once_it_has_every_page_of_the_list(cluster):
+    for number in range(450):
+        cluster.put(f"plain{number}", labels={}, namespace="other", port=1)
+    cluster.put("last", namespace="other")
+    cluster.api.stop()
+    controller = cluster.controller("--namespaces", "*", "--endpoint-prefix", "eu-")
+    assert [request(controller.admin, target=path).status for path in ("/health", "/ready")] == [200, 503]
+    cluster.api.start()
+    wait_until(lambda: request(controller.admin, target="/ready").status == 200, 15 * SLOW, controller.tail)
+    assert cluster.ask("eu-last--other") == "last"
+
+
+def test_it_is_ready_with_nothing_to_serve(cluster):
+    controller = cluster.controller()
+    wait_until(lambda: request(controller.admin, target="/ready").status == 200, 15 * SLOW, controller.tail)
+
+
+def test_a_plain_agent_is_ready_once_it_has_connected(new_node, real_agent):
+    def ready(agent):
+        return request(address_of(agent.wait_log("listening")["addr"]), target="/ready").status
+    flags = ["--server.enabled", "--server.bind-addr", "127.0.0.1:0"]
+    node = new_node(workers=1)
+    assert ready(real_agent(node.upstream, "http", "web", 1, *flags)) == 200
+    assert ready(real_agent(node.admin, "http", "web", 1, *flags, wait=False)) == 503
+
+
+def test_an_ingress_claims_its_host_and_routes_each_request(cluster):
+    key = cluster.folder / "key"
+    key.write_bytes(subprocess.check_output([BIN / "piko", "token", "key"]))
+    token = subprocess.check_output([BIN / "piko", "token", "create", "--key-file", key, "--host", "www.shop.test"], text=True).strip()
+    cluster.node = cluster.new_node(workers=1, arguments=[
+        "--upstream.auth.hmac-secret-key-file", key, "--server.state-dir", cluster.folder / "state",
+        "--cluster.gossip.secret-keys", "a key of sixteen bytes"])
+    site, api = ("/", "site", cluster.put("site", labels={})), ("/api", "api", cluster.put("api", labels={}))
+    cluster.api.put("ingresses", "shop", "site", spec=ingress("www.shop.test", site, ("/gone", "missing", 80)))
+    cluster.api.put("ingresses", "shop", "denied", spec=ingress("bank.test", site))
+    cluster.api.put("ingresses", "shop", "wild", spec=ingress("*.shop.test", site))
+    controller = cluster.controller("--connect.token", token, "--ingress.address", "piko.example.com")
+    cluster.wait("www.shop.test", "site", "/api")
+    cluster.api.put("ingresses", "shop", "api", spec=ingress("www.shop.test", api))
+    cluster.wait("www.shop.test", "api", "/api")
+    with Connection(cluster.node.proxy) as connection:
+        answers = [connection.request(target=path, host="www.shop.test") for path in ("/api/x", "/apix", "/api", "/", "/gone")]
+    assert [one.body if one.status == 200 else one.status for one in answers] == [b"api", b"site", b"api", b"site", 503]
+    assert cluster.ask("www.shop.test", "/x/../api") == 400
+    assert len(controller.logged("connected", **{"endpoint-id": "ingress.www.shop.test"})) == 1
+    wait_until(lambda: cluster.api.events("denied") == ["NotConnected"], 20 * SLOW, controller.tail)
+    assert cluster.api.events("site") == ["ServiceNotFound"] and cluster.api.events("wild") == ["HostNotClaimed"]
+    assert cluster.api.status("ingresses", "shop", "site") == {"loadBalancer": {"ingress": [{"hostname": "piko.example.com"}]}}
+    assert cluster.api.status("ingresses", "shop", "denied") == {}
+
+
+@pytest.mark.parametrize("arguments, status, text", [
+    ([], 1, "this is not a Kubernetes pod"), (["--namespaces", "*,shop"], 1, "already includes every namespace"),
+    (["--namespaces", "a/b"], 1, "is not a name"), (["--listeners"], 2, "piko kubernetes --help")])
+def test_a_wrong_start_says_what_to_do(arguments, status, text):
+    done = subprocess.run([BIN / "piko", "kubernetes", *arguments], capture_output=True, text=True, env={}, timeout=30)
+    assert (done.returncode, text in done.stderr) == (status, True), done.stderr
