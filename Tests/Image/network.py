@@ -18,7 +18,6 @@ import select
 import socket
 import struct
 import threading
-import time
 
 from engine import run
 
@@ -126,13 +125,3 @@ class Network:
         flags = ANSWER | AUTHORITATIVE | (0 if addresses else NO_SUCH_NAME)
         records = b"".join(struct.pack(">HHHIH", 0xC00C, TYPE_A, 1, 5, 4) + socket.inet_aton(one) for one in found)
         return question[:2] + struct.pack(">HHHHH", flags, 1, len(found), 0, 0) + question[12:at + 5] + records
-
-
-def wait_for_status(host, address, path, wanted=200, seconds=30):
-    """Asks until the answer has that status; False when that takes too long."""
-    until = time.monotonic() + seconds
-    while time.monotonic() < until:
-        if host.status(address, path) == wanted:
-            return True
-        time.sleep(0.1)
-    return False
