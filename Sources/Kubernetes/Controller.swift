@@ -72,7 +72,8 @@ final class Controller {
 
     private func update() {
         guard !agent.isStopping else { return writer.send([]) }
-        guard watches.allSatisfy(\.isSettled) else { return }
+        // A new pod that may read nothing must not become ready and replace one that serves.
+        guard watches.allSatisfy(\.isSettled), plan != nil || services.contains(where: \.isWatching) else { return }
         let started = SystemClock.now
         if objectsChanged {
             objectsChanged = false
@@ -100,12 +101,13 @@ final class Controller {
         listener.endpointID = planned.endpoint
         listener.address = planned.address ?? Self.routed
         listener.protocol = planned.isTCP ? .tcp : .http
-        listener.claims.hosts = planned.host.map { $0.hasPrefix("*") ? [] : [$0] } ?? []
+        listener.claims.hosts = planned.host.map { [$0] } ?? []
+        listener.claims.port = planned.publicPort ?? ""
         return listener
     }
 
     private func log(_ write: Write) {
-        guard case .event(_, let complaint) = write.content else { return }
+        guard case .event(_, let complaint) = write.content, !complaint.isNotice else { return }
         agent.tunnels.logger.warn(.main, "an object is not fully exposed") {
             $0.field("object", write.object.key.description)
             $0.field("reason", complaint.reason)
@@ -118,7 +120,7 @@ final class Controller {
         metrics.gauge("piko_kubernetes_objects", "Services and Ingresses that ask to be exposed.", UInt64(outcomes.count))
         metrics.gauge(
             "piko_kubernetes_objects_refused", "Services and Ingresses that are refused in whole or in part. Their Events say why.",
-            UInt64(outcomes.values.count { !$0.complaints.isEmpty }))
+            UInt64(outcomes.values.count { !$0.complaints.allSatisfy(\.isNotice) }))
         metrics.gauge(
             "piko_kubernetes_watches_down", "Watches of the Kubernetes API that are not running. Changes are delayed meanwhile.",
             UInt64(watches.count { !$0.isWatching }))

@@ -46,7 +46,7 @@ import Testing
 
     @Test func documentedHosts() {
         let result = plan(Self.backends, [ingress("shop/i", ["*.foo.com Prefix / a", "x.foo.com Prefix / b"])])
-        #expect(result.summary == ["ingress._.foo.com *.foo.com", "ingress.x.foo.com x.foo.com"])
+        #expect(result.summary == ["ingress._.foo.com no claim", "ingress.x.foo.com x.foo.com", "shop/i HostNotClaimed"])
         let rows = [
             ("bar.foo.com", "a"), ("baz.bar.foo.com", "404"), ("foo.com", "404"), (".foo.com", "404"), ("BAR.Foo.com.:8443", "a"),
             ("", "404"),
@@ -58,7 +58,7 @@ import Testing
     @Test func rulesWithoutAHostAndTheDefaultBackendTakeTheRest() {
         let result = plan(
             Self.backends, [ingress("shop/i", ["a.test Prefix /a a", "- Prefix /a/b b", "- Prefix /c c"], fallback: "fallback")])
-        #expect(result.summary == ["ingress.a.test a.test", "i--shop any host"])
+        #expect(result.summary == ["ingress.a.test a.test", "i--shop no claim"])
         #expect(["/a/b", "/c", "/d"].map { ask(result.routes["ingress.a.test"], $0) } == ["a", "c", "fallback"])
         #expect(["/a/b", "/a"].map { ask(result.routes["i--shop"], $0, host: "other.test") } == ["b", "fallback"])
     }
@@ -97,6 +97,11 @@ import Testing
         let result = plan(Self.backends + [backend("c", in: "other")], ingresses)
         #expect(result.summary == ["ingress.a.test a.test", "ingress.b.test b.test", "other/thief HostTaken", "shop/new PathTaken"])
         #expect(["/", "/login", "/b"].map { ask(result.routes["ingress.a.test"], $0) } == ["a", "a", "b"])
+    }
+
+    @Test func hostsOfAnIngressAreLimited() {
+        let result = plan(Self.backends, [ingress("shop/i", (0...Planner.hostsMax).map { "h\($0).test Prefix / a" })])
+        #expect(result.listeners.count == Planner.hostsMax && result.summary.last == "shop/i TooManyHosts")
     }
 
     @Test func pathsOfAHostAreLimited() {

@@ -59,7 +59,9 @@ func plan(
 extension Plan {
     /// The listeners as "ENDPOINT ADDRESS", then the complaints as "NAMESPACE/NAME REASON".
     var summary: [String] {
-        listeners.map { "\($0.endpoint) \($0.isTCP ? "tcp://" : "")\($0.address?.settingText ?? $0.host ?? "any host")" }
+        listeners.map {
+            "\($0.endpoint) \($0.isTCP ? "tcp://" : "")\($0.address?.settingText ?? $0.host ?? "no claim")\($0.publicPort.map { " at \($0)" } ?? "")"
+        }
             + outcomes.flatMap { key, outcome in outcome.complaints.map { "\(key.namespace)/\(key.name) \($0.reason)" } }.sorted()
     }
 }

@@ -60,7 +60,7 @@ struct WatchMachine<Object: ClusterObject> {
         }
     }
 
-    /// Whether `objects` or `isSettled` has changed since the last call.
+    /// Whether `objects` or `isSettled` may have changed since the last call.
     mutating func takeChanges() -> Bool {
         defer { hasChanges = false }
         return hasChanges
@@ -79,7 +79,7 @@ struct WatchMachine<Object: ClusterObject> {
             phase = .listing(found, token: token)
             return
         }
-        hasChanges = hasChanges || !isSettled || found != objects
+        hasChanges = true
         objects = found
         isSettled = true
         phase = .watching(version: version)

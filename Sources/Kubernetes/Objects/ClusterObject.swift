@@ -66,7 +66,7 @@ struct Metadata: Equatable {
 }
 
 /// An object that can be listed and watched.
-protocol ClusterObject: Equatable {
+protocol ClusterObject {
     static var kind: ObjectKind { get }
     /// Empty: all objects.
     static var labelSelector: String { get }

@@ -18,6 +18,7 @@ struct ServiceObject: ClusterObject {
     var endpointAnnotation: String?
     var portAnnotation: String?
     var protocolAnnotation: String?
+    var publicPortAnnotation: String?
     /// Only those for TCP.
     var ports: [Port]
     /// Nil for a headless or an ExternalName Service.
@@ -33,6 +34,7 @@ struct ServiceObject: ClusterObject {
         endpointAnnotation = object.mark("annotations", "\(className)/endpoint")
         portAnnotation = object.mark("annotations", "\(className)/port")
         protocolAnnotation = object.mark("annotations", "\(className)/protocol")
+        publicPortAnnotation = object.mark("annotations", "\(className)/public-port")
         let spec = object["spec"] ?? .null
         ports = spec.items("ports").compactMap { port in
             guard port["protocol"]?.string ?? "TCP" == "TCP", let number = port["port"]?.port else { return nil }

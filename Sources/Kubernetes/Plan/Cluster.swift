@@ -8,8 +8,11 @@ struct Complaint: Error, Hashable {
     /// One word in camel case, as Kubernetes wants it.
     var reason: String
     var message: String
+    /// Whether it only informs. The controller has done all it can, and the object may work.
+    var isNotice: Bool
 
-    init(_ reason: String, _ message: String) {
+    init(_ reason: String, _ message: String, isNotice: Bool = false) {
+        self.isNotice = isNotice
         self.reason = reason
         self.message = String(VisibleText.escaping(message).unicodeScalars.prefix(900))
     }

@@ -1,5 +1,6 @@
 // From the cluster's objects to listeners, routes and complaints. Pure, and the same in every replica: the oldest object wins each conflict.
 
+internal import PikoBase
 internal import PikoConfig
 
 /// What the controller serves.
@@ -10,8 +11,9 @@ struct Plan: Equatable {
         /// Nil: the endpoint's routes choose the address.
         var address: ServiceAddress?
         var isTCP = false
-        /// The host to claim.
+        /// The host and the port to claim at the server.
         var host: String?
+        var publicPort: String?
     }
 
     /// What became of one object.
@@ -29,6 +31,8 @@ struct Plan: Equatable {
 /// Makes a plan.
 struct Planner {
     static let listenersMax = 10_000
+    /// The hosts of one Ingress. Each gets a copy of the rules without a host.
+    static let hostsMax = 100
 
     private let cluster: Cluster
     private let config: KubernetesConfig
@@ -92,9 +96,13 @@ struct Planner {
             guard ["http", "h2c", "grpc", "tcp"].contains(kind) else {
                 throw Complaint("InvalidAnnotation", "\(config.className)/protocol: \"\(kind)\" is not http, h2c, grpc or tcp")
             }
+            let publicPort = service.publicPortAnnotation
+            if let publicPort, kind != "tcp" || PortWish(publicPort) == nil {
+                throw Complaint("InvalidAnnotation", "\(config.className)/public-port: must be a number or any, and needs the protocol tcp")
+            }
             let addresses = try cluster.addresses(
                 of: service, port: port, isHTTP2: kind == "h2c" || kind == "grpc", allowsExternal: config.allowsExternal)
-            try listen(addresses.map { Plan.Listener(endpoint: endpoint, address: $0, isTCP: kind == "tcp") })
+            try listen(addresses.map { Plan.Listener(endpoint: endpoint, address: $0, isTCP: kind == "tcp", publicPort: publicPort) })
             plan.outcomes[key] = Plan.Outcome(endpoints: [endpoint])
         } catch {
             plan.outcomes[key] = Plan.Outcome(complaints: [error])
@@ -119,11 +127,18 @@ struct Planner {
         let rules = IngressRules(ingress, in: cluster, allowsExternal: config.allowsExternal)
         outcome.complaints = rules.complaints
         let servesAnyHost = ingress.defaultBackend != nil || ingress.paths.contains { $0.host.isEmpty }
-        let hosts: [String?] = ingress.hosts + (servesAnyHost ? [nil] : [])
+        if ingress.hosts.count > Self.hostsMax {
+            outcome.complaints.append(Complaint("TooManyHosts", "only the first \(Self.hostsMax) hosts are served; split the Ingress"))
+        }
+        let hosts: [String?] = Array(ingress.hosts.prefix(Self.hostsMax)) + (servesAnyHost ? [nil] : [])
         for host in hosts {
             do throws(Complaint) {
                 let endpoint = try open(host, for: ingress)
                 outcome.endpoints.append(endpoint)
+                if let host, ClaimName.hostName(host) == nil {
+                    let message = "\(host) can't be claimed; the server needs a route from it to the endpoint \(endpoint)"
+                    outcome.complaints.append(Complaint("HostNotClaimed", message, isNotice: true))
+                }
                 outcome.complaints += tables[endpoint, default: IngressRoutes.Builder(host: host)].add(rules.rules(for: host), of: key)
             } catch {
                 outcome.complaints.append(error)
@@ -149,7 +164,7 @@ struct Planner {
             endpoint = try names.name(of: key, annotation: ingress.endpointAnnotation)
             try take(endpoint, for: key)
         }
-        try listen([Plan.Listener(endpoint: endpoint, host: host)])
+        try listen([Plan.Listener(endpoint: endpoint, host: host.flatMap(ClaimName.hostName))])
         owners[endpoint] = key
         return endpoint
     }

@@ -46,7 +46,8 @@ struct Write: Equatable {
                 "uid": object.uid,
             ])
             let body = Self.object([
-                "metadata": Self.texts(["name": name]), "involvedObject": involved, "type": .string("Warning"),
+                "metadata": Self.texts(["name": name]), "involvedObject": involved,
+                "type": .string(complaint.isNotice ? "Normal" : "Warning"),
                 "reason": .string(complaint.reason), "message": .string(complaint.message),
                 "source": Self.texts(["component": "piko-kubernetes"]),
                 "firstTimestamp": .string(time), "lastTimestamp": .string(time), "count": .integer(1),
