@@ -20,7 +20,7 @@ EARLIER = "21491d6e01c735d135744802f19a265aefe32035"
 SERVER_PROGRAMS = ["piko", "piko-supervisor", "piko-worker"]
 PARTS = {part.__name__: part for part in (
     server_parts.installs, server_parts.updates, server_parts.manifests, server_parts.ports,
-    controller_parts.services, controller_parts.ingress, controller_parts.faults, controller_parts.many)}
+    controller_parts.services, controller_parts.ingress, controller_parts.many, controller_parts.faults)}
 
 
 def unpack_earlier(folder, *paths):
@@ -60,7 +60,8 @@ def inside(given):
     os.chdir(given.inside)
     step("starting the cluster")
     cluster = Cluster()
-    for name in given.parts:
+    # The order is fixed, because `faults` invalidates the tokens of running pods.
+    for name in filter(given.parts.__contains__, PARTS):
         step(name)
         try:
             PARTS[name](cluster)

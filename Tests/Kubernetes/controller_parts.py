@@ -87,8 +87,9 @@ def services(cluster):
               grpc=2379)
     apply("shop", service("web"), service("headless", clusterIP="None"), service("calls", "etcd", "grpc"),
           service("echo", target="echo", annotations={"piko/protocol": "tcp", "piko/endpoint": "echo"}),
-          service("outside", labels=EXPOSE, type="ExternalName", externalName="elsewhere.test"),
-          service("large", labels=EXPOSE, annotations={"piko/port": "<" * 100, "note": "<" * 20_000}))
+          service("outside", labels=EXPOSE, type="ExternalName", externalName="elsewhere.test"))
+    # Escaping makes this a line of 1.5 MB in the watch.
+    cluster.call("POST", "/api/v1/namespaces/shop/services", service("large", labels=EXPOSE, annotations={"piko/port": "<" * 250_000}))
     forward = start(f"piko forward tcp 127.0.0.1:7007 echo --connect.url http://{client.address[0]}:8000")
     wait_until(lambda: echoes((cluster.address("shop", "echo"), 80)), 60, "kube-proxy has the Services")
     for kind, name, answers in [("HTTP", "web", lambda: client.answers("web--shop")),
@@ -103,7 +104,7 @@ def services(cluster):
         run(f"kubectl label -n shop service {name} piko/expose-")
         took = wait_until(lambda: not answers(), 30, f"the {kind} Service stops", 0.02)
         wait_until(lambda: reason(cluster.get("shop", f"services/{name}")) is None, 30, "its condition is removed")
-        ok(f"it stops {took:.2f} s after the label goes")
+        ok(f"without the label, the next request fails after {took:.2f} s")
     forward.terminate()
     apply("shop", service("public", target="echo", labels=EXPOSE, annotations={"piko/protocol": "tcp", "piko/public-port": "20002"}))
     wait_until(lambda: echoes((client.address[0], 20002)), 30, "the claimed port answers")
@@ -157,15 +158,22 @@ def faults(cluster):
     def all_logged(text):
         return all(any(text in json.dumps(line) for line in cluster.log(pod)) for pod in pods)
 
-    def arrives(name, what):
+    def arrives(name, what, meanwhile=lambda: None):
         label(cluster, name, "true")
-        took = wait_until(lambda: all_logged(f"{name}--shop") and client.answers(f"{name}--shop"), 60, f"a change after {what}")
+        took = wait_until(lambda: meanwhile() or all_logged(f"{name}--shop") and client.answers(f"{name}--shop"), 60, f"a change after {what}")
         ok(f"after {what}, both replicas serve a change within {took:.1f} s")
 
     arrives("steady", "the start")
     with Load(client, "steady--shop") as load:
+        wait_until(lambda: load.count > 10, 30, "requests are running")
+        os.kill(cluster.process(pods[0]), signal.SIGKILL)
+        arrives("killed", "a killed replica")
+        wait_until(lambda: load.count > 60, 60, "requests go on")
+    expect(len(load.failures) <= Load.CLIENTS, f"a killed replica of two costs only requests in flight: {load}")
+
+    with Load(client, "steady--shop") as load:
         cluster.stop_api()
-        wait_until(lambda: all_logged("cannot watch"), 30, "the replicas notice that the API is away")
+        wait_until(lambda: all_logged("Connection refused"), 30, "the replicas notice that the API is away")
         # Without its cache, the API refuses a version as soon as etcd has compacted it.
         cluster.start_api("--watch-cache=false")
         arrives("restart", "a restart of the API")
@@ -190,18 +198,15 @@ def faults(cluster):
         cluster.start_api()
         wait_until(lambda: all_logged("status 401"), 60, "the old tokens are refused")
         # The kubelet would do this after 80 % of the token's life, which is at least eight minutes.
-        for pod in pods:
-            [file] = Path(f"kubelet/pods/{pod['metadata']['uid']}/volumes").glob("*projected/*/token")
-            file.write_text(run("kubectl create token -n shop edge-piko-agent"))
-        arrives("token", "a rotated token")
-    expect(not load.failures, f"during all that, {load}")
+        token = run("kubectl create token -n shop edge-piko-agent")
 
-    with Load(client, "steady--shop") as load:
-        wait_until(lambda: load.count > 10, 30, "requests are running")
-        os.kill(cluster.process(pods[0]), signal.SIGKILL)
-        arrives("killed", "a killed replica")
-        wait_until(lambda: load.count > 60, 60, "requests go on")
-    expect(len(load.failures) <= Load.CLIENTS, f"a killed replica of two costs only requests in flight: {load}")
+        def rotate():
+            """Repeated, because the kubelet puts its cached token back."""
+            for pod in pods:
+                for file in Path(f"kubelet/pods/{pod['metadata']['uid']}/volumes").glob("*projected/*/token"):
+                    file.write_text(token)
+        arrives("token", "a rotated token", rotate)
+    expect(not load.failures, f"during all that, {load}")
 
 
 def many(cluster):

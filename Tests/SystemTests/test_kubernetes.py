@@ -110,7 +110,7 @@ def test_bad_objects_get_one_event_from_two_replicas_and_harm_no_other(cluster):
     cluster.put("old", annotations={"piko/endpoint": "api"})
     cluster.put("new", annotations={"piko/endpoint": "api"})
     cluster.put("outside", type="ExternalName", externalName="localhost")
-    cluster.put("large", annotations={"piko/protocol": "\u00e9" * 250_000})
+    cluster.put("large", annotations={"piko/protocol": "\u00e9" * 20_000})
     cluster.api.forbidden.add("secret")
     controllers = [cluster.controller("--namespaces", "shop,secret") for _ in range(2)]
     for name, reason in ("old", "Connected"), ("new", "EndpointTaken"), ("outside", "ExternalService"), ("large", "InvalidAnnotation"):
@@ -189,6 +189,7 @@ def test_an_ingress_claims_its_host_and_routes_each_request(cluster):
     key = cluster.folder / "key"
     key.write_bytes(subprocess.check_output([BIN / "piko", "token", "key"]))
     token = subprocess.check_output([BIN / "piko", "token", "create", "--key-file", key, "--host", "www.shop.test"], text=True).strip()
+    (cluster.folder / "state").mkdir()
     cluster.node = cluster.new_node(workers=1, arguments=[
         "--upstream.auth.hmac-secret-key-file", key, "--server.state-dir", cluster.folder / "state",
         "--cluster.gossip.secret-keys", "a key of sixteen bytes"])
