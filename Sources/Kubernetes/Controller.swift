@@ -20,6 +20,8 @@ final class Controller {
     private var cluster = Cluster(services: [], ingresses: [], slices: [])
     /// Nil until every watch has settled. An earlier plan could give a name to the wrong object.
     private var plan: Plan?
+    /// What `plan` was made from.
+    private var planned: Cluster?
     private var objectsChanged = false
     private var soonTimer: CallbackTimer?
     private var laterTimer: CallbackTimer?
@@ -53,9 +55,9 @@ final class Controller {
             reporter.began(write, now: loop.now)
             log(write)
         }
-        writer.failed = { [unowned self] write, delay in
-            reporter.failed(write, retryAfter: delay, now: loop.now)
-            updateSoon()
+        writer.ended = { [unowned self] write, result in
+            reporter.ended(write, result, now: loop.now)
+            if result != .done { updateSoon() }
         }
         for watch in watches {
             watch.start { [unowned self] in
@@ -79,20 +81,21 @@ final class Controller {
             objectsChanged = false
             cluster = Cluster(
                 services: services.flatMap(\.objects), ingresses: ingresses.flatMap(\.objects), slices: slices.flatMap(\.objects))
-            apply(Planner.plan(cluster, config))
+            let next = cluster.planned
+            if next != planned { apply(Planner.plan(next, config)) }
+            planned = next
         }
         if let plan { writer.send(reporter.writes(cluster, plan, agent.states, now: started)) }
         laterTimer?.schedule(at: min(reporter.nextLook, started + .seconds(60)))
-        delay = min(max(Self.delayMin, (SystemClock.now - started) * 9), .seconds(1))
+        delay = min(max(Self.delayMin, (SystemClock.now - started) * 9), .seconds(10))
     }
 
     private func apply(_ next: Plan) {
-        let hasOtherListeners = next.listeners != plan?.listeners
-        if hasOtherListeners {
+        if next.listeners != plan?.listeners {
             agent.serve(next.listeners.map(listenerConfig))
             agent.tunnels.logger.info(.main, "updated the listeners") { $0.field("listeners", next.listeners.count) }
         }
-        agent.route(next.routes.filter { hasOtherListeners || $0.value != plan?.routes[$0.key] }.mapValues { $0 as any RequestRouter })
+        agent.route(next.routes.filter { $0.value != plan?.routes[$0.key] }.mapValues { $0 as any RequestRouter })
         plan = next
     }
 

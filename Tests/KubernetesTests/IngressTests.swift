@@ -49,6 +49,7 @@ import Testing
         #expect(result.summary == ["ingress._.foo.com no claim", "ingress.x.foo.com x.foo.com", "shop/i HostNotClaimed"])
         let rows = [
             ("bar.foo.com", "a"), ("baz.bar.foo.com", "404"), ("foo.com", "404"), (".foo.com", "404"), ("BAR.Foo.com.:8443", "a"),
+            ("x.foo.com", "b"),
             ("", "404"),
         ]
         for (host, expected) in rows { #expect(ask(result.routes["ingress._.foo.com"], "/", host: host) == expected, "\(host)") }
@@ -97,6 +98,17 @@ import Testing
         let result = plan(Self.backends + [backend("c", in: "other")], ingresses)
         #expect(result.summary == ["ingress.a.test a.test", "ingress.b.test b.test", "other/thief HostTaken", "shop/new PathTaken"])
         #expect(["/", "/login", "/b"].map { ask(result.routes["ingress.a.test"], $0) } == ["a", "a", "b"])
+    }
+
+    @Test func aHostCannotTakeTheNameOfAnotherNamespacesService() {
+        let thief = ingress("other/i", age: 1, ["pay--shop.piko.test Prefix / a"])
+        #expect(plan([service("shop/pay"), backend("a", in: "other")], [thief]).summary == ["pay--shop 10.0.0.1:80", "other/i HostTaken"])
+    }
+
+    @Test func copiesOfRulesCountAgainstTheNamespace() {
+        let large = ingress("shop/large", age: 1, (0..<100).flatMap { ["h\($0).test Prefix / a", "- Prefix /\($0) a"] })
+        let result = plan(Self.backends, [large, ingress("shop/small", ["a.test Prefix / a"])])
+        #expect(result.summary == ["ingress.a.test a.test", "shop/large TooManyPaths"])
     }
 
     @Test func hostsOfAnIngressAreLimited() {

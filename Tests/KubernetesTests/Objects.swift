@@ -53,7 +53,7 @@ func plan(
 ) -> Plan {
     var config = KubernetesConfig()
     change(&config)
-    return Planner.plan(Cluster(services: services, ingresses: ingresses, slices: slices), config)
+    return Planner.plan(Cluster(services: services, ingresses: ingresses, slices: slices).planned, config)
 }
 
 extension Plan {

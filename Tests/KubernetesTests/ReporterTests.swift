@@ -62,14 +62,31 @@ import Testing
         #expect(replica.writes(at: 4_000, [web], [], .connecting) == ["event PortNotFound"])
     }
 
-    @Test func anIngressOfAnotherClassKeepsItsStatus() {
+    @Test func anIngressLosesItsAddressOnlyWhenItLeavesTheClass() {
         var (replica, ours) = (Replica(), ingress("shop/ours", ["a.test Prefix / a"]))
         var foreign = ingress("shop/foreign", className: "nginx", [])
         foreign.status = .address("piko.test")
         #expect(replica.writes(at: 0, [backend("a")], [ours, foreign], .connected(url: nil)) == ["piko.test"])
         ours.status = .address("piko.test")
+        #expect(replica.writes(at: 1, [backend("a")], [ours], .failed("refused")).isEmpty)
+        #expect(replica.writes(at: 9, [backend("a")], [ours], .failed("refused")) == ["event NotConnected"])
         ours.isOurs = false
-        #expect(replica.writes(at: 1, [backend("a")], [ours, foreign], .connecting) == ["clear"])
+        #expect(replica.writes(at: 10, [backend("a")], [ours, foreign], .connecting) == ["clear"])
+    }
+
+    @Test func aFailingWriteGoesLastAndWaitsLongerEachTime() throws {
+        var reporter = Reporter(ingressAddress: "")
+        let services = (0..<20).map { service("shop/s\($0)") }
+        let states = Dictionary(uniqueKeysWithValues: (0..<20).map { ("s\($0)--shop", EndpointState.connected(url: nil)) })
+        var now = Instant(nanoseconds: 0)
+        func due() -> [Write] { reporter.writes(Cluster(services: services, ingresses: [], slices: []), plan(services), states, now: now) }
+        let failing = try #require(due().first)
+        for seconds in [5, 10, 20] {
+            reporter.ended(failing, .failed, now: now)
+            #expect(!due().contains(failing) && reporter.nextLook == now + .seconds(seconds))
+            now = reporter.nextLook
+            #expect(due().last == failing)
+        }
     }
 
     @Test func eventsOfOneObjectAreLimited() {

@@ -77,6 +77,28 @@ import Testing
             ])
     }
 
+    @Test func anOlderServiceCannotTakeANameThatIsInUse() throws {
+        let thief = service("b/old", age: 1, annotations: ["endpoint": "api"])
+        var holder = service("a/new", annotations: ["endpoint": "api"], ports: "")
+        let complaint = try #require(plan([holder]).outcomes.values.first?.complaints.first)
+        for message in ["endpoint api", "endpoint api at https://api.test", complaint.message] {
+            holder.heldEndpoint = ObjectStatus.condition(reason: "", message: message).endpoint
+            #expect(plan([holder, thief]).summary == ["a/new PortNotFound", "b/old EndpointTaken"])
+        }
+        let refusal = try #require(plan([holder, thief]).outcomes[thief.metadata.key]?.complaints.first)
+        #expect(ObjectStatus.condition(reason: "", message: refusal.message).endpoint == nil)
+    }
+
+    @Test func unrelatedChangesNeedNoNewPlan() {
+        var web = service("shop/web")
+        let before = Cluster(services: [web], ingresses: [], slices: [])
+        web.metadata.version = "8"
+        web.status = .condition(reason: "Connected", message: "")
+        let after = Cluster(
+            services: [web, backend("a")], ingresses: [ingress("shop/i", className: "nginx", ["- Prefix / a"])], slices: [])
+        #expect(before.planned == after.planned)
+    }
+
     @Test func defaultNamesAreDistinctLabels() {
         let long = String(repeating: "x", count: 63)
         let paths = ["c/a--b", "b--c/a", "c/a-b", "b-c/a", "\(long)/a", "a/\(long)", "b/\(long)"]
@@ -92,10 +114,13 @@ import Testing
         let services = (0..<Planner.listenersMax).map { number in
             var copy = template
             copy.metadata.key.name = "s\(number)"
+            copy.metadata.key.namespace = "n\(number % 5)"
             return copy
         }
         let result = plan(services + [service("a/new")])
         #expect(result.listeners.count == Planner.listenersMax)
         #expect(result.outcomes.values.flatMap(\.complaints).map(\.reason) == ["TooManyListeners"])
+        let crowded = plan(services.filter { $0.metadata.key.namespace == "n0" } + [service("n0/new"), service("z/new")])
+        #expect(crowded.summary.suffix(2) == ["new--z 10.0.0.1:80", "n0/new TooManyListeners"])
     }
 }

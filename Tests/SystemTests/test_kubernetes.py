@@ -4,6 +4,7 @@ import shutil
 import signal
 import socket
 import subprocess
+from datetime import datetime
 
 import pytest
 
@@ -107,6 +108,7 @@ def test_connections_of_a_removed_tcp_service_end(cluster, service, program):
 
 
 def test_bad_objects_get_one_event_from_two_replicas_and_harm_no_other(cluster):
+    cluster.put("ancient", labels={})
     cluster.put("old", annotations={"piko/endpoint": "api"})
     cluster.put("new", annotations={"piko/endpoint": "api"})
     cluster.put("outside", type="ExternalName", externalName="localhost")
@@ -117,8 +119,12 @@ def test_bad_objects_get_one_event_from_two_replicas_and_harm_no_other(cluster):
         cluster.wait_reason(name, reason)
     wait_until(lambda: sum(method == "POST" for method, *_ in cluster.api.requests) == 6, 15 * SLOW, "both replicas send their Events")
     assert [cluster.api.events(name) for name in ("old", "new", "outside")] == [[], ["EndpointTaken"], ["ExternalService"]]
+    cluster.put("ancient", annotations={"piko/endpoint": "api"})
+    cluster.wait_reason("ancient", "EndpointTaken")
+    cluster.api.delete("services", "shop", "ancient")
     assert {cluster.ask("api") for _ in range(8)} == {"old"}
-    assert metric(controllers[0], "piko_kubernetes_objects_refused") == 3 and metric(controllers[0], "piko_kubernetes_watches_down") == 3
+    wait_until(lambda: metric(controllers[0], "piko_kubernetes_objects_refused") == 3, 15 * SLOW, controllers[0].tail)
+    assert metric(controllers[0], "piko_kubernetes_watches_down") == 3
     controllers[0].process.send_signal(signal.SIGKILL)
     controllers[0].wait()
     cluster.api.delete("services", "shop", "old")
@@ -183,6 +189,13 @@ def test_a_plain_agent_is_ready_once_it_has_connected(new_node, real_agent):
     node = new_node(workers=1)
     assert ready(real_agent(node.upstream, "http", "web", 1, *flags)) == 200
     assert ready(real_agent(node.admin, "http", "web", 1, *flags, wait=False)) == 503
+
+
+def test_a_server_waits_for_the_cluster_as_long_as_it_is_told(new_node):
+    node = new_node(workers=1, wait=False, arguments=["--cluster.join", "127.0.0.1:1", "--cluster.ready-timeout", "10ms"])
+    gave_up = node.wait_log("no node in cluster.join has answered yet; this node is ready anyway")
+    # The default is 5 s.
+    assert (datetime.fromisoformat(gave_up["ts"]) - datetime.fromisoformat(node.logged()[0]["ts"])).total_seconds() < 4.9
 
 
 def test_an_ingress_claims_its_host_and_routes_each_request(cluster):

@@ -33,6 +33,7 @@ extension CommandSpec {
         "connect": "The connection to the server", "metrics": "Metrics", "http-client": "Connections to the service",
         "access-log": "The access log",
         "tls": "TLS to the service", "health": "Health checks of the service",
+        "api": "The Kubernetes API", "ingress": "Ingresses", "services": "Exposed services",
     ]
 
     static let commonServerFlags = [

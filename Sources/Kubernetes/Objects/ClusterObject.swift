@@ -66,7 +66,7 @@ struct Metadata: Equatable {
 }
 
 /// An object that can be listed and watched.
-protocol ClusterObject {
+protocol ClusterObject: Equatable {
     static var kind: ObjectKind { get }
     /// Empty: all objects.
     static var labelSelector: String { get }

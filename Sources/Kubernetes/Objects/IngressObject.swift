@@ -35,6 +35,7 @@ struct IngressObject: ClusterObject {
     var hosts: [String] = []
     var paths: [Path] = []
     var defaultBackend: Backend?
+    var serviceNames: Set<String> = []
     /// The addresses in its status, as the API has them now.
     var status: ObjectStatus
 
@@ -57,5 +58,6 @@ struct IngressObject: ClusterObject {
                     backend: Backend(path["backend"]))
             }
         }
+        serviceNames = Set((paths.map(\.backend.service) + [defaultBackend?.service]).compactMap { $0 })
     }
 }

@@ -27,6 +27,8 @@ struct ServiceObject: ClusterObject {
     var hasSelector: Bool
     /// The controller's condition, as the API has it now.
     var status: ObjectStatus
+    /// The endpoint that the condition names. Users can't write a status, so it proves that the Service had the name first.
+    var heldEndpoint: String?
 
     init(_ metadata: Metadata, _ object: JSONValue, className: String) {
         self.metadata = metadata
@@ -46,6 +48,7 @@ struct ServiceObject: ClusterObject {
         let type = ObjectStatus.conditionType(className)
         let condition = object["status"]?.items("conditions").first { $0["type"]?.string == type }
         status = condition.map { .condition(reason: $0["reason"]?.string ?? "", message: $0["message"]?.string ?? "") } ?? .empty
+        heldEndpoint = status.endpoint
     }
 }
 

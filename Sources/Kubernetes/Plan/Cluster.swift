@@ -19,19 +19,39 @@ struct Complaint: Error, Hashable {
 }
 
 /// Everything that the watches know.
-struct Cluster {
+struct Cluster: Equatable {
     /// The most pods of one headless Service that get traffic.
     static let podsMax = 32
 
     let services: [ObjectKey: ServiceObject]
-    let ingresses: [IngressObject]
+    let ingresses: [ObjectKey: IngressObject]
     /// By the key of their Service.
     private let slices: [ObjectKey: [SliceObject]]
 
     init(services: [ServiceObject], ingresses: [IngressObject], slices: [SliceObject]) {
         self.services = Dictionary(services.map { ($0.metadata.key, $0) }) { first, _ in first }
-        self.ingresses = ingresses
+        self.ingresses = Dictionary(ingresses.map { ($0.metadata.key, $0) }) { first, _ in first }
         self.slices = Dictionary(grouping: slices) { ObjectKey(kind: .service, namespace: $0.metadata.key.namespace, name: $0.serviceName) }
+    }
+
+    /// Only what the plan depends on. Most changes in a cluster, including the controller's own writes, leave it equal.
+    var planned: Cluster {
+        var ingresses = ingresses.values.filter(\.isOurs)
+        let backends = Set(
+            ingresses.flatMap { one in one.serviceNames.map { ObjectKey(kind: .service, namespace: one.metadata.key.namespace, name: $0) } }
+        )
+        var services = services.values.filter { $0.label != nil || backends.contains($0.metadata.key) }
+        var slices = services.flatMap { self.slices[$0.metadata.key] ?? [] }.sorted { $0.metadata.isOlder(than: $1.metadata) }
+        for index in ingresses.indices {
+            ingresses[index].metadata.version = ""
+            ingresses[index].status = .empty
+        }
+        for index in services.indices {
+            services[index].metadata.version = ""
+            services[index].status = .empty
+        }
+        for index in slices.indices { slices[index].metadata.version = "" }
+        return Cluster(services: services, ingresses: ingresses, slices: slices)
     }
 
     /// Where a port of a Service is reached: one address, or one for each ready pod of a headless Service.

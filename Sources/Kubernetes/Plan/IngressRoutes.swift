@@ -58,7 +58,7 @@ struct IngressRoutes: Equatable, RequestRouter {
 
         var routes: IngressRoutes {
             let sorted = rules.sorted { ($0.rank, -$0.path.count, $0.isExact ? 0 : 1) < ($1.rank, -$1.path.count, $1.isExact ? 0 : 1) }
-            return IngressRoutes(host: host.map { Array($0.utf8) }, rules: sorted, backends: sorted.map(\.addresses))
+            return IngressRoutes(host: host.map { Array($0.utf8) }, rules: sorted)
         }
     }
 
@@ -69,10 +69,30 @@ struct IngressRoutes: Equatable, RequestRouter {
     let host: [UInt8]?
     /// In the order in which they are tried.
     let rules: [Rule]
-    let backends: [[ServiceAddress]]
+    private(set) var backends: [[ServiceAddress]]
+    /// Of a wildcard: the routes of the exact hosts below it, each with the index of its first backend.
+    private var exact: [IngressRoutes] = []
+    private var offsets: [Int] = []
+
+    init(host: [UInt8]?, rules: [Rule]) {
+        self.host = host
+        self.rules = rules
+        backends = rules.map(\.addresses)
+    }
+
+    /// The server's route for a wildcard beats the claims below it, but in Kubernetes an exact host wins.
+    mutating func yield(to other: IngressRoutes) {
+        exact.append(other)
+        offsets.append(backends.count)
+        backends += other.backends
+    }
 
     func route(host: Span<UInt8>, target: Span<UInt8>) -> Result<Int, HTTPError> {
         guard matches(host: host) else { return .failure(Self.notFound) }
+        for index in exact.indices where exact[index].matches(host: host) {
+            let offset = offsets[index]
+            return exact[index].route(host: host, target: target).map { $0 + offset }
+        }
         var end = 0
         while end < target.count, target[end] != UInt8(ascii: "?") { end += 1 }
         let path = target.extracting(first: end)

@@ -1,4 +1,5 @@
-// From the cluster's objects to listeners, routes and complaints. Pure, and the same in every replica: the oldest object wins each conflict.
+// From the cluster's objects to listeners, routes and complaints. Pure, and the same in every replica. A Service keeps a name
+// that it holds, and the oldest object wins every other conflict.
 
 internal import PikoBase
 internal import PikoConfig
@@ -33,6 +34,9 @@ struct Planner {
     static let listenersMax = 10_000
     /// The hosts of one Ingress. Each gets a copy of the rules without a host.
     static let hostsMax = 100
+    /// The shares of one namespace, so that it can't use up the controller. Rules are counted with their copies.
+    static let namespaceListenersMax = 2_000
+    static let namespaceRulesMax = 10_000
 
     private let cluster: Cluster
     private let config: KubernetesConfig
@@ -40,6 +44,10 @@ struct Planner {
     private var plan = Plan()
     /// The object that took each endpoint first.
     private var owners: [String: ObjectKey] = [:]
+    /// The namespace of each Service's default name.
+    private var defaultNames: [String: String] = [:]
+    private var listenerCounts: [String: Int] = [:]
+    private var ruleCounts: [String: Int] = [:]
     private var tables: [String: IngressRoutes.Builder] = [:]
 
     static func plan(_ cluster: Cluster, _ config: KubernetesConfig) -> Plan {
@@ -47,13 +55,14 @@ struct Planner {
         let services = cluster.services.values.filter { $0.label != nil && $0.label != "false" }.sorted {
             $0.metadata.isOlder(than: $1.metadata)
         }
-        var ingresses = cluster.ingresses.filter(\.isOurs).sorted { $0.metadata.isOlder(than: $1.metadata) }[...]
+        var ingresses = cluster.ingresses.values.filter(\.isOurs).sorted { $0.metadata.isOlder(than: $1.metadata) }[...]
+        for service in services { planner.reserve(service) }
         for service in services {
             while let ingress = ingresses.first, ingress.metadata.isOlder(than: service.metadata) { planner.add(ingresses.removeFirst()) }
             planner.add(service)
         }
         for ingress in ingresses { planner.add(ingress) }
-        planner.plan.routes = planner.tables.mapValues { $0.routes }
+        planner.finishRoutes()
         return planner.plan
     }
 
@@ -63,20 +72,32 @@ struct Planner {
         names = EndpointNames(prefix: config.endpointPrefix, className: config.className)
     }
 
+    /// Age alone would let any old object take a name that is in use, by an edit.
+    private mutating func reserve(_ service: ServiceObject) {
+        let key = service.metadata.key
+        guard let endpoint = try? names.name(of: key, annotation: service.endpointAnnotation) else { return }
+        if service.endpointAnnotation == nil { defaultNames[endpoint] = key.namespace }
+        if endpoint == service.heldEndpoint, owners[endpoint] == nil { owners[endpoint] = key }
+    }
+
     private mutating func take(_ endpoint: String, for key: ObjectKey) throws(Complaint) {
-        if let owner = owners[endpoint] {
+        if let owner = owners[endpoint], owner != key {
             throw Complaint(
                 "EndpointTaken",
-                "endpoint \(endpoint) belongs to the older \(owner); choose another name with the annotation \(config.className)/endpoint")
+                "\(owner) has the endpoint \(endpoint); choose another name with the annotation \(config.className)/endpoint")
         }
         owners[endpoint] = key
     }
 
-    private mutating func listen(_ listeners: [Plan.Listener]) throws(Complaint) {
+    private mutating func listen(_ listeners: [Plan.Listener], in namespace: String) throws(Complaint) {
+        guard listenerCounts[namespace, default: 0] + listeners.count <= Self.namespaceListenersMax else {
+            throw Complaint("TooManyListeners", "the namespace already has \(Self.namespaceListenersMax) listeners; use another namespace")
+        }
         guard plan.listeners.count + listeners.count <= Self.listenersMax else {
             throw Complaint(
                 "TooManyListeners", "the controller already has \(Self.listenersMax) listeners; run another one with its own class")
         }
+        listenerCounts[namespace, default: 0] += listeners.count
         plan.listeners += listeners
     }
 
@@ -84,6 +105,7 @@ struct Planner {
 
     private mutating func add(_ service: ServiceObject) {
         let key = service.metadata.key
+        var held = ""
         do throws(Complaint) {
             guard service.label == "true" else {
                 throw Complaint("InvalidLabel", "\(config.className)/expose: \"\(service.label ?? "")\" is neither true nor false")
@@ -91,6 +113,7 @@ struct Planner {
             let endpoint = try names.name(of: key, annotation: service.endpointAnnotation)
             // A Service keeps its name while it is broken, so that its clients never reach another team's Service.
             try take(endpoint, for: key)
+            held = "endpoint \(endpoint): "
             let port = try port(of: service)
             let kind = service.protocolAnnotation ?? (port.isHTTP2 ? "h2c" : port.appProtocol == "tcp" ? "tcp" : "http")
             guard ["http", "h2c", "grpc", "tcp"].contains(kind) else {
@@ -102,10 +125,12 @@ struct Planner {
             }
             let addresses = try cluster.addresses(
                 of: service, port: port, isHTTP2: kind == "h2c" || kind == "grpc", allowsExternal: config.allowsExternal)
-            try listen(addresses.map { Plan.Listener(endpoint: endpoint, address: $0, isTCP: kind == "tcp", publicPort: publicPort) })
+            try listen(
+                addresses.map { Plan.Listener(endpoint: endpoint, address: $0, isTCP: kind == "tcp", publicPort: publicPort) },
+                in: key.namespace)
             plan.outcomes[key] = Plan.Outcome(endpoints: [endpoint])
         } catch {
-            plan.outcomes[key] = Plan.Outcome(complaints: [error])
+            plan.outcomes[key] = Plan.Outcome(complaints: [Complaint(error.reason, held + error.message)])
         }
     }
 
@@ -123,14 +148,22 @@ struct Planner {
 
     private mutating func add(_ ingress: IngressObject) {
         let key = ingress.metadata.key
+        let shared = ingress.paths.count(where: \.host.isEmpty) + (ingress.defaultBackend == nil ? 0 : 1)
+        let ruleCount = ruleCounts[key.namespace, default: 0] + ingress.paths.count + shared * min(ingress.hosts.count, Self.hostsMax)
+        guard ruleCount <= Self.namespaceRulesMax else {
+            let message =
+                "the namespace would have more than \(Self.namespaceRulesMax) paths; a path without a host counts once for each host"
+            plan.outcomes[key] = Plan.Outcome(complaints: [Complaint("TooManyPaths", message)])
+            return
+        }
+        ruleCounts[key.namespace] = ruleCount
         var outcome = Plan.Outcome()
         let rules = IngressRules(ingress, in: cluster, allowsExternal: config.allowsExternal)
         outcome.complaints = rules.complaints
-        let servesAnyHost = ingress.defaultBackend != nil || ingress.paths.contains { $0.host.isEmpty }
         if ingress.hosts.count > Self.hostsMax {
             outcome.complaints.append(Complaint("TooManyHosts", "only the first \(Self.hostsMax) hosts are served; split the Ingress"))
         }
-        let hosts: [String?] = Array(ingress.hosts.prefix(Self.hostsMax)) + (servesAnyHost ? [nil] : [])
+        let hosts: [String?] = Array(ingress.hosts.prefix(Self.hostsMax)) + (shared > 0 ? [nil] : [])
         for host in hosts {
             do throws(Complaint) {
                 let endpoint = try open(host, for: ingress)
@@ -147,11 +180,30 @@ struct Planner {
         plan.outcomes[key] = outcome
     }
 
+    /// Builds the routes. An exact host below a wildcard is also served through the wildcard's endpoint.
+    private mutating func finishRoutes() {
+        plan.routes = tables.mapValues { $0.routes }
+        var wildcards: [String: String] = [:]
+        for listener in plan.listeners {
+            guard let host = listener.host, let routes = plan.routes[listener.endpoint] else { continue }
+            let wildcard = names.name(ofHost: "*" + host.drop { $0 != "." })
+            guard plan.routes[wildcard] != nil else { continue }
+            plan.routes[wildcard]?.yield(to: routes)
+            wildcards[listener.endpoint] = wildcard
+        }
+        for (key, outcome) in plan.outcomes { plan.outcomes[key]?.endpoints += outcome.endpoints.compactMap { wildcards[$0] } }
+    }
+
     /// Returns the endpoint for a host, or the Ingress's own endpoint. Ingresses share a host only within one namespace.
     private mutating func open(_ host: String?, for ingress: IngressObject) throws(Complaint) -> String {
         let key = ingress.metadata.key
         let endpoint: String
         if let host {
+            // A claim beats the first label at the server, so this host could take the traffic of a Service.
+            let label = String(host.prefix { $0 != "." })
+            if let namespace = defaultNames[label], namespace != key.namespace {
+                throw Complaint("HostTaken", "host \(host) starts with the endpoint of a Service in the namespace \(namespace)")
+            }
             endpoint = names.name(ofHost: host)
             if let owner = owners[endpoint] {
                 guard owner.namespace == key.namespace else {
@@ -164,7 +216,7 @@ struct Planner {
             endpoint = try names.name(of: key, annotation: ingress.endpointAnnotation)
             try take(endpoint, for: key)
         }
-        try listen([Plan.Listener(endpoint: endpoint, host: host.flatMap(ClaimName.hostName))])
+        try listen([Plan.Listener(endpoint: endpoint, host: host.flatMap(ClaimName.hostName))], in: key.namespace)
         owners[endpoint] = key
         return endpoint
     }

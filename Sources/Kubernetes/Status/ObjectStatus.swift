@@ -16,6 +16,12 @@ enum ObjectStatus: Equatable {
     static let connected = "Connected"
     static let notConnected = "NotConnected"
 
+    /// The endpoint of a condition whose message starts with "endpoint NAME".
+    var endpoint: String? {
+        guard case .condition(_, let message) = self, message.hasPrefix("endpoint ") else { return nil }
+        return String(message.dropFirst("endpoint ".count).prefix { $0 != " " && $0 != ":" })
+    }
+
     static func conditionType(_ className: String) -> String { "\(className)/Exposed" }
 }
 

@@ -6,6 +6,14 @@
 internal import PikoAgent
 internal import PikoBase
 
+/// How a write ended.
+enum WriteResult {
+    case done
+    /// The object has changed meanwhile, and the watch will bring its new version.
+    case outdated
+    case failed
+}
+
 /// Remembers what this replica has written.
 struct Reporter {
     /// A reconnect that takes less than this is not reported.
@@ -24,6 +32,8 @@ struct Reporter {
         var address: ObjectStatus?
         /// When each current Event may be sent again.
         var events: [String: Instant] = [:]
+        /// Failed writes in a row.
+        var failures = 0
     }
 
     private let ingressAddress: String
@@ -41,7 +51,7 @@ struct Reporter {
         let previous = records
         records = [:]
         var writes: [Write] = []
-        let objects = cluster.services.values.map { ($0.metadata, $0.status) } + cluster.ingresses.map { ($0.metadata, $0.status) }
+        let objects = cluster.services.values.map { ($0.metadata, $0.status) } + cluster.ingresses.values.map { ($0.metadata, $0.status) }
         for (object, observed) in objects {
             var record = previous[object.key].flatMap { $0.uid == object.uid ? $0 : nil } ?? Record(uid: object.uid)
             if let outcome = plan.outcomes[object.key] {
@@ -54,21 +64,26 @@ struct Reporter {
             }
             records[object.key] = record
         }
-        return writes
+        // A write that keeps failing must not hold up the others.
+        let hasFailed: (Write) -> Bool = { [records] in records[$0.object.key]?.failures != 0 }
+        return writes.filter { !hasFailed($0) } + writes.filter(hasFailed)
     }
 
     mutating func began(_ write: Write, now: Instant) {
         switch write.content {
         case .status(let status):
-            let isFailure = write.object.key.kind == .service ? Self.isFailure(status) : status == .empty
-            records[write.object.key]?.written = (status, now + (isFailure ? Self.failureRepeatTime : Self.repeatTime))
+            records[write.object.key]?.written = (status, now + (Self.isFailure(status) ? Self.failureRepeatTime : Self.repeatTime))
         case .event(let name, _):
             records[write.object.key]?.events[name] = now + Self.eventRepeatTime
         }
     }
 
-    /// The write had no effect. It is due again after `delay`, if it is still needed.
-    mutating func failed(_ write: Write, retryAfter delay: Duration, now: Instant) {
+    /// A write without effect becomes due again if it is still needed. The delay doubles with each failure, up to about five minutes.
+    mutating func ended(_ write: Write, _ result: WriteResult, now: Instant) {
+        let failures = records[write.object.key]?.failures ?? 0
+        records[write.object.key]?.failures = result == .failed ? failures + 1 : 0
+        guard result != .done else { return }
+        let delay = result == .failed ? Duration.seconds(5 << min(failures, 6)) : .milliseconds(500)
         switch write.content {
         case .status(let status): records[write.object.key]?.written = (status, now + delay)
         case .event(let name, _): records[write.object.key]?.events[name] = now + delay
@@ -114,7 +129,7 @@ struct Reporter {
         return writes
     }
 
-    /// Nil while it is too early to tell.
+    /// Nil if this replica can't tell.
     private func status(of kind: ObjectKind, _ outcome: Plan.Outcome, _ states: [String: EndpointState], complaint: Complaint?)
         -> ObjectStatus?
     {
@@ -123,8 +138,10 @@ struct Reporter {
             if kind == .ingress { return .address(ingressAddress) }
             return .condition(reason: ObjectStatus.connected, message: "endpoint \(endpoint)" + (url.map { " at \($0)" } ?? ""))
         }
+        // An Ingress keeps its address while this replica fails: another may serve it, and external-dns would delete its records.
+        if kind == .ingress { return outcome.endpoints.isEmpty ? .empty : nil }
         if outcome.endpoints.contains(where: { states[$0] ?? .connecting == .connecting }) { return nil }
-        return kind == .ingress ? .empty : complaint.map { .condition(reason: $0.reason, message: $0.message) }
+        return complaint.map { .condition(reason: $0.reason, message: $0.message) }
     }
 
     private mutating func isDue(_ status: ObjectStatus, _ record: Record, now: Instant) -> Bool {

@@ -9,8 +9,7 @@ internal import PikoTunnels
 final class Writer {
     /// Called just before a write is sent.
     var began: (Write) -> Void = { _ in }
-    /// Called with the time to wait before the write is tried again.
-    var failed: (Write, Duration) -> Void = { _, _ in }
+    var ended: (Write, WriteResult) -> Void = { _, _ in }
     private(set) var failures: UInt64 = 0
 
     private let connection: APIConnection
@@ -43,17 +42,19 @@ final class Writer {
         began(write)
         let time = Timestamp.text(unixSeconds: SystemClock.unixNanoseconds / 1_000_000_000)
         connection.send(write.request(className: className, time: time)) { [unowned self] result in
-            guard case .failure(let failure) = result else { return next() }
+            guard case .failure(let failure) = result else { return end(write, .done) }
             switch (failure.status, write.content) {
             // The object is gone, or another replica has sent the Event.
-            case (404, _), (409, .event): return next()
-            // The object has changed, and the watch will bring its new version.
-            case (409, .status):
-                failed(write, .milliseconds(500))
-                return next()
+            case (404, _), (409, .event): end(write, .done)
+            case (409, .status): end(write, .outdated)
             default: note(failure, of: write)
             }
         }
+    }
+
+    private func end(_ write: Write, _ result: WriteResult) {
+        ended(write, result)
+        next()
     }
 
     private func note(_ failure: APIFailure, of write: Write) {
@@ -65,8 +66,8 @@ final class Writer {
             }
         }
         // A refusal concerns one object, and must not hold up the others.
-        let isRefusal = [400, 403, 422].contains(failure.status)
-        failed(write, isRefusal ? .seconds(60) : .seconds(5))
-        if isRefusal { next() } else { pause?.schedule(after: Self.pauseTime) }
+        if [400, 403, 422].contains(failure.status) { return end(write, .failed) }
+        ended(write, .failed)
+        pause?.schedule(after: Self.pauseTime)
     }
 }
