@@ -39,7 +39,7 @@ private func outcome(_ words: String, of root: CommandSpec = Commands.piko) -> S
     func selects(row: Int) { #expect(outcome(Self.rows[row].0) == Self.rows[row].1) }
 
     static let refusals: [(String, String)] = [
-        ("", "piko needs a command: server, agent, forward, token, bench, test, completion, man\nRun \"piko --help\" for usage."),
+        ("", "piko needs a command: server, agent, forward, kubernetes, token, bench, test, completion, man\nRun \"piko --help\" for usage."),
         ("serve", "unknown command \"serve\"; did you mean \"server\"?\nRun \"piko --help\" for usage."),
         ("sevrer --x", "unknown command \"sevrer\"; did you mean \"server\"?\nRun \"piko --help\" for usage."),
         ("xyz", "unknown command \"xyz\"\nRun \"piko --help\" for usage."),

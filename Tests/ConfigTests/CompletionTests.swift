@@ -12,7 +12,7 @@ import Testing
 
     /// A line, whose last word is typed, and what is offered.
     static let rows: [(String, String)] = [
-        ("", "server agent forward token bench test completion man"), ("s", "server"), ("x", ""), ("help ser", "server"),
+        ("", "server agent forward kubernetes token bench test completion man"), ("s", "server"), ("x", ""), ("help ser", "server"),
         ("help server sta", "status"), ("server sta", "status"),
         ("server status ", "problems endpoints failures node workers upstream cluster gossip"), ("server status cluster n", "nodes node"),
         ("completion ", "bash zsh fish"), ("completion z", "zsh"), ("completion zsh ", ""), ("man piko-agent", "piko-agent piko-agent.yaml"),

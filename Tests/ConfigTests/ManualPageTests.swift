@@ -19,8 +19,8 @@ import Testing
     @Test func names() {
         #expect(
             ManualPage.names == [
-                "piko", "piko-server", "piko-agent", "piko-forward", "piko-token", "piko-bench", "piko-test", "piko-server.yaml", "piko-agent.yaml",
-                "piko-forward.yaml",
+                "piko", "piko-server", "piko-agent", "piko-forward", "piko-token", "piko-bench", "piko-test", "piko-kubernetes",
+                "piko-server.yaml", "piko-agent.yaml", "piko-forward.yaml",
             ])
         #expect(ManualPage.make("piko-nothing", date: "", version: "") == nil)
         #expect(ManualPage.section(of: "piko-server") == 1 && ManualPage.section(of: "piko-server.yaml") == 5)
