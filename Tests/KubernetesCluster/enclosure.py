@@ -34,7 +34,7 @@ def run_enclosed(name, command):
             for group in groups:
                 (group / "cgroup.procs").write_text("0")
         apart = ["setpriv", "--pdeathsig", "KILL", "unshare", "--net", "--mount", "--uts", "--ipc", "--cgroup", "--pid", "--fork",
-                 "--kill-child", "--mount-proc", ROOT / "Tests/Kubernetes/node.sh"]
+                 "--kill-child", "--mount-proc", ROOT / "Tests/KubernetesCluster/node.sh"]
         return subprocess.run([*apart, *command], preexec_fn=enter, stdin=subprocess.DEVNULL).returncode
     finally:
         for group in groups:
