@@ -285,7 +285,8 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
         else { throw HTTPError(status: 401, reason: "invalid credential") }
         if let access = port.authentications.tenants.named(tenant)?.access, !access.admits(peer.ip) { throw TenantTable.notAllowed }
         let endpoint = port.routes.endpoint(named: try Self.name(name, ofTenant: tenant))
-        guard port.data.hasRoom(endpoint) else { throw HTTPError(status: 429, reason: "too many data connections") }
+        let isNeeded = Direct.names(head, bytes, .xPikoTransport, Direct.needed)
+        guard port.data.makesRoom(endpoint, isNeeded: isNeeded) else { throw HTTPError(status: 429, reason: "too many data connections") }
         return (credential, endpoint)
     }
 
