@@ -13,7 +13,7 @@ package final class TunnelContext {
     package let logger: Logger
     package let resolver: Resolver
     package let secure: TLSEngine
-    let idleData: IdleBudget = IdleBudget()
+    let idleData = IdleBudget()
 
     package init(loop: Loop, logger: Logger) {
         self.loop = loop

@@ -18,7 +18,7 @@ import Testing
     func trafficDecides(rate: Int, bytes: Int, expected: DataDemand.Level) {
         var demand = DataDemand()
         for index in 0..<rate * 10 {
-            let now: Instant = start + .microseconds(index * 1_000_000 / rate)
+            let now = start + .microseconds(index * 1_000_000 / rate)
             demand.noteRequest(now: now)
             demand.noteBodies(UInt64(bytes), now: now)
         }
@@ -58,10 +58,10 @@ import Testing
         state.roundTrip = .milliseconds(milliseconds)
         state.losses = UInt32(losses)
         var watch = LossWatch()
-        let first: Bool = watch.exchangeBegan(now: start) { state }
+        let first = watch.exchangeBegan(now: start) { state }
         if !overlaps { watch.exchangeEnded() }
-        let second: Bool = watch.exchangeBegan(now: start) { state }
-        let later: Bool = watch.exchangeBegan(now: start + .seconds(2)) { overlaps ? state : nil }
+        let second = watch.exchangeBegan(now: start) { state }
+        let later = watch.exchangeBegan(now: start + .seconds(2)) { overlaps ? state : nil }
         #expect(!first && second == expected && !later)
     }
 }

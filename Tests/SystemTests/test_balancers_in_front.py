@@ -115,7 +115,7 @@ def test_http_agent(node, balancer, service, real_agent, endpoint, host, kind: s
     front = balancer(node.upstream, kind)
     agent = real_agent(front.address, "http", endpoint, service().port, "--connect.transport", setting)
     assert agent.logged("^connected$", transport=expected)
-    assert request(node.proxy, host=host).status == 200
+    assert request(node.proxy, "POST", host=host, body=bytes(300_000)).status == 200
     if expected == "direct":
         wait_until(lambda: front.count("piko-direct/1"), 10 * SLOW, "a data connection")
     assert front.count("piko-probe/1") == 0

@@ -18,6 +18,10 @@ def sized(seen):
     return response(body=bytes(int(seen.target[1:] or 5)))
 
 
+async def close(writer):
+    writer.close()
+
+
 def data_connections(node):
     return metric(node, "piko_direct_connections")
 
@@ -88,13 +92,27 @@ def test_a_node_bounds_idle_connections_of_all_agents(new_node, peers, endpoint,
     assert refusals == [429] * 3
     assert (data_connections(node), metric(node, "piko_direct_refused_total")) == (5, 3)
     assert request(node.proxy, host=f"{names[-1]}.example.com").status == 200, "the session serves"
-
-    async def close(writer):
-        writer.close()
     peers.call(close(writers.pop()))
     wait_until(lambda: data_connections(node) == 4, 10 * SLOW, "room")
     writers.append(peers.call(direct.open_data(node.upstream, names[-1], sessions[-1].answer["x-piko-credential"]))[1])
     for writer in writers:
         peers.call(close(writer))
     for session in sessions:
+        peers.call(session.close())
+
+
+@pytest.mark.parametrize("hogs", [["a"] * 3, ["a", "b", "c"]], ids=["one endpoint", "one each"])
+def test_bulk_data_gets_a_connection_at_a_full_node(new_node, peers, real_agent, service, endpoint, host, hogs):
+    node = new_node(workers=1, arguments=["--upstream.direct.max-idle-per-node", "3"])
+    sessions = {name: peers.call(agents.Agent.connect(node.upstream, name, agents.Recorder(), headers=[direct.OFFER])) for name in {*hogs}}
+    kept = [peers.call(direct.open_data(node.upstream, name, sessions[name].answer["x-piko-credential"])) for name in hogs]
+    real_agent(node.upstream, "http", endpoint, service(agents.Recorder(sized)).port, *AUTO)
+
+    def uses_data_connection():
+        assert request(node.proxy, target="/300000", host=host).status == 200
+        return metric(node, "piko_direct_streams_total") > 0
+    wait_until(uses_data_connection, 10 * SLOW, "a transfer on a data connection")
+    for _, writer, _ in kept:
+        peers.call(close(writer))
+    for session in sessions.values():
         peers.call(session.close())

@@ -15,7 +15,7 @@ import Testing
         var queue = HandshakeQueue<Int>()
         for number in [100, 101] { queue.append(number, hasBegun: false) }
         for number in 0..<10 { queue.append(number, hasBegun: true) }
-        let order: [Int] = drain(&queue)
+        let order = drain(&queue)
         #expect(order == [0, 1, 2, 3, 4, 5, 6, 7, 100, 8, 9, 101])
         #expect(queue.isEmpty)
     }
@@ -23,7 +23,7 @@ import Testing
     @Test func longQueueKeepsItsOrder() {
         var queue = HandshakeQueue<Int>()
         for number in 0..<3_000 { queue.append(number, hasBegun: false) }
-        let order: [Int] = drain(&queue)
+        let order = drain(&queue)
         #expect(order == Array(0..<3_000))
     }
 }

@@ -7,12 +7,12 @@ internal import PikoReactor
 /// Watches the handshakes of one loop.
 final class BurstCleanup {
     /// Fewer handshakes at once leave too little behind.
-    private static let burstMin: Int = 8
+    private static let burstMin = 8
     /// A cleanup walks the heap's free blocks, so it runs this often at most.
-    private static let interval: Duration = .seconds(5)
+    private static let interval = Duration.seconds(5)
 
-    private var inProgress: Int = 0
-    private var peak: Int = 0
+    private var inProgress = 0
+    private var peak = 0
     private var timer: CallbackTimer?
 
     init(_ loop: Loop) { timer = CallbackTimer(loop) { [unowned self] in cleanUp() } }

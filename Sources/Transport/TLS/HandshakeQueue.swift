@@ -7,7 +7,7 @@
 struct HandshakeQueue<Element> {
     private struct Line {
         private var elements: [Element?] = []
-        private var next: Int = 0
+        private var next = 0
 
         var isEmpty: Bool { next == elements.count }
 
@@ -15,7 +15,7 @@ struct HandshakeQueue<Element> {
 
         mutating func take() -> Element? {
             guard !isEmpty else { return nil }
-            let element: Element? = elements[next].take()
+            let element = elements[next].take()
             next += 1
             if isEmpty {
                 elements.removeAll(keepingCapacity: elements.count <= 64)
@@ -31,9 +31,9 @@ struct HandshakeQueue<Element> {
     /// A new handshake is overtaken this often at most, so that peers that send byte by byte cannot starve it.
     private static var overtakingMax: Int { 8 }
 
-    private var fresh: Line = Line()
-    private var begun: Line = Line()
-    private var overtaken: Int = 0
+    private var fresh = Line()
+    private var begun = Line()
+    private var overtaken = 0
 
     var isEmpty: Bool { fresh.isEmpty && begun.isEmpty }
 

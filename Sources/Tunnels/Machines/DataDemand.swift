@@ -16,23 +16,23 @@ struct DataDemand {
     }
 
     /// Requests within `period` that make a listener busy, and that are too many for one worker.
-    private static let period: Duration = .seconds(2)
-    private static let busyRequests: Int = 100
-    private static let heavyRequests: Int = 2_000
+    private static let period = Duration.seconds(2)
+    private static let busyRequests = 100
+    private static let heavyRequests = 2_000
     /// Shorter bodies are never spliced, so they don't count as bulk.
     private static let bodyBytesMin: UInt64 = 32_768
     /// Bulk data is one exchange of this size, or several within `period`.
     static let bulkBytes: UInt64 = 262_144
     /// How long each cause counts. Transfers are remembered longest, because one that has begun in the session stays there.
-    private static let requestsTime: Duration = .seconds(60)
-    private static let streamTime: Duration = .seconds(120)
-    private static let transferTime: Duration = .seconds(300)
+    private static let requestsTime = Duration.seconds(60)
+    private static let streamTime = Duration.seconds(120)
+    private static let transferTime = Duration.seconds(300)
 
-    private var periodEnd: Instant = Instant(nanoseconds: 0)
-    private var requests: Int = 0
+    private var periodEnd = Instant(nanoseconds: 0)
+    private var requests = 0
     private var bytes: UInt64 = 0
-    private var busyUntil: Instant = Instant(nanoseconds: 0)
-    private var heavyUntil: Instant = Instant(nanoseconds: 0)
+    private var busyUntil = Instant(nanoseconds: 0)
+    private var heavyUntil = Instant(nanoseconds: 0)
 
     func level(at now: Instant) -> Level { now < heavyUntil ? .heavy : now < busyUntil ? .busy : .none }
 

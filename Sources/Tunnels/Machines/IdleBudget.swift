@@ -3,11 +3,11 @@
 /// Shared by the pools of one event loop.
 final class IdleBudget {
     /// Busy listeners stop at half of the budget. The rest is for those that the session serves badly.
-    private static let busyMax: Int = 512
-    private static let heavyMax: Int = 1_024
+    private static let busyMax = 512
+    private static let heavyMax = 1_024
 
     /// Connections that are idle or being opened.
-    var count: Int = 0
+    var count = 0
 
     /// How many more a listener may open. `own`: its part of `count`.
     func room(for level: DataDemand.Level, own: Int) -> Int {

@@ -16,11 +16,13 @@ final class DataPool {
     private var connector: ServerConnector?
     private let logger: Logger
     private var machine: DataPoolMachine
-    private var demand: DataDemand = DataDemand()
+    private var demand = DataDemand()
     /// Whether any request is a reason to open a connection.
     private let isEager: Bool
+    /// Whether heavy traffic has missed a connection since the last one opened. A full server then makes room.
+    private var isInNeed = false
     /// Set before the first session.
-    var budget: IdleBudget = IdleBudget()
+    var budget = IdleBudget()
     /// That of the last session; nil: it had none.
     private(set) var credential: String?
     /// Counts the sessions; a connection that was asked for in an earlier one brings nothing for this one.
@@ -77,7 +79,7 @@ final class DataPool {
 
     /// An exchange of either transport has carried this many bytes of bodies.
     func carried(bodyBytes: UInt64) {
-        let wasSurplus: Bool = isSurplus
+        let wasSurplus = isSurplus
         demand.noteBodies(bodyBytes, now: loop.now)
         if wasSurplus, !isSurplus { send(.missed) }
     }
@@ -119,10 +121,12 @@ final class DataPool {
     // MARK: Opening
 
     private func send(_ event: DataPoolMachine.Event) {
-        let before: Int = machine.idle + machine.opening
+        // An eager listener misses connections that it does not need.
+        if event == .missed { isInNeed = demand.level(at: loop.now) == .heavy } else if event == .opened { isInNeed = false }
+        let before = machine.idle + machine.opening
         // The listener's only spare connection may be the one that this event takes away.
-        let own: Int = event == .taken || event == .closed(wasIdle: true) ? before - 1 : before
-        let count: Int = machine.handle(event, now: loop.now, allowed: budget.room(for: level, own: own))
+        let own = event == .taken || event == .closed(wasIdle: true) ? before - 1 : before
+        let count = machine.handle(event, now: loop.now, allowed: budget.room(for: level, own: own))
         budget.count += machine.idle + machine.opening - before
         for _ in 0..<count { open() }
         let deadline = machine.nextDeadline
@@ -133,6 +137,7 @@ final class DataPool {
         guard let credential, let connector else { preconditionFailure("granted without a credential") }
         var target = ConnectTarget("/piko/v1/data/\(endpoint)")
         target.fields = ["x-piko-credential: \(credential)"]
+        if isInNeed { target.fields.append("x-piko-transport: \(Direct.needed)") }
         target.raw = Direct.dataProtocol
         target.offersWebSocket = false
         target.showsToken = false

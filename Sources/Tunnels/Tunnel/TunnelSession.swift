@@ -158,7 +158,7 @@ final class TunnelSession: MuxSessionDelegate, StreamOwner {
         guard loop.now >= nextSearch, let pool = listener.pool, pool.level != .heavy else { return }
         nextSearch = loop.now + Self.searchInterval
         for case let connection as HTTPConnection in connections.values {
-            let bytes: UInt64 = connection.carriedBytes.received &+ connection.carriedBytes.sent
+            let bytes = connection.carriedBytes.received &+ connection.carriedBytes.sent
             if bytes >= DataDemand.bulkBytes { return pool.carried(bodyBytes: bytes) }
         }
     }

@@ -6,14 +6,14 @@ internal import PikoBase
 /// The rhythm of a session's requests.
 struct YamuxUse {
     /// A longer pause ends a run of requests.
-    private static let pauseMax: Duration = .seconds(10)
+    private static let pauseMax = Duration.seconds(10)
     /// The quick pings outlast a run by this multiple of its length, up to `YamuxLimits.useTime`.
-    private static let afterRun: Int = 4
+    private static let afterRun = 4
 
     private var last: Instant?
-    private var runStart: Instant = Instant(nanoseconds: 0)
+    private var runStart = Instant(nanoseconds: 0)
     /// What earlier runs have earned. The session's first request gets one pause, because no rhythm is known yet.
-    private var earlierUntil: Instant = Instant(nanoseconds: 0)
+    private var earlierUntil = Instant(nanoseconds: 0)
 
     mutating func note(now: Instant) {
         if let last, now - last < Self.pauseMax { return self.last = now }

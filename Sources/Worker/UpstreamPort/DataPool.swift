@@ -121,6 +121,8 @@ final class DataPool {
         for group in groups { group.idle.close { $0.idleSince + time <= table.loop.now } }
     }
 
+    func closeOneIdle() { groups.max { $0.idle.count < $1.idle.count }?.idle.take()?.closeIfIdle() }
+
     /// Whether one of that agent waits.
     func hasIdle(of agent: UInt64) -> Bool { groups.contains { $0.number == agent && $0.idle.count > 0 } }
 

@@ -111,15 +111,19 @@ final class DataTable {
         }
     }
 
-    /// Whether one more connection of the endpoint is taken.
-    func hasRoom(_ endpoint: Endpoint) -> Bool {
+    /// Whether a sibling's connection of the endpoint is taken. The node has it already, so it counts only against the endpoint's limit.
+    func hasRoom(_ endpoint: Endpoint) -> Bool { endpoint.data?.hasRoom ?? true }
+
+    /// Whether a new connection of the endpoint is taken. It may displace an idle one of another endpoint.
+    func makesRoom(_ endpoint: Endpoint, isNeeded: Bool) -> Bool {
         if let pool = endpoint.data {
             guard pool.hasRoom else { return false }
             // An endpoint that uses all of its connections may grow, however many others leave idle.
             if pool.count > 0, !pool.hasIdle { return true }
         }
         let share = max(1, limits.nodeIdleMax / max(1, routes.workerCount))
-        return count < share || idleLimit.admits(beside: pools.values, share: share, now: loop.now)
+        let isFirst = endpoint.data?.count ?? 0 == 0
+        return count < share || idleLimit.admits(beside: pools.values, share: share, isFirst: isFirst, isNeeded: isNeeded, now: loop.now)
     }
 
     /// A connection that another worker gave.
