@@ -26,6 +26,14 @@ import Testing
         #expect(demand.level(at: start + .seconds(311)) == .none)
     }
 
+    @Test(arguments: [(270_000, 300), (5_000_000, 5_000), (1_000_000_000, 86_400)])
+    func largeTransfersCountLonger(bytes: Int, seconds: Int) {
+        var demand = DataDemand()
+        demand.noteBodies(UInt64(bytes), now: start)
+        demand.noteLoss(now: start)
+        #expect(demand.level(at: start + .seconds(seconds - 1)) == .heavy && demand.level(at: start + .seconds(seconds)) == .none)
+    }
+
     @Test func aStreamDoesNotShortenWhatATransferEarned() {
         var demand = DataDemand()
         demand.noteStream(now: start)

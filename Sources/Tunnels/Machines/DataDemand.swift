@@ -27,6 +27,9 @@ struct DataDemand {
     private static let requestsTime = Duration.seconds(60)
     private static let streamTime = Duration.seconds(120)
     private static let transferTime = Duration.seconds(300)
+    /// A large transfer counts for a second per kilobyte. Idle connections then cost a fraction of its bytes.
+    private static let bytesPerSecond: UInt64 = 1_000
+    private static let secondsMax: UInt64 = 86_400
 
     private var periodEnd = Instant(nanoseconds: 0)
     private var requests = 0
@@ -49,14 +52,16 @@ struct DataDemand {
         guard count >= Self.bodyBytesMin else { return }
         advance(now)
         bytes &+= count
-        if bytes >= Self.bulkBytes { heavyUntil = now + Self.transferTime }
+        guard bytes >= Self.bulkBytes else { return }
+        let earned = Duration.seconds(min(count / Self.bytesPerSecond, Self.secondsMax))
+        heavyUntil = max(heavyUntil, now + max(Self.transferTime, earned))
     }
 
     /// A raw stream or an upgrade began. Its size is unknown, and so is that of the next one.
     mutating func noteStream(now: Instant) { heavyUntil = max(heavyUntil, now + Self.streamTime) }
 
     /// The session lost a packet on a long path, and its requests overlap. Each loss delays all of them by a round trip.
-    mutating func noteLoss(now: Instant) { heavyUntil = now + Self.transferTime }
+    mutating func noteLoss(now: Instant) { heavyUntil = max(heavyUntil, now + Self.transferTime) }
 
     private mutating func advance(_ now: Instant) {
         guard now >= periodEnd else { return }
