@@ -88,6 +88,8 @@ public final class TLSChannel: Channel {
     private static let alertWeight = 1_024
     /// A record's tag and its last, partial block wear the key too.
     private static let recordOverhead: UInt64 = 32
+    /// The first byte of a handshake's record.
+    private static let handshakeRecord: UInt8 = 22
     /// ENOMEM and ETIMEDOUT.
     private static let noMemory: Int32 = 12
     private static let timedOut: Int32 = 110
@@ -241,8 +243,12 @@ public final class TLSChannel: Channel {
 
     func stepHandshake() {
         isQueued = false
-        hasBegun = true
         guard phase == .handshaking, let session else { return }
+        // A client that closed while its hello waited can't finish the handshake, so it gets no signature.
+        if isServer, !hasBegun, streamEnded, !input.isEmpty, input.span[0] == Self.handshakeRecord {
+            return broke(.truncated, "the connection ended in the TLS handshake")
+        }
+        hasBegun = true
         let progress: TLSProgress = shakeHands(session)
         if progress != .wantsWrite { stream.resumeReading() }
         switch progress {
