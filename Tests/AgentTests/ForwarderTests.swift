@@ -27,7 +27,7 @@ import Testing
 
     private func connect(_ harness: Harness, _ forwarder: Forwarder, _ user: RecordingDelegate) throws -> Stream {
         let stream =
-            switch forwarder.address {
+            switch try #require(forwarder.address) {
             case .port(let address): try Stream(harness.loop, connectTo: address)
             case .unix(let file): try Stream(harness.loop, connectToUnix: file.path)
             }
@@ -65,7 +65,7 @@ import Testing
         _ = try Listener.bindUnix(path, mode: 0o600)
         let place = LocalAddress.Place.unix(UnixSocketPath(path))
         let forwarder = try forwarder(harness, harness.connector(server.port), place)
-        #expect(forwarder.address.description == "unix:\(path)")
+        #expect(forwarder.address?.description == "unix:\(path)")
         let user = RecordingDelegate()
         let client = try connect(harness, forwarder, user)
         #expect(harness.loop.turn { server.rawChannels.count == 1 })
