@@ -336,3 +336,18 @@ def test_routes_in_a_tenants_file_wait_for_a_released_node(clusters, setup, earl
     assert old.id in node.wait_log("new routes wait")["err"] and claims(node) == {}
     assert old.stop() == 0
     wait_claims(node, {SHOP: ("web", "configured")})
+
+
+@pytest.mark.soak
+@pytest.mark.timeout(600)
+def test_more_claims_than_one_message_holds_survive_an_upgrade(new_node, setup):
+    node = new_node(workers=1, config=setup.config())
+    hosts = [[f"{'h' * 60}.n{number}.e{agent}.test" for number in range(32)] for agent in range(40)]
+    for agent, own in enumerate(hosts):
+        assert setup.offer(node, f"e{agent}", ",".join(f"host={host}" for host in own)) == "accepted"
+    changed(node, "upgrade")
+    wait_for_generations(node, 1)
+    # The last agent's claims end a moment after it leaves. By then, those that the upgrade had lost would have ended too.
+    setup.peers.call(setup.connected.pop().abort())
+    wait_claims(node, {host: (f"e{agent}", "held" if own is hosts[-1] else "active") for agent, own in enumerate(hosts) for host in own})
+    assert [served(node.proxy, own[-1]) for own in hosts[:-1]] == [f"e{agent}" for agent in range(39)]
