@@ -145,11 +145,13 @@ final class ConnectionDispatcher: AfterTurn {
     }
 
     /// Gives up those that wait, for another program.
-    func takeWaiting() -> [TakenState.Socket] {
+    func takeWaiting(hasTCPPorts: Bool) -> [TakenState.Socket] {
         retry?.cancel()
-        // The next program may not know `proxy.ports`.
-        for connection in waiting where connection.listener == .tcp { _ = OwnedDescriptor(connection.descriptor) }
-        waiting.removeAll { $0.listener == .tcp }
+        // Clients of a port that a reload has closed may still wait, and the next program may not know `proxy.ports`.
+        if !hasTCPPorts {
+            for connection in waiting where connection.listener == .tcp { _ = OwnedDescriptor(connection.descriptor) }
+            waiting.removeAll { $0.listener == .tcp }
+        }
         defer { waiting = [] }
         return waiting.map { TakenState.Socket(kind: $0.listener, descriptor: $0.descriptor, peer: [UInt8](copying: $0.peer.bytes.span)) }
     }

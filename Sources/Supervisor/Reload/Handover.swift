@@ -224,7 +224,7 @@ final class Handover {
         state.listeners = frozen.listeners
         state.control = frozen.control
         state.askers = frozen.askers
-        state.waiting = pool.dispatcher.takeWaiting()
+        state.waiting = pool.dispatcher.takeWaiting(hasTCPPorts: frozen.listeners.contains { $0.kind == .tcp })
         if mode == .upgrade { state.nextWorkerProgram = nextWorkerProgram?.description }
         if let before = previous {
             state.supervisorProgram = before.supervisor.description

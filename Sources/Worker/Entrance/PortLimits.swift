@@ -15,6 +15,8 @@ struct PortLimits {
         let reason: StaticString
     }
 
+    private static let tableFull = Refusal(counter: .refusedByLimit, reason: "the node's table of quotas is full")
+
     private let name: String
     private let connectionsMax: UInt32?
     private let perAddressMax: UInt32?
@@ -39,15 +41,17 @@ struct PortLimits {
         }
         if let address, let perAddressMax {
             let own = quota(address.source.bytes, QuotaLimits(streams: perAddressMax))
-            guard let hold = try? account.draw(own, now: now.nanoseconds) else {
-                throw Refusal(counter: .refusedByAddress, reason: "max_connections_per_ip")
+            do throws(QuotaRefusal) {
+                place.ofAddress = try account.draw(own, now: now.nanoseconds)
+            } catch {
+                throw error == .noRoom ? Self.tableFull : Refusal(counter: .refusedByAddress, reason: "max_connections_per_ip")
             }
-            place.ofAddress = hold
         }
         let all = quota([], QuotaLimits(streams: connectionsMax, requestRate: withRate ? rateMax : nil))
         do throws(QuotaRefusal) {
             place.ofPort = try account.draw(all, now: now.nanoseconds)
         } catch {
+            if error == .noRoom { throw Self.tableFull }
             if error == .requests { throw Refusal(counter: .refusedByRate, reason: "max_connection_rate") }
             throw Refusal(counter: .refusedByConnections, reason: "max_connections")
         }
