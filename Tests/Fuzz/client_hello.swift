@@ -53,11 +53,11 @@ enum ClientHelloFuzz {
 }
 
 #if FUZZING
-    @_cdecl("LLVMFuzzerTestOneInput")
-    public func fuzzClientHello(_ bytes: UnsafePointer<UInt8>, _ count: Int) -> Int32 {
-        if let failure = ClientHelloFuzz.failure(of: Array(UnsafeBufferPointer(start: bytes, count: count))) {
-            fatalError(failure)
-        }
-        return 0
+@_cdecl("LLVMFuzzerTestOneInput")
+public func fuzzClientHello(_ bytes: UnsafePointer<UInt8>, _ count: Int) -> Int32 {
+    if let failure = ClientHelloFuzz.failure(of: Array(UnsafeBufferPointer(start: bytes, count: count))) {
+        fatalError(failure)
     }
+    return 0
+}
 #endif

@@ -29,7 +29,8 @@ private let gssRequest: [UInt8] = [0, 0, 0, 8, 4, 210, 22, 48]
             (hello(padding(2_000) + names("late.example.com")), "late.example.com"),
             (hello(names("a.b"), size: 1), "a.b"),
             (hello(names("a.b")) + [23, 3, 3, 0, 1, 0], "a.b"),
-            (hello(nil), nil), (hello(padding(3)), nil), (hello(names("")), nil), (hello(names("a/b.c")), nil), (hello(names("a\0.b")), nil),
+            (hello(nil), nil), (hello(padding(3)), nil), (hello(names("")), nil), (hello(names("a/b.c")), nil),
+            (hello(names("a\0.b")), nil),
             (hello(names(String(repeating: "a", count: 254))), nil),
         ]
         for (index, (bytes, name)) in rows.enumerated() {
@@ -57,7 +58,9 @@ private let gssRequest: [UInt8] = [0, 0, 0, 8, 4, 210, 22, 48]
         ]
         for (parts, answers, isRead) in rows {
             let reading = ClientHelloFuzz.read(parts.map { $0[...] })
-            #expect(reading == .init(answers: Array(answers.utf8), hello: isRead ? .init(serverName: "a.b") : nil, error: isRead ? nil : .notTLS))
+            #expect(
+                reading
+                    == .init(answers: Array(answers.utf8), hello: isRead ? .init(serverName: "a.b") : nil, error: isRead ? nil : .notTLS))
         }
     }
 

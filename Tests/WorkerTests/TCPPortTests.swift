@@ -29,14 +29,19 @@ private func withHead<Result>(_ target: String, host: String, _ body: (Head, Spa
         var config = ServerConfig()
         (config.upstream.host, config.upstream.bindAddress) = ("Piko.test", config.proxy.bindAddress)
         let roles = PortRoles(config)
-        for host in ["piko.test", "PIKO.test:443", "piko.test.", "piko.test.:1"] { #expect(try withHead("/", host: host) { roles.isForAgents($0, $1) }) }
-        for host in ["a.piko.test", "piko.test.a", "piko.tests", "piko"] { #expect(try !withHead("/", host: host) { roles.isForAgents($0, $1) }) }
+        for host in ["piko.test", "PIKO.test:443", "piko.test.", "piko.test.:1"] {
+            #expect(try withHead("/", host: host) { roles.isForAgents($0, $1) })
+        }
+        for host in ["a.piko.test", "piko.test.a", "piko.tests", "piko"] {
+            #expect(try !withHead("/", host: host) { roles.isForAgents($0, $1) })
+        }
     }
 
     @Test func redirects() throws {
         let rows: [(String, String, String, String?)] = [
             ("", "/a?b=c", "x.test:80", "https://x.test/a?b=c"), ("https://*.test:8443", "/", "x.test", "https://x.test:8443/"),
-            ("", "/", "[::1]", "https://[::1]/"), ("", "/", "[::1]:80", "https://[::1]/"), ("", "http://x.test", "x.test", "https://x.test/"),
+            ("", "/", "[::1]", "https://[::1]/"), ("", "/", "[::1]:80", "https://[::1]/"),
+            ("", "http://x.test", "x.test", "https://x.test/"),
         ]
         for (url, target, host, expected) in rows {
             var proxy = ServerConfig.Proxy()
@@ -50,7 +55,8 @@ private func withHead<Result>(_ target: String, host: String, _ body: (Head, Spa
         let rows: [(String, RawHop.Answer)] = [
             ("HTTP/1.1 101 X\r\n\r\nSSH", .accepted(length: 18)), ("HTTP/1.1 101", .incomplete), ("\u{15}", .declined),
             ("HTTP/1.1 502 X\r\nx-piko-node: declined\r\n\r\n", .declined),
-            ("HTTP/1.1 504 X\r\nx-piko-node: unreached\r\n\r\n", .unreached(status: 504)), ("HTTP/1.1 401 X\r\n\r\n", .unreached(status: 502)),
+            ("HTTP/1.1 504 X\r\nx-piko-node: unreached\r\n\r\n", .unreached(status: 504)),
+            ("HTTP/1.1 401 X\r\n\r\n", .unreached(status: 502)),
         ]
         for (text, answer) in rows {
             let bytes = Array(text.utf8)

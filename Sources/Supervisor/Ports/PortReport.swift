@@ -20,9 +20,12 @@ enum PortReport {
         }
         let open = listeners.tcpPortNumbers
         let listed = config.proxy.ports.map { port in
-            let isServed = port.route != .endpoint || routes.localCount(port.endpointID) > 0 || routes.remote.listeners(of: port.endpointID) > 0
+            let isServed =
+                port.route != .endpoint || routes.localCount(port.endpointID) > 0 || routes.remote.listeners(of: port.endpointID) > 0
             let state = !port.address.numbers.allSatisfy(open.contains) ? "closed" : isServed ? "open" : "no agent"
-            return row(port.address.settingText, port.route.rawValue, port.endpointID, port.route == .sni ? "passed through" : words(port.tls), state)
+            return row(
+                port.address.settingText, port.route.rawValue, port.endpointID, port.route == .sni ? "passed through" : words(port.tls),
+                state)
         }
         return .array(own + listed)
     }

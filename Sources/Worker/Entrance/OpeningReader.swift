@@ -32,7 +32,10 @@ final class OpeningReader: ChannelDelegate {
     private var done: ((OpeningReader, Outcome, consuming ByteBuffer) -> Void)?
 
     /// `input`: bytes that were read before. `done` runs once.
-    init(_ stream: Stream, _ goal: Goal, input: consuming ByteBuffer, _ done: @escaping (OpeningReader, Outcome, consuming ByteBuffer) -> Void) {
+    init(
+        _ stream: Stream, _ goal: Goal, input: consuming ByteBuffer,
+        _ done: @escaping (OpeningReader, Outcome, consuming ByteBuffer) -> Void
+    ) {
         self.stream = stream
         self.input = input
         self.done = done

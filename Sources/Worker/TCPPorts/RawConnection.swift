@@ -228,7 +228,9 @@ final class RawConnection: ChannelDelegate, EndpointClient, RouterClient {
 
     override func channelFailed(_ channel: Channel, error: ChannelError) {
         if channel === client.channel { return fail(HTTPError(status: 0, reason: "the client left", cause: .clientLeft)) }
-        guard case .hopping = state else { return fail(HTTPError(status: 502, reason: "upstream unreachable", cause: .serviceDisconnected)) }
+        guard case .hopping = state else {
+            return fail(HTTPError(status: 502, reason: "upstream unreachable", cause: .serviceDisconnected))
+        }
         hopFailed(channel, .broke(isRepeatable: summary.attempts < Self.hopsMax, stale: nil))
     }
 

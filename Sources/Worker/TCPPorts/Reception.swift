@@ -62,7 +62,9 @@ final class Reception {
             TCPPort(config: $0, rules: entrances.rules("\($0.address.numbers.lowerBound)", $0.entrance, config))
         }
         redirect = HTTPSRedirect(config.proxy)
-        unsorted = config.sharesPort ? entrances.rules("shared", config.proxy.entrance.joined(config.upstream.entrance), config) : entrances.rules(.proxy)
+        unsorted =
+            config.sharesPort
+            ? entrances.rules("shared", config.proxy.entrance.joined(config.upstream.entrance), config) : entrances.rules(.proxy)
     }
 
     private var entrances: Entrances { port.entrances }
@@ -105,7 +107,8 @@ final class Reception {
 
     /// Reads a load balancer's header if one is due, and applies the rules to the client.
     private func enter(
-        _ stream: Stream, _ arrival: Arrival, _ rules: EntranceRules, isLimited: Bool, next: @escaping (Arrival, consuming ByteBuffer) -> Void
+        _ stream: Stream, _ arrival: Arrival, _ rules: EntranceRules, isLimited: Bool,
+        next: @escaping (Arrival, consuming ByteBuffer) -> Void
     ) {
         let admit = { [self] (arrival: Arrival, input: consuming ByteBuffer) in
             guard !isLimited || entrances.admit(stream, arrival, rules) else { return port.connections.notServed(.proxy) }
@@ -169,7 +172,9 @@ final class Reception {
         case .redirect: answerWithRedirect(stream, arrival, input: input)
         case .sni:
             readHello(stream, arrival, input: input) { [self] hello, isPostgres, input in
-                guard let endpoint = hello.serverName.flatMap(ServerNames(port).passedThrough) else { return refuseName(stream, arrival, hello) }
+                guard let endpoint = hello.serverName.flatMap(ServerNames(port).passedThrough) else {
+                    return refuseName(stream, arrival, hello)
+                }
                 passThrough(stream, arrival, RawTarget(endpoint, isPostgres: isPostgres), input: input)
             }
         case .endpoint, .agents:
@@ -200,7 +205,8 @@ final class Reception {
     private func readHello(
         _ stream: Stream, _ arrival: Arrival, input: consuming ByteBuffer, next: @escaping (ClientHello, Bool, consuming ByteBuffer) -> Void
     ) {
-        entrances.read(.hello(TLSOpening(answersPostgres: true)), from: stream, within: Self.helloTime, input: input) { [self] outcome, input in
+        entrances.read(.hello(TLSOpening(answersPostgres: true)), from: stream, within: Self.helloTime, input: input) {
+            [self] outcome, input in
             if case .hello(let hello, let isPostgres) = outcome { next(hello, isPostgres, input) } else { failed(stream, arrival, outcome) }
         }
     }
