@@ -92,6 +92,7 @@ def services(cluster):
     cluster.call("POST", "/api/v1/namespaces/shop/services", service("large", labels=EXPOSE, annotations={"piko/port": "<" * 250_000}))
     forward = start(f"piko forward tcp 127.0.0.1:7007 echo --connect.url http://{client.address[0]}:8000")
     wait_until(lambda: echoes((cluster.address("shop", "echo"), 80)), 60, "kube-proxy has the Services")
+    wait_until(lambda: reason(cluster.get("shop", "services/large")), 60, "the controller has read the large Service", 0.5)
     for kind, name, answers in [("HTTP", "web", lambda: client.answers("web--shop")),
                                 ("headless", "headless", lambda: client.answers("headless--shop")),
                                 ("gRPC", "calls", lambda: is_serving(client.address[0], "calls--shop")),
