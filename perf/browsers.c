@@ -108,7 +108,8 @@ static void send_request(struct client *client) {
     if (is_http2) {
         send_http2(client, host);
     } else {
-        send_bytes(client, text, (size_t)snprintf(text, sizeof text, "GET " PATH " HTTP/1.1\r\nHost: %s\r\n%s\r\n", host, header_lines));
+        send_bytes(client, text,
+                   (size_t)snprintf(text, sizeof text, "GET " PATH " HTTP/1.1\r\nHost: %s\r\n%s\r\n", host, header_lines));
     }
     client->requests += 1;
 }

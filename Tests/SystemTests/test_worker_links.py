@@ -22,7 +22,8 @@ RELAYED = "piko_requests_relayed_total"
 
 @pytest.fixture
 def node(new_node, certificates):  # noqa: F811
-    node = new_node(workers=2, arguments=[*port_tls(certificates, "proxy"), "--proxy.access-log.disable"])
+    flags = ["--proxy.access-log.disable", "--proxy.http.read-header-timeout", "2m"]
+    node = new_node(workers=2, arguments=[*port_tls(certificates, "proxy"), *flags])
     node.secure = SecureAddress(("localhost", node.proxy[1]), certificates / "authority.pem")
     return node
 
@@ -84,6 +85,7 @@ def test_a_client_that_does_not_read_delays_nobody(node, web, stack):
     assert sum(map(resident_bytes, node.workers())) - before < 24_000_000
 
 
+@pytest.mark.soak
 def test_requests_do_not_pile_up_for_a_frozen_worker(node, web, stack):
     """Frames stay in the link's queue after their client has left, so the link takes only 8 MiB."""
     clients = [stack.enter_context(Connection(node.secure, timeout=20 * SLOW)) for _ in range(400)]

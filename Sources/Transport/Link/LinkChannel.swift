@@ -18,7 +18,7 @@ public final class LinkChannel: Channel {
     let isOpener: Bool
     let slot: UInt16
     #if !DEBUG
-        @safe @exclusivity(unchecked)
+    @safe @exclusivity(unchecked)
     #endif
     private var state = State()
     /// Goes out with the next write.

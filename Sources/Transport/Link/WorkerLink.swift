@@ -36,7 +36,7 @@ public final class WorkerLink: ChannelDelegate {
     private var serial: UInt32 = 0
     private var waiting: [LinkChannel] = []
     #if !DEBUG
-        @safe @exclusivity(unchecked)
+    @safe @exclusivity(unchecked)
     #endif
     private var expecting = Expecting.header
     /// The start of a header that is not whole yet.
