@@ -148,12 +148,9 @@ final class ControlClient: MessageDelegate {
             if id == worker.setup.worker { worker.retirement.part() } else { worker.siblings.part(id) }
         case .admitTunnels(let admits):
             worker.admitTunnels(admits)
-        case .ping(let number):
-            supervisor.send(.pong(number))
-        case .leases:
-            for update in fields.lines(.leases).compactMap(LeaseUpdate.init) { worker.leases.apply(update) }
-        case .shed(let count):
-            worker.tunnels.shed(Int(count))
+        case .ping(let number): supervisor.send(.pong(number))
+        case .leases: for update in fields.lines(.leases).compactMap(LeaseUpdate.init) { worker.leases.apply(update) }
+        case .shed(let count): worker.tunnels.shed(Int(count))
         case .reportPage(let request, let status, let bytes, let last):
             worker.questions.reportPage(request, status, bytes, isLast: last)
         case .inquire(let request, let path):

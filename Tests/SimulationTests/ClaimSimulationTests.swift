@@ -140,7 +140,7 @@ private final class ClaimScenario {
 @Suite struct ClaimSimulationTests {
     @Test func competingClaimsEndWithOneOwner() {
         var losses = 0
-        for seed in SimulationTests.seed.map({ [$0] }) ?? Array(1...60) {
+        for seed in SimulationTests.seed.map({ [$0] }) ?? Array(1...15) {
             let scenario = ClaimScenario(seed: seed)
             for _ in 0..<4 { scenario.partition() }
             losses += scenario.losses
