@@ -38,6 +38,8 @@ package struct ConnectTarget {
     var isProbe: Bool = false
     /// Whether a WebSocket needs pings of its own. A session already has those of yamux.
     var needsPings: Bool = false
+    /// Whether the attempt waits for its turn among the sessions to this server. Its time begins with its turn.
+    var isPaced = false
 
     package init(_ path: String) { self.path = path }
 
@@ -119,6 +121,7 @@ package final class ServerConnector {
     fileprivate var sendsEarlyData: Bool = false
 
     fileprivate private(set) lazy var path: PathCheck = PathCheck(self)
+    fileprivate private(set) lazy var queue = DialQueue(loop)
     /// Receives the reason when a probe finds that the path needs `mux`.
     package var foundObstacle: (String) -> Void = { _ in }
 
@@ -190,7 +193,8 @@ package final class ServerConnector {
 package final class ConnectAttempt {
     private let connector: ServerConnector
     private var target: ConnectTarget
-    private let deadline: Instant
+    private var deadline: Instant
+    private var turn: DialQueue.Turn?
     private var completion: ((Result<ServerConnection, ConnectError>) -> Void)?
     private var dial: ChannelDial?
     private var upgrade: UpgradeClient?
@@ -215,6 +219,15 @@ package final class ConnectAttempt {
         self.completion = completion
         deadline = connector.loop.now + min(connector.timeout, target.timeMax ?? connector.timeout)
         connector.checkPath(for: target)
+        if target.isPaced {
+            let time = deadline - connector.loop.now
+            turn = connector.queue.enter { [self] error in
+                if let error { return finish(.failure(error)) }
+                deadline = connector.loop.now + time
+                begin()
+            }
+            return
+        }
         guard target.needsClearPath, connector.path.verdict == nil else {
             begin()
             return
@@ -305,6 +318,7 @@ package final class ConnectAttempt {
     /// Gives up: no completion follows.
     package func cancel() {
         completion = nil
+        if let turn = turn.take() { connector.queue.cancel(turn) }
         if target.needsClearPath { connector.path.stopWaiting(self, endsProbe: true) }
         dial?.cancel()
         upgrade?.cancel()
@@ -387,6 +401,7 @@ package final class ConnectAttempt {
 
     private func finish(_ result: Result<ServerConnection, ConnectError>) {
         timer = nil
+        if let turn = turn.take() { connector.queue.finish(turn, result) }
         let completion = self.completion
         self.completion = nil
         completion?(result)

@@ -380,6 +380,7 @@ package final class TunnelListener {
         target.fields = ["x-piko-transport: \(offers.joined(separator: ", "))", "x-piko-listener: \(String(id, radix: 16))"]
         if let claims { target.fields.append(claims.field) }
         target.hasDigest = transport == .auto
+        target.isPaced = true
         refusedWay = nil
         // News of another address takes a moment, and the server's silence may have been noticed first.
         if isDoubted, let way, way.isGone(SocketAddress.source(towards:)) { hasLostWay = true }
