@@ -20,10 +20,11 @@ import Testing
         #expect(queue.isEmpty)
     }
 
-    @Test func longQueueKeepsItsOrder() {
+    @Test func longQueueServesTheNewestFirst() {
         var queue = HandshakeQueue<Int>()
         for number in 0..<3_000 { queue.append(number, hasBegun: false) }
+        queue.dropOldest { $0 < 1_500 }
         let order = drain(&queue)
-        #expect(order == Array(0..<3_000))
+        #expect(order == Array((2_524..<3_000).reversed()) + Array(1_500..<2_524))
     }
 }

@@ -135,6 +135,8 @@ public final class TLSChannel: Channel {
 
     public var isAlive: Bool { phase != .dead && !isClosing }
 
+    var isDead: Bool { phase == .dead }
+
     /// Version, cipher, host and the like; nil after the end.
     public var facts: TLSSession? { phase == .open ? session : nil }
 

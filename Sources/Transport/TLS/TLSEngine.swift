@@ -84,6 +84,7 @@ public final class TLSEngine {
     fileprivate func runSlice() {
         let end = SystemClock.now + sliceTime
         lastSlice = 0
+        waiting.dropOldest { $0.isDead }
         while let channel = waiting.take() {
             lastSlice += 1
             channel.stepHandshake()
