@@ -56,9 +56,9 @@ extension ControlMessage {
             let id = try cursor.text(bytes, max: ControlLimits.tenantBytesMax)
             guard !id.isEmpty else { throw .invalidValue }
             return .tenant(id: id, settings: try settings(bytes, &cursor))
-        case .hostRoutes: return .hostRoutes(try hostRoutes(bytes, &cursor))
+        case .hostRoutes: return .hostRoutes(try cursor.hostRoutes(bytes))
         case .apply: return .apply(generation: try cursor.u32(bytes))
-        case .revoked: return .revoked(try revoked(bytes, &cursor), last: flags & flagLast != 0)
+        case .revoked: return .revoked(try cursor.revoked(bytes), last: flags & flagLast != 0)
         case .accepted: return try accepted(bytes, &cursor)
         case .sibling:
             return .sibling(
@@ -110,26 +110,6 @@ extension ControlMessage {
         }
     }
 
-    private static func revoked(_ bytes: Span<UInt8>, _ cursor: inout Cursor) throws(ControlError) -> [RevokedToken] {
-        let count = Int(try cursor.u16(bytes))
-        guard count <= ControlLimits.revokedMax else { throw .oversized }
-        var tokens: [RevokedToken] = []
-        tokens.reserveCapacity(count)
-        for _ in 0..<count {
-            let mark = try cursor.u64(bytes)
-            tokens.append(RevokedToken(mark: mark, tenant: try cursor.text(bytes, max: ControlLimits.tenantBytesMax)))
-        }
-        return tokens
-    }
-
-    private static func hostRoutes(_ bytes: Span<UInt8>, _ cursor: inout Cursor) throws(ControlError) -> [String] {
-        let count = Int(try cursor.u8(bytes))
-        guard count <= ControlLimits.hostRoutesMax else { throw .oversized }
-        var routes: [String] = []
-        for _ in 0..<count { routes.append(try cursor.text(bytes, max: ControlLimits.hostRouteBytesMax)) }
-        return routes
-    }
-
     private static func tokenKeys(_ bytes: Span<UInt8>, _ cursor: inout Cursor) throws(ControlError) -> ControlMessage {
         let port = try cursor.tokenPort(bytes)
         guard let kind = TokenKeyKind(rawValue: try cursor.u8(bytes)) else { throw .invalidValue }
@@ -163,7 +143,7 @@ extension ControlMessage {
             let tunnel = try cursor.u64(bytes)
             guard let kind = TunnelKind(rawValue: try cursor.u8(bytes)) else { throw .invalidValue }
             let endpoint = try cursor.endpoint(bytes)
-            return .register(tunnel: tunnel, endpoint: endpoint, kind: kind, quotas: try quotas(bytes, &cursor))
+            return .register(tunnel: tunnel, endpoint: endpoint, kind: kind, quotas: try cursor.quotas(bytes))
         case .release: return .release(tunnel: try cursor.u64(bytes))
         case .unregister:
             let tunnel = try cursor.u64(bytes)
@@ -222,23 +202,6 @@ extension ControlMessage {
             .hostRoutes, .leases:
             throw .unexpectedType(type.rawValue)
         }
-    }
-
-    private static func quotas(_ bytes: Span<UInt8>, _ cursor: inout Cursor) throws(ControlError) -> TunnelQuotas {
-        if cursor.offset == bytes.count { return TunnelQuotas() }
-        let isMoved = try cursor.truth(bytes)
-        let count = Int(try cursor.u8(bytes))
-        guard count >= 1 else { throw .invalidValue }
-        guard count <= Quota.countMax else { throw .oversized }
-        var list: [Quota] = []
-        for _ in 0..<count {
-            guard let subject = QuotaSubject(key: try cursor.u64(bytes)) else { throw .invalidValue }
-            let limits = QuotaLimits(
-                tunnels: try cursor.limit(bytes), endpoints: try cursor.limit(bytes), streams: try cursor.limit(bytes),
-                requestRate: try cursor.limit(bytes))
-            list.append(Quota(subject: subject, limits: limits))
-        }
-        return TunnelQuotas(list, isMoved: isMoved)
     }
 
     private static func setup(_ bytes: Span<UInt8>, _ cursor: inout Cursor) throws(ControlError) -> WorkerSetup {
@@ -352,6 +315,43 @@ typealias Cursor = ByteReader<ControlError>
 
 /// Reads the value types of the control protocol.
 extension Cursor {
+    fileprivate mutating func revoked(_ bytes: Span<UInt8>) throws(ControlError) -> [RevokedToken] {
+        let count = Int(try u16(bytes))
+        guard count <= ControlLimits.revokedMax else { throw .oversized }
+        var tokens: [RevokedToken] = []
+        tokens.reserveCapacity(count)
+        for _ in 0..<count {
+            let mark = try u64(bytes)
+            tokens.append(RevokedToken(mark: mark, tenant: try text(bytes, max: ControlLimits.tenantBytesMax)))
+        }
+        return tokens
+    }
+
+    fileprivate mutating func hostRoutes(_ bytes: Span<UInt8>) throws(ControlError) -> [String] {
+        let count = Int(try u8(bytes))
+        guard count <= ControlLimits.hostRoutesMax else { throw .oversized }
+        var routes: [String] = []
+        for _ in 0..<count { routes.append(try text(bytes, max: ControlLimits.hostRouteBytesMax)) }
+        return routes
+    }
+
+    fileprivate mutating func quotas(_ bytes: Span<UInt8>) throws(ControlError) -> TunnelQuotas {
+        if offset == bytes.count { return TunnelQuotas() }
+        let isMoved = try truth(bytes)
+        let count = Int(try u8(bytes))
+        guard count >= 1 else { throw .invalidValue }
+        guard count <= Quota.countMax else { throw .oversized }
+        var list: [Quota] = []
+        for _ in 0..<count {
+            guard let subject = QuotaSubject(key: try u64(bytes)) else { throw .invalidValue }
+            let limits = QuotaLimits(
+                tunnels: try limit(bytes), endpoints: try limit(bytes), streams: try limit(bytes),
+                requestRate: try limit(bytes))
+            list.append(Quota(subject: subject, limits: limits))
+        }
+        return TunnelQuotas(list, isMoved: isMoved)
+    }
+
     mutating func array(_ bytes: Span<UInt8>, count: Int) throws(ControlError) -> [UInt8] {
         [UInt8](copying: bytes.extracting(try take(count, of: bytes)))
     }

@@ -110,6 +110,7 @@ func refusal<Value: Configuration>(
                 key: a.key
                 certs: ["b.pem:b.key", "c.pem:c.key"]
                 client_cas: d.pem
+                passthrough: true
                 client: {cert: e.pem, key: e.key, root_cas: f.pem, insecure_skip_verify: true, server_name: node}
               auth:
                 hmac_secret_key: a
@@ -125,6 +126,7 @@ func refusal<Value: Configuration>(
                 disable_disconnect_on_expiry: true
             upstream:
               congestion_control: reno
+              host: agents.test
               auth:
                 hmac_secret_key: i
                 hmac_secret_key_file: j
@@ -165,6 +167,7 @@ func refusal<Value: Configuration>(
               id: blue
               join: [10.0.0.7, "piko.example.com:9"]
               join_timeout: 9s
+              ready_timeout: 8s
               abort_if_join_fails: false
               gossip:
                 bind_addr: :4
@@ -252,6 +255,9 @@ func refusal<Value: Configuration>(
         expected.cluster.id = "blue"
         expected.cluster.join = ["10.0.0.7", "piko.example.com:9"]
         expected.cluster.joinTimeout = .seconds(9)
+        expected.cluster.readyTimeout = .seconds(8)
+        expected.upstream.host = "agents.test"
+        expected.proxy.passesTLSThrough = true
         expected.cluster.abortsIfJoinFails = false
         expected.cluster.gossip.bindAddress = BindAddress(host: "", port: 4)
         expected.cluster.gossip.advertiseAddress = AdvertiseAddress(host: "::1")

@@ -12,7 +12,7 @@ func object<Object: ClusterObject>(_ path: String, age: Int, marks: String, _ re
          "creationTimestamp": "\(3_000 - age)-01-01T00:00:00Z", \(marks)}, \(rest)}
         """
     guard let json = try? APIDocument.parse(text.utf8), let metadata = Metadata(Object.kind, json) else {
-        fatalError("not an object: \(text)")
+        fatalError("invalid object: \(text)")
     }
     return Object(metadata, json, className: "piko")
 }

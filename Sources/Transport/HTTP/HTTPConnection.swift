@@ -55,7 +55,7 @@ open class HTTPConnection: ChannelDelegate {
     #endif
     public internal(set) final var channel: Channel
     /// The client's address as text, for X-Forwarded-For and logs.
-    public private(set) final var clientHost: [UInt8]
+    public final var clientHost: [UInt8]
     /// What becomes of what requests say about how they came.
     public final var forwarding = Forwarding.append
     /// Whether another process or node of ours sent the request, which may hold its body back until it is told that it is served.
@@ -162,12 +162,6 @@ open class HTTPConnection: ChannelDelegate {
         channel.resumeReading()
         setTimer(after: isKept && input.isEmpty ? context.settings.idleTimeout : context.settings.headTimeout)
         if !input.isEmpty { advance() }
-    }
-
-    /// Names another client for the next request. Only a link between workers mixes clients like this.
-    public final func setClientHost(_ host: Span<UInt8>) {
-        clientHost.removeAll(keepingCapacity: true)
-        for index in host.indices { clientHost.append(host[index]) }
     }
 
     /// Bytes that the running exchange or byte stream has carried so far.

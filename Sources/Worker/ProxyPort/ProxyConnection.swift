@@ -53,7 +53,8 @@ final class ProxyConnection: HTTPConnection, TrackedConnection, EndpointClient, 
         router.close()
         request = RequestPhases(Origin(peer: client.peer, moves: client.moves, sibling: last.sibling), last: request.target.endpoint)
         isSecure = RelayMark.isSecure(client.moves)
-        setClientHost(host)
+        clientHost.removeAll(keepingCapacity: true)
+        for index in host.indices { clientHost.append(host[index]) }
         return true
     }
 
