@@ -67,7 +67,7 @@ extension ServerCheck {
     static func checkFiles(_ config: ServerConfig) throws(CommandFailure) {
         do throws(TLSFileError) {
             let own = PortSettings.table(config).map { ("\($0.kind).tls", $0.tls) }
-            for (setting, tls) in own + config.tcpTLS.map({ ($0.setting, $0.tls) }) where tls.isEnabled {
+            for (setting, tls) in own + config.proxy.ports.withTLS.map({ ($0.setting, $0.tls) }) where tls.isEnabled {
                 let pairs = tls.pairs.map { TLSFilePair(certificate: $0.certificate, key: $0.key) }
                 _ = try TLSServerFiles(setting: setting, pairs: pairs, clientAuthorities: tls.clientAuthorities).read(FileContents.read)
             }

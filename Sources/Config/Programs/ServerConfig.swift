@@ -301,8 +301,7 @@ public struct ServerConfig: Configuration {
         ]
         for (index, (path, address)) in ports.enumerated() where !(sharesPort && path == "upstream.bind_addr") {
             for (earlier, taken) in ports[..<index] where address.overlaps(taken) {
-                let sharing = path == "upstream.bind_addr" ? ", or the same address and upstream.host to share it" : ""
-                throw ConfigError("\(path): \(address.settingText) is taken by \(earlier); each needs a port of its own\(sharing)")
+                throw ConfigError("\(path): \(address.settingText) is taken by \(earlier); each needs a port of its own\(SharedPort.hint(path))")
             }
         }
         try SharedPort.validate(self)

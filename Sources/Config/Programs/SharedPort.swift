@@ -7,6 +7,9 @@ extension ServerConfig {
     /// The name that selects agents on a shared port, in lower case. Empty if the port is not shared.
     public var agentHost: String { sharesPort ? upstream.host.lowercased() : "" }
 
+    /// The addresses of `proxy.ports`, with their keys.
+    public var tcpAddresses: [(key: String, range: PortRange)] { proxy.ports.addresses }
+
     /// The agents' TLS. On a shared port the proxy's certificates are the default.
     public var upstreamTLS: PortTLS {
         guard sharesPort, !upstream.tls.isEnabled, upstream.tls.certificates.isEmpty else { return upstream.tls }
@@ -14,27 +17,23 @@ extension ServerConfig {
         tls.clientAuthorities = upstream.tls.clientAuthorities
         return tls
     }
-
-    /// The keys in use that change which sockets the node has. A program without them can't take over.
-    public var extraPortKeys: [String] { (proxy.ports.isEmpty ? [] : ["proxy.ports"]) + (sharesPort ? ["upstream.host"] : []) }
-}
-
-extension ServerConfig.Entrance {
-    /// Rules that admit whatever either role admits. They apply to a shared port's connections until their role is known.
-    public func joined(_ other: ServerConfig.Entrance) -> ServerConfig.Entrance {
-        func sum(_ left: Int, _ right: Int) -> Int { left > 0 && right > 0 ? left + right : 0 }
-        var both = self
-        both.allow = allow.isEmpty || other.allow.isEmpty ? [] : allow + other.allow
-        both.deny = deny.filter(Set(other.deny).contains)
-        both.connectionsMax = sum(connectionsMax, other.connectionsMax)
-        both.connectionsPerAddressMax = sum(connectionsPerAddressMax, other.connectionsPerAddressMax)
-        both.connectionRateMax = sum(connectionRateMax, other.connectionRateMax)
-        return both
-    }
 }
 
 /// The settings of a shared port, and their checks.
-enum SharedPort {
+public enum SharedPort {
+    /// Rules that admit whatever either role admits. They apply to a connection until its role is known.
+    public static func entrance(_ config: ServerConfig) -> ServerConfig.Entrance {
+        func sum(_ left: Int, _ right: Int) -> Int { left > 0 && right > 0 ? left + right : 0 }
+        let (clients, agents) = (config.proxy.entrance, config.upstream.entrance)
+        var both = clients
+        both.allow = clients.allow.isEmpty || agents.allow.isEmpty ? [] : clients.allow + agents.allow
+        both.deny = clients.deny.filter(Set(agents.deny).contains)
+        both.connectionsMax = sum(clients.connectionsMax, agents.connectionsMax)
+        both.connectionsPerAddressMax = sum(clients.connectionsPerAddressMax, agents.connectionsPerAddressMax)
+        both.connectionRateMax = sum(clients.connectionRateMax, agents.connectionRateMax)
+        return both
+    }
+
     static let settings: [Setting<ServerConfig>] = [
         Setting(
             "proxy.tls.passthrough", \.proxy.passesTLSThrough,
@@ -43,6 +42,9 @@ enum SharedPort {
             "upstream.host", \.upstream.host, placeholder: "NAME", check: { $0.isEmpty ? nil : TenantRule.domain($0) },
             "The host name at which agents connect. With it, upstream.bind_addr can equal proxy.bind_addr: one port serves both."),
     ]
+
+    /// What to add to the message that the port with this key is taken.
+    static func hint(_ key: String) -> String { key == "upstream.bind_addr" ? ", or the same address and upstream.host to share it" : "" }
 
     static func validate(_ config: ServerConfig) throws(ConfigError) {
         let (proxy, upstream) = (config.proxy, config.upstream)

@@ -75,6 +75,11 @@ public struct TCPPortConfig: Equatable, Sendable {
         return TenantRule.id(String(text[..<slash])) ?? Rule.endpoint(String(text[slash...].dropFirst()))
     }
 
+    /// The keys in use that change which sockets the node has. A program without them can't take over.
+    public static func socketKeys(_ config: ServerConfig) -> [String] {
+        (config.proxy.ports.isEmpty ? [] : ["proxy.ports"]) + (config.sharesPort ? ["upstream.host"] : [])
+    }
+
     /// Checks the entries, and that none takes one of the server's other ports.
     static func validate(_ config: ServerConfig, besides others: [(String, BindAddress)]) throws(ConfigError) {
         let ports = config.proxy.ports
@@ -118,15 +123,12 @@ public struct TCPPortConfig: Equatable, Sendable {
     }
 }
 
-extension ServerConfig {
-    /// The addresses of `proxy.ports`, with their keys.
-    public var tcpAddresses: [(key: String, range: PortRange)] {
-        proxy.ports.enumerated().map { ("proxy.ports.\($0).bind_addr", $1.address) }
-    }
+extension [TCPPortConfig] {
+    var addresses: [(key: String, range: PortRange)] { enumerated().map { ("proxy.ports.\($0).bind_addr", $1.address) } }
 
     /// The entries of `proxy.ports` that terminate TLS, each with the path of its settings and its first port.
-    public var tcpTLS: [(setting: String, number: UInt16, tls: PortTLS)] {
-        proxy.ports.enumerated().filter(\.element.tls.isEnabled).map { ("proxy.ports.\($0).tls", $1.address.numbers.lowerBound, $1.tls) }
+    public var withTLS: [(setting: String, number: UInt16, tls: PortTLS)] {
+        enumerated().filter(\.element.tls.isEnabled).map { ("proxy.ports.\($0).tls", $1.address.numbers.lowerBound, $1.tls) }
     }
 }
 

@@ -24,10 +24,10 @@ struct NodeCredentials {
     /// Reads the files, and finds out whether they can be used. Nil: no port speaks TLS.
     init?(reading config: ServerConfig) throws(ConfigError) {
         let secure = config.securePorts
-        if secure.isEmpty, config.tcpTLS.isEmpty { return nil }
+        if secure.isEmpty, config.proxy.ports.withTLS.isEmpty { return nil }
         do throws(TLSFileError) {
             for (port, files) in secure { ports[port] = try files.read(FileContents.read) }
-            for port in config.tcpTLS { tcpPorts[port.number] = try TLSServerFiles(port.setting, port.tls).read(FileContents.read) }
+            for port in config.proxy.ports.withTLS { tcpPorts[port.number] = try TLSServerFiles(port.setting, port.tls).read(FileContents.read) }
             nodes = try Self.readNodes(config.proxy.nodeTLS)
         } catch {
             throw ConfigError(error.description)
@@ -132,7 +132,7 @@ extension ServerConfig {
 
     /// Every file of TLS.
     fileprivate var filesOfTLS: [String] {
-        let files = securePorts.map(\.1) + tcpTLS.map { TLSServerFiles($0.setting, $0.tls) }
+        let files = securePorts.map(\.1) + proxy.ports.withTLS.map { TLSServerFiles($0.setting, $0.tls) }
         var paths = files.flatMap { $0.pairs.flatMap { [$0.certificate, $0.key] } + [$0.clientAuthorities] }
         paths += [proxy.nodeTLS.certificate, proxy.nodeTLS.key, proxy.nodeTLS.rootAuthorities]
         return paths.filter { !$0.isEmpty }

@@ -55,8 +55,8 @@ final class Upgrader {
             let task = UpgradeTask(parts, supervisor: supervisor, worker: worker) { [unowned self] result in
                 switch result {
                 case .failure(let error): upgradeFailed(error.description, reply)
-                case .success(let report) where report["ports"] != .bool(true) && !lifecycle.setup.config.extraPortKeys.isEmpty:
-                    let keys = lifecycle.setup.config.extraPortKeys.joined(separator: " and ")
+                case .success(let report) where report["ports"] != .bool(true) && !TCPPortConfig.socketKeys(lifecycle.setup.config).isEmpty:
+                    let keys = TCPPortConfig.socketKeys(lifecycle.setup.config).joined(separator: " and ")
                     upgradeFailed("the other version does not know \(keys); reload without that setting first", reply)
                 case .success(let report) where report["ports"] != .bool(true) && cluster()?.owner.leases.hasLeases == true:
                     upgradeFailed(

@@ -64,7 +64,7 @@ final class Reception {
         redirect = HTTPSRedirect(config.proxy)
         unsorted =
             config.sharesPort
-            ? entrances.rules("shared", config.proxy.entrance.joined(config.upstream.entrance), config) : entrances.rules(.proxy)
+            ? entrances.rules("shared", SharedPort.entrance(config), config) : entrances.rules(.proxy)
     }
 
     private var entrances: Entrances { port.entrances }
