@@ -347,7 +347,16 @@ class Node(Program):
         return [self.pid] + self.workers()
 
     def descriptor_counts(self):
-        return {pid: len(descriptors(pid)) for pid in self.processes()}
+        """Without the links between workers, which stay once a request was relayed. Two workers have at most two."""
+        workers = self.workers()
+        rows = (line.split() for line in Path(f"/proc/{self.pid}/net/unix").read_text().splitlines()[1:])
+        pairs = {f"socket:[{row[6]}]" for row in rows if row[4] == "0001" and len(row) == 7}
+        counts = {self.pid: len(descriptors(self.pid))}
+        for pid in workers:
+            own = descriptors(pid)
+            links = sum(number > 2 and what in pairs for number, what in own.items())
+            counts[pid] = len(own) - min(links, 2 * (len(workers) - 1))
+        return counts
 
     def assert_descriptors_return_to(self, before, timeout=15, more=0):
         """The total over the node's processes is back at (or below) what it was, `more` aside."""
