@@ -26,7 +26,8 @@ extension MetricsText {
         let name: StaticString = "piko_failures_total"
         metrics.family(name, .counter, "Requests that failed (port proxy) and agents that were rejected (port upstream), by cause.")
         for (port, portName) in ports {
-            for cause in FailureCause.allCases where port == .proxy ? ![.tunnelLimit, .draining, .claimRefused].contains(cause) : cause.rejectsAgents {
+            for cause in FailureCause.allCases
+            where port == .proxy ? ![.tunnelLimit, .draining, .claimRefused].contains(cause) : cause.rejectsAgents {
                 metrics.value(slot(snapshot, Counters.slot(cause, port)), [("cause", "\(cause.name)"), ("port", "\(portName)")])
             }
         }

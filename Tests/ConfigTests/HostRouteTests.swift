@@ -52,7 +52,9 @@ import Testing
             ("own.test/b=web", "proxy.routes has the host"), ("*.all.test=web", "in a domain of proxy.public_url"),
             ("*.test=web", "tenant \"acme\" has a route in"), ("b.test=acme/web", "is not one of the tenant's endpoints"),
         ]
-        for (route, message) in table { #expect(problem(start + acme + tenant("beta", "routes: ['\(route)']")).contains(message), "\(route)") }
+        for (route, message) in table {
+            #expect(problem(start + acme + tenant("beta", "routes: ['\(route)']")).contains(message), "\(route)")
+        }
         for host in ["web.acme.test", "acme.test", "*.acme.test", "*.url.test", "www.wild.test"] {
             let beta = tenant("beta", "routes: ['\(host)=web']")
             #expect(problem(start + acme + beta).contains("in a domain of tenant \"acme\""), "\(host)")
@@ -67,6 +69,8 @@ import Testing
 
     @Test func namesHaveOneSpelling() {
         #expect(DomainName.normalised("Shop.Example.COM.") == "shop.example.com")
-        for name in ["", ".", "a..b", "a b", "1.2.3.4", "a.b..", String(repeating: "a", count: 64)] { #expect(DomainName.normalised(name) == nil) }
+        for name in ["", ".", "a..b", "a b", "1.2.3.4", "a.b..", String(repeating: "a", count: 64)] {
+            #expect(DomainName.normalised(name) == nil)
+        }
     }
 }

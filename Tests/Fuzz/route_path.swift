@@ -66,11 +66,9 @@ enum RoutePathFuzz {
 }
 
 #if FUZZING
-    @_cdecl("LLVMFuzzerTestOneInput")
-    public func fuzzRoutePath(_ bytes: UnsafePointer<UInt8>, _ count: Int) -> Int32 {
-        if let failure = RoutePathFuzz.failure(of: Array(UnsafeBufferPointer(start: bytes, count: min(count, 64)))) {
-            fatalError(failure)
-        }
-        return 0
-    }
+@_cdecl("LLVMFuzzerTestOneInput")
+public func fuzzRoutePath(_ bytes: UnsafePointer<UInt8>, _ count: Int) -> Int32 {
+    if let failure = RoutePathFuzz.failure(of: Array(UnsafeBufferPointer(start: bytes, count: min(count, 64)))) { fatalError(failure) }
+    return 0
+}
 #endif

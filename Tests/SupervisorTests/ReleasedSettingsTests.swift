@@ -11,7 +11,8 @@ import Testing
         var config = ServerConfig()
         config.proxy.reconnectWait = .seconds(9)
         config.proxy.visitors.errorPage = "Sorry"
-        #expect(ReleasedSettings.server(GenerationSetup(config).settings) == [PikoControl.Setting(key: "proxy.reconnect_wait", value: "9s")])
+        #expect(
+            ReleasedSettings.server(GenerationSetup(config).settings) == [PikoControl.Setting(key: "proxy.reconnect_wait", value: "9s")])
     }
 
     @Test func aTenantLosesItsRoutes() throws {

@@ -60,6 +60,8 @@ import Testing
         let folder = URL(fileURLWithPath: #filePath).deletingLastPathComponent().appending(path: "../Corpus/route_path").standardized
         let files = try FileManager.default.contentsOfDirectory(atPath: folder.path)
         #expect(files.count >= 6)
-        for file in files { #expect(RoutePathFuzz.failure(of: try [UInt8](Data(contentsOf: folder.appending(path: file)))) == nil, "\(file)") }
+        for file in files {
+            #expect(RoutePathFuzz.failure(of: try [UInt8](Data(contentsOf: folder.appending(path: file)))) == nil, "\(file)")
+        }
     }
 }

@@ -45,7 +45,9 @@ struct EndpointResolver {
     /// Reads the name. `isOurs`: a sibling or node sent the request, so only a header names the tenant. `last`: the endpoint of the
     /// connection's previous request, which saves a lookup.
     mutating func read(_ head: borrowing Head, _ bytes: Span<UInt8>, isOurs: Bool, last: Endpoint?, _ port: ProxyPort) throws(HTTPError) {
-        if !isOurs, !port.authentications.tenants.hosts.targets.isEmpty || port.leases.hasHosts, try readRoute(head, bytes, last, port) { return }
+        if !isOurs, !port.authentications.tenants.hosts.targets.isEmpty || port.leases.hasHosts, try readRoute(head, bytes, last, port) {
+            return
+        }
         let prefix = try readTenant(head, bytes, isOurs: isOurs, port.authentications.tenants)
         let path = bytes.extracting(head.path(in: bytes))
         if ReservedPath.isReserved(path) {
@@ -60,7 +62,9 @@ struct EndpointResolver {
     }
 
     /// Returns false if the host has neither routes nor a claim. Headers can't lead away from a route.
-    private mutating func readRoute(_ head: borrowing Head, _ bytes: Span<UInt8>, _ last: Endpoint?, _ port: ProxyPort) throws(HTTPError) -> Bool {
+    private mutating func readRoute(_ head: borrowing Head, _ bytes: Span<UInt8>, _ last: Endpoint?, _ port: ProxyPort) throws(HTTPError)
+        -> Bool
+    {
         guard let range = EndpointName.hostRange(of: head, bytes: bytes) else { return false }
         let (tenants, path) = (port.authentications.tenants, bytes.extracting(head.path(in: bytes)))
         let target: HostTable.Target

@@ -47,7 +47,8 @@ final class HostTable {
         for (owner, own) in routes {
             for route in own {
                 tree.add(host: route.host, path: route.path, route: targets.count)
-                targets.append(Target(endpoint: owner.isEmpty ? route.endpointID : "\(owner)/\(route.endpointID)", stripsPath: route.stripsPath))
+                targets.append(
+                    Target(endpoint: owner.isEmpty ? route.endpointID : "\(owner)/\(route.endpointID)", stripsPath: route.stripsPath))
             }
         }
     }

@@ -120,7 +120,8 @@ final class TunnelTable {
     /// Tells a supervisor that has just taken over what the tunnels have announced and claimed.
     func repeatOffers() {
         guard takesClaims else { return }
-        let all = tunnels.values.filter { $0.session?.isGoingAway == false }
+        let all =
+            tunnels.values.filter { $0.session?.isGoingAway == false }
             + arriving.values.map(\.tunnel) + registering.values.compactMap(\.tunnel)
         for page in ControlFields.pages(.offers, lines: all.compactMap(offerLine)) { supervisor.send(.offers, fields: page) }
     }
