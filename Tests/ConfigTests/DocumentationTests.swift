@@ -28,6 +28,8 @@ import Testing
         let tables: [String: String] = [
             "server": table(ServerConfig.keys),
             "tenants": table(ServerConfig.schema.lists[0].elementKeys, hasFlags: false),
+            "extra": table(ServerConfig.schema.lists[1].elementKeys, hasFlags: false),
+            "kubernetes": table(KubernetesConfig.keys),
             "agent": table(AgentConfig.keys, lists: AgentConfig.schema.lists.map { ($0.path, $0.help) }),
             "listeners": table(AgentConfig.schema.lists[0].elementKeys, hasFlags: false),
             "forward": table(ForwardConfig.keys, lists: ForwardConfig.schema.lists.map { ($0.path, $0.help) }),
