@@ -198,9 +198,10 @@ class Silent:
         """How long each request since then took n1 beside the time that n3 had it: the service's own time does not count."""
         def times(node):
             return {line["request_id"]: seconds(line["ttfb"]) for line in node.logged("^request$", after=mark if node is self.node else 0)}
-        wait_until(lambda: times(self.node).keys() <= times(self.n3).keys(), 10 * SLOW, "the lines of both nodes")
+        here = times(self.node)
+        wait_until(lambda: here.keys() <= times(self.n3).keys(), 10 * SLOW, "the lines of both nodes")
         there = times(self.n3)
-        return [time - there[request] for request, time in times(self.node).items()]
+        return [time - there[request] for request, time in here.items()]
 
     def first(self, client):
         """The time of the first request that was to go to n2."""

@@ -670,10 +670,10 @@ def test_drain_and_back(new_node, real_agent, service, endpoint, host):
     assert answer.status == 503
     changed(node, "upgrade")
     wait_until(lambda: request(node.admin, target="/ready", host="x").status == 503, what="still not ready")
+    mark = agent.mark()
     status, said = command(node, "drain", "--off")
     assert status == 0 and "ready: true" in said, said
     wait_until(lambda: request(node.admin, target="/ready", host="x").status == 200, what="ready")
-    mark = agent.mark()
     agent.wait_log("connected", after=mark)
     assert request(node.proxy, host=host).status == 200
 
