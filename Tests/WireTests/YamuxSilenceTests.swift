@@ -96,6 +96,7 @@ import Testing
         #expect(harness.silences == [start + .seconds(4)])
         harness.feed(yamuxFrame(2, yamuxACK, 0, 1))
         #expect(harness.log == [.heard, .pong])
+        harness.session.noteUse(now: harness.now)
         // That the answer took five seconds gives the next one no more time.
         #expect(pings(harness, for: .seconds(5), answers: false).count == 1)
         #expect(harness.silences.count == 2)
