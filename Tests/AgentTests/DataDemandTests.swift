@@ -12,7 +12,7 @@ import Testing
 
     /// Ten seconds of requests: how many a second, and the size of each.
     @Test(arguments: [
-        (1, 4_096, DataDemand.Level.none), (40, 4_096, .none), (40, 30_000, .none), (60, 13, .busy), (900, 13, .busy), (1_100, 13, .heavy),
+        (1, 4_096, DataDemand.Level.none), (8, 4_096, .none), (8, 30_000, .none), (12, 13, .busy), (900, 13, .busy), (1_100, 13, .heavy),
         (1, 100_000, .none), (4, 65_536, .heavy), (1, 300_000, .heavy),
     ])
     func trafficDecides(rate: Int, bytes: Int, expected: DataDemand.Level) {
@@ -44,8 +44,8 @@ import Testing
     }
 
     @Test(arguments: [
-        (0, DataDemand.Level.none, 0, 0), (500, .busy, 0, 12), (600, .busy, 0, 0), (600, .heavy, 3, 424), (2_000, .heavy, 1, 0),
-        (2_000, .heavy, 0, 1),
+        (0, DataDemand.Level.none, 0, 0), (511, .busy, 0, 1), (400, .busy, 4, 10), (400, .busy, 14, 0), (600, .busy, 0, 0),
+        (600, .heavy, 3, 424), (2_000, .heavy, 1, 0), (2_000, .heavy, 0, 1),
     ])
     func budgetIsShared(count: Int, level: DataDemand.Level, own: Int, room: Int) {
         let budget = IdleBudget()

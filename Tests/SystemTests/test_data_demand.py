@@ -31,7 +31,7 @@ def data_connections(node):
 def test_small_requests_use_the_session_and_bulk_data_does_not(new_node, real_agent, service, endpoint, host, bulk):
     node = new_node()
     real_agent(node.upstream, "http", endpoint, service(agents.Recorder(sized)).port, *AUTO)
-    for _ in range(20):
+    for _ in range(15):
         assert request(node.proxy, target="/4096", host=host).status == 200
     assert metric(node, "piko_connections_accepted_total", port="upstream") == 1
 

@@ -17,7 +17,7 @@ struct DataDemand {
 
     /// Requests within `period` that make a listener busy, and that are too many for one worker.
     private static let period = Duration.seconds(2)
-    private static let busyRequests = 100
+    private static let busyRequests = 20
     private static let heavyRequests = 2_000
     /// Shorter bodies are never spliced, so they don't count as bulk.
     private static let bodyBytesMin: UInt64 = 32_768
