@@ -48,7 +48,9 @@ struct CertificateFile: Equatable {
         guard let credentials = setup.credentials else { return [] }
         var files: [CertificateFile] = []
         let own = PortSettings.table(setup.config).map { ("\($0.kind.name).tls", $0.tls, credentials.ports[$0.kind]) }
-        for (setting, tls, material) in own + setup.config.proxy.ports.withTLS.map({ ($0.setting, $0.tls, credentials.tcpPorts[$0.number]) }) {
+        for (setting, tls, material) in own
+            + setup.config.proxy.ports.withTLS.map({ ($0.setting, $0.tls, credentials.tcpPorts[$0.number]) })
+        {
             guard let material else { continue }
             for (pair, read) in zip(tls.pairs, material.certificates) {
                 files.append(CertificateFile(setting: setting, path: pair.certificate, bytes: read.certificate))
