@@ -4,6 +4,7 @@ import asyncio
 import json
 import random
 import signal
+import subprocess
 import threading
 import time
 
@@ -12,7 +13,7 @@ import pytest
 from peer import agent as agents
 from peer import http1, websocket, yamux
 from peer.http1 import chunk, request, response, wait_until
-from programs import SLOW, descriptors, resident_bytes
+from programs import BIN, SLOW, descriptors, resident_bytes
 
 
 # ---- HTTP listeners, end to end ----
@@ -552,6 +553,20 @@ def test_ends_while_it_waits_to_reconnect(real_agent, service, endpoint):
     agent = real_agent(("127.0.0.1", 1), "http", endpoint, service().port, wait=False)
     wait_until(lambda: agent.lines, what="a first log line")
     assert agent.stop() == 0
+
+
+@pytest.mark.parametrize("command", ["agent", "forward"])
+def test_a_signal_right_after_the_first_log_line_ends_it_in_order(command, tmp_path):
+    """Many listeners or ports make the start long enough for the signal to arrive in the middle of it."""
+    key, addresses = ("listeners", ["3000"] * 200) if command == "agent" else ("ports", [f"'unix:{tmp_path}/{n}'" for n in range(200)])
+    path = tmp_path / "config.yaml"
+    path.write_text(f"{key}:\n" + "".join(f"  - {{endpoint_id: e{n}, addr: {address}}}\n" for n, address in enumerate(addresses)))
+    words = [BIN / "piko", command, "start", "--config.path", path, "--connect.url", "http://127.0.0.1:1"]
+    with subprocess.Popen(words, stderr=subprocess.PIPE) as process:
+        first = process.stderr.readline()
+        process.terminate()
+        process.communicate(timeout=30 * SLOW)
+    assert process.returncode == 0, first
 
 
 def test_slow_client_does_not_grow_the_agent(node, real_agent, service, endpoint, host):

@@ -68,6 +68,9 @@ final class AgentProgram {
             backend: config.ioBackend, log: config.log, format: output == .text ? .human : .json, sink: screen ?? StandardErrorSink())
         services = ServiceManager(context.loop, inheritance == nil ? settings : ServiceSettings())
         metrics = MetricsPort(context, registry)
+        // Before the first log line, because a script may answer that with a signal. The handler runs only once the loop does.
+        weak var program: AgentProgram?
+        try context.watchSignals([SIGTERM, SIGINT, SIGHUP, SIGUSR2]) { program?.signalled($0) }
         for error in reading.configuration.tolerated {
             context.logger.error(.main, "a setting is wrong, and will be refused at the next reload") {
                 $0.field("key", error.key)
@@ -93,6 +96,7 @@ final class AgentProgram {
         context.announce(credentials.routes)
         listeners = ListenerSet(context, registry, config, credentials)
         observers = Observers(context, listeners, screen)
+        program = self
         try begin()
     }
 
@@ -127,7 +131,6 @@ final class AgentProgram {
         statusTimer = CallbackTimer(context.loop) { [unowned self] in self.services.status(self.status) }
         listeners.changed = { [unowned self] in self.listenersChanged() }
         listeners.finished = { [unowned self] in self.send(.workFinished) }
-        try context.watchSignals([SIGTERM, SIGINT, SIGHUP, SIGUSR2]) { [unowned self] number in self.signalled(number) }
         if let note = inheritance?.note {
             do {
                 predecessor = try Predecessor(

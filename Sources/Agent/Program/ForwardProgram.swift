@@ -27,6 +27,8 @@ final class ForwardProgram {
             token: config.connect.token, route: credentials.routes[0],
             tls: context.target(credentials.server, host: config.connect.url.host))
         let sockets = BoundSockets(loop: context.loop, resolver: context.resolver, owner: "piko forward")
+        // Before "listening" is logged, because a script may answer that with a signal.
+        try context.watchSignals { [unowned self] _ in self.stop() }
         for port in config.ports {
             let context = context
             var opened: [Forwarder] = []
@@ -50,7 +52,6 @@ final class ForwardProgram {
             connector.checkPath(for: ConnectTarget(endpoint: port.endpointID, transport: config.connect.transport))
         }
         if let stdio = config.stdioEndpoint { try forwardStdio(to: stdio, config.connect.transport) } else { connector.keepReady() }
-        try context.watchSignals { [unowned self] _ in self.stop() }
     }
 
     private func forwardStdio(to endpoint: String, _ transport: TransportChoice) throws(ProgramError) {
