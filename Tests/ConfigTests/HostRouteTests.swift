@@ -67,6 +67,16 @@ import Testing
         #expect(problem("proxy: {routes: [a.test=web]}\nupstream: {bind_addr: ':8000', host: A.test}").contains("only agents connect"))
     }
 
+    @Test func whatAPublicURLCovers() {
+        let table: [(String, String?, String?)] = [
+            ("", nil, nil), ("https://piko.test/*", nil, nil), ("https://*.Piko.test.:8443/a", "piko.test", "web-eu"),
+            ("http://*-eu.piko.test", "piko.test", "web"), ("https://a.*.piko.test", "piko.test", nil), ("https://*.test", "test", nil),
+        ]
+        for (url, domain, endpoint) in table {
+            #expect(PublicHost(url: url).domain == domain && PublicHost(url: url).endpoint(of: "web-eu.piko.test") == endpoint, "\(url)")
+        }
+    }
+
     @Test func namesHaveOneSpelling() {
         #expect(DomainName.normalised("Shop.Example.COM.") == "shop.example.com")
         for name in ["", ".", "a..b", "a b", "1.2.3.4", "a.b..", String(repeating: "a", count: 64)] {

@@ -22,7 +22,7 @@ private func withHead<Result>(_ target: String, host: String, _ body: (Head, Spa
             ("a.db.piko.test", "https://*.piko.test", nil), ("piko.test", "https://*.piko.test", nil),
             ("db.other.test", "https://*.piko.test", nil), ("piko.test", "https://piko.test/*", nil), ("db.piko.test", "", nil),
         ]
-        for (name, url, endpoint) in rows { #expect(ServerNames.endpoint(of: name, under: url) == endpoint, "\(name) under \(url)") }
+        for (name, url, endpoint) in rows { #expect(PublicHost(url: url).endpoint(of: name) == endpoint, "\(name) under \(url)") }
     }
 
     @Test func theAgentsHost() throws {

@@ -20,7 +20,7 @@ struct HostOwners {
     init(_ config: ServerConfig) {
         agentHost = config.agentHost
         for route in config.proxy.routes { hosts[route.host] = "" }
-        if let shared = Self.domain(of: config.proxy.publicURL) { domains[shared] = "" }
+        if let shared = PublicHost(url: config.proxy.publicURL).domain { domains[shared] = "" }
     }
 
     /// Checks the operator's routes and those of all tenants.
@@ -81,12 +81,6 @@ struct HostOwners {
 
     private static func domains(of tenant: TenantConfig) -> [String] {
         let wildcards = tenant.routes.filter { $0.host.hasPrefix("*.") }.map { DomainName.parent($0.host) }
-        return tenant.domains.map { $0.lowercased() } + wildcards + [domain(of: tenant.publicURL)].compactMap(\.self)
-    }
-
-    /// What follows the endpoint's label in a public URL's host.
-    private static func domain(of publicURL: String) -> String? {
-        let host = publicURL.drop { $0 != "/" }.dropFirst(2).prefix { $0 != "/" && $0 != ":" }
-        return host.contains("*") ? DomainName.normalised(DomainName.parent(String(host))) : nil
+        return tenant.domains.map { $0.lowercased() } + wildcards + [PublicHost(url: tenant.publicURL).domain].compactMap(\.self)
     }
 }

@@ -42,14 +42,12 @@ struct ClaimPolicy: ClaimRules {
 
     /// A host with a `*` reserves the domain behind that label. Any other host reserves itself.
     private mutating func reserve(url: String, for tenant: String) {
-        let authority = url.split(separator: "/").dropFirst().first ?? ""
-        let labels = authority.prefix { $0 != ":" }.lowercased().split(separator: ".")
-        guard let star = labels.firstIndex(where: { $0.contains("*") }) else {
-            own.insert(labels.joined(separator: "."))
+        let host = PublicHost(url: url)
+        guard let domain = host.domain else {
+            own.insert(host.name)
             return
         }
-        let domain = labels[(star + 1)...].joined(separator: ".")
-        if star == 0 { reserve(domain: domain, for: tenant) } else { domains.updateValue(nil, forKey: domain) }
+        if host.startsWithEndpoint { reserve(domain: domain, for: tenant) } else { domains.updateValue(nil, forKey: domain) }
     }
 
     func objection(to name: ClaimName, of endpoint: String, isNew: Bool) -> ClaimRefusal.Reason? {

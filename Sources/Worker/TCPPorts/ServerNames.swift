@@ -39,17 +39,8 @@ struct ServerNames {
         case .otherPath, .ambiguous: return nil
         case .otherHost: if let claimed = port.leases.endpoint(ofHost: name) { return claimed }
         }
-        if tenants.isEmpty { return Self.endpoint(of: name, under: port.config.publicURL) }
+        if tenants.isEmpty { return PublicHost(url: port.config.publicURL).endpoint(of: name) }
         guard let dot = name.firstIndex(of: "."), let tenant = tenants.ofDomain(name[dot...].dropFirst()) else { return nil }
         return "\(tenant.id)/\(name[..<dot])"
-    }
-
-    /// What the "*" in the URL's host stands for. It covers at most one label.
-    static func endpoint(of name: String, under publicURL: String) -> String? {
-        let host = publicURL.drop { $0 != "/" }.dropFirst(2).prefix { $0 != "/" && $0 != ":" }.lowercased()
-        let parts = host.split(separator: "*", omittingEmptySubsequences: false)
-        guard parts.count == 2, name.hasPrefix(parts[0]), name.hasSuffix(parts[1]) else { return nil }
-        let label = name.dropFirst(parts[0].count).dropLast(parts[1].count)
-        return label.isEmpty || label.contains(".") ? nil : String(label)
     }
 }

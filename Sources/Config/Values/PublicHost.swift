@@ -1,0 +1,26 @@
+// The host of a public URL. Routes, claims and TLS pass-through must agree on which names it covers.
+
+/// A host in which "*" may stand for an endpoint's name.
+public struct PublicHost: Sendable {
+    /// In lower case, without a port or a final dot. Empty if there is no URL.
+    public let name: String
+
+    public init(url: String) {
+        let host = (url.split(separator: "/").dropFirst().first ?? "").prefix { $0 != ":" }.lowercased()
+        name = host.hasSuffix(".") ? String(host.dropLast()) : host
+    }
+
+    /// What follows the label with the "*"; nil if there is no "*".
+    public var domain: String? { name.firstIndex(of: "*").map { String(name[$0...].drop { $0 != "." }.dropFirst()) } }
+
+    /// Whether the "*" is in the first label, which is the one that names an endpoint.
+    public var startsWithEndpoint: Bool { name.prefix { $0 != "." }.contains("*") }
+
+    /// What the "*" stands for in a host. It covers at most one label.
+    public func endpoint(of host: String) -> String? {
+        let parts = name.split(separator: "*", omittingEmptySubsequences: false)
+        guard parts.count == 2, host.hasPrefix(parts[0]), host.hasSuffix(parts[1]) else { return nil }
+        let label = host.dropFirst(parts[0].count).dropLast(parts[1].count)
+        return label.isEmpty || label.contains(".") ? nil : String(label)
+    }
+}
