@@ -1,5 +1,6 @@
 """Routes by host and path: through any worker and node, for the operator and for tenants, and changed by a reload."""
 
+import ssl
 import subprocess
 
 import pytest
@@ -120,6 +121,28 @@ def test_http2_takes_routes(new_node, serve):
         stream = peer.streams[peer.begin(http2.head("shop.customer.com", "/api/two"))]
         peer.until(lambda: stream.get(":status"))
     assert (stream.status, recorder.requests[0].target, recorder.requests[0].get("host")) == (200, "/two", "shop.customer.com")
+
+
+@pytest.mark.parametrize("security", ["tls"])
+def test_http2_with_tls_through_siblings_and_another_node(clusters, serve):
+    entry = clusters.node(config=ROUTES, arguments=CLUSTER_KEY)
+    holder = clusters.node(join=[entry], config=ROUTES, arguments=CLUSTER_KEY)
+    wait_all_active([entry, holder])
+    recorder = serve(holder, "api")
+    wait_until(lambda: ask(entry, "shop.customer.com", "/api/0") == "api /0", 15 * SLOW, "gossip")
+    context = ssl.create_default_context(cafile=entry.proxy.authority)
+    context.set_alpn_protocols(["h2"])
+
+    def is_relayed():
+        for node in (entry, holder):
+            with http2.Peer(node.proxy, tls=context) as peer:
+                stream = peer.streams[peer.begin(http2.head("shop.customer.com", "/api/api/x", fields=[("x-piko-endpoint", "shop")]))]
+                peer.until(lambda stream=stream: stream.get(":status"))
+            # The path is stripped once, however many hops the request takes.
+            assert (stream.status, recorder.requests[-1].target) == (200, "/api/x")
+        return metric(holder, "piko_requests_relayed_total") > 0
+
+    wait_until(is_relayed, 30 * SLOW, "a relayed request")
 
 
 def test_tenants_keep_their_protection(new_node, serve):
