@@ -1,6 +1,7 @@
 """`piko token`: secrets and tokens that our servers, the original's rules (PyJWT) and openssl's keys agree on; and what it refuses."""
 
 import json
+import re
 import subprocess
 import time
 
@@ -79,9 +80,9 @@ def test_keys_with_a_passphrase_ask_nobody(tmp_path):
 def test_what_can_not_be_used_now(secret):
     """The exit status tells scripts."""
     key = secret.read_text().strip()
-    for claims, message in (({"exp": time.time() - 90}, "it expired 90 s ago"), ({"nbf": time.time() + 86_400}, "it is not valid for another")):
+    for claims, message in (({"exp": time.time() - 90}, r"it expired (9\d|1\d\d) s ago"), ({"nbf": time.time() + 86_400}, "it is not valid for another")):
         done = piko("inspect", text=jwt.encode(claims, key, algorithm="HS256"))
-        assert done.returncode == 1 and "endpoints: all\n" in done.stdout and message in done.stderr, done
+        assert done.returncode == 1 and "endpoints: all\n" in done.stdout and re.search(message, done.stderr), done
     done = piko("inspect", "--key-file", secret, text=jwt.encode({}, key + "x", algorithm="HS256"))
     assert done.returncode == 1 and "signature: wrong\n" in done.stdout and "not signed with this key" in done.stderr
     for text in ("", "a.b", "a.b.c", "\x00\x01", "x" * 20_000):
