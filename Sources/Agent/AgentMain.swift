@@ -1,7 +1,6 @@
 // Entry point of `piko-agent`, which is `piko agent …`, `piko forward …` and `piko bench …`: understands the command line, reads the
 // configuration's file, runs. Exit statuses: 0 done, 1 it can't run, 2 the command line is wrong.
 
-internal import PikoAuthentication
 internal import PikoBase
 internal import PikoConfig
 internal import Glibc
@@ -30,7 +29,7 @@ package enum AgentMain {
             write(text, to: 1)
         case .run(let invocation):
             do throws(ProgramError) {
-                exit(try run(invocation))
+                exit(try run(try withLogin(invocation)))
             } catch {
                 write(Hints.lines("\(error)"), to: 2)
                 exit(error.status)
@@ -41,7 +40,11 @@ package enum AgentMain {
     private static func run(_ invocation: Invocation) throws(ProgramError) -> Int32 {
         switch invocation.command {
         case .agentStart, .agentHTTP, .agentTCP:
-            try runAgent(named(invocation))
+            try runAgent(invocation)
+        case .login:
+            show(try LoginCommand.logIn(invocation, environment: ProgramEnvironment.variables))
+        case .logout:
+            show(try LoginCommand.logOut(invocation, environment: ProgramEnvironment.variables))
         case .agentRequests:
             try InspectorCommand(invocation).list()
         case .agentReplay:
@@ -66,6 +69,16 @@ package enum AgentMain {
         }
     }
 
+    private static func withLogin(_ invocation: Invocation) throws(ProgramError) -> Invocation {
+        if invocation.command == .login || invocation.command == .logout { return invocation }
+        return try Profile.apply(to: invocation, environment: ProgramEnvironment.variables)
+    }
+
+    private static func show(_ text: String) -> Int32 {
+        write(text, to: 1)
+        return 0
+    }
+
     private static func complete(_ shell: CompletionShell?) -> Int32 {
         write(shell?.script(for: "piko-agent") ?? "", to: 1)
         return 0
@@ -86,25 +99,6 @@ package enum AgentMain {
         }
     }
 
-    /// Adds a generated endpoint name to `agent http ADDR`.
-    private static func named(_ invocation: Invocation) throws(ProgramError) -> Invocation {
-        guard invocation.arguments.count == 1 else { return invocation }
-        var named: Invocation = invocation
-        let seed: [UInt8] = try GeneratedName.seed(environment: ProgramEnvironment.variables)
-        named.arguments.insert(GeneratedName.name(seed: seed, service: invocation.arguments[0]), at: 0)
-        named.arguments[0] = try GeneratedName.name(named.arguments[0], within: permittedEndpoints(named))
-        return named
-    }
-
-    /// What the configured token permits; nil if it is unknown. The start reports any error. Pipes are left for it to read.
-    private static func permittedEndpoints(_ invocation: Invocation) -> EndpointPermission? {
-        guard let config = try? AgentConfig(invocation, environment: ProgramEnvironment.variables, read: FileContents.readFile),
-            FileContents.isFileOrNothing(config.connect.token.file), let token = try? config.connect.token.read()
-        else { return nil }
-        let bytes = Array(token.utf8)
-        return (try? TokenClaims.unproven(of: bytes.span))?.endpoints
-    }
-
     private static func runAgent(_ invocation: Invocation) throws(ProgramError) -> Int32 {
         // What was meant for this process alone is taken out of its environment first.
         let inheritance = Inheritance.take()
@@ -112,9 +106,11 @@ package enum AgentMain {
         let start = ProgramStart.take()
         let environment = ProgramEnvironment.variables
         do {
+            let launch = try AgentLaunch(invocation, environment: environment)
             let program = try AgentProgram(
-                ConfigurationSource(invocation, environment: environment), environment: ProxyEnvironment(environment), start: start,
+                ConfigurationSource(launch.invocation, environment: environment), environment: ProxyEnvironment(environment), start: start,
                 inheritance: inheritance, services: services)
+            try program.share(launch.folder)
             return program.run()
         } catch {
             inheritance?.fail(error.description)

@@ -130,8 +130,18 @@ enum ConfigurationFile {
     static func load<Value: Configuration>(
         _ type: Value.Type, _ invocation: Invocation, environment: [String: String]
     ) throws(CommandFailure) -> Value {
+        // A server with a domain creates some files when it starts. Other commands must neither create nor miss them.
+        var standIns: [String: [UInt8]] = [:]
+        func read(_ path: String, bytesMax: Int) throws(SystemError) -> [UInt8] {
+            if let bytes = standIns[path] { return bytes }
+            return try FileContents.read(path, bytesMax: bytesMax)
+        }
         do throws(ConfigError) {
-            return try Value(invocation, environment: environment, read: FileContents.read)
+            return try Value(invocation, environment: environment, read: read) { value in
+                for (path, kind) in (value as? ServerConfig).map(DomainFiles.used) ?? [] where FileAccess.isMissing(path) {
+                    standIns[path] = Array((kind == .revocations ? DomainFiles.emptyRevocations : TokenCommand.makeSecret()).utf8)
+                }
+            }
         } catch {
             throw CommandFailure(error.description)
         }

@@ -31,7 +31,7 @@ struct NodeParts {
 
     /// Reads the configuration again, without the tenants folder.
     func readConfig() throws(ConfigError) -> ServerConfig {
-        try ServerConfig(invocation.strictly, environment: ProgramEnvironment.variables, read: FileContents.read)
+        try DomainState.load(invocation.strictly)
     }
 }
 

@@ -91,6 +91,8 @@ public struct Upgraded {
     public var credential: String?
     /// The URL at which clients reach the endpoint, if the server names one. Printable ASCII only.
     public var publicURL: String?
+    /// How many other tunnels serve the endpoint, if the server says so.
+    public var otherTunnels: Int = 0
     /// The answer to `x-piko-offer`. Nil if the server doesn't know that header.
     public var offer: String?
 }
@@ -257,6 +259,9 @@ public final class UpgradeClient: ChannelDelegate {
         }
         for field in head.fields where field.value.count <= 256 && equalsIgnoringCase(bytes, field.name, "x-piko-offer") {
             result.offer = String(decoding: [UInt8](copying: bytes.extracting(field.value)), as: UTF8.self)
+        }
+        for field in head.fields where field.value.count <= 9 && equalsIgnoringCase(bytes, field.name, "x-piko-other-tunnels") {
+            result.otherTunnels = Int(String(decoding: [UInt8](copying: bytes.extracting(field.value)), as: UTF8.self)) ?? 0
         }
         result.sendsPreambles = Direct.names(head, bytes, .xPikoTransport, Direct.preambles)
         result.permitsEarlyData = Direct.names(head, bytes, .xPikoTransport, Direct.earlyData)

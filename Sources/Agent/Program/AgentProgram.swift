@@ -42,6 +42,9 @@ final class AgentProgram {
     private var drainDeadline = Instant.never
     /// Tells the service manager how it goes, now and then.
     private var statusTimer: CallbackTimer?
+    private var folder: FolderServer?
+    private var hangupTimer: CallbackTimer?
+    private var hasConnected = false
     private let logsToTerminal = ProgramEnvironment.isTerminal(2)
 
     /// An upgrade may take one attempt to connect, and this.
@@ -156,8 +159,39 @@ final class AgentProgram {
         }
     }
 
+    /// Starts the file server that the only listener leads to.
+    func share(_ folder: FolderServer?) throws(ProgramError) {
+        guard let folder else { return }
+        self.folder = folder
+        try folder.start(context.loop)
+        for watch in listeners.watches { watch.target = folder.folder.path }
+        context.logger.info(.main, "sharing a folder") { $0.field("path", folder.folder.path) }
+    }
+
+    /// Without a terminal, sshd sends no signal when the session ends.
+    private func endAtHangup() {
+        hangupTimer = CallbackTimer(context.loop) { [unowned self] in
+            guard machine.isServing else { return }
+            if Console.isOutputClosed { send(.terminate) } else { hangupTimer?.schedule(after: .milliseconds(500)) }
+        }
+        hangupTimer?.schedule(after: .zero)
+    }
+
+    /// Agents of one endpoint share its requests. That is intended in a fleet, but a surprise on a laptop.
+    private func warnOfOtherAgents() {
+        guard !hasConnected, listeners.connectedCount > 0 else { return }
+        hasConnected = true
+        guard source.invocation.isShort, inheritance == nil, let watch = listeners.watches.first, watch.anyService?.otherTunnels ?? 0 > 0
+        else { return }
+        context.logger.warn(.main, "another agent already serves this endpoint") {
+            $0.field("endpoint-id", watch.endpoint)
+            $0.field("hint", "each gets a share of the requests; stop one of them, or choose another name")
+        }
+    }
+
     /// Runs until a signal; the exit status.
     func run() -> Int32 {
+        if source.invocation.endsAtHangup { endAtHangup() }
         listeners.start()
         // Somebody at a terminal wants to know now, and not with the first request.
         if logsToTerminal || screen != nil { listeners.tryServices() }
@@ -179,6 +213,7 @@ final class AgentProgram {
     private func listenersChanged() {
         guard machine.isServing else { return }
         proveIfConnected()
+        warnOfOtherAgents()
         if isAnnounced {
             if statusTimer?.isScheduled == false { statusTimer?.schedule(after: Self.statusInterval) }
             return

@@ -9,9 +9,10 @@ internal import PikoWire
 /// A listener's state, and the observers of its requests.
 final class ListenerWatch {
     let endpoint: String
-    /// The service's address.
-    let target: String
+    /// The service's address, or the shared folder.
+    var target: String
     let isHTTP: Bool
+    private let isTLS: Bool
     let asksForInspector: Bool
     let tls: ClientTLS
     var isConnected: () -> Bool = { false }
@@ -29,12 +30,18 @@ final class ListenerWatch {
     private var claimed: [String] = []
     /// The addresses to tell the user.
     var addresses: [String] { claimed.isEmpty ? publicURL.map { [$0] } ?? [] : claimed }
+    /// Where clients reach a TLS listener, if the server passes TLS through on its HTTPS port.
+    var passThroughAddress: String? {
+        guard isTLS, let url = clientURL.flatMap({ try? ServerURL(settingText: $0) }), url.isSecure else { return nil }
+        return "tls://\(url.host):\(url.port)"
+    }
     /// The latest tunnel failure, until the next connection.
     private(set) var failure: String?
 
     init(_ config: ListenerConfig) {
         endpoint = config.endpointID
         isHTTP = config.protocol == .http
+        isTLS = config.protocol == .tls
         asksForInspector = config.isInspected
         tls = config.tls
         target = (isHTTP && !config.address.isURL && config.address.unixSocket == nil ? "http://" : "") + config.address.settingText

@@ -77,6 +77,10 @@ struct ScreenState {
     private func address(of listener: ListenerWatch) -> Fact {
         if let url: String = listener.addresses.first { return Fact("Address", url, .strong) }
         guard listener.isConnected(), let server: ServerURL = connect.servers.first else { return Fact("Endpoint", listener.endpoint) }
+        if !listener.isHTTP, let profile: String = Profile.name(ofTokenFile: connect.token.file) {
+            if let address: String = listener.passThroughAddress { return Fact("Address", address, .strong) }
+            return Fact("Try", "piko forward 9000 \(listener.endpoint) --profile \(profile)", .strong)
+        }
         let url: String = listener.clientURL ?? ServerURL(host: server.host, port: 8000, isSecure: server.isSecure).settingText
         let tenant: String = connect.token.tenantID
         let command: String =

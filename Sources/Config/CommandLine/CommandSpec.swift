@@ -20,6 +20,14 @@ public enum Command: Equatable, Sendable {
     /// `piko server drain`
     case serverDrain
     case serverDisconnect
+    /// `piko server setup`
+    case serverSetup
+    /// `piko server invite NAME`
+    case serverInvite
+    /// `piko login URL`
+    case login
+    /// `piko logout`
+    case logout
     /// `piko server release`
     case serverRelease
     /// `piko server status routes`
@@ -175,6 +183,8 @@ public struct CommandSpec: Equatable, Sendable {
     public var needsOneOf: [String]
     public var examples: [ExampleSpec]
     public var subcommands: [CommandSpec]
+    /// If not empty, help shows only these flags, one a line, and refers to `longForm` for the others.
+    public var briefFlags: [ArgumentSpec] = []
 
     public init(
         name: String, summary: String, details: String, command: Command? = nil, arguments: [ArgumentSpec] = [],
@@ -194,6 +204,9 @@ public struct CommandSpec: Equatable, Sendable {
 
     /// Whether the arguments are those of `piko agent http ADDR`, for which the agent chooses the endpoint's name.
     func omitsEndpoint(_ given: [String]) -> Bool {
-        command == .agentHTTP && given.count == 1 && (try? ServiceAddress(settingText: given[0])) != nil
+        guard given.count == 1, command == .agentHTTP || command == .agentTCP else { return false }
+        // A short command's only argument is always the address.
+        if !briefFlags.isEmpty { return true }
+        return command == .agentHTTP && ((try? ServiceAddress(settingText: given[0])) != nil || ["/", "."].contains(given[0].first))
     }
 }

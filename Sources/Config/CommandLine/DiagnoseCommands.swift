@@ -52,5 +52,5 @@ extension Commands {
                 examples: [ExampleSpec("piko agent diagnose tcp my-database 5432", "Check the database on port 5432:")]),
         ])
 
-    private static let flags = CommonFlags.all + [CommonFlags.output, CommonFlags.noRegister]
+    private static let flags = CommonFlags.all + [CommonFlags.output, CommonFlags.noRegister, LoginCommands.profile]
 }

@@ -33,10 +33,12 @@ extension CommandSpec {
         "connect": "The connection to the server", "metrics": "Metrics", "http-client": "Connections to the service",
         "access-log": "The access log",
         "tls": "TLS to the service", "health": "Health checks of the service",
+        "acme": "Automatic certificates",
         "api": "The Kubernetes API", "ingress": "Ingresses", "services": "Exposed services",
     ]
 
     static let commonServerFlags = [
+        "domain", "acme.accept-terms",
         "config.path", "proxy.bind-addr", "upstream.bind-addr", "admin.bind-addr", "cluster.join", "cluster.gossip.bind-addr",
         "upstream.auth.hmac-secret-key-file", "proxy.auth.hmac-secret-key-file", "server.workers", "log.level",
     ]

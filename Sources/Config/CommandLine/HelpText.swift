@@ -24,6 +24,10 @@ enum HelpText {
                 lines += wrap("# " + example.help, indent: 2) + ["  " + example.line]
             }
         }
+        if !command.briefFlags.isEmpty {
+            lines += ["", "Flags:"] + columns(command.briefFlags.map { ($0.name, $0.help) })
+            return (lines + ["All flags of \"\(command.longForm) --help\" work too."]).joined(separator: "\n") + "\n"
+        }
         for group in command.helpGroups {
             lines += ["", "\(group.title):"]
             for flag in group.flags { lines += self.flag(flag) }
@@ -39,7 +43,9 @@ enum HelpText {
     private static func usage(_ command: CommandSpec, name: String) -> [String] {
         var lines = ["Usage:"]
         if command.command != nil {
-            lines.append(([("  " + name)] + command.arguments.map(\.name) + ["[flags]"]).joined(separator: " "))
+            var arguments = command.arguments.map(\.name)
+            if !command.briefFlags.isEmpty, arguments.count == 2 { arguments[0] = "[\(arguments[0])]" }
+            lines.append(([("  " + name)] + arguments + ["[flags]"]).joined(separator: " "))
         }
         if !command.subcommands.isEmpty { lines.append("  \(name) COMMAND") }
         return lines

@@ -115,7 +115,10 @@ public enum ManualPage {
         page.subsection((path + command.arguments.map(\.name)).joined(separator: " "))
         page.lead(command.details)
         for argument in command.arguments { page.item(argument.name, "", argument.help) }
-        if command.command != nil {
+        if !command.briefFlags.isEmpty {
+            for flag in command.briefFlags { page.item(flag.name, "", flag.help) }
+            page.paragraphs("All flags of \(command.longForm) work too.")
+        } else if command.command != nil {
             var flags = command.flags
             if let given {
                 if !given.options.isEmpty && contains(flags, given.options) {

@@ -15,11 +15,12 @@ extension ServerConfig {
         }
         let isProxyClosed = isForNobody("proxy", proxy.tls)
         let isUpstreamClosed = isForNobody("upstream", upstreamTLS)
+        if isProxyClosed { (proxy.visitors.isHTTPPublic, proxy.passesTLSThrough) = (false, false) }
         proxy.auth.close("proxy.auth", isProxyClosed, isEmpty)
         upstream.auth.close("upstream.auth", isUpstreamClosed, isEmpty)
         admin.auth.close("admin.auth", isForNobody("admin", admin.tls), isEmpty)
         for index in proxy.ports.indices { proxy.ports[index].closeIfUnguarded("proxy.ports.\(index)", isEmpty) }
-        if isEmpty("upstream.tenants"), upstream.tenants.isEmpty, !upstream.auth.isEnabled { upstream.auth = .closed }
+        if isEmpty("upstream.tenants") && upstream.tenants.isEmpty || isEmpty("server.domain"), !upstream.auth.isEnabled { upstream.auth = .closed }
         for index in upstream.tenants.indices {
             let path = "upstream.tenants.\(index)"
             upstream.tenants[index].auth.close("\(path).auth", isUpstreamClosed || isEmpty("\(path).access"), isEmpty)

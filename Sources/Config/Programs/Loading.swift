@@ -8,7 +8,16 @@ extension Configuration {
         _ invocation: Invocation, environment: [String: String],
         read: (_ path: String, _ bytesMax: Int) throws(Failure) -> [UInt8]
     ) throws(ConfigError) {
+        try self.init(invocation, environment: environment, read: read, beforeFiles: { _ in })
+    }
+
+    /// The same. `beforeFiles` sees the settings before the files that they name are read, and may create those files.
+    public init<Failure: Error>(
+        _ invocation: Invocation, environment: [String: String],
+        read: (_ path: String, _ bytesMax: Int) throws(Failure) -> [UInt8], beforeFiles: (Self) throws(ConfigError) -> Void
+    ) throws(ConfigError) {
         try self.init(invocation, file: try Self.file(invocation, read), environment: environment)
+        try beforeFiles(self)
         try readFiles(read)
         try judgeFiles(isStrict: !invocation.tolerates)
         try validate()
@@ -35,6 +44,13 @@ extension Configuration {
         var findings = try apply(invocation, file: file, environment: environment)
         findings.yield(to: invocation.flags, Self.schema.settings)
         var tolerated = try findings.tolerated + Self.apply(invocation.flags, Self.schema.settings, to: &self)
+        let flags = Set(invocation.flags.map(\.name))
+        let given = Set(findings.places.keys).union(Self.schema.settings.filter { flags.contains($0.flag) }.map(\.path))
+        do throws(ConfigError) {
+            try deriveDefaults(GivenSettings(paths: given, environment: environment))
+        } catch {
+            throw findings.placed(error)
+        }
         for var mistake in mistakes where !tolerated.contains(where: { $0.isEmptyGuard && $0.concerns(mistake.key) }) {
             mistake.message = findings.placed(ConfigError(mistake.message)).message
             tolerated.append(mistake)

@@ -15,10 +15,18 @@ public struct ProcessConfig: Equatable, Sendable {
     public var stateFolder = ""
     /// The list of revoked tokens; empty: there is none.
     public var revokedTokensFile = ""
+    /// Selects the defaults of a public server (`DomainDefaults`). Empty: none.
+    public var domain = ""
 
     public init() {}
 
     static let settings: [Setting<ProcessConfig>] = [
+        Setting(
+            "domain", \.domain, flag: "domain", placeholder: "NAME", check: DomainDefaults.rule, isGuard: true,
+            """
+            Run a public server for NAME and *.NAME. This changes other defaults: HTTPS on port 443 for visitors and agents, and tunnels \
+            only for users of piko server invite. piko server check shows the result (docs/getting-started.md).
+            """),
         Setting(
             "workers", \.workers, check: Rule.within(0...1024),
             "The number of worker processes. 0 means one per CPU."),

@@ -17,6 +17,8 @@ public struct VisitorConfig: Equatable, Sendable {
     public var errorPageFile = ""
     /// Whether endpoints whose agents announce TCP or TLS get no HTTP requests.
     public var refusesOtherKinds = false
+    /// Whether `proxy.auth` applies only to TCP streams and to tenants.
+    public var isHTTPPublic = false
 
     public init() {}
 
@@ -34,7 +36,7 @@ public struct VisitorConfig: Equatable, Sendable {
             "drop_shared_cookies", \.dropsSharedCookies,
             """
             Remove a cookie that a tenant's service sets for a domain that other tenants share. By default, the server only counts \
-            it and logs a warning.
+            it and logs a warning. Without tenants, this removes cookies for the domain of public_url.
             """),
         Setting(
             "error_page", \.errorPage, placeholder: "HTML",
@@ -46,6 +48,9 @@ public struct VisitorConfig: Equatable, Sendable {
         Setting(
             "refuse_http_to_tcp", \.refusesOtherKinds,
             "Refuse HTTP requests with 403 if the endpoint's agents announce a tcp or tls listener. piko forward still works."),
+        Setting(
+            "public_http", \.isHTTPPublic,
+            "Let HTTP requests through without a token. proxy.auth then applies only to piko forward and to tenants' endpoints."),
     ]
 
     mutating func readFiles<Failure: Error>(_ read: (_ path: String, _ bytesMax: Int) throws(Failure) -> [UInt8]) throws(ConfigError) {

@@ -23,6 +23,8 @@ public protocol Configuration: Equatable, Sendable {
     init()
     /// Every key.
     static var schema: Schema<Self> { get }
+    /// Sets the defaults that depend on other keys. Does nothing by default.
+    mutating func deriveDefaults(_ given: GivenSettings) throws(ConfigError)
     /// Takes what a command's arguments say, and checks what the command needs. By default nothing.
     mutating func complete(_ invocation: Invocation) throws(ConfigError)
     /// Takes what lies in files that the configuration names. By default nothing.
@@ -43,6 +45,8 @@ extension Configuration {
     public var mistakes: [ToleratedError] { [] }
 
     public mutating func tolerate(_ errors: [ToleratedError]) {}
+
+    public mutating func deriveDefaults(_ given: GivenSettings) throws(ConfigError) {}
 
     public mutating func complete(_ invocation: Invocation) throws(ConfigError) {}
 

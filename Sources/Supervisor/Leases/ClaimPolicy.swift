@@ -24,6 +24,8 @@ struct ClaimPolicy: ClaimRules {
         own = Set(([config.upstream.host, config.proxy.nodeTLS.serverName] + advertised).compactMap(ClaimName.hostName))
         routed = Set(config.proxy.routes.map(\.host))
         reserve(url: config.proxy.publicURL, for: "")
+        // The first label of these hosts selects an endpoint, whatever `public_url` says.
+        if !config.server.domain.isEmpty { reserve(domain: config.server.domain, for: "") }
         for tenant in config.upstream.tenants {
             let scope = tenant.claims.scope
             tenants[tenant.id] = (scope, tenant.claims.countMax)

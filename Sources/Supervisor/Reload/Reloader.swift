@@ -280,7 +280,8 @@ final class Reloader {
         var bare = parts.invocation
         let keys = ServerConfig.keys.filter { key in bare.flags.contains { $0.name == key.flag } }
         bare.flags.removeAll { flag in keys.contains { $0.flag == flag.name } }
-        let file = try ServerConfig(bare, environment: ProgramEnvironment.variables, read: FileContents.read)
+        // The file may be incomplete without the flags, for example when it has the domain and they have the certificate.
+        guard let file = try? ServerConfig(bare, environment: ProgramEnvironment.variables, read: FileContents.read) else { return [] }
         // Tenants have no flags.
         let defaults = ServerConfig.differences(file.withoutTenants, ServerConfig())
         let different = ServerConfig.differences(file.withoutTenants, config.withoutTenants)

@@ -50,7 +50,9 @@ final class Registry {
         let before = routes.localCount(endpoint)
         switch routes.register(worker: process.worker, tunnel: tunnel, endpoint: endpoint, kind: kind, quotas: quotas) {
         case .added(let version):
-            let fields = accepted()
+            var fields = accepted()
+            let others = UInt64(before) + UInt64(routes.remote.listeners(of: endpoint))
+            if others > 0, kind != .dataConnections { fields.set(.otherTunnels, number: others) }
             // The agent hears that it is served when every worker knows.
             tellWorkers(endpoint, version: version)
             tellCount(endpoint, before: before)

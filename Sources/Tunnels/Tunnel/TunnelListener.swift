@@ -272,6 +272,7 @@ package final class TunnelListener {
             if connection.upgraded.wasRewritten, let obstacle = PathVerdict.httpProxy.obstacle { $0.field("reason", obstacle) }
         }
         heedsHealth = connection.upgraded.heedsHealth
+        service.otherTunnels = connection.upgraded.otherTunnels
         if !isHealthy { tellHealth() }
         gauge.metrics?.tried(succeeded: true)
         sessionServer = connector.target

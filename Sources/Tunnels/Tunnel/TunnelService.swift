@@ -42,6 +42,9 @@ open class TunnelService {
     /// Whether it speaks HTTP/2 with gRPC services.
     open var carriesGRPC: Bool { false }
 
+    /// How many other tunnels served the endpoint when this service's latest tunnel connected.
+    package final var otherTunnels = 0
+
     /// Whether the last connection to what is behind it could not be made.
     package private(set) final var isUnreachable = false
     /// Why, if that is known.

@@ -13,15 +13,16 @@ struct CookieGuard {
 
     /// Returns the cookies to drop, for `ResponseRewrite`. Only the worker that has the client checks them.
     mutating func check(_ response: borrowing Head, _ bytes: Span<UInt8>, for client: ProxyConnection) -> [Int] {
-        guard client.request.origin.needsAdmission, let tenant = client.request.target.tenant else { return [] }
-        let port = client.port
+        let (port, tenant) = (client.port, client.request.target.tenant)
+        guard client.request.origin.needsAdmission, tenant != nil || port.config.visitors.dropsSharedCookies else { return [] }
         var shared: [Int] = []
         for field in response.fields where field.known == .setCookie {
             let domains = CookieDomain.all(in: bytes.extracting(field.value))
             if domains.isEmpty { continue }
             let host = client.withHeadBytes { EndpointName.host(from: client.head, bytes: $0) }
             let found = domains.first {
-                port.authentications.tenants.domains.isShared($0, host: host, own: tenant.domains, infersTenant: port.config.infersTenant)
+                guard let tenant else { return Self.coversAllEndpoints($0, publicURL: port.config.publicURL) }
+                return port.authentications.tenants.domains.isShared($0, host: host, own: tenant.domains, infersTenant: port.config.infersTenant)
             }
             guard let found else { continue }
             shared.append(field.name.lowerBound)
@@ -29,6 +30,12 @@ struct CookieGuard {
             if warning.isDue(port.context.loop.now) { warn(of: found, client) }
         }
         return port.config.visitors.dropsSharedCookies ? shared : []
+    }
+
+    /// Whether a cookie of that domain would reach every endpoint of a server without tenants.
+    private static func coversAllEndpoints(_ domain: [UInt8], publicURL: String) -> Bool {
+        guard let shared = PublicHost(url: publicURL).domain else { return false }
+        return !CookieDomain.isPlain(domain) || CookieDomain.covers(domain, Array(shared.utf8))
     }
 
     private func warn(of domain: [UInt8], _ client: ProxyConnection) {

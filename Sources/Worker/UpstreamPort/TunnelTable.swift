@@ -166,6 +166,9 @@ final class TunnelTable {
         connection.registrationRefused(refusal)
     }
 
+    /// Notes for the agent's 101 that other tunnels serve its endpoint.
+    func note(others count: UInt64, of id: UInt64) { registering[id]?.otherTunnels = count }
+
     /// The agent left before its registration was answered.
     func registrationAbandoned(_ tunnel: Tunnel) {
         registering[tunnel.id] = nil

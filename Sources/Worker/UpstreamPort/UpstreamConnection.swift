@@ -18,6 +18,8 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
     let listener = ListenerKind.upstream
     var trackedIndex = -1
     let isRelayed = false
+    /// How many other tunnels served the endpoint when this one registered.
+    var otherTunnels: UInt64 = 0
 
     private let peer: PeerAddress
     /// The number of the connection's socket.
@@ -167,6 +169,7 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
         let granted = elements.filter(\.0).map { "\($0.1)" }
         if !granted.isEmpty { answer.append("x-piko-transport: \(granted.joined(separator: ", "))\r\n") }
         if let url = publicURL(of: tunnel.endpoint) { answer.append("x-piko-public-url: \(url)\r\n") }
+        if otherTunnels > 0 { answer.append("x-piko-other-tunnels: \(otherTunnels)\r\n") }
         if let offer = tunnel.offer { answer.append(OfferHeader.answer(offer.offer)) }
         if let agent = tunnel.agent { writeGrant(agent, tunnel, into: &answer) }
         answer.append("\r\n")

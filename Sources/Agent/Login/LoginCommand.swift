@@ -1,0 +1,124 @@
+// `piko login` and `piko logout`.
+
+internal import PikoAuthentication
+internal import PikoBase
+internal import PikoConfig
+internal import PikoCrypto
+internal import PikoReactor
+internal import PikoTelemetry
+internal import PikoTransport
+internal import PikoTunnels
+internal import PikoWire
+
+/// Checks and stores a login. Each function returns the text to print.
+enum LoginCommand {
+    /// A server may hold the first handshake while it orders its certificate.
+    private static let timeMax = Duration.seconds(20)
+
+    static func logOut(_ invocation: Invocation, environment: [String: String]) throws(ProgramError) -> String {
+        let profile = try Profile(invocation.profile, environment: environment)
+        if FileAccess.isMissing(profile.folder) { return "There is no login named \(profile.name).\n" }
+        try profile.remove()
+        return "Removed the login \(profile.name).\n"
+    }
+
+    static func logIn(_ invocation: Invocation, environment: [String: String]) throws(ProgramError) -> String {
+        let profile = try Profile(invocation.profile, environment: environment)
+        let config: LoginConfig
+        var authorities: [UInt8] = []
+        do {
+            config = try LoginConfig(invocation, file: nil, environment: environment)
+        } catch {
+            throw ProgramError(error.message, status: 2)
+        }
+        do throws(SystemError) {
+            if !config.authorityFile.isEmpty { authorities = try FileContents.readFile(config.authorityFile, bytesMax: 1_048_576) }
+        } catch {
+            throw ProgramError("--ca: \(error)")
+        }
+        let text = config.token.isEmpty ? Console.readSecret(prompt: "Token: ", bytesMax: 32_800) : config.token
+        guard let token = InviteToken(text: text) else {
+            throw ProgramError("this is not a token; copy the whole word after --token from the output of piko server invite")
+        }
+        let bytes = Array(token.agent.utf8)
+        let claims = try? TokenClaims.unproven(of: bytes.span)
+        let names = claims?.endpoints?.names ?? []
+        let own = names.first.map { $0.hasSuffix("*") ? $0.dropLast() + "login" : $0 }
+        try check(config, token: token.agent, endpoint: own ?? "login", environment: environment)
+        let server = Profile.Server(url: config.url.settingText, forwardURL: config.forwardURL)
+        try profile.write(server, [.agentToken: bytes, .clientToken: Array(token.client.utf8), .authorities: authorities])
+        let user = claims?.subject.map { " as " + String(decoding: $0, as: UTF8.self) } ?? ""
+        let end = claims?.expiry.map { " until " + Timestamp.text(unixSeconds: $0).prefix(10) } ?? ""
+        var lines = ["Logged in to \(server.url)\(user)\(end)."]
+        if !config.url.isSecure { lines.append("Warning: with http://, anyone on the network path can read your token.") }
+        if !names.isEmpty { lines.append("Your endpoints: \(names.prefix(5).joined(separator: ", "))\(names.count > 5 ? ", ..." : "")") }
+        lines.append("Share a service: piko http 3000" + (profile.name == "default" ? "" : " --profile \(profile.name)"))
+        return lines.map { TerminalText.safe($0) + "\n" }.joined()
+    }
+
+    /// Asks for a tunnel without the WebSocket headers. A server checks the token first and then refuses, so no endpoint is registered.
+    private static func check(_ login: LoginConfig, token: String, endpoint: String, environment: [String: String]) throws(ProgramError) {
+        let path = "\(login.url.pathPrefix)/piko/v1/upstream/\(FolderPath.encoded(endpoint))"
+        let request = ClientRequest(.get, path, host: login.url.authority, fields: token.isEmpty ? [] : ["Authorization: Bearer \(token)"])
+        let response = try send(request, login, environment: environment)
+        let body = response.body
+        let message = TerminalText.safe(String(((try? JSONValue.parse(body.span))?["error"]?.string ?? "").prefix(200)))
+        let url = login.url.settingText
+        if response.status == 401 {
+            let reason = token.isEmpty ? "needs a token" : "refused the token (\(message))"
+            throw ProgramError("\(url) \(reason); ask its operator for one from piko server invite, and copy all of it")
+        }
+        // The original Piko names the WebSocket version in a header, and says nothing else.
+        let text = String(decoding: response.headBytes + body, as: UTF8.self).lowercased()
+        if [400, 426].contains(response.status), text.contains("websocket") { return }
+        let hint = UpgradeHints.hint(.upstream, status: response.status, message: message) ?? "check the URL"
+        throw ProgramError("\(url) does not take agents: it answered \(response.status)\(message.isEmpty ? "" : " \(message)"); \(hint)")
+    }
+
+    private static func send(_ request: ClientRequest, _ login: LoginConfig, environment: [String: String]) throws(ProgramError)
+        -> ClientResponse
+    {
+        let url = login.url
+        var config = AgentConfig()
+        (config.connect.url, config.connect.tls.rootAuthorities) = (url, login.authorityFile)
+        let context = try ProgramContext(backend: .epoll, log: config.log)
+        let credentials: AgentCredentials
+        let proxy: NamedProxy?
+        do throws(ConfigError) {
+            credentials = try AgentCredentials(reading: config, environment: ProxyEnvironment(environment))
+            proxy = try credentials.routes[0].proxy()
+        } catch {
+            throw ProgramError(error.message)
+        }
+        let dialer = Dialer(
+            loop: context.loop, resolver: context.resolver, host: proxy?.proxy.host ?? url.host, port: proxy?.proxy.port ?? url.port)
+        let target = Dialer(loop: context.loop, resolver: context.resolver, host: url.host, port: url.port).target
+        var dialed: Result<Channel, DialError>?
+        let dial = ChannelDial(
+            dialer, tunnel: proxy.map { ProxyTunnel(proxy: $0, target: target) }, tls: context.target(credentials.server, host: url.host),
+            timeout: timeMax, prepare: { _ in }, completion: { dialed = $0 })
+        Probe(context: context, limit: timeMax).wait(timeMax) { dialed != nil }
+        dial.cancel()
+        let reason: String
+        switch dialed ?? .failure(.timedOut) {
+        case .failure(let error): reason = "\(error); \(advice(for: error, url))"
+        case .success(let channel):
+            defer { channel.close() }
+            do {
+                return try HTTPClient(context.loop, deadline: SystemClock.now + timeMax, bytesMax: 65_536).wait(for: request, over: channel)
+            } catch {
+                reason = "\(error); check the URL"
+            }
+        }
+        throw ProgramError("cannot log in to \(url.settingText): \(reason)")
+    }
+
+    private static func advice(for error: DialError, _ url: ServerURL) -> String {
+        switch error {
+        case .unresolved: "check the name, and that it has a DNS record"
+        case .insecure: "if the server has its own CA, pass --ca FILE; otherwise its log says why it has no certificate for \(url.host)"
+        case .proxy: "check HTTPS_PROXY"
+        case .failed, .timedOut, .refused: "check that the server runs, and that its firewall lets port \(url.port) through"
+        }
+    }
+}

@@ -1,0 +1,127 @@
+// A stored login: the folder `$XDG_CONFIG_HOME/piko/profiles/NAME`.
+//
+// A running agent reads its token file for each connection. So the files' names depend on the server: a new login to the same server
+// renews the agent's token, and a login to another server never sends the new token to the old one.
+
+internal import PikoConfig
+internal import PikoCrypto
+internal import PikoMemory
+internal import PikoReactor
+internal import PikoTelemetry
+
+/// One profile's files.
+struct Profile {
+    /// The addresses in `login.json`.
+    struct Server {
+        var url: String
+        var forwardURL: String
+
+        fileprivate var key: String {
+            GeneratedName.letters(MessageAuthentication(key: Array(url.utf8)).code(for: forwardURL.utf8Span.span).prefix(16))
+        }
+    }
+
+    enum File: String, CaseIterable {
+        case agentToken = "agent.token"
+        case clientToken = "client.token"
+        case authorities = "ca.pem"
+    }
+
+    let name: String
+    let folder: String
+
+    init(_ chosen: String?, environment: [String: String]) throws(ProgramError) {
+        name = chosen ?? "default"
+        guard TenantRule.id(name) == nil, !name.hasPrefix(".") else {
+            throw ProgramError("--profile: is not a valid name; use letters, digits, \"-\" and \"_\"", status: 2)
+        }
+        let places = [environment["XDG_CONFIG_HOME"], environment["HOME"].map { $0 + "/.config" }]
+        guard let base = places.compactMap(\.self).first(where: { $0.hasPrefix("/") }) else {
+            throw ProgramError("logins are stored in your home folder, which is unknown; set HOME or XDG_CONFIG_HOME")
+        }
+        folder = "\(base)/piko/profiles/\(name)"
+    }
+
+    /// The profile that a token file belongs to, or nil.
+    static func name(ofTokenFile path: String) -> String? {
+        let parts = path.split(separator: "/").dropLast().suffix(3)
+        return parts.starts(with: ["piko", "profiles"]) && parts.count == 3 ? parts.last.map(String.init) : nil
+    }
+
+    /// The command that creates this profile.
+    var loginCommand: String { "piko login URL" + (name == "default" ? "" : " --profile \(name)") }
+
+    private var record: String { folder + "/login.json" }
+
+    private func path(_ file: File, _ server: Server) -> String { "\(folder)/\(server.key).\(file.rawValue)" }
+
+    /// Nil if the login has no such file.
+    func existing(_ file: File, _ server: Server) -> String? { FileAccess.isMissing(path(file, server)) ? nil : path(file, server) }
+
+    /// Nil if there is no such login.
+    func read() throws(ProgramError) -> Server? {
+        if FileAccess.isMissing(record) { return nil }
+        let bytes: [UInt8]
+        do throws(SystemError) {
+            bytes = try FileContents.readFile(record, bytesMax: 65_536)
+        } catch {
+            throw ProgramError("cannot read the login: \(error)")
+        }
+        guard let json = try? JSONValue.parse(bytes.span), let url = json["url"]?.string else {
+            throw ProgramError("\(record) is damaged; run \(loginCommand) again")
+        }
+        return Server(url: url, forwardURL: json["forward_url"]?.string ?? "")
+    }
+
+    /// Replaces the login. Empty files are left out.
+    func write(_ server: Server, _ files: [File: [UInt8]]) throws(ProgramError) {
+        var json = ByteBuffer()
+        JSONValue.object([JSONMember("url", .string(server.url)), JSONMember("forward_url", .string(server.forwardURL))]).write(into: &json)
+        let kept = files.filter { !$0.value.isEmpty }
+        do throws(SystemError) {
+            try FileAccess.makeFolders(folder)
+            for (file, bytes) in kept { try FileContents.replace(path(file, server), with: bytes) }
+            try FileContents.replace(record, with: [UInt8](copying: json.span) + [0x0a])
+        } catch {
+            throw ProgramError("cannot store the login: \(error); set XDG_CONFIG_HOME to a writable folder")
+        }
+        removeFiles(except: kept.keys.map { path($0, server) } + [record])
+    }
+
+    func remove() throws(ProgramError) {
+        removeFiles(except: [])
+        FileContents.removeDirectory(folder)
+        guard FileAccess.isMissing(folder) else { throw ProgramError("cannot remove \(folder); remove it yourself") }
+    }
+
+    private func removeFiles(except kept: [String]) {
+        for name in (try? FileContents.names(in: folder)) ?? [] where !kept.contains("\(folder)/\(name)") {
+            FileContents.remove("\(folder)/\(name)")
+        }
+    }
+
+    /// Adds the login's flags to a short command, or to a command with `--profile`. Other commands stay as they are.
+    static func apply(to invocation: Invocation, environment: [String: String]) throws(ProgramError) -> Invocation {
+        guard invocation.isShort || invocation.profile != nil else { return invocation }
+        let given = Set(invocation.flags.map(\.name))
+        if !given.isDisjoint(with: ["connect.url", "connect.urls"]) {
+            guard invocation.profile != nil else { return invocation }
+            throw ProgramError("--profile: can't be combined with --connect.url, because a stored token goes only to its server", status: 2)
+        }
+        let profile = try Profile(invocation.profile, environment: environment)
+        guard let server = try profile.read() else {
+            throw ProgramError("you are not logged in; run \(profile.loginCommand), with the URL and token from piko server invite")
+        }
+        let isClient = [.forwardStart, .forwardTCP, .forwardCheck].contains(invocation.command)
+        if isClient, server.forwardURL.isEmpty {
+            throw ProgramError("the login has no address for piko forward; run \(profile.loginCommand) --forward-url URL")
+        }
+        // Flags win over a configuration file, so the file can't name another server.
+        var flags = isClient ? ["connect.url": server.forwardURL] : ["connect.url": server.url, "connect.urls": ""]
+        if !given.contains("connect.token") { flags["connect.token-file"] = profile.existing(isClient ? .clientToken : .agentToken, server) }
+        flags["connect.tls.root-cas"] = profile.existing(.authorities, server)
+        var result = invocation
+        result.flags += flags.filter { !given.contains($0.key) }.map { FlagValue(name: $0.key, value: $0.value) }
+        return result
+    }
+}

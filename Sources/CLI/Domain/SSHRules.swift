@@ -1,0 +1,52 @@
+// The texts of an invite by SSH key: the user's key, the line for authorized_keys, and the settings that sshd must have. Pure.
+
+/// Rules for `ssh -R` users.
+enum SSHRules {
+    static let user = "piko-ssh"
+    /// Above Linux's range for outgoing connections, so that nothing takes a user's port by chance.
+    static let ports: ClosedRange<UInt16> = 61_001...65_000
+
+    /// The type and the data of the only public key in a file, without its comment. Nil for anything else, such as a line with options.
+    static func publicKey(in text: String) -> String? {
+        let lines = text.split(whereSeparator: \.isNewline)
+        let words = lines.first?.split(whereSeparator: \.isWhitespace) ?? []
+        func isPlain(_ word: Substring, _ extra: String) -> Bool {
+            word.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || extra.contains($0)) }
+        }
+        guard lines.count == 1, words.count >= 2, ["ssh-", "ecdsa-", "sk-"].contains(where: words[0].hasPrefix), isPlain(words[0], "-@."),
+            !words[0].contains("-cert-"), words[1].hasPrefix("AAAA"), words[1].count >= 68, isPlain(words[1], "+/=")
+        else { return nil }
+        return "\(words[0]) \(words[1])"
+    }
+
+    /// `command` must need no quoting. The comment at the end names the user.
+    static func line(key: String, name: String, port: UInt16, command: [String]) -> String {
+        "restrict,pty,port-forwarding,permitlisten=\"localhost:\(port)\",command=\"exec \(command.joined(separator: " "))\" \(key) \(name)"
+    }
+
+    /// Whether a word is safe in a forced command.
+    static func needsNoQuoting(_ word: String) -> Bool { word.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || "/:._-".contains($0)) } }
+
+    static func name(of line: String) -> String { String(line.split(separator: " ").last ?? "") }
+
+    static func port(of line: String) -> UInt16? {
+        line.firstRange(of: "permitlisten=\"localhost:").flatMap { UInt16(line[$0.upperBound...].prefix(while: \.isNumber)) }
+    }
+
+    /// The first value of each keyword in the output of `sshd -T`.
+    static func settings(in output: String) -> [String: String] {
+        let pairs = output.split(whereSeparator: \.isNewline).map { $0.split(separator: " ", maxSplits: 1) }.filter { $0.count == 2 }
+        return Dictionary(pairs.map { ($0[0].lowercased(), String($0[1])) }) { first, _ in first }
+    }
+
+    /// The settings that sshd lacks. A key's options can't forbid -L and -W without forbidding -R, and those would reach the admin port.
+    static func missing(in settings: [String: String], keysFile: String) -> [String] {
+        let wanted = [
+            ("AllowTcpForwarding", "remote"), ("AllowStreamLocalForwarding", "no"), ("GatewayPorts", "no"), ("PermitTunnel", "no"),
+            ("ForceCommand", "none"), ("AuthorizedKeysFile", keysFile),
+        ]
+        let wrong = wanted.filter { settings[$0.0.lowercased()] != $0.1 }.map { "\($0.0) \($0.1)" }
+        let findsDeadClients = ["clientaliveinterval", "clientalivecountmax"].allSatisfy { Int(settings[$0] ?? "") ?? 0 > 0 }
+        return wrong + (findsDeadClients ? [] : ["ClientAliveInterval 15", "ClientAliveCountMax 3"])
+    }
+}

@@ -1,0 +1,89 @@
+// The commands for a laptop: `piko login`, and the short forms of the agent that use the login.
+
+/// The commands and their flags.
+enum LoginCommands {
+    static let all = [login, logout, http, tcp, tls]
+
+    static let profile = FlagSpec(
+        name: "profile", placeholder: "NAME", help: "Use the server and token that piko login stored under this name, such as default.")
+
+    static let untilHangup = FlagSpec(
+        name: "until-hangup", placeholder: "BOOL", isTruth: true,
+        help: "Exit when nobody reads standard output any more, as at the end of an SSH session.")
+
+    private static let ownProfile = FlagSpec(
+        name: profile.name, placeholder: "NAME", defaultText: "default", help: "The login's name. Use one for each server.")
+
+    private static let login = CommandSpec(
+        name: "login", summary: "Store a server and a token for piko http, tcp and tls.",
+        details: """
+            Checks that the server accepts the token, and stores both under $XDG_CONFIG_HOME/piko, where only you can read them. The \
+            token is sent to no other server.
+            """,
+        command: .login, arguments: [ArgumentSpec(name: "URL", help: "The server, as piko server invite prints it.")],
+        flags: LoginConfig.keys.map(FlagSpec.init) + [ownProfile],
+        examples: [
+            ExampleSpec("piko login https://piko.example.com", "Log in, and type or paste the token:"),
+            ExampleSpec("piko login https://piko.example.org --profile work", "Add a second server:"),
+        ])
+
+    private static let logout = CommandSpec(
+        name: "logout", summary: "Remove a stored login.",
+        details: "Removes the server and token that piko login stored. The token stays valid until it expires or is revoked.",
+        command: .logout, flags: [ownProfile], examples: [ExampleSpec("piko logout", "Remove the default login:")])
+
+    private static let name = ArgumentSpec(name: "NAME", help: "Optional. The default is generated, and is the same on the next run.")
+    private static let address = ArgumentSpec(name: "ADDR", help: "A port of this machine, host:port or unix:PATH.")
+    private static let profileRow = ArgumentSpec(name: "--profile NAME", help: "Use another login.")
+
+    private static let http = short(
+        "http", "Share an HTTP service or a folder.", "Gives a local HTTP service or a folder a public address.",
+        address: ArgumentSpec(name: "ADDR", help: "A port of this machine, host:port, a URL, unix:PATH or a folder."),
+        [
+            ExampleSpec("piko http 3000", "Share port 3000:"),
+            ExampleSpec("piko http ada-docs ./dist", "Share a folder under a name of your choice:"),
+        ],
+        [
+            ArgumentSpec(name: "--basic-auth USER:PASSWORD", help: "Ask visitors for a password."),
+            ArgumentSpec(name: "--host-header rewrite", help: "Send the service its own address as Host."),
+            ArgumentSpec(name: "--inspect", help: "Show and replay requests in a browser."),
+            ArgumentSpec(name: "--qr", help: "Show the address as a QR code."),
+        ])
+
+    private static let tcp = short(
+        "tcp", "Share a TCP service.", "Shares a local TCP service. Clients reach it with piko forward, or at a public port.",
+        address: address,
+        [
+            ExampleSpec("piko tcp ada-db 5432", "Share a database:"),
+            ExampleSpec("piko forward 5432 ada-db --profile default", "Reach it from another machine with the same login:"),
+        ], [ArgumentSpec(name: "--port NUMBER|any", help: "Claim a public port, if your token permits it.")])
+
+    private static let tls = short(
+        "tls", "Share a TLS service without decrypting its traffic.",
+        "Gives a local TLS service a public address. The service needs its own certificate.", address: address,
+        [ExampleSpec("piko tls ada-mqtt 8883", "Pass TLS through to port 8883:")],
+        [ArgumentSpec(name: "--host HOST", help: "Claim your own host name, if your token permits it.")])
+
+    /// `piko agent WORD` with a login, and with help that fits a screen.
+    private static func short(
+        _ word: String, _ summary: String, _ details: String, address: ArgumentSpec, _ examples: [ExampleSpec], _ rows: [ArgumentSpec]
+    ) -> CommandSpec {
+        let long = Commands.agent.subcommands.first { $0.name == word }
+        var spec = CommandSpec(
+            name: word, summary: summary, details: details + " Run piko login first.", command: long?.command, arguments: [name, address],
+            flags: long?.flags ?? [], examples: examples)
+        spec.briefFlags = rows + [profileRow]
+        return spec
+    }
+}
+
+extension Invocation {
+    /// Whether this is `piko http`, `piko tcp` or `piko tls`.
+    public var isShort: Bool { path.count == 2 && (command == .agentHTTP || command == .agentTCP) }
+
+    /// The value of `--profile`.
+    public var profile: String? { flags.last { $0.name == LoginCommands.profile.name }?.value }
+
+    /// Whether the agent ends when its standard output is closed.
+    public var endsAtHangup: Bool { flags.last { $0.name == LoginCommands.untilHangup.name }?.value.lowercased() == "true" }
+}

@@ -1,0 +1,36 @@
+// What `piko login` is told.
+
+/// The settings of one login.
+public struct LoginConfig: Configuration {
+    public var url = ServerURL(host: "localhost", port: 8001)
+    public var token = ""
+    public var authorityFile = ""
+    public var forwardURL = ""
+
+    public init() {}
+
+    public static let schema = Schema<LoginConfig>([
+        Setting(
+            "token", \.token, placeholder: "TOKEN", isSecret: true,
+            "The token from piko server invite. Other local users can see flags; without this flag, it is read from standard input."),
+        Setting("ca", \.authorityFile, placeholder: "FILE", "Trust the CAs in this PEM file for this server. Defaults to the system's CAs."),
+        Setting(
+            "forward_url", \.forwardURL, placeholder: "URL", check: { $0.isEmpty ? nil : Rule.serverURL($0) },
+            "Where piko forward connects. Defaults to the URL with \"forward.\" in front of its host."),
+    ])
+
+    public mutating func complete(_ invocation: Invocation) throws(ConfigError) {
+        let text = invocation.arguments[0]
+        do throws(SettingError) {
+            url = try ServerURL(settingText: text.contains("://") ? text : "https://" + text)
+        } catch {
+            throw ConfigError("URL: \(error.message)")
+        }
+        guard forwardURL.isEmpty else { return }
+        var other = url
+        other.host = "\(DomainDefaults.clientLabel).\(url.host)"
+        if DomainDefaults.rule(url.host) == nil { forwardURL = other.settingText }
+    }
+
+    public func validate() throws(ConfigError) {}
+}
