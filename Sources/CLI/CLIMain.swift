@@ -34,10 +34,16 @@ enum CLIMain {
         do throws(CommandFailure) {
             let text: String
             switch invocation.command {
+            case .serverSetup:
+                text = try SetupCommand.run(invocation)
+            case .serverRun where SetupCommand.isMeant(by: invocation):
+                text = try SetupCommand.run(invocation)
+            case .serverInvite:
+                return try InviteCommand.run(invocation)
             case .serverRun:
                 text = try become("piko-supervisor", words: invocation.words)
             case .agentCheck, .forwardCheck, .agentStart, .agentHTTP, .agentTCP, .agentDiagnose, .agentDiagnoseHTTP, .agentDiagnoseTCP, .forwardStart, .forwardTCP, .benchHTTP,
-                .agentRequests, .agentReplay, .agentPassword:
+                .agentRequests, .agentReplay, .agentPassword, .login, .logout:
                 text = try become("piko-agent", words: invocation.path.dropFirst() + invocation.words)
             case .kubernetes:
                 text = try become("piko-kubernetes", words: invocation.words)
@@ -101,7 +107,7 @@ enum CLIMain {
             try FileContents.checkExecutable(path)
         } catch {
             throw CommandFailure(
-                "piko: \(program) is missing (\(error)); it must be in the same folder as piko\(program == "piko-agent" ? ". On Debian: apt install piko-agent" : "")")
+                "piko: \(program) is missing (\(error)); it must be in the same folder as piko. On Debian: apt install \(program == "piko-agent" ? program : "piko-server")")
         }
         // The agent starts itself anew, for an upgrade, by the way that it was started.
         if let own = ProgramEnvironment.startedPath { ProgramEnvironment.set("PIKO_STARTED_AS", own) }
