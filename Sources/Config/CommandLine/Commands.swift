@@ -53,16 +53,16 @@ public enum Commands {
             ExampleSpec("piko agent http my-endpoint 3000", "Make the HTTP service on port 3000 reachable through it:"),
             ExampleSpec("curl -H 'x-piko-endpoint: my-endpoint' http://localhost:8000", "Send a request:"),
         ],
-        subcommands: [server, agent, forward, kubernetes, token, bench, test, completion, manual])
+        subcommands: [server] + LoginCommands.all + [agent, forward, kubernetes, token, bench, test, completion, manual])
 
     /// What `piko-supervisor` understands: `piko server` without the commands that ask a running server.
     public static let supervisor = CommandSpec(
         name: server.name, summary: server.summary, details: server.details, command: server.command,
         flags: server.flags, commonFlags: server.commonFlags, examples: server.examples)
 
-    /// What `piko-agent` understands: `agent`, `forward`, `bench` and `completion`.
+    /// What `piko-agent` understands: `agent`, `forward`, `bench`, `completion`, and the commands for a laptop.
     public static let agentProgram = CommandSpec(
-        name: "piko", summary: piko.summary, details: piko.details, subcommands: [agent, forward, bench, completion])
+        name: "piko", summary: piko.summary, details: piko.details, subcommands: LoginCommands.all + [agent, forward, bench, completion])
 
     // MARK: piko server
 
@@ -77,11 +77,13 @@ public enum Commands {
             """,
         command: .serverRun, flags: CommonFlags.all + ServerConfig.keys.map(FlagSpec.init), commonFlags: CommandSpec.commonServerFlags,
         examples: [
+            ExampleSpec("piko server --domain piko.example.com --acme.accept-terms", "Run a public server with HTTPS, for invited users:"),
             ExampleSpec("piko server", "Listen on the default ports, 8000 (clients), 8001 (agents) and 8002 (admin):"),
             ExampleSpec("piko server --proxy.bind-addr 127.0.0.1:8080", "Serve only local clients, on port 8080:"),
             ExampleSpec("piko server --config.path server.yaml --log.level debug", "Read a file, but log more:"),
         ],
         subcommands: [
+            DomainCommands.setup, DomainCommands.invite,
             serverCheck, serverDiagnose, serverInfo, serverWorkers, serverReload, serverUpgrade, serverDrain, DisconnectFlags.command,
             ClaimCommands.release, StatusCommands.serverUsage, StatusCommands.serverStatus,
         ])
@@ -175,7 +177,7 @@ public enum Commands {
     private static let agentStart = CommandSpec(
         name: "start", summary: "Expose the services in a configuration file.",
         details: "Starts every listener in the configuration file.",
-        command: .agentStart, flags: CommonFlags.all + [CommonFlags.lastGoodPath] + AgentConfig.keys.map(FlagSpec.init),
+        command: .agentStart, flags: CommonFlags.all + [CommonFlags.lastGoodPath, LoginCommands.profile] + AgentConfig.keys.map(FlagSpec.init),
         commonFlags: CommandSpec.commonAgentFlags,
         examples: [ExampleSpec("piko agent start --config.path agent.yaml", "Start the listeners in a file:")])
 
@@ -185,12 +187,12 @@ public enum Commands {
             Loads the configuration as piko agent start would, and prints the resulting settings. It makes no connections. The exit \
             status is 1 if the configuration is invalid.
             """,
-        command: .agentCheck, flags: CommonFlags.all + AgentConfig.keys.map(FlagSpec.init),
+        command: .agentCheck, flags: CommonFlags.all + [LoginCommands.profile] + AgentConfig.keys.map(FlagSpec.init),
         examples: [ExampleSpec("piko agent check --config.path agent.yaml", "Check a file before it is used:")])
 
     static let endpointArguments = [
         ArgumentSpec(name: "ENDPOINT", help: "The endpoint's name at the server."),
-        ArgumentSpec(name: "ADDR", help: "The service: a port of this machine, host:port, unix:PATH or, for http, an http URL."),
+        ArgumentSpec(name: "ADDR", help: "The service: a port of this machine, host:port, unix:PATH or, for http, an http URL or a folder."),
     ]
 
     private static let agentHTTP = CommandSpec(
@@ -200,7 +202,8 @@ public enum Commands {
             stays the same for this user, machine and ADDR. Listeners in a configuration file are ignored.
             """,
         command: .agentHTTP, arguments: endpointArguments,
-        flags: CommonFlags.all + ListenerConfig.keys(ListenerConfig.optionSettings) + AgentConfig.keys.map(FlagSpec.init),
+        flags: CommonFlags.all + ListenerConfig.keys(ListenerConfig.optionSettings) + AgentConfig.keys.map(FlagSpec.init)
+            + [LoginCommands.profile, LoginCommands.untilHangup],
         commonFlags: CommandSpec.commonAgentFlags + ["host", "inspect", "host-header", "basic-auth", "qr", "log.format"],
         examples: [
             ExampleSpec("piko agent http 3000 --inspect", "Expose port 3000 under a generated name, and inspect its requests:"),
@@ -217,7 +220,8 @@ public enum Commands {
             public port that --port claims. Listeners in a configuration file are ignored.
             """,
         command: .agentTCP, arguments: endpointArguments,
-        flags: CommonFlags.all + ListenerConfig.keys(ListenerConfig.tcpOptionSettings) + AgentConfig.keys.map(FlagSpec.init),
+        flags: CommonFlags.all + ListenerConfig.keys(ListenerConfig.tcpOptionSettings) + AgentConfig.keys.map(FlagSpec.init)
+            + [LoginCommands.profile, LoginCommands.untilHangup],
         commonFlags: CommandSpec.commonAgentFlags + ["port"],
         examples: [
             ExampleSpec("piko agent tcp my-database 5432", "Make the database on port 5432 reachable:"),
@@ -250,7 +254,7 @@ public enum Commands {
             it does what piko forward tcp does.
             """,
         command: .forwardTCP, arguments: forwardArguments,
-        flags: CommonFlags.all + [ForwardConfig.stdioFlag] + ForwardConfig.keys.map(FlagSpec.init),
+        flags: CommonFlags.all + [ForwardConfig.stdioFlag, LoginCommands.profile] + ForwardConfig.keys.map(FlagSpec.init),
         commonFlags: CommandSpec.commonForwardFlags + [ForwardConfig.stdioFlag.name],
         examples: [
             ExampleSpec("piko forward 3000 my-endpoint", "Reach the endpoint through port 3000 of this machine:"),
@@ -279,7 +283,7 @@ public enum Commands {
     private static let forwardStart = CommandSpec(
         name: "start", summary: "Listen on the ports in a configuration file.",
         details: "Listens on all local ports that a configuration file names under ports.",
-        command: .forwardStart, flags: CommonFlags.all + ForwardConfig.keys.map(FlagSpec.init),
+        command: .forwardStart, flags: CommonFlags.all + [LoginCommands.profile] + ForwardConfig.keys.map(FlagSpec.init),
         examples: [ExampleSpec("piko forward start --config.path forward.yaml", "Listen on the ports in a file:")])
 
     private static let forwardCheck = CommandSpec(
@@ -288,13 +292,14 @@ public enum Commands {
             Reads the configuration and the files that it names as piko forward start would, with the same flags, and prints every \
             setting as it would be used. It makes no connections. The exit status is 1 if the configuration is invalid.
             """,
-        command: .forwardCheck, flags: CommonFlags.all + ForwardConfig.keys.map(FlagSpec.init),
+        command: .forwardCheck, flags: CommonFlags.all + [LoginCommands.profile] + ForwardConfig.keys.map(FlagSpec.init),
         examples: [ExampleSpec("piko forward check --config.path forward.yaml", "Check a file before it is used:")])
 
     private static let forwardTCP = CommandSpec(
         name: "tcp", summary: "Listen on one local port.",
         details: "Listens on a local TCP port and forwards each connection to an endpoint. Ports in a configuration file are not used.",
-        command: .forwardTCP, arguments: forwardArguments, flags: CommonFlags.all + ForwardConfig.keys.map(FlagSpec.init), commonFlags: CommandSpec.commonForwardFlags,
+        command: .forwardTCP, arguments: forwardArguments,
+        flags: CommonFlags.all + [LoginCommands.profile] + ForwardConfig.keys.map(FlagSpec.init), commonFlags: CommandSpec.commonForwardFlags,
         examples: [
             ExampleSpec("piko forward tcp 3000 my-endpoint", "Reach the endpoint through port 3000 of this machine:"),
             ExampleSpec("psql -h localhost -p 3000", "Use it:"),
