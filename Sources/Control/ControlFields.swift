@@ -19,6 +19,8 @@ public enum ControlField: UInt8, CaseIterable, Sendable {
     /// In `apply`, without a value: the `hostRoutes` messages since the last `apply` replace the operator's routes. A worker that
     /// knows this field also skips settings that it doesn't know.
     case hostRoutes = 9
+    /// In `registered`: how many other tunnels in the cluster serve the endpoint. Left out if there are none.
+    case otherTunnels = 28
 }
 
 /// The fields that a process has announced. Processes with protocol 6 or 7 announce none.
