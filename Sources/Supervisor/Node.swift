@@ -36,6 +36,7 @@ final class Node {
     private lazy var tls = NodeTLS(loop, log: log, lifecycle: lifecycle, processes: processes)
     private lazy var keys = TokenKeyWatcher(log: log, lifecycle: lifecycle, processes: processes, keySets: keySets)
     private lazy var revocations = RevocationWatcher(loop, log: log, lifecycle: lifecycle, processes: processes)
+    private lazy var domain = DomainWatch(loop, log: log)
     private lazy var portUpdater = PortUpdater(log: log, lifecycle: lifecycle, listeners: ports)
     private lazy var configurator = WorkerConfigurator(
         lifecycle: lifecycle, identity: identity, memory: memory, registry: registry, tls: tls, keySets: keySets, revocations: revocations)
@@ -130,6 +131,7 @@ final class Node {
         keyTimer = CallbackTimer(loop) { [unowned self] in
             keys.refresh()
             tenants.refresh()
+            domain.refresh(setup.config)
             keyTimer?.schedule(after: TokenKeyring.refreshEvery)
         }
     }
@@ -161,6 +163,7 @@ final class Node {
         tenants.reportProblems()
         setup.reportWarnings(log)
         setup.reportOpenPorts(log)
+        domain.refresh(setup.config)
         tls.start()
         pool.watch()
         revocations.start()
