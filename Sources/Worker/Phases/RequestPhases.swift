@@ -195,6 +195,7 @@ struct RequestPhases {
     private mutating func checkToken(
         _ head: borrowing Head, _ bytes: Span<UInt8>, _ port: ProxyPort, for endpoint: Endpoint?
     ) throws(HTTPError) -> TokenPermission? {
+        if port.config.visitors.isHTTPPublic, target.tcp == nil, target.tenant == nil { return nil }
         do throws(HTTPError) {
             guard let endpoint else {
                 try tokens(port).authenticate(head, bytes, port.authentications)
