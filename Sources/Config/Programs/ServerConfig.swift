@@ -256,6 +256,8 @@ public struct ServerConfig: Configuration {
         }
     }
 
+    public mutating func deriveDefaults(_ given: GivenSettings) throws(ConfigError) { try DomainDefaults(given).apply(to: &self) }
+
     /// A missing key file disables only its tenant, until the file appears.
     public mutating func judgeFiles(isStrict: Bool) throws(ConfigError) {
         let problems = unread
