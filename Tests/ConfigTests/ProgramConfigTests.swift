@@ -78,6 +78,7 @@ func refusal<Value: Configuration>(
               drop_shared_cookies: true
               error_page: Sorry
               refuse_http_to_tcp: true
+              public_http: true
               routes: [{host: a.test, endpoint_id: a/b}]
               access_log:
                 level: warn
@@ -213,6 +214,7 @@ func refusal<Value: Configuration>(
         expected.proxy.visitors.affinity = .cookie
         expected.proxy.visitors.sameSite = .strict
         expected.proxy.visitors.dropsSharedCookies = true
+        expected.proxy.visitors.isHTTPPublic = true
         expected.proxy.visitors.errorPage = "Sorry"
         expected.proxy.visitors.refusesOtherKinds = true
         expected.proxy.routes = [try HostRoute(settingText: "a.test=a/b")]
@@ -310,7 +312,8 @@ func refusal<Value: Configuration>(
             // A key set excludes the other keys.
             let isOtherKey = setting.path.hasPrefix("admin.auth.") == setting.path.contains("_key") && setting.path.contains(".auth.")
                 && (setting.path.contains("_key") || setting.path.contains(".jwks."))
-            let isExcluded = setting.path == "proxy.error_page_file"
+            // The domain changes other keys, and has tests of its own.
+            let isExcluded = ["proxy.error_page_file", "server.domain"].contains(setting.path)
             #expect(isFilter || isOtherKey || isExcluded || texts != defaults[setting.path, default: []], "\(setting.path)")
         }
         #expect(try ServerConfig(flattened: config.flattened) == config)
