@@ -19,6 +19,9 @@ private func outcome(_ words: String, of root: CommandSpec = Commands.piko) -> S
     static let rows: [(String, String)] = [
         ("server", "serverRun"), ("server check", "serverCheck"), ("server info", "serverInfo"), ("server workers", "serverWorkers"),
         ("server reload", "serverReload"), ("server upgrade --binary /x/piko", "serverUpgrade binary=/x/piko"),
+        ("http 3000", "agentHTTP 3000"), ("http dist", "agentHTTP dist"), ("agent http ./dist", "agentHTTP ./dist"), ("tls 1", "agentTCP 1"),
+        ("login p.test --profile w", "login p.test profile=w"), ("logout", "logout"), ("server setup --domain p", "serverSetup domain=p"),
+        ("server invite --revoke ada", "serverInvite ada revoke=true"),
         ("server drain", "serverDrain"), ("server drain --off", "serverDrain off=true"),
         ("server status upstream endpoints", "serverStatusUpstreamEndpoints"), ("agent start", "agentStart"),
         ("agent http e 3000", "agentHTTP e 3000"), ("agent tcp e 3000", "agentTCP e 3000"), ("forward start", "forwardStart"),
@@ -39,7 +42,7 @@ private func outcome(_ words: String, of root: CommandSpec = Commands.piko) -> S
     func selects(row: Int) { #expect(outcome(Self.rows[row].0) == Self.rows[row].1) }
 
     static let refusals: [(String, String)] = [
-        ("", "piko needs a command: server, agent, forward, kubernetes, token, bench, test, completion, man\nRun \"piko --help\" for usage."),
+        ("", "piko needs a command: server, login, logout, http, tcp, tls, agent, forward, kubernetes, token, bench, test, completion, man\nRun \"piko --help\" for usage."),
         ("serve", "unknown command \"serve\"; did you mean \"server\"?\nRun \"piko --help\" for usage."),
         ("sevrer --x", "unknown command \"sevrer\"; did you mean \"server\"?\nRun \"piko --help\" for usage."),
         ("xyz", "unknown command \"xyz\"\nRun \"piko --help\" for usage."),
@@ -74,6 +77,9 @@ private func outcome(_ words: String, of root: CommandSpec = Commands.piko) -> S
 
     @Test(arguments: refusals.indices)
     func refuses(row: Int) { #expect(outcome(Self.refusals[row].0) == Self.refusals[row].1) }
+
+    @Test(arguments: ["http", "tcp", "tls", "login", "logout", "server setup"])
+    func helpFitsAScreen(command: String) { #expect(outcome("\(command) --help").count { $0 == "\n" } <= 30) }
 
     @Test func versions() {
         #expect(outcome("--version") == "piko version \(BuildInfo.version)\n")
