@@ -138,7 +138,8 @@ enum ConfigurationFile {
         }
         do throws(ConfigError) {
             return try Value(invocation, environment: environment, read: read) { value in
-                for (path, kind) in (value as? ServerConfig).map(DomainFiles.used) ?? [] where FileAccess.isMissing(path) {
+                guard let config = value as? ServerConfig else { return }
+                for (path, kind) in DomainFiles.used(by: config) where FileAccess.isMissing(path) {
                     standIns[path] = Array((kind == .revocations ? DomainFiles.emptyRevocations : TokenCommand.makeSecret()).utf8)
                 }
             }

@@ -59,7 +59,9 @@ public final class ConfinedFolder {
         _ = consume root
         let entry = try Entry(OwnedDescriptor(try result.orThrow("openat2 in \(path)")))
         let own = path.utf8.split(separator: UInt8(ascii: "/")).map { String(decoding: $0, as: UTF8.self) }
-        let real = ProgramEnvironment.realPath(entry.link)?.utf8.split(separator: UInt8(ascii: "/")).map { String(decoding: $0, as: UTF8.self) }
+        let real = ProgramEnvironment.realPath(entry.link)?.utf8.split(separator: UInt8(ascii: "/")).map {
+            String(decoding: $0, as: UTF8.self)
+        }
         guard let real, real.starts(with: own) else { throw SystemError(code: ENOENT, call: "open") }
         return (entry, Array(real.dropFirst(own.count)))
     }

@@ -89,7 +89,7 @@ final class ControlClient: MessageDelegate {
             end("control socket: no configuration")
             return
         }
-        if case .registered(let tunnel) = message, let count = fields.number(.otherTunnels) { worker.tunnels.note(others: count, of: tunnel) }
+        if case .registered(let id) = message, let count = fields.number(.otherTunnels) { worker.tunnels.note(others: count, of: id) }
         if !fields.isEmpty, handleClaims(message, fields, worker) { return }
         handle(message, fields, &descriptors, worker)
     }

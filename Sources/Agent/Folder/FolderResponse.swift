@@ -78,7 +78,8 @@ struct FolderResponse {
 
     private mutating func list(_ names: [String], at segments: [String], in folder: ConfinedFolder) {
         let title = Self.escaped("/" + segments.map { $0 + "/" }.joined())
-        var page = "<!doctype html>\n<meta name=\"viewport\" content=\"width=device-width\">\n<title>\(title)</title>\n<h1>\(title)</h1>\n<ul>\n"
+        var page =
+            "<!doctype html>\n<meta name=\"viewport\" content=\"width=device-width\">\n<title>\(title)</title>\n<h1>\(title)</h1>\n<ul>\n"
         if !segments.isEmpty { page += "<li><a href=\"../\">../</a>\n" }
         let visible = names.filter { !FolderPath.isHidden($0) }
         for name in visible.prefix(Self.listedMax) {

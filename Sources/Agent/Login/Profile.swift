@@ -118,7 +118,9 @@ struct Profile {
         }
         // Flags win over a configuration file, so the file can't name another server.
         var flags = isClient ? ["connect.url": server.forwardURL] : ["connect.url": server.url, "connect.urls": ""]
-        if !given.contains("connect.token") { flags["connect.token-file"] = profile.existing(isClient ? .clientToken : .agentToken, server) }
+        if !given.contains("connect.token") {
+            flags["connect.token-file"] = profile.existing(isClient ? .clientToken : .agentToken, server)
+        }
         flags["connect.tls.root-cas"] = profile.existing(.authorities, server)
         var result = invocation
         result.flags += flags.filter { !given.contains($0.key) }.map { FlagValue(name: $0.key, value: $0.value) }

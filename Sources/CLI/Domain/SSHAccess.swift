@@ -34,7 +34,8 @@ struct SSHAccess {
         }
         // sshd prefers the first line for a key, so the second user would get the first one's endpoint.
         if let other = try Self.lines().first(where: { $0.contains(" \(key) ") && SSHRules.name(of: $0) != name }) {
-            throw CommandFailure("piko: --ssh-key: \(SSHRules.name(of: other)) already uses this key; use another key, or revoke that invite")
+            throw CommandFailure(
+                "piko: --ssh-key: \(SSHRules.name(of: other)) already uses this key; use another key, or revoke that invite")
         }
         (self.name, self.key, self.group, self.agent) = (name, key, group, agent)
         sshPort = try Self.checkedSettings()["port"] ?? "22"
@@ -61,7 +62,9 @@ struct SSHAccess {
     private static func lines() throws(CommandFailure) -> [String] {
         if FileAccess.isMissing(keysFile) { return [] }
         do throws(SystemError) {
-            return try FileContents.readFile(keysFile, bytesMax: 16_777_216).split(separator: 0x0a).map { String(decoding: $0, as: UTF8.self) }
+            return try FileContents.readFile(keysFile, bytesMax: 16_777_216).split(separator: 0x0a).map {
+                String(decoding: $0, as: UTF8.self)
+            }
         } catch {
             throw CommandFailure("piko: \(error)")
         }

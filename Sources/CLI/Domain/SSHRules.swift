@@ -25,7 +25,9 @@ enum SSHRules {
     }
 
     /// Whether a word is safe in a forced command.
-    static func needsNoQuoting(_ word: String) -> Bool { word.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || "/:._-".contains($0)) } }
+    static func needsNoQuoting(_ word: String) -> Bool {
+        word.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || "/:._-".contains($0)) }
+    }
 
     static func name(of line: String) -> String { String(line.split(separator: " ").last ?? "") }
 

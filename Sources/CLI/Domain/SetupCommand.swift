@@ -43,7 +43,8 @@ enum SetupCommand {
     }
 
     static func run(_ invocation: Invocation) throws(CommandFailure) -> String {
-        guard FileContents.isDirectory("/run/systemd/system"), !FileAccess.isMissing(configPath), let group = FileAccess.group(ofUser: "piko")
+        guard FileContents.isDirectory("/run/systemd/system"), !FileAccess.isMissing(configPath),
+            let group = FileAccess.group(ofUser: "piko")
         else { throw CommandFailure("piko: setup needs systemd and the package piko-server; without them, run piko server --domain NAME") }
         guard ProgramEnvironment.userIdentifier == 0 else { throw CommandFailure("piko: setup changes a system service; run it as root") }
         guard let installed = installedConfig(), isUntouched(installed) || !installed.server.domain.isEmpty else {

@@ -20,7 +20,8 @@ extension ServerConfig {
         upstream.auth.close("upstream.auth", isUpstreamClosed, isEmpty)
         admin.auth.close("admin.auth", isForNobody("admin", admin.tls), isEmpty)
         for index in proxy.ports.indices { proxy.ports[index].closeIfUnguarded("proxy.ports.\(index)", isEmpty) }
-        if isEmpty("upstream.tenants") && upstream.tenants.isEmpty || isEmpty("server.domain"), !upstream.auth.isEnabled { upstream.auth = .closed }
+        let lacksAgentKeys = isEmpty("upstream.tenants") && upstream.tenants.isEmpty || isEmpty("server.domain")
+        if lacksAgentKeys, !upstream.auth.isEnabled { upstream.auth = .closed }
         for index in upstream.tenants.indices {
             let path = "upstream.tenants.\(index)"
             upstream.tenants[index].auth.close("\(path).auth", isUpstreamClosed || isEmpty("\(path).access"), isEmpty)

@@ -60,7 +60,9 @@ public struct DomainDefaults {
         if !given.has("upstream.bind_addr") { config.upstream.bindAddress = address }
         if config.upstream.host.isEmpty { config.upstream.host = domain }
         if !given.has("admin.bind_addr") { config.admin.bindAddress.host = "127.0.0.1" }
-        if config.proxy.publicURL.isEmpty { config.proxy.publicURL = "https://*.\(domain)" + (address.port == 443 ? "" : ":\(address.port)") }
+        if config.proxy.publicURL.isEmpty {
+            config.proxy.publicURL = "https://*.\(domain)" + (address.port == 443 ? "" : ":\(address.port)")
+        }
         // On a port of their own, agents' tokens still need TLS.
         if !config.sharesPort, !given.has("upstream.tls") {
             config.upstream.tls = config.proxy.tls

@@ -88,7 +88,9 @@ public struct InviteTerms: Equatable, Sendable {
     public init(text: String) {
         for line in text.split(separator: "\n") {
             let name = line.prefix { $0 != "=" }
-            if let field = Self.fields.first(where: { $0.name == name }) { self[keyPath: field.property] = String(line.dropFirst(name.count + 1)) }
+            if let field = Self.fields.first(where: { $0.name == name }) {
+                self[keyPath: field.property] = String(line.dropFirst(name.count + 1))
+            }
         }
     }
 

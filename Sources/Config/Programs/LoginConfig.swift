@@ -13,7 +13,8 @@ public struct LoginConfig: Configuration {
         Setting(
             "token", \.token, placeholder: "TOKEN", isSecret: true,
             "The token from piko server invite. Other local users can see flags; without this flag, it is read from standard input."),
-        Setting("ca", \.authorityFile, placeholder: "FILE", "Trust the CAs in this PEM file for this server. Defaults to the system's CAs."),
+        Setting(
+            "ca", \.authorityFile, placeholder: "FILE", "Trust the CAs in this PEM file for this server. Defaults to the system's CAs."),
         Setting(
             "forward_url", \.forwardURL, placeholder: "URL", check: { $0.isEmpty ? nil : Rule.serverURL($0) },
             "Where piko forward connects. Defaults to the URL with \"forward.\" in front of its host."),

@@ -31,7 +31,9 @@ public enum SetupFile {
     private static func indent(_ depth: Int) -> String { String(repeating: "  ", count: depth) }
 
     private static func absolute(_ text: String, _ placeholder: String, _ folder: String) -> String {
-        if placeholder == "CERT:KEY" { return text.split(separator: ":").map { absolute(String($0), "FILE", folder) }.joined(separator: ":") }
+        if placeholder == "CERT:KEY" {
+            return text.split(separator: ":").map { absolute(String($0), "FILE", folder) }.joined(separator: ":")
+        }
         return ["FILE", "FOLDER", "PATH"].contains(placeholder) && !text.isEmpty && !text.hasPrefix("/") ? "\(folder)/\(text)" : text
     }
 

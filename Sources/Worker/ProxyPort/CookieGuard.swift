@@ -22,7 +22,8 @@ struct CookieGuard {
             let host = client.withHeadBytes { EndpointName.host(from: client.head, bytes: $0) }
             let found = domains.first {
                 guard let tenant else { return Self.coversAllEndpoints($0, publicURL: port.config.publicURL) }
-                return port.authentications.tenants.domains.isShared($0, host: host, own: tenant.domains, infersTenant: port.config.infersTenant)
+                let all = port.authentications.tenants.domains
+                return all.isShared($0, host: host, own: tenant.domains, infersTenant: port.config.infersTenant)
             }
             guard let found else { continue }
             shared.append(field.name.lowerBound)
