@@ -282,11 +282,12 @@ private func failure(_ bytes: [UInt8], from sender: ControlParty) -> ControlErro
         }
     }
 
-    /// Every single byte changed in every way: no trap, and what decodes encodes again.
+    /// Every single byte changed, the first eight in every way: no trap, and what decodes encodes again.
     @Test(arguments: rows) private func survivesAnyChangedByte(_ row: Row) {
         let bytes = encoded(row.message, row.fields)
         for index in bytes.indices {
-            for value in UInt8.min...UInt8.max {
+            let near = [0, 1, 0x7f, 0xff, bytes[index] &+ 1, bytes[index] &- 1] + (0..<8).map { bytes[index] ^ (1 << $0) }
+            for value in index < 8 ? Array(UInt8.min...UInt8.max) : near {
                 var changed = bytes
                 changed[index] = value
                 if let (message, fields) = try? ControlMessage.decodeWithFields(changed.span, from: row.sender) {

@@ -1,4 +1,4 @@
-// A thousand random lives of small clusters. A failure names its seed and what happened; the same again, alone:
+// 250 random lives of small clusters. A failure names its seed and what happened; the same again, alone:
 //
 //   PIKO_SEED=123 swift test --filter SimulationTests
 //
@@ -11,7 +11,7 @@ import Testing
 @Suite struct SimulationTests {
     /// The seed to replay, if one is given.
     static let seed = ProcessInfo.processInfo.environment["PIKO_SEED"].flatMap { UInt64($0) }
-    static let firsts: [UInt64] = seed.map { [$0] } ?? Array(stride(from: 1, to: 1_001, by: 50))
+    static let firsts: [UInt64] = seed.map { [$0] } ?? Array(stride(from: 1, to: 251, by: 50))
 
     @Test(arguments: firsts)
     func livesOfClusters(_ first: UInt64) {

@@ -12,7 +12,7 @@ import pytest
 
 from peer import http1
 from peer.http1 import wait_until
-from programs import BIN, SLOW, is_alive
+from programs import BIN, LOAD_PAUSE, SLOW, is_alive
 
 
 class ConfiguredAgent:
@@ -110,7 +110,7 @@ def listeners(*rows, **more):
 
 
 class Load:
-    """Clients that ask without pause, on connections that are kept and on new ones, and note every failure."""
+    """Clients that keep asking, on connections that are kept and on new ones, and note every failure."""
 
     def __init__(self, address, hosts, clients=8, check=lambda answer: True):
         self.address, self.hosts, self.check = address, hosts, check
@@ -141,7 +141,7 @@ class Load:
         host = self.hosts[number % len(self.hosts)]
         keeps = number % 2 == 0
         connection, last = None, 0
-        while not self.stopping.is_set():
+        while not self.stopping.wait(LOAD_PAUSE):
             try:
                 if connection is None:
                     connection, last = http1.Connection(self.address, timeout=30 * SLOW), 0

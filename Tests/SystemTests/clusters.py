@@ -11,11 +11,12 @@ import socket
 import struct
 import subprocess
 import threading
+import time
 
 from peer import http1
 from peer.http1 import Connection, request, wait_until
 from peer.secure import like
-from programs import BIN, SLOW, address_of
+from programs import BIN, LOAD_PAUSE, SLOW, address_of
 
 
 def get(node, target):
@@ -178,6 +179,7 @@ class Load:
             except (OSError, EOFError, http1.BadMessage) as error:
                 self.failures.append(error)
                 connection = None
+            time.sleep(LOAD_PAUSE)
         if connection:
             connection.close()
 

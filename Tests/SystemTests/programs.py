@@ -48,6 +48,10 @@ def scaled(soak, normal):
     return soak if SOAK else normal
 
 
+# Seconds between the requests of one client under load. Without it, a few tests take all processor time from those beside them.
+LOAD_PAUSE = scaled(0, 0.01)
+
+
 def descendants(pid):
     """All living processes below a pid."""
     children = {}

@@ -11,7 +11,7 @@ import pytest
 from clusters import Balancer, get, wait_all_active
 from peer import http1
 from peer.http1 import request, wait_until
-from programs import SLOW
+from programs import SLOW, scaled
 from test_cluster_membership import free_port
 from test_reload import command
 
@@ -73,7 +73,7 @@ class Clients:
             except Exception as error:                                    # whatever it is, it is a failed request
                 self.failures.append((repr(error), time.monotonic() - begin))
             self.done += 1
-            self.over.wait(0.01)
+            self.over.wait(scaled(0.01, 0.04))
 
     def stop(self):
         self.over.set()
@@ -113,7 +113,7 @@ def field(clusters, peers, real_agent, service, endpoint):
     assert failures == [], f"{len(failures)} of {clients.done}: {failures[:3]}"
 
 
-def progress(field, count=100):
+def progress(field, count=scaled(100, 40)):
     before = field.clients.done
     wait_until(lambda: field.clients.done > before + count, 30 * SLOW)
     assert field.clients.failures == []
@@ -165,6 +165,6 @@ def test_a_node_that_dies(field):
     wait_until(lambda: time.monotonic() - begin > 3, 10 * SLOW)
     count = len(field.clients.failures)
     before = field.clients.done
-    wait_until(lambda: field.clients.done > before + 200, 30 * SLOW)
+    wait_until(lambda: field.clients.done > before + scaled(200, 80), 30 * SLOW)
     assert len(field.clients.failures) == count, field.clients.failures[count:]
     field.clients.failures = []

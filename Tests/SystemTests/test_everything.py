@@ -109,7 +109,7 @@ class Load:
             except (OSError, EOFError, AssertionError, ssl.SSLError) as error:
                 self.failures.append((kind, time.time(), repr(error)))
                 connection = None
-            time.sleep(0.005)
+            time.sleep(0.02)
         if connection:
             connection.close()
 

@@ -111,7 +111,8 @@ def test_nothing_fails_under_load(new_node, real_agent, tunnel, original, demo, 
     before = sum(node.descriptor_counts().values())
     resident_before = resident()
     load = Load(node, f"{endpoint},{endpoint},{endpoint},{endpoint}-other", f"{endpoint}-tcp", kept=scaled(64, 8), fresh=scaled(16, 2),
-                idle=scaled(50, 8), websockets=scaled(500, 20), streams=scaled(10, 2), stream_bytes=scaled(1 << 30, 8 << 20))
+                idle=scaled(50, 8), websockets=scaled(500, 20), streams=scaled(10, 2), stream_bytes=scaled(1 << 30, 8 << 20),
+                pause=scaled(0, 0.01))
     load.phase("changes")
     for change in KINDS[kind]:
         changed(node, change)

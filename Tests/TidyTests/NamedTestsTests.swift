@@ -10,9 +10,10 @@ import Testing
     /// Every function of every test.
     static let functions: Set<Substring> = {
         var names: Set<Substring> = []
+        let declaration = /\b(?:def|func) ([A-Za-z0-9_]+)\(/
         for file in Tree.files(["Tests"], ["swift", "py"]) {
             for line in file.lines where line.contains("def ") || line.contains("func ") {
-                for match in line.matches(of: /\b(?:def|func) ([A-Za-z0-9_]+)\(/) { names.insert(match.output.1) }
+                for match in line.matches(of: declaration) { names.insert(match.output.1) }
             }
         }
         return names
