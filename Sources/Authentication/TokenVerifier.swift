@@ -36,6 +36,8 @@ public struct TokenPermission: Equatable, Sendable {
     public var quotas: [Quota] = []
     /// The hosts and ports that its agent may claim.
     public var claims = ClaimPermission()
+    /// Whether it may give orders to devices, at the admin port.
+    public var managesFleet = false
 
     public init(expiry: UInt64?, endpoints: EndpointPermission, tenant: [UInt8] = []) {
         self.expiry = expiry
@@ -68,6 +70,7 @@ public struct TokenVerifier: Sendable {
         var permission = TokenPermission(expiry: claims.expiry, endpoints: claims.endpoints ?? .any, tenant: policy.tenant)
         guard !permission.hasExpired(at: now) else { throw .expired }
         permission.identity = TokenIdentity(claims, key: key)
+        permission.managesFleet = claims.managesFleet
         permission.quotas = try quotas(claims, of: text, tenant: permission.tenant)
         if !claims.claimable.scope.isEmpty {
             permission.claims = claims.claimable

@@ -17,12 +17,18 @@ public struct NewToken: Equatable, Sendable {
     public var limits = QuotaLimits()
     public var claimable = ClaimScope()
     public var claimsMax: UInt32?
+    public var managesFleet = false
+    /// The header's `kid`, and the thumbprint of the key that a grant is bound to (`cnf.jkt`).
+    var keyIdentifier = ""
+    var keyThumbprint = ""
 
     public init() {}
 
     /// The token, signed with the key.
     public func signed(with key: SigningKey) -> String {
-        let header = JSONValue.object([JSONMember("alg", .string(key.algorithm.rawValue)), JSONMember("typ", .string("JWT"))])
+        let header = JSONValue(fields: [
+            "alg": .string(key.algorithm.rawValue), "typ": .string("JWT"), "kid": keyIdentifier.isEmpty ? nil : .string(keyIdentifier),
+        ])
         var text = Self.encoded(header) + [UInt8(ascii: ".")] + Self.encoded(claims)
         let signature = key.signature(of: text.span)
         text += [UInt8(ascii: ".")] + Base64.url.encode(signature)
@@ -39,7 +45,9 @@ public struct NewToken: Equatable, Sendable {
         let texts = [("sub", subject), ("jti", id), ("iss", issuer), ("aud", audience)].filter { !$0.1.isEmpty }
         var members = texts.map { JSONMember($0.0, .string($0.1)) }
         if let expiry { members.append(JSONMember("exp", .integer(Int64(clamping: expiry)))) }
+        if !keyThumbprint.isEmpty { members.append(JSONMember("cnf", JSONValue(fields: ["jkt": .string(keyThumbprint)]))) }
         var own: [JSONMember] = []
+        if managesFleet { own.append(JSONMember("manage_fleet", .bool(true))) }
         if !endpoints.isEmpty { own.append(JSONMember("endpoints", .array(endpoints.map { .string($0) }))) }
         for (name, items) in [("hosts", claimable.hosts), ("ports", claimable.portTexts)] where !items.isEmpty {
             own.append(JSONMember(name, .array(items.map { .string($0) })))

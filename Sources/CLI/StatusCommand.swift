@@ -111,16 +111,19 @@ enum StatusCommand {
         guard let node = config.forward.isEmpty ? asked : config.forward else {
             return CommandFailure("status 404: this is not the admin port of a server (8002 by default)")
         }
-        let isNew = [ClusterEndpoints.path, ClusterFailures.path, "/status/usage", "/status/ports"].contains(path)
+        let isNew = [ClusterEndpoints.path, ClusterFailures.path, "/status/usage", "/status/ports", "/status/devices"].contains(path)
         let orOld = isNew ? ", or its version is too old for this command" : ""
         return CommandFailure("status 404: no such node \"\(node)\" in this cluster\(orOld); list them: piko server status cluster nodes")
     }
 
-    static func get(_ path: String, _ config: StatusConfig) throws(CommandFailure) -> JSONValue {
+    /// `posting`: the fields of a POST, which is sent in place of the GET.
+    static func get(_ path: String, _ config: StatusConfig, posting: [String] = []) throws(CommandFailure) -> JSONValue {
         let url = config.url
         let query = config.forward.isEmpty ? "" : "?forward=\(config.forward)"
         let fields = config.token.isEmpty ? [] : ["Authorization: Bearer \(config.token)"]
-        let answer = try Questioner().get(url.pathPrefix + path + query, from: url, secure: try secure(config), fields: fields)
+        let answer = try Questioner().get(
+            url.pathPrefix + path + query, from: url, secure: try secure(config), fields: fields + posting,
+            method: posting.isEmpty ? .get : .post)
         if answer.status == 404 { throw notFound(path, config) }
         let value: JSONValue
         do throws(JSONError) {

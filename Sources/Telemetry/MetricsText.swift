@@ -19,6 +19,7 @@ public enum MetricsText {
         ports(snapshot, &metrics)
         failures(snapshot, &metrics)
         http2(snapshot, &metrics)
+        fleet(snapshot, &metrics)
         relays(snapshot, &metrics)
         sizes(.requestBytes, "piko_proxy_request_size_bytes", "Size of request bodies.", snapshot, &metrics)
         sizes(.responseBytes, "piko_proxy_response_size_bytes", "Size of response bodies.", snapshot, &metrics)

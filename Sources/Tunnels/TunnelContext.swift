@@ -14,6 +14,8 @@ package final class TunnelContext {
     package let resolver: Resolver
     package let secure: TLSEngine
     let idleData = IdleBudget()
+    /// For the sessions of connectors that are made from now on.
+    package weak var keeper: (any SessionKeeper)?
 
     package init(loop: Loop, logger: Logger) {
         self.loop = loop
@@ -34,6 +36,7 @@ package final class TunnelContext {
                 loop: loop, resolver: resolver, url: url, timeout: connect.timeout, token: connect.token, route: route,
                 tls: target(url.isSecure ? credentials.server : nil, host: url.host))
             connector.keepAlive = connect.keepAlive
+            connector.keeper = keeper
             connector.congestionControl = connect.congestionControl
             logObstacles(of: connector)
             connector.congestionControlFailed = { [logger, unowned connector] error in

@@ -15,6 +15,7 @@ const $ = (id) => document.getElementById(id);
 
 const nodes = new Map();         // by name
 let routesTime = -Infinity;      // when the routes were last asked for
+let devicesDue = -Infinity;      // when the devices are to be asked for again
 let token = null;
 let isPaused = false;
 let isSignedOut = false;
@@ -183,6 +184,34 @@ async function readRoutes() {
   $("routes").hidden = $("to-routes").hidden = routes.length === 0;
 }
 
+/** A node's inventory. A long one comes in pages. */
+async function askDevices(node) {
+  const name = node.isAlone ? null : node.id;
+  const { pages, devices } = await askIfKnown("devices", name, { pages: 0, devices: [] });
+  for (let page = 0; page < pages; page++) for (const device of (await ask(`devices/${page}`, name)).devices) devices.push(device);
+  return devices.map((device) => Object.assign(device, { node: node.id }));
+}
+
+/** Merges the inventories. The section appears once an agent is enrolled or has labels. */
+async function readDevices() {
+  if (performance.now() < devicesDue) return;
+  devicesDue = Infinity;
+  const asked = [...nodes.values()].filter((node) => node.status !== "unreachable");
+  const all = (await Promise.all(asked.map((node) => askDevices(node).catch(() => [])))).flat();
+  const rows = new Map();
+  all.sort((left, right) => left.online - right.online || left.last_seen - right.last_seen);
+  for (const device of all) {
+    const key = device.tenant ? `${device.tenant}/${device.name}` : device.name;
+    const instances = new Set([...(rows.get(key)?.instances ?? []), ...(device.instances ?? [])]);
+    const labels = Object.entries(device.labels ?? {}).map(([name, value]) => `${name}=${value}`).join(" ");
+    rows.set(key, { ...device, key, instances, labels, status: instances.size > 1 ? "duplicate" : device.online ? "online" : "offline" });
+  }
+  // A large fleet is read less often.
+  devicesDue = performance.now() + TOLD_EVERY + all.length;
+  tables.devices.set([...rows.values()]);
+  if (tables.devices.rows.some((row) => row.enrolled || row.labels)) $("devices").hidden = $("to-devices").hidden = false;
+}
+
 async function round() {
   if (isAsking || isPaused || isSignedOut || document.hidden) return;
   isAsking = true;
@@ -194,7 +223,7 @@ async function round() {
       const node = nodes.get(one.id) ?? { failures: [], reports: [], recent: [], tunnels: [], trafficRates: new Map(), problem: "" };
       nodes.set(one.id, Object.assign(node, one));
     }
-    const readings = Promise.all([...[...nodes.values()].map(read), readRoutes()]);
+    const readings = Promise.all([...[...nodes.values()].map(read), readRoutes(), readDevices()]);
     await Promise.race([readings, new Promise((done) => setTimeout(done, EVERY * 0.75))]);
     if (!isSignedOut && !isPaused) draw();
   } catch (error) {
@@ -326,6 +355,7 @@ const charts = {
 
 const muted = (condition) => condition ? "muted" : "";
 const CLAIM_MARKS = { active: "good", held: "warning", blocked: "bad" };
+const DEVICE_MARKS = { online: "good", offline: "warning", duplicate: "bad" };
 const WEIGHTS = { bad: 4, warning: 2, "": 0, good: 0 };
 
 /** What a tunnel is at. The service's state is missing in answers of older nodes. */
@@ -381,6 +411,17 @@ const tables = {
     { name: "From agent", isFigure: true, value: (row) => row.bytes_in, text: (row) => bytes(row.bytes_in) },
     { name: "To agent", isFigure: true, value: (row) => row.bytes_out, text: (row) => bytes(row.bytes_out) },
   ], { searched: (row) => [endpointKey(row), row.node, row.agent_addr, row.agent, row.transport], empty: "No agent has connected." }),
+  devices: new Table($("devices"), "Devices: every agent that the cluster has seen", [
+    { name: "Name", value: (row) => row.key, kind: () => "name", title: (row) => row.endpoints.join(", ") },
+    { name: "Status", value: (row) => row.status, kind: (row) => `badge ${DEVICE_MARKS[row.status]}` },
+    { name: "Offline for", isFigure: true, value: (row) => row.online ? null : Date.now() / 1000 - row.last_seen, text: (row) => age(row.online ? null : Date.now() / 1000 - row.last_seen) },
+    { name: "Labels", value: (row) => row.labels || "–", kind: () => "name", title: (row) => row.labels },
+    { name: "Host", value: (row) => row.host || "–", kind: () => "name" },
+    { name: "Version", value: (row) => row.version || "–", kind: () => "name" },
+    { name: "Address", value: (row) => row.address, kind: () => "name" },
+    { name: "Node", value: (row) => row.node, kind: () => "name" },
+    { name: "Config", value: (row) => row.config || "–", kind: () => "name muted" },
+  ], { searched: (row) => [row.key, row.status, row.labels, row.host ?? "", row.version, row.address, row.config ?? "", ...row.endpoints] }),
   routes: new Table($("routes"), "Configured routes, and the hosts and ports that agents have claimed", [
     { name: "Name", value: (row) => row.name, kind: () => "name", title: (row) => row.name },
     { name: "Type", value: (row) => row.type },

@@ -8,6 +8,9 @@ public struct AuthConfig: Equatable, Sendable {
     /// The secret that tokens are signed with; that of the file takes its place when the files are read. Empty: none.
     public var hmacSecretKey = ""
     public var hmacSecretKeyFile = ""
+    /// Further secrets, during a rotation, likewise.
+    public var extraSecrets: [String] = []
+    public var extraSecretFiles: [String] = []
     /// Public keys in PEM, likewise.
     public var rsaPublicKey = ""
     public var rsaPublicKeyFile = ""
@@ -58,6 +61,12 @@ public struct AuthConfig: Equatable, Sendable {
             || !ecdsaPublicKeyFile.isEmpty || !jwks.endpoint.isEmpty
     }
 
+    /// Marks the secret of a port that a mistake in the configuration has closed.
+    static let closedMark = "closed-by-a-mistake-"
+
+    /// Whether nobody may use the port, not even devices of a fleet.
+    public var isClosed: Bool { hmacSecretKey.hasPrefix(Self.closedMark) }
+
     /// The keys that name where tokens' keys come from and are set.
     private var sources: [String] {
         [
@@ -78,7 +87,7 @@ public struct AuthConfig: Equatable, Sendable {
         ]
         return all.filter { !$0.1.isEmpty }.map { kind, text, name, file in
             (kind, text, file.isEmpty ? "\(path).\(name)" : "\(path).\(name)_file: \(file)")
-        }
+        } + extraSecrets.map { (.secret, $0, "\(path).extra_hmac_secret_keys") }
     }
 
     /// Rules that concern more than one key.
@@ -87,6 +96,11 @@ public struct AuthConfig: Equatable, Sendable {
         if !jwks.endpoint.isEmpty, sources.count > 1 {
             throw ConfigError("\(path): jwks.endpoint and \(sources[0]) can't both be set")
         }
+        let extras = max(extraSecrets.count, extraSecretFiles.count)
+        if extras > 0, hmacSecretKey.isEmpty, hmacSecretKeyFile.isEmpty {
+            throw ConfigError("\(path): extra HMAC secrets need hmac_secret_key or hmac_secret_key_file")
+        }
+        if extras > 7 { throw ConfigError("\(path): has more than 7 extra HMAC secrets; remove the oldest") }
         guard sources.isEmpty else { return }
         // Whoever writes one of these thinks that the port is closed.
         for (key, isSet) in [
@@ -103,6 +117,9 @@ public struct AuthConfig: Equatable, Sendable {
         try Self.read(hmacSecretKeyFile, into: &hmacSecretKey, "\(path).hmac_secret_key", read)
         try Self.read(rsaPublicKeyFile, into: &rsaPublicKey, "\(path).rsa_public_key", read)
         try Self.read(ecdsaPublicKeyFile, into: &ecdsaPublicKey, "\(path).ecdsa_public_key", read)
+        if extraSecretFiles.isEmpty { return }
+        guard extraSecrets.isEmpty else { throw ConfigError("\(path).extra_hmac_secret_key_files: extra_hmac_secret_keys is set, too") }
+        for file in extraSecretFiles { extraSecrets.append(try SecretFile.read(file, "\(path).extra_hmac_secret_key_files", read)) }
     }
 
     private static func read<Failure: Error>(
@@ -155,6 +172,12 @@ extension AuthConfig {
             Setting(
                 "hmac_secret_key_file", \.hmacSecretKeyFile, placeholder: "FILE", isGuard: true,
                 "A file with the HMAC secret. Surrounding whitespace is ignored. Reloaded when it changes."),
+            Setting(
+                "extra_hmac_secret_keys", list: \.extraSecrets, placeholder: "SECRET", isSecret: true,
+                "Further secrets that verify tokens, so that you can rotate the secret without an outage."),
+            Setting(
+                "extra_hmac_secret_key_files", list: \.extraSecretFiles, placeholder: "FILE",
+                "Files with such secrets. Reloaded when they change."),
             Setting("rsa_public_key", \.rsaPublicKey, isGuard: true,
                 "The RSA public key (PEM, at least 2048 bits) that verifies RS256, RS384 and RS512 tokens."),
             Setting(

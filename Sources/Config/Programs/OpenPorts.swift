@@ -19,7 +19,7 @@ extension ServerConfig {
         return PortSettings.table(self).compactMap { port in
             let isProtected =
                 port.auth.isEnabled || !port.tls.clientAuthorities.isEmpty || !port.entrance.allow.isEmpty
-                || hasTenants && port.kind.carriesTraffic
+                || hasTenants && port.kind.carriesTraffic || fleet.isEnabled && port.kind == .upstream
             return isProtected || port.address.isLoopback ? nil : OpenPort(kind: port.kind, address: port.address, risk: port.risk)
         }
     }

@@ -152,6 +152,8 @@ public struct ServiceAddress: SettingValue, Hashable {
     public private(set) var isH2C = false
     /// The socket, which is connected to in place of `host` and `port`. These say what an HTTP service is called then: "localhost".
     public private(set) var unixSocket: UnixSocketPath?
+    /// Where the host may lead, for a listener that the server has sent. Nil: anywhere.
+    public var allowed: AllowedAddresses?
 
     public init(host: String, port: UInt16, pathPrefix: String = "", isURL: Bool = false, isSecure: Bool = false) {
         self.isSecure = isSecure

@@ -49,7 +49,7 @@ final class TokenKeyring {
 
         var hasFiles: Bool {
             !auth.hmacSecretKeyFile.isEmpty || !auth.rsaPublicKeyFile.isEmpty || !auth.ecdsaPublicKeyFile.isEmpty
-                || auth.jwks.filePath != nil
+                || auth.jwks.filePath != nil || !auth.extraSecretFiles.isEmpty
         }
     }
 
@@ -119,6 +119,7 @@ final class TokenKeyring {
             port.files = WatchedFiles()
             var fresh = port.auth
             if !fresh.hmacSecretKeyFile.isEmpty { fresh.hmacSecretKey = "" }
+            if !fresh.extraSecretFiles.isEmpty { fresh.extraSecrets = [] }
             if !fresh.rsaPublicKeyFile.isEmpty { fresh.rsaPublicKey = "" }
             if !fresh.ecdsaPublicKeyFile.isEmpty { fresh.ecdsaPublicKey = "" }
             do throws(ConfigError) {

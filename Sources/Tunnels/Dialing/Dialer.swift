@@ -63,6 +63,8 @@ package final class Dialer {
     private var asking: [() -> Void] = []
     /// Gets all addresses of each answer, before anything connects to one of them.
     package var answered: ([SocketAddress]) -> Void = { _ in }
+    /// The only addresses that it connects to, whatever the name resolves to. Nil: any.
+    var allowed: AllowedAddresses?
 
     /// Connections to `host`, a name or an address, and `port`.
     package convenience init(loop: Loop, resolver: Resolver, host: String, port: UInt16) {
@@ -99,7 +101,7 @@ package final class Dialer {
     package func dial(timeout: Duration, completion: @escaping (Result<Stream, DialError>) -> Void) -> Dial {
         let dial = Dial(dialer: self, timeout: timeout, completion: completion)
         if isLiteral || isFresh {
-            dial.begin(with: addresses)
+            begin(dial)
         } else {
             waiting.append(dial)
             resolve()
@@ -141,7 +143,13 @@ package final class Dialer {
                 return
             }
         }
-        for dial in dials { dial.begin(with: addresses) }
+        for dial in dials { begin(dial) }
+    }
+
+    private func begin(_ dial: Dial) {
+        guard let allowed else { return dial.begin(with: addresses) }
+        let permitted = addresses.filter { if case .network(let peer) = $0 { allowed.contains(peer.ip, port: peer.port) } else { false } }
+        if permitted.isEmpty { dial.refuse("the address is outside the device's control.allow_addrs") } else { dial.begin(with: permitted) }
     }
 
     private func remember(_ found: [SocketAddress]) {
@@ -209,6 +217,13 @@ package final class Dial {
     }
 
     fileprivate func fail(_ error: DialError) { finish(.failure(error)) }
+
+    /// Fails after the caller has returned.
+    fileprivate func refuse(_ reason: String) {
+        guard completion != nil else { return }
+        stagger = CallbackTimer(dialer.loop) { [self] in fail(.refused(reason)) }
+        stagger?.schedule(after: .zero)
+    }
 
     private func expired() {
         perform(machine.handle(.stop))

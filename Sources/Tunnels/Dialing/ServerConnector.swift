@@ -16,6 +16,10 @@ package struct ConnectError: Error, CustomStringConvertible {
     var isObstructed: Bool = false
 }
 
+extension ConnectError {
+    package init(status: Int?, text: String) { self.init(status: status, description: text) }
+}
+
 /// What is asked of the server.
 package struct ConnectTarget {
     /// Below the path of the server's URL.
@@ -64,6 +68,9 @@ package struct ServerConnection {
     package let local: SocketAddress?
     /// The "host:port" of the proxy; nil: the peer is the server.
     package let proxy: String?
+    let server: ServerConnector
+    /// The token that the server was shown. Empty: none.
+    let token: String
 }
 
 extension TokenConfig {
@@ -93,6 +100,7 @@ package final class ServerConnector {
     /// Called when it can't be chosen.
     var congestionControlFailed: (SystemError) -> Void = { _ in }
     package var token: TokenConfig
+    weak var keeper: (any SessionKeeper)?
     /// For connections to come.
     package var route: ProxyRoute
     /// nil: without TLS.
@@ -174,10 +182,23 @@ package final class ServerConnector {
         }
     }
 
-    /// The fields with the tenant and the token, which is read anew when it is in a file.
-    fileprivate func authorization() throws(ConfigError) -> [String] {
+    /// A connection for a plain request. `completion` runs once, later.
+    func dial(within time: Duration, completion: @escaping (Result<Channel, DialError>) -> Void) {
+        var pending: AnyObject?
+        let done: (Result<Channel, DialError>) -> Void = { result in withExtendedLifetime(pending.take()) { completion(result) } }
+        do throws(ConfigError) {
+            let (dialer, tunnel) = try way()
+            pending = ChannelDial(dialer, tunnel: tunnel, tls: tls, timeout: time, prepare: { [self] in prepare($0) }, completion: done)
+        } catch {
+            let timer = CallbackTimer(loop) { done(.failure(.proxy(error.description))) }
+            timer.schedule(after: .zero)
+            pending = timer
+        }
+    }
+
+    /// The fields with the tenant and the token.
+    fileprivate func authorization(_ text: String) -> [String] {
         let tenant = token.tenantID.isEmpty ? [] : ["x-piko-tenant-id: \(token.tenantID)"]
-        let text = try token.read()
         return text.isEmpty ? tenant : tenant + ["Authorization: Bearer \(text)"]
     }
 
@@ -207,6 +228,9 @@ package final class ConnectAttempt {
     private var maySendEarly: Bool = true
     /// Whether the current request lets early data follow.
     private var isEarly: Bool = false
+    /// The token that the server is shown, and whether it was fetched for this attempt.
+    private var token = ""
+    private var hasFetched = false
     /// The connection's addresses, once it is established.
     private(set) var way: NetworkWay?
 
@@ -241,6 +265,10 @@ package final class ConnectAttempt {
 
     private func begin() {
         timer = nil
+        if target.showsToken, let keeper = connector.keeper, keeper.enrols {
+            guard let fresh = keeper.freshToken else { return fetchToken(keeper) }
+            token = fresh
+        }
         let verdict: PathVerdict? = target.needsClearPath ? connector.path.verdict : .clear
         if verdict == nil || verdict?.obstacle != nil {
             guard target.offersWebSocket else {
@@ -252,6 +280,15 @@ package final class ConnectAttempt {
             target.raw = nil
         }
         if connector.ready == nil || target.isProbe { start() } else { run(after: .zero) { [self] in useReady() } }
+    }
+
+    private func fetchToken(_ keeper: any SessionKeeper) {
+        hasFetched = true
+        run(after: deadline - connector.loop.now) { [self] in fail("timeout") }
+        keeper.fetchToken(from: connector) { [weak self] error in
+            guard let self, completion != nil else { return }
+            if let error { finish(.failure(error)) } else { begin() }
+        }
     }
 
     /// Whether a change of the machine's network makes it worth starting over.
@@ -338,7 +375,8 @@ package final class ConnectAttempt {
             way = NetworkWay(local: local, peer: peer)
             let authorization: [String]
             do throws(ConfigError) {
-                authorization = target.showsToken ? try connector.authorization() : []
+                if target.showsToken, connector.keeper?.enrols != true { token = try connector.token.read() }
+                authorization = target.showsToken ? connector.authorization(token) : []
             } catch {
                 channel.abort()
                 fail(error.description)
@@ -349,6 +387,7 @@ package final class ConnectAttempt {
                 webSocket: target.offersWebSocket)
             request.fields = target.fields
             request.fields += authorization
+            if target.isPaced, connector.keeper != nil { request.fields.append("x-piko-calls: 1") }
             request.hasDigest = target.hasDigest
             prepareEarlyData(&request)
             upgrade = UpgradeClient(
@@ -387,9 +426,16 @@ package final class ConnectAttempt {
         case .success(let upgraded):
             if !target.isProbe { connector.sendsEarlyData = upgraded.permitsEarlyData }
             if target.needsPings, case .webSocket(let channel) = upgraded.carrier { channel.keepAlive(every: connector.keepAlive) }
-            finish(.success(ServerConnection(upgraded: upgraded, socket: socket, peer: peer, local: local, proxy: proxy)))
+            let connection = ServerConnection(
+                upgraded: upgraded, socket: socket, peer: peer, local: local, proxy: proxy, server: connector, token: token)
+            finish(.success(connection))
         case .failure(let failure):
             if !target.isProbe { connector.sendsEarlyData = false }
+            if failure.status == 401, target.showsToken, let keeper = connector.keeper, keeper.enrols {
+                // The device may have slept through its token's life.
+                keeper.tokenWasRefused(token)
+                if !hasFetched { return fetchToken(keeper) }
+            }
             if mayRetry(after: failure), connector.loop.now < deadline { return startAnew() }
             finish(.failure(ConnectError(status: failure.status, description: failure.text)))
         }

@@ -11,5 +11,6 @@ extension Dialer {
         } else {
             self.init(loop: loop, resolver: resolver, host: service.host, port: service.port)
         }
+        allowed = service.allowed
     }
 }

@@ -27,6 +27,7 @@ final class DataPool {
     private(set) var credential: String?
     /// Counts the sessions; a connection that was asked for in an earlier one brings nothing for this one.
     private var session = 0
+    private var renewals = 0
     private var attempts: [ObjectIdentifier: ConnectAttempt] = [:]
     private var connections: [ObjectIdentifier: DataConnection] = [:]
     private var timer: CallbackTimer?
@@ -63,6 +64,13 @@ final class DataPool {
         self.credential = credential
         session += 1
         send(.granted(credential == nil ? nil : limits))
+    }
+
+    /// The session's token was renewed.
+    func renewed(_ credential: String) {
+        guard self.credential != nil else { return }
+        self.credential = credential
+        renewals += 1
     }
 
     /// A stream or an exchange came through the session: no data connection was at hand.
@@ -143,23 +151,23 @@ final class DataPool {
         target.showsToken = false
         target.needsClearPath = needsClearPath
         var key: ObjectIdentifier?
-        let session = session
+        let (session, renewals) = (session, renewals)
         let attempt = connector.connect(target) { [unowned self] result in
             if let key { self.attempts[key] = nil }
-            self.opened(result, of: session)
+            self.opened(result, of: session, hasOldToken: renewals != self.renewals)
         }
         key = ObjectIdentifier(attempt)
         attempts[ObjectIdentifier(attempt)] = attempt
     }
 
-    private func opened(_ result: Result<ServerConnection, ConnectError>, of session: Int) {
+    private func opened(_ result: Result<ServerConnection, ConnectError>, of session: Int, hasOldToken: Bool) {
         switch result {
         case .success(let connection):
             guard case .raw(let stream, let leftover) = connection.upgraded.carrier else {
                 preconditionFailure("no WebSocket was offered")
             }
             // The newest is good for the longest; one of a session that another has followed is of no use.
-            if session == self.session, let fresh = connection.upgraded.credential { credential = fresh }
+            if session == self.session, !hasOldToken, let fresh = connection.upgraded.credential { credential = fresh }
             let data = DataConnection(stream, leftover: leftover, peerHost: connection.peer?.host ?? "", pool: self)
             connections[ObjectIdentifier(data)] = data
             send(.opened)

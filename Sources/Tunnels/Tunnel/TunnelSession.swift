@@ -30,6 +30,7 @@ final class TunnelSession: MuxSessionDelegate, StreamOwner {
     private let listener: TunnelListener
     private let loop: Loop
     private var mux: MuxSession?
+    private var line: SessionLine?
     private var connections: [ObjectIdentifier: any DrainableConnection] = [:]
     private var settle: CallbackTimer?
     private var lossWatch = LossWatch()
@@ -53,6 +54,11 @@ final class TunnelSession: MuxSessionDelegate, StreamOwner {
         limits.windowBytesMax = windowBytes
         mux = MuxSession(loop, carrier: carrier, role: .client, limits: limits, delegate: self)
         if listener.pool != nil { mux?.reportTraffic(after: Self.searchBytes) }
+        if let secondsLeft = connection.upgraded.secondsLeft, let keeper = connection.server.keeper {
+            let line = SessionLine(mux, connection, secondsLeft: secondsLeft, pool: listener.pool)
+            self.line = line
+            keeper.sessionBegan(line)
+        }
     }
 
     private static func limits(keepAlive: Duration) -> YamuxLimits {
@@ -81,6 +87,7 @@ final class TunnelSession: MuxSessionDelegate, StreamOwner {
     func retire() {
         guard !isRetired, let mux else { return }
         isRetired = true
+        line?.end()
         if isOriginal { return closeWhenIdle(until: loop.now + Self.idleWait) }
         settle = CallbackTimer(loop) { [unowned self] in
             isTimeOver = true
@@ -167,6 +174,9 @@ final class TunnelSession: MuxSessionDelegate, StreamOwner {
         listener.sessionWentAway(self)
     }
 
+    /// From a server, the health ping asks for a call.
+    override func session(_ session: MuxSession, isHealthy: Bool) { line?.rung() }
+
     override func sessionFellSilent(_ session: MuxSession) { listener.sessionFellSilent(self) }
 
     override func sessionWasHeard(_ session: MuxSession) { listener.sessionWasHeard(self) }
@@ -185,6 +195,7 @@ final class TunnelSession: MuxSessionDelegate, StreamOwner {
         settle?.cancel()
         settle = nil
         mux = nil
+        line?.end()
         connections = [:]
         listener.sessionEnded(self, error: error, failure: session.failure)
     }

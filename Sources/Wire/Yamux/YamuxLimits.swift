@@ -10,6 +10,8 @@ public struct YamuxLimits: Sendable {
 
     /// Streams that live at once, whoever opened them. Further opens are refused.
     public var streamsMax = 16_384
+    /// Whether a server accepts streams that its client opens.
+    public var acceptsCalls = false
     /// Streams of ours that the peer has not accepted yet.
     public var unacknowledgedStreamsMax = 256
     /// The receive window of a stream: what the peer may send before we consume. At least the initial window; what is

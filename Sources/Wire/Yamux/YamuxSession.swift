@@ -128,7 +128,7 @@ public struct YamuxSession: ~Copyable {
         precondition(limits.areConsistent, "yamux: limits contradict each other")
         self.role = role
         self.limits = limits
-        self.acceptsStreams = acceptsStreams ?? (role == .client)
+        self.acceptsStreams = acceptsStreams ?? (role == .client || limits.acceptsCalls)
         budgets = YamuxBudgets(limits: limits)
         nextNumber = role == .client ? 1 : 2
     }

@@ -18,6 +18,7 @@ final class AdminConnection: HTTPConnection, TrackedConnection {
     /// What a request waits for, and how long.
     private var route = AdminRoute.health
     private var path = ""
+    private var order: FleetOrder?
     private var forward: AdminForward?
     private var forwardedTo = ""
     private var timer: CallbackTimer?
@@ -50,12 +51,15 @@ final class AdminConnection: HTTPConnection, TrackedConnection {
         let target = AdminTarget(withHeadBytes { bytes in ReservedPath.text(bytes.extracting(head.originTarget)) ?? "" })
         do throws(HTTPError) {
             try authorise(target)
+            order = try withHeadBytes { bytes throws(HTTPError) in
+                target.path == FleetOrder.path ? try FleetOrder(head, bytes, from: peer, port.authentications) : nil
+            }
         } catch {
             respondError(status: error.status, error.reason)
             return
         }
         guard let route = AdminRoute(path: target.path) else { return notFound() }
-        guard head.method == .get || head.method == .head else {
+        guard head.method == .get || head.method == .head || order != nil else {
             respondError(status: 405, "method not allowed")
             return
         }
@@ -113,7 +117,7 @@ final class AdminConnection: HTTPConnection, TrackedConnection {
     private func ask(_ report: String) {
         self.report.removeAll()
         waitFor(Self.reportTime)
-        statusRequest = port.questions.askReport(self, report)
+        statusRequest = port.questions.askReport(self, report, order: order)
     }
 
     private func timeIsUp() {
@@ -241,8 +245,8 @@ final class AdminConnection: HTTPConnection, TrackedConnection {
             endWaiting()
             return respondError(status: 502, "upstream unreachable")
         }
-        let proof = port.hopProof.adminFields(path: path, now: SystemClock.unixSeconds)
-        forward = AdminForward(context.loop, channel, path: path, fields: proof) { [unowned self] answer in
+        let proof = order?.fields ?? port.hopProof.adminFields(path: path, now: SystemClock.unixSeconds)
+        forward = AdminForward(context.loop, channel, order == nil ? .get : .post, path: path, fields: proof) { [unowned self] answer in
             port.nodes.adminAsked(forwardedTo, over: channel, hasAnswered: answer != nil)
             forward = nil
             endWaiting()

@@ -18,6 +18,8 @@ final class PortAuthentication {
     let port: TokenPort
     /// Whether the port is for those with tokens only.
     let isEnabled: Bool
+    /// Whether a mistake in the configuration has closed it for everybody.
+    let isClosed: Bool
     /// Whether there may be newer keys somewhere.
     let isFetched: Bool
     /// Whether CORS preflights need no token.
@@ -41,6 +43,7 @@ final class PortAuthentication {
         port = TokenPort(listener, tenant: tenant)
         endsTunnels = !config.disablesDisconnectOnExpiry
         isEnabled = config.isEnabled
+        isClosed = config.isClosed
         isFetched = config.jwks.httpURL != nil
         allowsPreflight = config.allowsPreflight
         var policy = TokenPolicy()
@@ -57,6 +60,8 @@ final class PortAuthentication {
     func keepsTunnels(ofKey mark: UInt64) -> Bool {
         !isEnabled || !endsTunnels || verifier.keys.isEmpty || verifier.keys.contains(mark: mark)
     }
+
+    func hasKey(_ mark: UInt64) -> Bool { verifier.keys.contains(mark: mark) }
 
     /// Whether the supervisor is to be told now that a key is missing, which may be published by now.
     func isKeyMissing(at now: Instant) -> Bool { isFetched && missingKeyNotice.isDue(now) }
@@ -101,7 +106,7 @@ final class PortAuthentication {
         return try permission(value.extracting(try BearerToken.token(in: value)), now: now)
     }
 
-    private func permission(_ token: Span<UInt8>, now: UInt64) throws(AuthenticationError) -> TokenPermission {
+    func permission(_ token: Span<UInt8>, now: UInt64) throws(AuthenticationError) -> TokenPermission {
         guard token.count <= Self.knownBytesMax else { return try verifier.verify(token, now: now) }
         let key = [UInt8](copying: token)
         if let permission = known[key] {

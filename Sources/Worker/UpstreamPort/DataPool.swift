@@ -21,12 +21,14 @@ final class DataUpstream: HTTPUpstream {
     let agent: [UInt8]
     let token: TokenMarks
     private let owner: DataPool
+    fileprivate let group: DataGroup
     fileprivate var place = -1
 
     fileprivate init(_ channel: Channel, of group: DataGroup, isUsed: Bool, owner: DataPool) {
         agent = group.agent
         token = group.token
         self.owner = owner
+        self.group = group
         super.init(channel, pool: group.idle, isReused: isUsed)
     }
 
@@ -59,8 +61,11 @@ private final class DataGroup {
     var count = 0
     /// When the agent's token ends, and its connections with it; nil: never.
     var limit: ExpiryTimer?
+    var expiry: UInt64?
+    /// Its busy connections go on. Those that come with a renewed token form a new group.
+    var hasExpired = false
     /// What is known of that token.
-    let token: TokenMarks
+    var token: TokenMarks
 
     init(agent: [UInt8], _ token: TokenMarks, idle: UpstreamPool) {
         self.agent = agent
@@ -106,7 +111,7 @@ final class DataPool {
     var agentCount: Int { groups.count }
 
     /// These agents, and what is known of their tokens.
-    var agents: [(id: [UInt8], token: TokenMarks)] { groups.map { ($0.agent, $0.token) } }
+    var agents: [(id: [UInt8], token: TokenMarks)] { groups.filter { !$0.hasExpired }.map { ($0.agent, $0.token) } }
 
     /// Whether one waits for a stream.
     var hasIdle: Bool {
@@ -142,9 +147,7 @@ final class DataPool {
     /// Takes over a data connection whose upgrade is done, or which a sibling gave. `limit`: when the agent's token ends.
     func add(_ channel: Channel, agent: [UInt8], isUsed: Bool, limit: UInt64? = nil, token: TokenMarks) {
         let group = self.group(of: agent, token)
-        if let limit, group.limit == nil {
-            group.limit = ExpiryTimer(table.loop, at: limit) { [unowned self] in agentLeft(agent) }
-        }
+        if let limit, limit > group.expiry ?? 0 { extend(group, to: limit, token: token) }
         let connection = DataUpstream(channel, of: group, isUsed: isUsed, owner: self)
         connection.place = connections.count
         connections.append(connection)
@@ -154,6 +157,21 @@ final class DataPool {
         if group.idle.add(connection) {
             endpoint.serveWaiting()
             giveIfRetiring()
+        }
+    }
+
+    /// The agent's session has another token. Other workers learn of it from the next data connection that they get.
+    func renewed(_ agent: [UInt8], limit: UInt64?, token: TokenMarks) {
+        for group in groups where group.agent == agent && !group.hasExpired { extend(group, to: limit, token: token) }
+    }
+
+    private func extend(_ group: DataGroup, to limit: UInt64?, token: TokenMarks) {
+        (group.expiry, group.token) = (limit, token)
+        group.limit = limit.map { limit in
+            ExpiryTimer(table.loop, at: limit) { [unowned self, unowned group] in
+                group.hasExpired = true
+                retire { $0 === group }
+            }
         }
     }
 
@@ -173,7 +191,7 @@ final class DataPool {
     }
 
     private func group(of agent: [UInt8], _ token: TokenMarks) -> DataGroup {
-        if let known = groups.first(where: { $0.agent == agent }) { return known }
+        if let known = groups.first(where: { $0.agent == agent && !$0.hasExpired }) { return known }
         let pool = UpstreamPool(table.loop, idleMax: table.limits.connectionsMax, idleTimeout: table.limits.idleTimeout)
         if isClosed { pool.close() }
         let fresh = DataGroup(agent: agent, token, idle: pool)
@@ -189,9 +207,9 @@ final class DataPool {
             last.place = connection.place
         }
         connection.place = -1
-        if let index = groups.firstIndex(where: { $0.agent == connection.agent }) {
+        if let index = groups.firstIndex(where: { $0 === connection.group }) {
             groups[index].count -= 1
-            if groups[index].count == 0 { groups.remove(at: index) }
+            if groups[index].count == 0 { groups.remove(at: index).limit = nil }
         }
         table.connectionEnded()
         if connections.isEmpty, !isClosed { retirement?.schedule(after: Self.emptyTime) }
@@ -202,10 +220,12 @@ final class DataPool {
     }
 
     /// The agent takes no new streams: what waits is closed, what serves ends with its exchange.
-    func agentLeft(_ agent: [UInt8]) {
-        for connection in connections where connection.agent == agent { connection.retires = true }
-        groups.first { $0.agent == agent }?.idle.close()
-        for connection in connections where connection.agent == agent { connection.closeIfIdle() }
+    func agentLeft(_ agent: [UInt8]) { retire { $0.agent == agent } }
+
+    private func retire(where isMeant: (DataGroup) -> Bool) {
+        for connection in connections where isMeant(connection.group) { connection.retires = true }
+        for group in groups where isMeant(group) { group.idle.close() }
+        for connection in connections where isMeant(connection.group) { connection.closeIfIdle() }
         endpoint.serveWaiting()
     }
 
@@ -250,7 +270,7 @@ final class DataPool {
 
     /// One broke before it answered: those that have been idle for longer are gone too, most likely.
     func wasStale(_ connection: DataUpstream) {
-        groups.first { $0.agent == connection.agent }?.idle.close { $0.idleSince <= connection.idleSince }
+        connection.group.idle.close { $0.idleSince <= connection.idleSince }
     }
 
     /// One that can be spared for a sibling, of an agent of which more than one waits; those with TLS can't move.

@@ -5,6 +5,7 @@ import PikoBase
 import PikoControl
 import PikoMemory
 import PikoReactor
+import PikoTelemetry
 import PikoTransport
 import PikoWire
 
@@ -70,17 +71,19 @@ final class Tunnel: MuxSessionDelegate {
     /// Whether its agent was asked to connect anew for the sake of balance.
     var wasShed = false
     /// When its token ends, and the tunnel with it: seconds since 1970; nil: never.
-    let expiry: UInt64?
+    private(set) var expiry: UInt64?
     /// What it draws from, by its token.
     var quotas: [Quota]
     /// Whom its token stands for; nothing when it came without one.
-    let token: TokenIdentity
+    private(set) var token: TokenIdentity
+    var caller: Caller?
     /// What its agent has announced and claimed. Once granted, the port has a number.
     var offer: TunnelOffer?
     /// Why this node ended it; nil: it didn't.
     private(set) var cause: TunnelEnd?
     private var reminder: ExpiryTimer?
     private var end: ExpiryTimer?
+    private var warning: ExpiryTimer?
     /// Runs while the token's key is gone.
     private var removal: CallbackTimer?
 
@@ -131,11 +134,40 @@ final class Tunnel: MuxSessionDelegate {
         watchExpiry()
     }
 
-    private var limits: YamuxLimits { table.limits.within(quotas) }
+    private var limits: YamuxLimits {
+        var limits = table.limits.within(quotas)
+        limits.acceptsCalls = origin.isOurs
+        return limits
+    }
+
+    /// Seconds until the token ends the tunnel. 0: it never does.
+    var secondsLeft: UInt64 { expiry.map { max($0 - min($0, SystemClock.unixSeconds), 1) } ?? 0 }
+
+    /// Goes on with another token.
+    func renew(_ token: TokenIdentity, expiry: UInt64?) {
+        (self.token, self.expiry) = (token, expiry)
+        (reminder, end, warning, removal) = (nil, nil, nil, nil)
+        watchExpiry()
+    }
+
+    /// Asks the agent to call. From a server, the health ping means that.
+    func ring() { if !isMoving { session?.tellHealth(true) } }
+
+    private func warnOfExpiry() {
+        table.telemetry.count(fleet: .expiryWarnings)
+        table.telemetry.log.warn(.upstream, "an agent's token expires soon; give the agent a new one") {
+            $0.field("endpoint-id", endpoint.name)
+            $0.token(subject: token.subject, id: token.id)
+            $0.field("expires_in", Duration.seconds(Int64(clamping: secondsLeft)))
+        }
+    }
 
     private func watchExpiry() {
         guard let expiry else { return }
         end = ExpiryTimer(table.loop, at: expiry) { [unowned self] in close(for: .expired) }
+        if let lead = ExpiryWarning.lead(life: secondsLeft) {
+            warning = ExpiryTimer(table.loop, at: expiry - lead) { [unowned self] in warnOfExpiry() }
+        }
         let early = expiry - min(expiry, Self.remindedBefore)
         guard early > SystemClock.unixSeconds + Self.remindedBefore else { return }
         reminder = ExpiryTimer(table.loop, at: early) { [unowned self] in askToReconnect() }
@@ -231,6 +263,10 @@ final class Tunnel: MuxSessionDelegate {
         return TunnelUpstream(channel, of: self)
     }
 
+    override func session(_ session: MuxSession, accepted channel: YamuxChannel) {
+        if let desk = table.desk { desk.accept(channel, of: self) } else { channel.abort() }
+    }
+
     override func sessionWentAway(_ session: MuxSession) {
         table.wentAway(self)
         pool.close()
@@ -262,6 +298,7 @@ final class Tunnel: MuxSessionDelegate {
     override func sessionEnded(_ session: MuxSession, error: ChannelError?) {
         reminder = nil
         end = nil
+        warning = nil
         removal = nil
         table.end(self)
         pool.close()

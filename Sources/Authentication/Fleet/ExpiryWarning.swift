@@ -1,0 +1,7 @@
+// When the server and the agent warn that a token is about to expire.
+
+/// The rule that both ends share.
+public enum ExpiryWarning {
+    /// How many seconds before the expiry to warn, for a token that arrived with `life` seconds left. Nil: it is too short to warn of.
+    public static func lead(life: UInt64) -> UInt64? { life < 120 ? nil : min(7 * 86_400, life / 4) }
+}

@@ -1,0 +1,140 @@
+// The keys of one fleet, and the exchange of an enrolment token or a grant for a device's token.
+//
+//     enrolment token ──proof──► grant (bound to the device's key, never expires) ──proof──► short token
+//
+// Each of the three has its own key, derived from the operator's secret and the tenant, so none can pass for another. All three carry the
+// enrolment token's `jti`. Grants and tokens have the device's name as their `sub`.
+
+import PikoBase
+import PikoCrypto
+import PikoTelemetry
+
+/// Signs and verifies for one fleet. The first secret signs, and all verify.
+public struct FleetKeys: Sendable {
+    /// What a device gets.
+    public struct Issue: Equatable, Sendable {
+        public var device: String
+        public var token: String
+        /// Set if the device has no grant yet, or one that an older key signed.
+        public var grant: String?
+        public var isEnrolment: Bool
+    }
+
+    /// Why it gets nothing.
+    public enum Refusal: Error, Equatable, Sendable {
+        /// The device must repeat its request with a fresh nonce.
+        case needsNonce
+        case invalidProof, unknownCredential, expired, otherKey, revoked
+
+        public var text: String {
+            switch self {
+            case .needsNonce: "use_dpop_nonce"
+            case .invalidProof: "the proof of the device's key is invalid"
+            case .unknownCredential: "no key in fleet.key_file has signed this grant or enrolment token for this tenant"
+            case .expired: "the enrolment token has expired; make another with piko fleet key"
+            case .otherKey: "the grant belongs to another device's key"
+            case .revoked: "the device or its enrolment token is revoked"
+            }
+        }
+    }
+
+    /// The `kid` of devices' tokens.
+    public static let keyIdentifier = "piko-device"
+    /// How many seconds a nonce is valid, and how far the clocks of nodes may differ.
+    static let nonceLife: UInt64 = 120
+
+    private let secrets: [MessageAuthentication]
+    private let tenant: String
+
+    /// Returns nil without a secret.
+    public init?(secrets: [String], tenant: String) {
+        self.secrets = secrets.filter { !$0.isEmpty }.map { MessageAuthentication(key: Array($0.utf8)) }
+        self.tenant = tenant
+        if self.secrets.isEmpty { return nil }
+    }
+
+    private func keys(for purpose: String) -> [[UInt8]] {
+        let label = Array("piko fleet \(purpose)\n\(tenant)".utf8)
+        return secrets.map { $0.code(for: label.span) }
+    }
+
+    /// The secrets that verify devices' tokens.
+    public var tokenSecrets: [[UInt8]] { keys(for: "token") }
+
+    private func sign(_ token: NewToken, as purpose: String) -> String {
+        guard let key = try? SigningKey(secret: keys(for: purpose)[0]) else { preconditionFailure("a derived key is never empty") }
+        return token.signed(with: key)
+    }
+
+    /// A token that lets any number of devices enrol under this prefix. `expiry` is in seconds since 1970.
+    public func enrolmentToken(prefix: String, id: String, expiry: UInt64?) -> String {
+        var token = NewToken()
+        (token.subject, token.id, token.expiry, token.endpoints) = ("enrolment-\(id)", id, expiry, ["\(prefix)-*"])
+        return sign(token, as: "enrolment")
+    }
+
+    /// The prefix of device names in an enrolment token.
+    public static func prefix(in claims: TokenClaims) -> String? {
+        guard claims.subject?.starts(with: "enrolment-".utf8) == true, let name = claims.endpoints?.names?.first, name.hasSuffix("-*")
+        else { return nil }
+        return String(name.dropLast(2))
+    }
+
+    /// A nonce that every node with these keys accepts for a while.
+    public func nonce(at now: UInt64) -> String {
+        let time = Array(String(now).utf8)
+        return "\(now)." + DeviceProof.encode(MessageAuthentication(key: keys(for: "nonce")[0]).code(for: time.span))
+    }
+
+    private func accepts(nonce: String, at now: UInt64) -> Bool {
+        let parts = nonce.utf8.split(separator: UInt8(ascii: ".")).map { Array($0) }
+        guard parts.count == 2, let time = UInt64(String(decoding: parts[0], as: UTF8.self)), let code = DeviceProof.decode(parts[1]),
+            max(time, now) - min(time, now) <= Self.nonceLife
+        else { return false }
+        let signed = parts[0]
+        return keys(for: "nonce").contains { MessageAuthentication(key: $0).isValid(code.span, for: signed.span) }
+    }
+
+    /// The claims of a token that was signed for this purpose, and whether the first key signed it.
+    private func verified(_ text: [UInt8], as purpose: String) -> (bytes: [UInt8], isCurrent: Bool)? {
+        for (index, secret) in keys(for: purpose).enumerated() {
+            var keys = TokenKeys()
+            try? keys.add(secret: secret)
+            if let (bytes, _) = try? TokenVerifier(keys: keys).signedBytes(of: text.span) { return (bytes, index == 0) }
+        }
+        return nil
+    }
+
+    /// Exchanges a grant or an enrolment token for a token that lasts `life` seconds.
+    public func issue(credential: [UInt8], proof: [UInt8], revoked: RevokedTokens, now: UInt64, life: UInt64) throws(Refusal) -> Issue {
+        if proof.isEmpty { throw .needsNonce }
+        // Strangers get no further than this, which costs less than the proof's signature.
+        let grant = verified(credential, as: "grant")
+        guard let bytes = (grant ?? verified(credential, as: "enrolment"))?.bytes, let claims = try? TokenClaims(bytes.span),
+            let subject = claims.subject, let id = claims.id
+        else { throw .unknownCredential }
+        guard let proof = DeviceProof(proof, credential: credential) else { throw .invalidProof }
+        guard accepts(nonce: proof.nonce, at: now) else { throw .needsNonce }
+        if let expiry = claims.expiry, expiry <= now { throw .expired }
+        let thumbprint = DeviceProof.encode(DeviceProof.thumbprint(proof.publicKey))
+        var token = NewToken()
+        token.id = String(decoding: id, as: UTF8.self)
+        if grant != nil {
+            guard JSONValue(document: bytes)?["cnf"]?["jkt"] == .string(thumbprint) else { throw .otherKey }
+            token.subject = String(decoding: subject, as: UTF8.self)
+        } else {
+            guard let prefix = Self.prefix(in: claims) else { throw .unknownCredential }
+            token.subject = DeviceProof.name(prefix: prefix, publicKey: proof.publicKey)
+        }
+        for name in [subject, Array(token.subject.utf8)] {
+            let marks = TokenMarks(subject: TokenDigest.subject(name), id: TokenDigest.id(id))
+            if revoked.contains(marks, tenant: Array(tenant.utf8)) { throw .revoked }
+        }
+        var newGrant = token
+        newGrant.keyThumbprint = thumbprint
+        (token.endpoints, token.expiry, token.keyIdentifier) = ([token.subject, token.subject + "-*"], now + life, Self.keyIdentifier)
+        return Issue(
+            device: token.subject, token: sign(token, as: "token"), grant: grant?.isCurrent == true ? nil : sign(newGrant, as: "grant"),
+            isEnrolment: grant == nil)
+    }
+}

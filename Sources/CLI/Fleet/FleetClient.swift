@@ -1,0 +1,91 @@
+// Reads the inventories of all nodes and gives orders, through the admin port or one node's control socket.
+
+internal import PikoAuthentication
+internal import PikoBase
+internal import PikoConfig
+internal import PikoTelemetry
+
+/// Talks to a cluster about its devices.
+final class FleetClient {
+    private let config: FleetToolConfig
+    /// The nodes that answered the last question.
+    private(set) var nodes: [String] = []
+    /// The nodes that did not.
+    private(set) var missing: Set<String> = []
+    private var warnedOf: Set<String> = []
+
+    /// An order travels in a header, and the admin port takes heads of 16 KiB.
+    private static let orderBytesMax = 10_240
+
+    init(_ config: FleetToolConfig) { self.config = config }
+
+    /// The devices by key. `pages`: only those pages are needed.
+    func devices(onPages pages: Set<Int>? = nil) throws(CommandFailure) -> [String: FleetDevice] {
+        var devices: [String: FleetDevice] = [:]
+        var failure: CommandFailure?
+        (nodes, missing) = ([], [])
+        for (node, isReachable) in config.controlSocket.isEmpty ? try ClusterNodes.list(config.status) : [("local", true)] {
+            do throws(CommandFailure) {
+                guard isReachable else { throw CommandFailure("unreachable") }
+                var wanted: [Int?] = pages.flatMap { $0.count == 1 ? $0.map { $0 } : nil } ?? [nil]
+                while let page = wanted.popLast() {
+                    let answer = try get(page: page, from: node)
+                    if page == nil, answer["pages"] != .integer(0) { wanted = (pages ?? Set(0..<InventoryPages.count)).map { $0 } }
+                    for facts in answer["devices"]?.array ?? [] {
+                        let device = FleetDevice(facts, node: node)
+                        if devices[device.key]?.merge(device) == nil { devices[device.key] = device }
+                    }
+                }
+                nodes.append(node)
+            } catch {
+                missing.insert(node)
+                failure = CommandFailure(Diagnosis.plain("node \(node): \(error.message)"))
+                if let failure, warnedOf.insert(node).inserted {
+                    Output.complain("warning: \(failure.message); its devices are missing here\n")
+                }
+            }
+        }
+        if nodes.isEmpty, let failure { throw failure }
+        return devices
+    }
+
+    private func get(page: Int?, from node: String) throws(CommandFailure) -> JSONValue {
+        guard config.controlSocket.isEmpty else { return try askSocket(["page": page.map { .string("\($0)") }]) }
+        return try ClusterNodes.get("/status/devices" + (page.map { "/\($0)" } ?? ""), from: node, config.status)
+    }
+
+    /// Gives the order for these devices to a node. Returns the devices that it reached.
+    func give(_ order: JSONValue, for keys: [String], at node: String) throws(CommandFailure) -> [String] {
+        var (reached, rest) = ([String](), keys[...])
+        while !rest.isEmpty {
+            var room = Self.orderBytesMax - order.documentBytes.count
+            let count = rest.prefix(100).count { key in
+                room -= key.utf8.count + 3
+                return room >= 0
+            }
+            let request = order.updating([JSONMember("devices", JSONValue(strings: Array(rest.prefix(max(count, 1)))))])
+            rest = rest.dropFirst(max(count, 1))
+            var asked = config.status
+            asked.forward = node
+            let answer =
+                config.controlSocket.isEmpty
+                ? try StatusCommand.get("/fleet/orders", asked, posting: ["x-piko-order: \(DeviceProof.encode(request.documentBytes))"])
+                : try askSocket(["order": request])
+            reached += answer["reached"]?.allStrings ?? []
+        }
+        return reached
+    }
+
+    private func askSocket(_ fields: KeyValuePairs<String, JSONValue?>) throws(CommandFailure) -> JSONValue {
+        let request = JSONValue(fields: fields).updating([JSONMember("command", .string("devices"))])
+        func parse(_ bytes: [UInt8]) throws(CommandFailure) -> JSONValue {
+            guard let value = try? JSONValue.parse(bytes.span, bytesMax: Questioner.answerBytesMax) else {
+                throw CommandFailure("the answer is not JSON; is this a server's control socket?")
+            }
+            if let error = value["error"]?.string { throw CommandFailure(error) }
+            return value
+        }
+        let answer = try parse(try Questioner().ask(request.documentBytes + [UInt8(ascii: "\n")], at: config.controlSocket))
+        return try parse(Array(answer.text("body").utf8))
+    }
+}

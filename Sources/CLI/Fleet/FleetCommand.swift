@@ -1,0 +1,95 @@
+// `piko fleet …`: makes enrolment tokens, lists devices and gives them orders.
+
+internal import PikoAuthentication
+internal import PikoBase
+internal import PikoConfig
+internal import PikoReactor
+internal import PikoTelemetry
+
+enum FleetCommand {
+    /// Prints the result and returns the exit status.
+    static func run(_ invocation: Invocation) throws(CommandFailure) -> Int32 {
+        if invocation.command == .fleetKey { return Output.print(try enrolmentToken(invocation)) ? 0 : 1 }
+        var config = try ConfigurationFile.load(FleetToolConfig.self, invocation, environment: ProgramEnvironment.variables)
+        if config.status.token.isEmpty { config.status.token = ProgramEnvironment.variables["PIKO_TOKEN"] ?? "" }
+        do throws(CommandFailure) {
+            let (text, isGood) = try answer(invocation, config)
+            return Output.print(text) && isGood ? 0 : 1
+        } catch {
+            throw CommandFailure("piko: \(error.message)")
+        }
+    }
+
+    private static var now: UInt64 { SystemClock.unixNanoseconds / 1_000_000_000 }
+
+    private static func enrolmentToken(_ invocation: Invocation) throws(CommandFailure) -> String {
+        let config = try ConfigurationFile.load(EnrolmentConfig.self, invocation, environment: [:])
+        do throws(ConfigError) {
+            let secret = try SecretFile.read(config.keyFile, "--key-file", FileContents.read)
+            guard SecretStrength.problem(of: secret) == nil, let keys = FleetKeys(secrets: [secret], tenant: config.tenant) else {
+                throw ConfigError("--key-file: \(config.keyFile): the secret is too weak; \(SecretStrength.hint)")
+            }
+            let expiry = config.expires > .zero ? now + max(1, UInt64(clamping: config.expires.components.seconds)) : nil
+            let id = config.id.isEmpty ? ListenerDigest.of(Random.bytes(16)) : config.id
+            return keys.enrolmentToken(prefix: config.prefix, id: id, expiry: expiry) + "\n"
+        } catch {
+            throw CommandFailure("piko: \(error.message)")
+        }
+    }
+
+    private static func answer(_ invocation: Invocation, _ config: FleetToolConfig) throws(CommandFailure) -> (String, isGood: Bool) {
+        let (client, format) = (FleetClient(config), config.status.output)
+        switch invocation.command {
+        case .fleetApply:
+            var rollout = try Rollout(file: invocation.arguments[0], config)
+            let (rows, isGood) = try rollout.start()
+            // The summary has counted the others.
+            let shown = format == .table ? rows.filter { ["failed", "offline", "not allowed"].contains($0.text("result")) } : rows
+            return (shown.isEmpty ? "" : StatusCommand.text(of: .array(shown), format), isGood)
+        case .fleetShow:
+            return (StatusCommand.text(of: try find(invocation, client, config).details, format == .table ? .yaml : format), true)
+        case .fleetDiagnose: return try diagnose(try find(invocation, client, config), client, format)
+        case .fleetForget:
+            let device = try find(invocation, client, config)
+            if device.isOnline { throw CommandFailure("the device is online; stop or revoke it first") }
+            for node in client.nodes { _ = try client.give(JSONValue(fields: ["action": .string("forget")]), for: [device.key], at: node) }
+            return ("", client.missing.isEmpty)
+        default:
+            let now = now
+            let all = try client.devices()
+            let keys = all.values.filter { $0.matches(config, now: now) }.map(\.key).sorted()
+            let hasTenants = keys.contains { $0.utf8.contains(UInt8(ascii: "/")) }
+            let rows = keys.compactMap { all[$0]?.row(isFlat: format == .table || format == .csv, hasTenants: hasTenants) }
+            return (rows.isEmpty && format == .table ? "no devices\n" : StatusCommand.text(of: .array(rows), format), true)
+        }
+    }
+
+    /// The device that the command's argument names.
+    private static func find(_ invocation: Invocation, _ client: FleetClient, _ config: FleetToolConfig) throws(CommandFailure)
+        -> FleetDevice
+    {
+        let name = invocation.arguments[0]
+        let page = try client.devices(onPages: [InventoryPages.page(of: name)])
+        let found = page.values.filter { $0.isCalled(name) && $0.matches(config, now: now) }
+        guard found.count == 1 else {
+            let advice = found.isEmpty ? "no such device; see piko fleet list" : "several tenants have this device; add --tenant-id"
+            throw CommandFailure("\(VisibleText.escaping(name)): \(advice)")
+        }
+        return found[0]
+    }
+
+    private static func diagnose(_ device: FleetDevice, _ client: FleetClient, _ format: OutputFormat) throws(CommandFailure) -> (
+        String, Bool
+    ) {
+        guard device.isEnrolled else { throw CommandFailure("only enrolled devices take orders; run piko agent diagnose on that machine") }
+        guard device.isOnline else { throw CommandFailure("the device is offline; piko fleet show tells when it was last seen") }
+        let run = OrderRun(client: client, order: JSONValue(fields: ["action": .string("diagnose")]), time: .seconds(10))
+        let outcome = try run.run([device])[device.key] ?? (false, "")
+        let lines = outcome.detail.split(separator: "\n").map { String($0) }
+        if format == .table { return (lines.map { Diagnosis.plain($0) + "\n" }.joined(), outcome.isDone) }
+        return (
+            StatusCommand.text(of: JSONValue(fields: ["ok": .bool(outcome.isDone), "checks": JSONValue(strings: lines)]), format),
+            outcome.isDone
+        )
+    }
+}

@@ -1,0 +1,158 @@
+// `piko fleet apply`: gives a file to devices in steps, and stops at the first step in which one fails. Each device runs its own trial, so
+// an interrupted rollout leaves none in between.
+
+internal import Glibc
+internal import PikoAuthentication
+internal import PikoBase
+internal import PikoConfig
+internal import PikoReactor
+internal import PikoTelemetry
+
+/// Gives one order to devices and waits for their results.
+struct OrderRun {
+    typealias Outcome = (isDone: Bool, detail: String)
+
+    let client: FleetClient
+    let order: JSONValue
+    /// How long a device may need for the order.
+    let time: Duration
+
+    /// An order is lost if its device reconnects meanwhile.
+    private static let repeatAfter = Duration.seconds(3)
+
+    /// Returns each device's outcome. `progress` gets the number of devices that have finished.
+    func run(_ devices: [FleetDevice], progress: (Int) -> Void = { _ in }) throws(CommandFailure) -> [String: Outcome] {
+        let id = String(Random.number(), radix: 16)
+        let order = order.updating([JSONMember("id", .string(id))])
+        var (outcomes, waiting, unaware) = ([String: Outcome](), Set(devices.map(\.key)), devices)
+        var (deadline, nextSend, isFirst) = (Instant.never, SystemClock.now, true)
+        while !waiting.isEmpty, SystemClock.now < deadline {
+            if SystemClock.now >= nextSend {
+                for (node, group) in Dictionary(grouping: unaware, by: \.node) {
+                    do throws(CommandFailure) {
+                        _ = try client.give(order, for: group.map(\.key), at: node)
+                    } catch {
+                        if isFirst { throw error }
+                    }
+                }
+                if isFirst { deadline = SystemClock.now + time + .seconds(20) }
+                (nextSend, isFirst) = (SystemClock.now + Self.repeatAfter, false)
+            }
+            usleep(waiting.count > 100 ? 1_000_000 : 200_000)
+            let known = (try? client.devices(onPages: Set(waiting.map(InventoryPages.page)))) ?? [:]
+            let before = outcomes.count
+            unaware = []
+            for device in waiting.compactMap({ known[$0] }) {
+                guard let result = device.facts["order"], result.text("id") == id else {
+                    if device.isOnline { unaware.append(device) }
+                    continue
+                }
+                guard result.text("state") != "running" else { continue }
+                outcomes[device.key] = (result.text("state") == "done", result.text("detail"))
+                waiting.remove(device.key)
+            }
+            if outcomes.count > before { progress(outcomes.count) }
+        }
+        for key in waiting { outcomes[key] = (false, "the device did not answer in time") }
+        return outcomes
+    }
+}
+
+/// One run of `piko fleet apply`.
+struct Rollout {
+    private let config: FleetToolConfig
+    private let client: FleetClient
+    private let digest: String
+    private let run: OrderRun
+    /// What became of each device so far.
+    private var results: [String: (result: String, detail: String)] = [:]
+
+    init(file: String, _ config: FleetToolConfig) throws(CommandFailure) {
+        let text: String
+        do {
+            text = String(decoding: SavedText.utf8(try FileContents.read(file, bytesMax: ConfigFile.bytesMax)), as: UTF8.self)
+            _ = try PushedListeners(text: text, name: file)
+        } catch {
+            throw CommandFailure("\(error)")
+        }
+        guard JSONValue.string(text).documentBytes.count <= PushedListeners.bytesMax else {
+            throw CommandFailure("\(file): is too large; the limit is about \(PushedListeners.bytesMax / 1_024) KB")
+        }
+        self.config = config
+        client = FleetClient(config)
+        digest = ListenerDigest.of(Array(text.utf8))
+        let order = JSONValue(fields: [
+            "action": .string("apply"), "config": .string(digest), "file": .string(text),
+            "trial": .integer(config.trial.components.seconds),
+        ])
+        run = OrderRun(client: client, order: order, time: config.trial)
+    }
+
+    /// Returns a row for each device, and whether all went well.
+    mutating func start() throws(CommandFailure) -> (rows: [JSONValue], isGood: Bool) {
+        var isWaiting = false
+        while true {
+            let ready = try survey()
+            if results.isEmpty { throw CommandFailure("no enrolled device matches; see piko fleet list") }
+            // Devices that return later follow the same steps, because those that went before may have been none.
+            guard try roll(ready), config.waits, count("offline") > 0, count("not started") == 0 else { break }
+            if !isWaiting { Output.complain("waiting for \(count("offline")) offline devices\n") }
+            isWaiting = true
+            sleep(2)
+        }
+        let kinds = ["applied", "unchanged", "offline", "not allowed", "failed", "not started"].filter { count($0) > 0 }
+        Output.complain("config \(digest): " + kinds.map { "\(count($0)) \($0)" }.joined(separator: ", ") + "\n")
+        let rows = results.sorted { $0.key < $1.key }.map { key, value in
+            JSONValue(fields: ["device": .string(key), "result": .string(value.result), "detail": .string(value.detail)])
+        }
+        return (rows, count("failed") + count("not allowed") == 0 && client.missing.isEmpty)
+    }
+
+    private func count(_ result: String) -> Int { results.values.count { $0.result == result } }
+
+    /// Sorts the selected devices, and returns those that need the file and can take it.
+    private mutating func survey() throws(CommandFailure) -> [FleetDevice] {
+        let selected = try client.devices().values.filter { $0.isEnrolled && $0.matches(config, now: 0) }
+        if let name = config.devices.first(where: { name in !selected.contains { $0.isCalled(name) } }) {
+            throw CommandFailure("no enrolled device matches \"\(name)\"; see piko fleet list")
+        }
+        // A device that was forgotten meanwhile is not waited for.
+        results = results.filter { $0.value.result != "offline" }
+        var ready: [FleetDevice] = []
+        for device in selected.sorted(by: { $0.key < $1.key }) where results[device.key] == nil {
+            if device.facts.text("config") == digest {
+                results[device.key] = ("unchanged", "")
+            } else if !device.takesOrders {
+                results[device.key] = ("offline", "")
+            } else if device.facts["allows"]?.allStrings.contains("listeners") != true {
+                results[device.key] = ("not allowed", "the device's control.allow does not include listeners")
+            } else {
+                results[device.key] = ("not started", "")
+                ready.append(device)
+            }
+        }
+        return ready
+    }
+
+    /// Returns false if a step failed.
+    private mutating func roll(_ ready: [FleetDevice]) throws(CommandFailure) -> Bool {
+        let steps = config.steps.isEmpty ? ["5%", "100%"] : config.steps
+        // Devices that have the file count towards each step, so that running the command again changes nothing more.
+        let had = count("unchanged") + count("applied")
+        var done = 0
+        for (index, step) in steps.enumerated() {
+            let end = (FleetToolConfig.size(ofStep: step, total: had + ready.count) ?? 0) - had
+            guard end > done else { continue }
+            let (devices, title) = (Array(ready[done..<end]), "step \(index + 1) of \(steps.count)")
+            Output.complain("\(title): \(devices.count) devices\n")
+            let outcomes = try run.run(devices) { Output.complain("\(title): \($0) of \(devices.count) finished\n") }
+            for (key, outcome) in outcomes { results[key] = (outcome.isDone ? "applied" : "failed", outcome.detail) }
+            if count("failed") > 0 {
+                Output.complain("\(title) failed; the rollout stops here\n")
+                return false
+            }
+            done = end
+        }
+        return true
+    }
+}

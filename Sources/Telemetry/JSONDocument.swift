@@ -1,0 +1,40 @@
+// Shorthands for code that exchanges small JSON objects.
+
+import PikoMemory
+
+extension JSONValue {
+    /// An object with these members in this order. Members without a value are left out.
+    public init(fields: KeyValuePairs<String, JSONValue?>) {
+        self = .object(fields.compactMap { name, value in value.map { JSONMember(name, $0) } })
+    }
+
+    /// Returns nil unless the bytes are a JSON object.
+    public init?(document bytes: [UInt8]) {
+        guard let value = try? JSONValue.parse(bytes.span), case .object = value else { return nil }
+        self = value
+    }
+
+    public init(strings: [String]) { self = .array(strings.map { .string($0) }) }
+
+    public init(unsigned number: UInt64) { self = .integer(Int64(clamping: number)) }
+
+    /// The value as text on one line.
+    public var documentBytes: [UInt8] {
+        var text = ByteBuffer()
+        write(into: &text)
+        return [UInt8](copying: text.span)
+    }
+
+    public var documentText: String { String(decoding: documentBytes, as: UTF8.self) }
+
+    /// An object's members. Other values have none.
+    public var allMembers: [JSONMember] { if case .object(let members) = self { members } else { [] } }
+
+    /// The strings in an array.
+    public var allStrings: [String] { array?.compactMap(\.string) ?? [] }
+
+    /// The object with these members added or replaced.
+    public func updating(_ members: [JSONMember]) -> JSONValue {
+        .object(allMembers.filter { old in !members.contains { $0.name == old.name } } + members)
+    }
+}
