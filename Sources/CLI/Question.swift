@@ -33,13 +33,16 @@ struct Questioner {
     /// Requests a JSON document, over TLS if `secure` is set.
     func get(_ target: String, from server: ServerURL, secure: TLSContext?, fields: [String] = []) throws(CommandFailure) -> ClientResponse {
         let fields = ["User-Agent: piko/\(BuildInfo.version)", "Accept: application/json"] + fields
+        return try send(ClientRequest(.get, target, host: server.authority, fields: fields), to: server, secure: secure)
+    }
+
+    func send(_ request: ClientRequest, to server: ServerURL, secure: TLSContext?) throws(CommandFailure) -> ClientResponse {
         let stream = try connect(server.host, server.port)
         var tls: TLSChannel?
         if let secure { tls = try handshake(stream, secure, secure.serverName(for: server.host)) }
         defer { if let tls { tls.close() } else { stream.closeNow() } }
         do throws(HTTPClient.Failure) {
-            return try HTTPClient(loop, deadline: deadline, bytesMax: answerBytesMax)
-                .wait(for: ClientRequest(.get, target, host: server.authority, fields: fields), over: tls as Channel? ?? stream)
+            return try HTTPClient(loop, deadline: deadline, bytesMax: answerBytesMax).wait(for: request, over: tls as Channel? ?? stream)
         } catch {
             let code: Int32
             switch error {

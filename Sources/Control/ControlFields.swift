@@ -21,6 +21,8 @@ public enum ControlField: UInt8, CaseIterable, Sendable {
     case hostRoutes = 9
     /// In `registered`: how many other tunnels in the cluster serve the endpoint. Left out if there are none.
     case otherTunnels = 28
+    /// A `LoginQuestion` or `LoginAnswer`, in `login`. A worker that knows this field enforces the rules for endpoints.
+    case login = 16
 }
 
 /// The fields that a process has announced. Processes with protocol 6 or 7 announce none.

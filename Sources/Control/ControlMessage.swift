@@ -97,6 +97,8 @@ public enum ControlMessage: Equatable, Sendable {
     case hostRoutes([String])
     /// Its field `leases` changes the worker's table. Only for workers that know that field.
     case leases
+    /// In both directions, with the field `login`.
+    case login
     /// A part of the list of revoked tokens, which replaces the one before with its last part. Since version 7.
     case revoked([RevokedToken], last: Bool)
 
@@ -383,7 +385,7 @@ extension ControlMessage {
             .retire, .siblingRetires, .admitTunnels, .ping, .workerReady, .register, .release, .unregister, .lookup, .statusRequest,
             .drained, .pong, .agentLeft, .sessionTaken, .noMore, .node, .nodeGone, .dialFailed, .dial, .shed,
             .reportPage, .tokenKeys, .keyMissing, .dialAdmin, .reportRequest, .clients,
-            .inquire, .inquiryPage, .settings, .tenant, .apply, .revoked, .applied, .hostRoutes, .leases, .offers:
+            .inquire, .inquiryPage, .settings, .tenant, .apply, .revoked, .applied, .hostRoutes, .leases, .offers, .login:
             0
         }
     }

@@ -33,6 +33,7 @@ final class Node {
     private(set) lazy var keySets = KeySets(loop, log: log) { [unowned self] in ("\(parts.folder)/piko", processes.confinement.user) }
     private(set) lazy var readiness = Readiness(parts, processes: processes, cluster: currentCluster)
     private(set) lazy var dials = NodeDialer(loop, lifecycle: lifecycle, registry: registry, cluster: currentCluster)
+    private lazy var logins = LoginService(parts, lifecycle: lifecycle, counters: counters, helper: keySets.helper)
     private lazy var tls = NodeTLS(loop, log: log, lifecycle: lifecycle, processes: processes)
     private lazy var keys = TokenKeyWatcher(log: log, lifecycle: lifecycle, processes: processes, keySets: keySets)
     private lazy var revocations = RevocationWatcher(loop, log: log, lifecycle: lifecycle, processes: processes)
@@ -386,6 +387,7 @@ extension Node: WorkerPoolOwner {
         case .drained:
             if lifecycle.isFrozen { process.hasDrained = true } else { lifecycle.handle(.workerDrained(process.worker)) }
         case .offers: leases.takeRepeatedOffers(of: process)
+        case .login: logins.ask(link)
         case .pong: break
         case .applied(let generation):
             if case .adapting(let task) = lifecycle.change, generation == process.generation { task.settled(process.worker) }

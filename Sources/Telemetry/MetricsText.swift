@@ -18,6 +18,7 @@ public enum MetricsText {
         fixedCounters(snapshot, &metrics)
         ports(snapshot, &metrics)
         failures(snapshot, &metrics)
+        logins(snapshot, &metrics)
         http2(snapshot, &metrics)
         fleet(snapshot, &metrics)
         relays(snapshot, &metrics)

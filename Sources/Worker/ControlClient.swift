@@ -151,6 +151,7 @@ final class ControlClient: MessageDelegate {
             worker.admitTunnels(admits)
         case .ping(let number): supervisor.send(.pong(number))
         case .leases: for update in fields.lines(.leases).compactMap(LeaseUpdate.init) { worker.leases.apply(update) }
+        case .login: worker.authentications.visitors.questions.answered(fields)
         case .shed(let count): worker.tunnels.shed(Int(count))
         case .reportPage(let request, let status, let bytes, let last):
             worker.questions.reportPage(request, status, bytes, isLast: last)

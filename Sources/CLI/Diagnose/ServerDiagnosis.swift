@@ -44,6 +44,7 @@ struct ServerDiagnosis {
         lookAtPorts()
         lookAtCertificates()
         lookAtStateFolder()
+        for check in ProviderCommand.checks(config) { report.add(check) }
         lookAtUser()
         lookAtClock()
     }

@@ -229,6 +229,7 @@ public struct ListenerConfig: Equatable, Sendable {
 
     public var health = HealthConfig()
     public var basicAuth = BasicAuthConfig()
+    public var rules = ListenerRules()
     public var isInspected = false
     public var claims = ListenerClaims()
 
@@ -262,11 +263,11 @@ public struct ListenerConfig: Equatable, Sendable {
                 """),
             ListenerClaims.hostSetting("hosts"),
             Setting("inspect.enabled", \.isInspected, "Show this listener's requests in the inspector."),
-        ] + BasicAuthConfig.settings(asFlags: false) + sharedSettings + tcpOnlySettings
+        ] + BasicAuthConfig.settings(asFlags: false) + ListenerRules.settings + sharedSettings + tcpOnlySettings
 
     /// The keys that are also flags of `agent http`.
     static let optionSettings: [Setting<ListenerConfig>] =
-        [ListenerClaims.hostSetting("host")] + BasicAuthConfig.settings(asFlags: true) + sharedSettings
+        [ListenerClaims.hostSetting("host")] + BasicAuthConfig.settings(asFlags: true) + ListenerRules.settings + sharedSettings
 
     private static let sharedSettings: [Setting<ListenerConfig>] =
         Setting.group("access_log", \.accessLog, AccessLogConfig.settings)
@@ -333,6 +334,7 @@ public struct ListenerConfig: Equatable, Sendable {
         try accessLog.validate("\(path).access_log")
         try tls.validate("\(path).tls")
         try claims.validate(path, self.protocol)
+        try rules.validate(path, self.protocol)
         if self.protocol == .http && proxyProtocol != .off {
             throw ConfigError("\(path).proxy_protocol: applies only to TCP listeners; HTTP services get X-Forwarded-For")
         }

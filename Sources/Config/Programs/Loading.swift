@@ -123,7 +123,7 @@ extension AgentConfig {
             try ListenerConfig.assign("endpoint_id", "ENDPOINT", invocation.arguments[0], to: &listener)
             try ListenerConfig.assign("addr", "ADDR", invocation.arguments[1], to: &listener)
             let settings = isTCP ? ListenerConfig.tcpOptionSettings : ListenerConfig.optionSettings
-            try Self.apply(invocation.flags, settings, to: &listener)
+            if let empty = try Self.apply(invocation.flags, settings, to: &listener).first(where: \.isEmptyGuard) { throw ConfigError(empty.message) }
             listeners = [listener]
         default:
             if listeners.isEmpty {

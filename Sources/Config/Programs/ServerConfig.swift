@@ -118,6 +118,7 @@ public struct ServerConfig: Configuration {
     public var proxy = Proxy()
     public var upstream = Upstream()
     public var admin = Port(port: 8002)
+    public var rules = RulesConfig()
     public var cluster = Cluster()
     public var stream = StreamConfig()
     public var log = LogConfig()
@@ -195,7 +196,7 @@ public struct ServerConfig: Configuration {
             + Setting.group("admin.auth", \.admin.auth, AuthConfig.settings(hasEndpoints: false, hasTunnels: false))
             + Setting.group("admin.tls", \.admin.tls, PortTLS.settings)
             + Setting.group("admin", \.admin.entrance, Entrance.settings)
-            + [TrustedProxies.setting]
+            + [TrustedProxies.setting] + Setting.group("", \.rules, RulesConfig.settings)
             + Setting.group("cluster", \.cluster, Cluster.settings)
             + Setting.group("stream", \.stream, StreamConfig.settings)
             + Setting.group("log", \.log, LogConfig.settings)
@@ -219,7 +220,7 @@ public struct ServerConfig: Configuration {
                 Tenants, each with its own keys and endpoint names (docs/tokens.md). If any tenant is set, every agent must belong \
                 to a tenant, and upstream.auth is ignored.
                 """),
-            TCPPortConfig.list,
+            TCPPortConfig.list, RulesConfig.list,
         ],
         // Only the proxy port is connected to by other nodes with TLS settings of its own.
         ignored: ["upstream.tls.client", "admin.tls.client"])
@@ -229,6 +230,7 @@ public struct ServerConfig: Configuration {
     ) throws(ConfigError) {
         try cluster.gossip.readKeys(read)
         try proxy.visitors.readFiles(read)
+        try rules.readFiles(read)
         try proxy.auth.readFiles("proxy.auth", read)
         try upstream.auth.readFiles("upstream.auth", read)
         try admin.auth.readFiles("admin.auth", read)
@@ -282,7 +284,7 @@ public struct ServerConfig: Configuration {
     /// The text form without tenants and routes, which workers get separately.
     public var workerSettings: [(String, String)] {
         var rest = withoutTenants
-        rest.proxy.routes = []
+        (rest.proxy.routes, rest.rules) = ([], rules.withoutClientSecrets)
         return rest.flattened
     }
 
@@ -326,6 +328,7 @@ public struct ServerConfig: Configuration {
         try admin.auth.validate("admin.auth")
         try TenantConfig.validate(upstream.tenants, "upstream.tenants")
         try HostOwners.validate(self)
+        try RulesConfig.validate(self)
         if upstream.tenantLimits.hasZero { throw ConfigError("upstream.tenant_defaults.limits: a limit of 0 would stop all tenants; remove it") }
         try trustedProxies.validate()
         for (path, entrance) in PortSettings.table(self).map({ ("\($0.kind)", $0.entrance) }) {

@@ -96,6 +96,8 @@ final class Reloader {
             outcome.changed = ServerConfig.changes(lifecycle.setup.config, config)
             if !outcome.changed.isEmpty { try refuseBlankFile() }
             try cluster()?.owner.leases.oldNodes.check(config, after: lifecycle.setup.config)
+            let oldNodes = cluster()?.owner.leases.oldNodes.names ?? []
+            try RuleSupport.check(config, after: lifecycle.setup.config, oldNodes: oldNodes, workers: registry.processes.workers)
             outcome.kept = try fixedKeys(config)
             begin(config, workers, outcome, done)
         } catch {

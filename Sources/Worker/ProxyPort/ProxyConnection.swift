@@ -35,7 +35,7 @@ final class ProxyConnection: HTTPConnection, TrackedConnection, EndpointClient, 
 
     init(_ port: ProxyPort, _ arrival: Arrival, channel: Channel, input: consuming ByteBuffer) {
         self.port = port
-        let origin = Origin(peer: arrival.peer, moves: arrival.moves, sibling: arrival.sibling)
+        let origin = Origin(peer: arrival.peer, moves: arrival.moves, sibling: arrival.sibling, isCheck: channel is ForwardCheck)
         request = RequestPhases(origin)
         router = Router(port)
         super.init(
@@ -98,6 +98,7 @@ final class ProxyConnection: HTTPConnection, TrackedConnection, EndpointClient, 
         case .refuse(let error): refuseClient(error)
         case .respond(let status, let error?): respondError(status: status, error)
         case .respond(let status, nil): respond(status: status, contentType: "text/plain", body: Span())
+        case .answer(let answer): answer.send(on: self)
         case .unroutable(let refusal): refuse(refusal)
         case .awaitAnswer: break
         case .wait(let time): delay(.phases, by: time)
@@ -132,7 +133,7 @@ final class ProxyConnection: HTTPConnection, TrackedConnection, EndpointClient, 
     var needs: RouteNeeds {
         let isTCP = request.target.tcp != nil
         // A sibling that got the socket would have to repeat the search, and an older one would not find the endpoint.
-        let isMovable = canMove && !request.target.isRenamed
+        let isMovable = canMove && !request.target.isRenamed && request.visit?.policy.pinsClient != true
         return RouteNeeds(
             isTCP: isTCP, becomesStream: isTCP || head.upgradePresent,
             needsGRPC: head.isGRPC && withHeadBytes { Direct.names(head, $0, .xPikoTransport, GRPC.offer) },
@@ -141,11 +142,13 @@ final class ProxyConnection: HTTPConnection, TrackedConnection, EndpointClient, 
     }
 
     func send(toAgent upstream: HTTPUpstream, mayDecline: Bool) {
+        Visit.prepareForAgent(self)
         proceed(with: upstream, as: request.origin.isNode ? .serviceAfterNode : .service, mayBeDeclined: mayDecline)
     }
 
     func send(toSibling upstream: HTTPUpstream) {
-        proceed(with: upstream, as: .sibling(fields: HopProof.tenantField(request.target.endpoint?.tenant ?? []) + targetFields))
+        let fields = HopProof.tenantField(request.target.endpoint?.tenant ?? []) + targetFields
+        proceed(with: upstream, as: .sibling(fields: fields + Visit.prepareForSibling(self)))
     }
 
     func send(toNode upstream: HTTPUpstream) {
@@ -154,7 +157,7 @@ final class ProxyConnection: HTTPConnection, TrackedConnection, EndpointClient, 
             port.hopProof.fields(
                 head, $0, endpoint: endpoint?.bytes ?? [], tenant: endpoint?.tenant ?? [], routed: routed, now: SystemClock.unixSeconds)
         }
-        proceed(with: upstream, as: .node(proof + targetFields))
+        proceed(with: upstream, as: .node(proof + targetFields + Visit.prepareForNode(self, after: proof)))
     }
 
     /// Tells a sibling or node what this worker has decided.
@@ -233,6 +236,7 @@ final class ProxyConnection: HTTPConnection, TrackedConnection, EndpointClient, 
             if let place = router.route.servedBy?.place { responseEdits.fields = AffinityCookie.field(for: self, agent: place) }
         }
         if head.contains(.setCookie) { responseEdits.droppedCookies = port.cookies.check(head, bytes, for: self) }
+        Visit.editResponse(self, head, bytes)
         if port.telemetry.accessLog.keepsResponses, !isRelayed { report.keep(head, bytes) }
     }
 
@@ -262,6 +266,6 @@ final class ProxyConnection: HTTPConnection, TrackedConnection, EndpointClient, 
     override func connectionClosed() {
         router.close()
         request.giveBack(port)
-        port.connections.untrack(self, isOpen: http2 != nil || channel is LinkChannel)
+        port.connections.untrack(self, isOpen: http2 != nil || channel is LinkChannel || request.origin.isCheck)
     }
 }

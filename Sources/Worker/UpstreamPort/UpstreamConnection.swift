@@ -97,6 +97,7 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
         } catch {
             return refuseClaim(of: endpoint, status: error.status, error.message)
         }
+        terms.traits.checksVisitors = terms.offer?.offer.visitors != nil
         tunnel = port.tunnels.register(self, endpoint: name, terms)
     }
 
@@ -170,7 +171,7 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
         if !granted.isEmpty { answer.append("x-piko-transport: \(granted.joined(separator: ", "))\r\n") }
         if let url = publicURL(of: tunnel.endpoint) { answer.append("x-piko-public-url: \(url)\r\n") }
         if otherTunnels > 0 { answer.append("x-piko-other-tunnels: \(otherTunnels)\r\n") }
-        if let offer = tunnel.offer { answer.append(OfferHeader.answer(offer.offer)) }
+        if let offer = tunnel.offer { answer.append(OfferHeader.answer(offer.offer, for: tunnel.endpoint, port.authentications.visitors)) }
         if let agent = tunnel.agent { writeGrant(agent, tunnel, into: &answer) }
         answer.append("\r\n")
         let lost = lostSession(of: tunnel.endpoint)
