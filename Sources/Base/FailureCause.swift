@@ -66,8 +66,21 @@ public enum FailureCause: UInt8, CaseIterable, Sendable {
     case wrongKind = 37
     case claimRefused = 38
 
+    // Rules for visitors.
+
+    case loginRequired = 39
+    case loginDenied = 40
+    case loginFailed = 41
+    case loginUnavailable = 42
+    case crossOrigin = 43
+    case authRefused = 44
+    case authUnavailable = 45
+    case bodyLimit = 46
+    case rulesUnproven = 47
+    case webhookSignature = 48
+
     /// How many causes there is room for in shared memory.
-    public static let countMax = 41
+    public static let countMax = 49
 
     /// The word for programs.
     public var name: StaticString {
@@ -111,6 +124,16 @@ public enum FailureCause: UInt8, CaseIterable, Sendable {
         case .misdirected: "misdirected"
         case .wrongKind: "wrong_kind"
         case .claimRefused: "claim_refused"
+        case .loginRequired: "login_required"
+        case .loginDenied: "login_denied"
+        case .loginFailed: "login_failed"
+        case .loginUnavailable: "login_unavailable"
+        case .crossOrigin: "cross_origin"
+        case .authRefused: "auth_refused"
+        case .authUnavailable: "auth_unavailable"
+        case .bodyLimit: "body_limit"
+        case .rulesUnproven: "rules_unproven"
+        case .webhookSignature: "webhook_signature"
         }
     }
 
@@ -155,6 +178,16 @@ public enum FailureCause: UInt8, CaseIterable, Sendable {
         case .misdirected: "no route leads from this host, path or port to an endpoint"
         case .wrongKind: "the endpoint is for TCP or TLS, not for HTTP"
         case .claimRefused: "the agent may not claim this host or port"
+        case .loginRequired: "the visitor has not logged in"
+        case .loginDenied: "the rules don't admit the visitor who has logged in"
+        case .loginFailed: "a login was refused, took too long, or began in another browser or at an unknown host"
+        case .loginUnavailable: "the login provider is unreachable, or its answer is not valid"
+        case .crossOrigin: "a page of another origin sent the request with the visitor's session"
+        case .authRefused: "the forward auth service refused the request"
+        case .authUnavailable: "the forward auth service is unreachable or failed"
+        case .bodyLimit: "the request body is too large"
+        case .rulesUnproven: "the request came by a node or stream that did not check the endpoint's rules"
+        case .webhookSignature: "the webhook's signature is missing, wrong or outdated"
         case .noGRPC: "no agent of this endpoint can carry gRPC; upgrade or restart the agent, and use an http listener"
         }
     }
@@ -167,6 +200,11 @@ public enum FailureCause: UInt8, CaseIterable, Sendable {
 
     /// Whether the service failed.
     public var isOfService: Bool { (FailureCause.serviceUnhealthy.rawValue...FailureCause.notHTTP.rawValue).contains(rawValue) }
+
+    /// Whether an agent's own rules refuse visitors for it.
+    public var isAgentsRefusal: Bool {
+        [.loginRequired, .loginDenied, .addressDenied, .rulesUnproven, .bodyLimit, .webhookSignature].contains(self)
+    }
 
     /// Whether clients are told the word. They learn neither what is wrong with a token nor which tenants exist.
     public var isPublic: Bool {

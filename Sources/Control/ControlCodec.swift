@@ -117,6 +117,7 @@ enum ControlType: UInt16 {
     case revoked = 33
     case hostRoutes = 40
     case leases = 41
+    case login = 105
     case workerReady = 64
     case register = 65
     case unregister = 66
@@ -223,6 +224,7 @@ extension ControlMessage {
         case .drained: .drained
         case .leases: .leases
         case .offers: .offers
+        case .login: .login
         case .pong: .pong
         case .dial: .dial
         case .dialAdmin: .dialAdmin
@@ -358,7 +360,7 @@ extension ControlMessage {
         case .sessionTaken(let handover, let isTaken):
             buffer.append(handover)
             buffer.append(UInt8(isTaken ? 1 : 0))
-        case .shutdown, .workerReady, .drained, .noMore, .leases, .offers:
+        case .shutdown, .workerReady, .drained, .noMore, .leases, .offers, .login:
             break
         }
     }

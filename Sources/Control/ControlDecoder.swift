@@ -104,6 +104,7 @@ extension ControlMessage {
         case .credentials: return .credentials(bytes: try cursor.u64(bytes))
         case .shutdown: return .shutdown
         case .leases: return .leases
+        case .login: return .login
         case .offers, .workerReady, .register, .release, .inquiryPage, .unregister, .lookup, .statusRequest, .drained, .pong, .dial, .dialAdmin, .reportRequest,
             .keyMissing, .clients, .applied, .move, .moveData, .agentLeft, .moveStreams, .moveSession, .sessionTaken, .noMore:
             throw .unexpectedType(type.rawValue)
@@ -154,6 +155,7 @@ extension ControlMessage {
             return .statusRequest(request: request, kind: try cursor.statusKind(bytes))
         case .drained: return .drained
         case .offers: return .offers
+        case .login: return .login
         case .pong: return .pong(try cursor.u64(bytes))
         case .dial:
             let request = try cursor.u64(bytes)

@@ -50,6 +50,12 @@ public struct AgentTraits: OptionSet, Equatable, Sendable {
     /// A number that the agent keeps when it reconnects; 0: it has none.
     public var listener: UInt32 { rawValue >> Self.listenerShift }
 
+    /// Whether the agent has rules of its own, and must be told who each visitor is. No bit is free, so a range of listener numbers says it.
+    public var checksVisitors: Bool {
+        get { rawValue >> 24 == 0xff }
+        set { if newValue != checksVisitors { self = AgentTraits(rawValue: newValue ? rawValue | 0xff << 24 : rawValue ^ 1 << 31) } }
+    }
+
     /// The traits that hold a number for the listener with that name.
     public static func listener(_ name: Span<UInt8>) -> AgentTraits {
         AgentTraits(rawValue: max(UInt32(truncatingIfNeeded: AgentRegion.key(name)) >> listenerShift, 1) << listenerShift)

@@ -21,6 +21,8 @@ final class HelperProcess: ChannelDelegate {
         /// The size limit of the result, and the error message for exceeding it.
         var bytesMax: Int
         var tooLarge: String
+        /// More `NAME=VALUE` variables. Unlike arguments, they may hold secrets.
+        var environment: [String] = []
     }
 
     struct Failure: Error, CustomStringConvertible {
@@ -53,7 +55,7 @@ final class HelperProcess: ChannelDelegate {
         var description = ProcessDescription(
             path: program.path,
             arguments: ["piko"] + job.arguments + ["\(job.timeout.clampedNanoseconds / 1_000_000)", program.user?.text ?? "-"],
-            environment: ProgramEnvironment.strings)
+            environment: ProgramEnvironment.strings + job.environment)
         description.descriptors = [theirs.raw]
         description.diesWithParent = true
         do throws(SystemError) {

@@ -7,8 +7,10 @@ extension Counters {
     /// The slot of a cause at a port. The ports that fail are those of clients and of agents.
     ///
     /// Each port has 36 slots. No agent is rejected for the first ten causes, so later causes use those slots of the agents' port.
+    /// Causes from 41 on concern only clients, and use slots 87 to 94.
     static func slot(_ cause: FailureCause, _ port: PortLabel) -> Int {
         let number = Int(cause.rawValue)
+        if number > 40 { return 87 + number - 41 }
         return number < 36 ? (port == .upstream ? 156 : 120) + number : (port == .upstream ? 161 : 156) + number - 36
     }
 

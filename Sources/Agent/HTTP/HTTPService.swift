@@ -37,11 +37,14 @@ struct HTTPServiceSettings {
     var accessLog = AccessLogSettings()
     /// nil: visitors need no password.
     var gate: VisitorGate?
+    var visitors: VisitorCheck?
+    var webhooks: WebhookGate?
 }
 
 /// Serves the streams of an HTTP listener.
-final class HTTPService: TunnelService {
+final class HTTPService: TunnelService, ChecksVisitors {
     let endpoint: String
+    let visitorKeys = VisitorKeys()
     private(set) var settings: HTTPServiceSettings
     let metrics: EndpointMetrics
     let logger: Logger
@@ -132,8 +135,11 @@ final class HTTPService: TunnelService {
 
     override func change(_ accessLog: AccessLogSettings) { settings.accessLog = accessLog }
 
-    /// Asks visitors for the passwords of the listener that replaces this one.
-    func takeGate(of successor: HTTPService) { settings.gate = successor.settings.gate }
+    /// Applies the passwords and rules of the listener that replaces this one.
+    func takeGate(of successor: HTTPService) {
+        let next = successor.settings
+        (settings.gate, settings.visitors, settings.webhooks) = (next.gate, next.visitors, next.webhooks)
+    }
 
     override func use(_ tls: TLSTarget?) { self.tls = tls }
 
@@ -241,6 +247,9 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
         owner.exchangeBegan()
         // A server holds a long body back until the service is reached.
         comesFromOurs = head.contains(.xPikoExpect)
+        if !isReplay, let check = listener.settings.visitors, let error = withHeadBytes({ check.refusal(head, $0, listener.visitorKeys) }) {
+            return respondError(error)
+        }
         if let gate = service.settings.gate, !withHeadBytes({ gate.admits(head, $0) }) {
             var body = ByteBuffer()
             ErrorBody.write("user name or password missing or wrong", into: &body)
@@ -250,6 +259,14 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
             respondError(status: 405, "method not allowed")
             return
         }
+        guard let webhooks = listener.settings.webhooks else { return serve() }
+        webhooks.check(self) { [unowned self] in
+            capture?.isVerified = true
+            serve()
+        }
+    }
+
+    private func serve() {
         if let routes = listener.routes { return follow(routes) }
         sendToService()
     }
@@ -317,7 +334,10 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
         return hasBodyToSend && keptBytes < head.length + Int(head.contentLength ?? 0)
     }
 
-    override func routingTimedOut() { if let error = delayedError.take() { unreachable(error) } }
+    override func routingTimedOut() {
+        if let error = delayedError.take() { return unreachable(error) }
+        if HeldBody.cancel(self) { respondError(WebhookGate.timeout) }
+    }
 
     private func unreachable(_ error: DialError) {
         if awaitsBodyToCapture {
@@ -369,6 +389,7 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
     }
 
     override func exchangeFinished() {
+        _ = HeldBody.cancel(self)
         warnOfRefusedResponse()
         let duration = context.loop.now - summary.started
         service.metrics.requestEnded(

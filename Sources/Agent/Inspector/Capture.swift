@@ -55,6 +55,8 @@ final class Capture: ExchangeTap {
     var duration: Duration?
     var error: String?
     var replayOf: Int?
+    /// Whether the listener found its webhook signature good.
+    var isVerified: Bool = false
     /// The store's revision at the last change.
     var revision: Int = 0
     /// The bytes that count towards the store's limit.
@@ -140,7 +142,7 @@ final class Capture: ExchangeTap {
 extension ExchangeSummary {
     /// Why the request failed, in plain words.
     var explanation: String? {
-        if status == 401, outcome == .gateway { return "the visitor's password is missing or wrong" }
+        if status == 401, outcome == .gateway, cause == nil { return "the visitor's password is missing or wrong" }
         return failure.map { "\($0.text)" }
     }
 }

@@ -97,7 +97,12 @@ final class InspectorAPI {
         guard original.kind != .tunnel, let service: HTTPService = target.service else {
             throw APIError(409, "this entry is not a request")
         }
-        let bytes: [UInt8] = try ReplayRequest.bytes(of: original.request, id: original.id, edits: edits)
+        let signer: WebhookSignature? = service.settings.webhooks?.signature
+        // Anybody may have sent it, and a signature would make the service trust it.
+        guard signer == nil || original.isVerified && original.listener.endpoint == target.endpoint || edits["sign"] == .bool(true) else {
+            throw APIError(409, "this request had no valid signature; sign it only if you trust it (--sign)")
+        }
+        let bytes: [UInt8] = try ReplayRequest.bytes(of: original.request, id: original.id, edits: edits, signer: signer)
         guard replayCount < Self.replaysMax else { throw APIError(429, "\(Self.replaysMax) replays are running; wait for one to finish") }
         replayCount += 1
         let replayID: Int = store.nextID

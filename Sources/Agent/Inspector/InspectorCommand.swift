@@ -64,6 +64,7 @@ struct InspectorCommand {
         let edits: JSONValue = .of([
             "id": .string(invocation.arguments[0]), "set_headers": .array(headers),
             "allow_truncated": .bool(flags["allow-truncated"]?.lowercased() == "true"),
+            "sign": .bool(flags["sign"]?.lowercased() == "true"),
         ])
         guard let path: String = flags["body-file"] else { return edits }
         do {

@@ -1,13 +1,14 @@
 // Builds the bytes of a replay from a captured request and the user's edits. Anything unedited stays as it came, so signatures still match.
 
 internal import PikoMemory
+internal import PikoReactor
 internal import PikoTelemetry
 internal import PikoWire
 
 /// The request of a replay.
 enum ReplayRequest {
     /// `edits` may have `method`, `uri`, `header_list` (replaces all headers), `set_headers`, `body` (Base64) and `allow_truncated`.
-    static func bytes(of original: CapturedMessage, id: Int, edits: JSONValue) throws(APIError) -> [UInt8] {
+    static func bytes(of original: CapturedMessage, id: Int, edits: JSONValue, signer: WebhookSignature? = nil) throws(APIError) -> [UInt8] {
         var text: MessageText = MessageText(original.head)
         let isChunked: Bool = text["transfer-encoding"] != nil
         let hadLength: Bool = text["content-length"] != nil
@@ -18,6 +19,7 @@ enum ReplayRequest {
         }
         if let list: [HeaderLine] = try headers(edits, "header_list") { text.headers = unmask(list, from: text.headers) }
         for header in try headers(edits, "set_headers") ?? [] { text.set(header) }
+        signer?.sign(&text, body: body, now: SystemClock.unixNanoseconds / 1_000_000_000)
         text.set(HeaderLine("x-piko-expect", ""))
         text.set(HeaderLine("Transfer-Encoding", isChunked ? "chunked" : ""))
         text.set(HeaderLine("Content-Length", !isChunked && (hadLength || !body.isEmpty) ? "\(body.count)" : ""))

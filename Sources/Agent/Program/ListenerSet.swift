@@ -448,6 +448,7 @@ extension HTTPServiceSettings {
         // A Unix socket has no name that a service could expect.
         missingHost = listener.address.unixSocket == nil ? "" : "localhost"
         gate = VisitorGate(listener.basicAuth)
+        (visitors, webhooks) = (VisitorCheck(listener.rules), WebhookGate(listener.rules))
         version = listener.serviceVersion
         addressTime = listener.httpClient.addressTime
         accessLog = AccessLogSettings(listener.accessLog)

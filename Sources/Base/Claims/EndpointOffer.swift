@@ -17,17 +17,26 @@ public enum PortWish: Hashable, Sendable {
     public var number: UInt16? { if case .number(let number) = self { number } else { nil } }
 }
 
+/// What an agent with rules of its own must know about each visitor.
+public enum VisitorNeed: String, Sendable {
+    case address, login
+}
+
 /// An endpoint's kind and claims.
 public struct EndpointOffer: Equatable, Sendable {
     public var kind: EndpointKind?
     /// As `ClaimName.hostName` returns them.
     public var hosts: [String]
     public var port: PortWish?
+    /// In the server's answer: what it can tell, and the key that marks its statements.
+    public var visitors: VisitorNeed?
+    public var visitorKey: String?
 
     /// The most hosts of one listener.
     public static let hostsMax = 32
 
-    public init(kind: EndpointKind? = nil, hosts: [String] = [], port: PortWish? = nil) {
+    public init(kind: EndpointKind? = nil, hosts: [String] = [], port: PortWish? = nil, visitors: VisitorNeed? = nil) {
+        self.visitors = visitors
         self.kind = kind
         self.hosts = hosts
         self.port = port
@@ -43,6 +52,8 @@ public struct EndpointOffer: Equatable, Sendable {
         var items = kind.map { ["kind=\($0.rawValue)"] } ?? []
         items += hosts.map { "host=\($0)" }
         if let port { items.append("port=\(port.text)") }
+        if let visitors { items.append("visitors=\(visitors.rawValue)") }
+        if let visitorKey { items.append("visitor-key=\(visitorKey)") }
         return items.joined(separator: ",")
     }
 
@@ -54,6 +65,8 @@ public struct EndpointOffer: Equatable, Sendable {
             let value = pair.count == 2 ? pair[1] : ""
             switch pair.first {
             case "kind": kind = EndpointKind(rawValue: value)
+            case "visitors": visitors = VisitorNeed(rawValue: value)
+            case "visitor-key": visitorKey = value.utf8.count == 32 && value.allSatisfy(\.isHexDigit) ? value : nil
             case "host":
                 guard let host = ClaimName.hostName(value), hosts.count < Self.hostsMax else { return nil }
                 if !hosts.contains(host) { hosts.append(host) }

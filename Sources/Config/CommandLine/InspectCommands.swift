@@ -33,6 +33,9 @@ extension Commands {
             FlagSpec(name: "header", placeholder: "HEADER", help: "Set a header ('Name: value') or remove one ('Name:'). May be repeated."),
             FlagSpec(name: "body-file", placeholder: "FILE", help: "Send this file as the body."),
             FlagSpec(name: "allow-truncated", placeholder: "BOOL", isTruth: true, help: "Replay even if only part of the body was kept."),
+            FlagSpec(
+                name: "sign", placeholder: "BOOL", isTruth: true,
+                help: "With --verify-webhook: sign the request even if its own signature was not good. Verified requests are always signed again."),
         ] + inspectorFlags,
         examples: [
             ExampleSpec("piko agent replay 7", "Replay request 7 unchanged:"),

@@ -88,9 +88,10 @@ public struct BasicAuthConfig: Equatable, Sendable {
 }
 
 extension AgentConfig {
-    /// Reads the password files. A file without users admits nobody.
+    /// Reads the files of secrets and passwords. A file without users admits nobody.
     public mutating func readFiles<Failure: Error>(_ read: (_ path: String, _ bytesMax: Int) throws(Failure) -> [UInt8]) throws(ConfigError)
     {
+        for index in listeners.indices { try listeners[index].rules.readFiles("listeners.\(index)", read) }
         for index in listeners.indices where !listeners[index].basicAuth.file.isEmpty {
             let bytes: [UInt8]
             do throws(Failure) {
@@ -102,10 +103,11 @@ extension AgentConfig {
         }
     }
 
-    /// A password from an unset variable is never tolerated: `validate` refuses it.
+    /// A password or rule from an unset variable is never tolerated: `validate` refuses it.
     public mutating func tolerate(_ errors: [ToleratedError]) {
-        for error in errors where error.isEmptyGuard && error.key.split(separator: ".").last?.hasPrefix("basic_auth") == true {
-            emptyPasswordMessage = error.message
+        for error in errors where error.isEmptyGuard {
+            let isPassword: Bool = error.key.split(separator: ".").last?.hasPrefix("basic_auth") == true
+            if isPassword || ListenerRules.isGuard(error.key) { emptyPasswordMessage = error.message }
         }
     }
 }

@@ -79,7 +79,7 @@ extension ListenerConfig {
     public var offer: EndpointOffer {
         EndpointOffer(
             kind: EndpointKind(rawValue: self.protocol.rawValue), hosts: claims.hosts.compactMap(ClaimName.hostName),
-            port: PortWish(claims.port))
+            port: PortWish(claims.port), visitors: !rules.people.isEmpty ? .login : rules.needsVisitors ? .address : nil)
     }
 }
 

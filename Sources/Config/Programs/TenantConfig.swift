@@ -14,6 +14,8 @@ public struct TenantConfig: Equatable, Sendable {
     /// Where clients reach its endpoints; "*" stands for the endpoint. Empty: unknown.
     public var publicURL = ""
     public var routes: [HostRoute] = []
+    /// Who may visit its endpoints.
+    public var endpoints: [EndpointRule] = []
     public var limits = Limits()
     /// The hosts and ports that its agents may claim.
     public var claims = TenantClaims()
@@ -122,6 +124,7 @@ public struct TenantConfig: Equatable, Sendable {
                 "public_url", \.publicURL, placeholder: "URL", check: Rule.publicURL,
                 "Like proxy.public_url, for the tenant's endpoints: https://*.acme.example.com."),
             Setting("routes", items: \.routes, "Like proxy.routes, for the tenant's own endpoints. No other owner may have the same host."),
+            EndpointRule.setting(\.endpoints, "Like endpoints, for the tenant's own endpoints. The operator's rules apply as well."),
         ]
         + Setting.group("limits", \.limits, Limits.settings)
         + Setting.group("claims", \.claims, TenantClaims.settings)

@@ -8,7 +8,7 @@ extension ServerConfig {
     }
 
     public var mistakes: [ToleratedError] {
-        upstream.tenants.enumerated().flatMap { mistakes(of: $1, "upstream.tenants.\($0)") }
+        upstream.tenants.enumerated().flatMap { mistakes(of: $1, "upstream.tenants.\($0)") } + RulesConfig.mistakes(self)
     }
 
     /// The mistakes of one tenant.
@@ -26,6 +26,7 @@ extension ServerConfig {
                 "has no key and neither has proxy.auth, so anyone could use the endpoints of \"\(tenant.id)\"; set a key, or public: true to allow that"
             )
         }
+        if let problem = RulesConfig.problem(tenant.endpoints, of: tenant, self) { add("endpoints", problem) }
         guard tenant.limits.hasZero else { return found }
         for (key, limit) in tenant.limits.named where limit.value == 0 {
             add(

@@ -7,6 +7,28 @@ protocol SettingItem: SettingValue {
     static var schema: Schema<Self> { get }
 
     init()
+
+    /// Adjusts or refuses the map before it is decoded.
+    static func prepared(_ node: YAMLNode) throws(YAMLError) -> YAMLNode
+    /// What is wrong with the keys taken together.
+    var problem: String? { get }
+    /// The item as a file has it.
+    var node: YAMLNode { get }
+}
+
+extension SettingItem {
+    static func prepared(_ node: YAMLNode) throws(YAMLError) -> YAMLNode { node }
+
+    var problem: String? { nil }
+
+    var node: YAMLNode {
+        let start = TextPosition(line: 1, column: 1)
+        let entries = Self.schema.settings.filter { $0.texts(self) != $0.texts(Self()) }.map { setting in
+            let value = YAMLNode(.scalar(text: setting.texts(self)[0], isQuoted: setting.form != .truth), at: start)
+            return YAMLEntry(key: setting.path, at: start, value: value)
+        }
+        return YAMLNode(.map(entries), at: start)
+    }
 }
 
 /// Converts between an item's map and its text.
@@ -23,17 +45,14 @@ struct ItemForm: Sendable {
             var decoder = ConfigDecoder(schema: schema, fileName: fileName, home: HomeFolder())
             return { (map: YAMLNode) throws(ConfigError) in
                 var item = Item()
-                try decoder.decodeItem(map, prefix: "\(path).", into: &item)
+                let prepared = Result { () throws(YAMLError) in try Item.prepared(map) }.mapError {
+                    ConfigError("\(fileName):\($0.position.line):\($0.position.column): \(path): \($0.message)")
+                }
+                try decoder.decodeItem(try prepared.get(), prefix: "\(path).", into: &item)
+                if let problem = item.problem { throw ConfigError("\(fileName):\(map.position.line):\(map.position.column): \(path): \(problem)") }
                 return item.settingText
             }
         }
-        map = { text in
-            let (item, start) = ((try? Item(settingText: text)) ?? Item(), TextPosition(line: 1, column: 1))
-            let entries = Item.schema.settings.filter { $0.texts(item) != $0.texts(Item()) }.map { setting in
-                let value = YAMLNode(.scalar(text: setting.texts(item)[0], isQuoted: setting.form != .truth), at: start)
-                return YAMLEntry(key: setting.path, at: start, value: value)
-            }
-            return YAMLNode(.map(entries), at: start)
-        }
+        map = { text in ((try? Item(settingText: text)) ?? Item()).node }
     }
 }

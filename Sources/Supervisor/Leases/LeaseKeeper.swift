@@ -288,7 +288,8 @@ final class LeaseKeeper {
     }
 
     func membersChanged() {
-        oldNodes.follow(cluster().map { Array($0.known.values) } ?? [], isHarmful: hasLeases || OldNodes.hasRoutes(config))
+        let members = cluster().map { Array($0.known.values) } ?? []
+        oldNodes.follow(members, isHarmful: hasLeases || OldNodes.hasRoutes(config), hasRules: RulesConfig.areUsed(by: config))
         guard withholdsTCP == oldNodes.names.isEmpty else { return }
         withholdsTCP.toggle()
         for fact in facts.local.keys { publish(fact) }

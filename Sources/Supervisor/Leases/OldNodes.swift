@@ -12,30 +12,39 @@ final class OldNodes {
     /// When each of them began to endanger a route or claim, in seconds since 1970.
     private var harmfulSince: [String: UInt64] = [:]
     private var heldTenants: [String] = []
+    private var hasRules = false
 
-    private static let danger: String =
-        "its version knows no routes or claims, so it may send their requests to the wrong endpoint; upgrade it or stop it"
+    private var danger: String {
+        hasRules
+            ? "its version knows no rules for endpoints, so it serves its own agents unprotected; upgrade it or stop it"
+            : "its version knows no routes or claims, so it may send their requests to the wrong endpoint; upgrade it or stop it"
+    }
 
     init(log: Logger) { self.log = log }
 
     /// `isHarmful`: this node has routes or claims.
-    func follow(_ members: [GossipNode], isHarmful: Bool) {
+    func follow(_ members: [GossipNode], isHarmful: Bool, hasRules: Bool = false) {
+        let isHarmful = isHarmful || hasRules
+        if hasRules, !self.hasRules { harmfulSince = [:] }
+        self.hasRules = hasRules
         // A member's version is empty for a moment after it appears.
         let old = members.filter { $0.status != .left && !$0.version.isEmpty && !$0.version.hasSuffix(GossipNote.versionMark) }
         names = old.map(\.id).sorted()
         harmfulSince = harmfulSince.filter { isHarmful && names.contains($0.key) }
         for member in old where isHarmful && harmfulSince[member.id] == nil {
             harmfulSince[member.id] = LeaseStore.now / 1_000
-            log.error(.cluster, "a node is too old for this cluster's routes and claims") {
+            let text: StaticString =
+                hasRules ? "a node is too old for this cluster's rules" : "a node is too old for this cluster's routes and claims"
+            log.error(.cluster, text) {
                 $0.field("other_node", member.id)
                 $0.field("version", member.version)
-                $0.field("err", Self.danger)
+                $0.field("err", danger)
             }
         }
     }
 
     var problems: [Problem] {
-        harmfulSince.sorted { $0.key < $1.key }.map { Problem(.oldNode, .critical, of: .node($0.key), since: $0.value, Self.danger) }
+        harmfulSince.sorted { $0.key < $1.key }.map { Problem(.oldNode, .critical, of: .node($0.key), since: $0.value, danger) }
     }
 
     static func hasRoutes(_ config: ServerConfig) -> Bool {

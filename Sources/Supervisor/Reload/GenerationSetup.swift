@@ -90,9 +90,10 @@ extension ServerConfig {
 
 extension TenantConfig {
     /// The message that tells a worker about the tenant. A worker before protocol 8 can't read a large tenant, and must not keep an
-    /// outdated version of it, so it is told to remove the tenant.
+    /// outdated version of it, so it is told to remove the tenant. The same holds for a tenant whose rules it would ignore.
     func message(protocolVersion: UInt32, skipsUnknownKeys: Bool = true) -> ControlMessage {
-        let settings = protocolVersion < 8 && isLarge ? [] : packed.map { PikoControl.Setting(key: $0.0, value: $0.1) }
+        let isUnreadable = protocolVersion < 8 && isLarge || !skipsUnknownKeys && !endpoints.isEmpty
+        let settings = isUnreadable ? [] : packed.map { PikoControl.Setting(key: $0.0, value: $0.1) }
         return .tenant(id: id, settings: skipsUnknownKeys ? settings : ReleasedSettings.tenant(settings))
     }
 }

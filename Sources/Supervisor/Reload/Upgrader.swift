@@ -62,6 +62,8 @@ final class Upgrader {
                     upgradeFailed(
                         "the other version does not know claims, and would send claimed hosts to other endpoints; "
                             + "list them with piko server status routes, and free them with piko server release", reply)
+                case .success(let report) where report["ports"] != .bool(true) && RulesConfig.areUsed(by: lifecycle.setup.config):
+                    upgradeFailed("the other version would leave the endpoints with rules unprotected; remove the rules first", reply)
                 case .success(let report):
                     parts.log.info(.server, "the new program passed its trial run and takes over now") {
                         $0.field("new_version", report["version"]?.string ?? "?")

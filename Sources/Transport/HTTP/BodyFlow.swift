@@ -144,6 +144,7 @@ struct BodyFlow: ~Copyable {
                 if !scratch.isEmpty { target.write(scratch.span) }
                 return (offset, data)
             case .data(let range):
+                try tap?.admit(chunkBytes: range.count, of: side)
                 data += range.count
                 tap?.take(bytes.extracting(range), of: side)
                 if sendsChunks {

@@ -26,6 +26,11 @@ struct Exchange: ~Copyable {
     var stage = Stage.awaited
     /// Copies the start of both bodies.
     var tap: ExchangeTap?
+    /// What the endpoint's rules change (`ExchangeRules`).
+    var edits: FieldEdits?
+    var ownTimeout: Duration?
+    /// Set while the request waits for its whole body.
+    var held: HeldBody?
     /// How the request's body is framed.
     let framing: BodyFraming
     let wantsUpgrade: Bool
@@ -65,6 +70,8 @@ struct Exchange: ~Copyable {
     var keepsBody: Bool { retention == .kept }
     var holdsBody: Bool { retention == .held }
 
+    func responseTimeout(_ settings: HTTPSettings) -> Duration { ownTimeout ?? settings.responseTimeout }
+
     /// How long the response's head may take.
-    func headTimeout(_ settings: HTTPSettings) -> Duration { isGivenUp ? settings.routingTimeout : settings.responseTimeout }
+    func headTimeout(_ settings: HTTPSettings) -> Duration { isGivenUp ? settings.routingTimeout : responseTimeout(settings) }
 }

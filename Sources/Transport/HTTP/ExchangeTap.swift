@@ -1,6 +1,6 @@
 // Lets an observer copy the start of an exchange's bodies while they are forwarded.
 
-internal import PikoWire
+public import PikoWire
 
 /// Receives body data without chunk framing. After an upgrade it receives the raw bytes of both directions.
 open class ExchangeTap {
@@ -16,6 +16,9 @@ open class ExchangeTap {
 
     /// The next bytes of a body.
     open func take(_ data: Span<UInt8>, of side: Side) {}
+
+    /// Throws to keep the next data of a chunked body from being forwarded.
+    open func admit(chunkBytes: Int, of side: Side) throws(HTTPError) {}
 
     /// A chunked body has ended.
     open func end(trailers: Span<UInt8>, of side: Side) {}

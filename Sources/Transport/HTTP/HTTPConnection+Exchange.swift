@@ -45,7 +45,7 @@ extension HTTPConnection {
         guard state == .exchanging else { return }
         upstream.channel.resumeReading()
         if !exchange.request.isDone, !exchange.holdsBody { resumeClient() }
-        let timeout = context.settings.responseTimeout
+        let timeout = exchange.responseTimeout(context.settings)
         if isDoubtful {
             setTimer(after: timeout == .zero ? HTTPUpstream.doubtTime : min(HTTPUpstream.doubtTime, timeout))
         } else {
@@ -76,7 +76,7 @@ extension HTTPConnection {
         let settings = context.settings
         rewrite.keepsAuthorization = settings.keepsAuthorization
         rewrite.keepsEndpoint = settings.keepsEndpoint
-        (rewrite.keepsReplay, rewrite.routed) = (isReplay, routed)
+        (rewrite.keepsReplay, rewrite.routed, rewrite.edits) = (isReplay, routed, exchange.edits)
         rewrite.forwarding = forwarding
         rewrite.isSecure = isSecure
         if settings.makesTraces { rewrite.trace = trace }
@@ -221,11 +221,7 @@ extension HTTPConnection {
     private func badRequestBody(_ error: HTTPError) {
         discardUpstream()
         keepsAlive = false
-        if exchange.hasResponded {
-            cut(by: .gateway)
-        } else {
-            respondError(status: error.status, error.reason)
-        }
+        if exchange.hasResponded { cut(by: .gateway) } else { respondError(error) }
     }
 
     /// The client finished sending. A whole request still gets its answer (half-close).
@@ -291,7 +287,7 @@ extension HTTPConnection {
                 guard self.upstream === upstream else { return bytes.count }
             } else if upstream.head.status < 200 {
                 forwardInterim(head, upstream)
-            } else if upstream.head.status > 500, takeError(head, upstream) {
+            } else if upstream.head.status > 400, takeError(head, upstream) {
                 return bytes.count
             } else {
                 try beginResponse(head, upstream)
@@ -311,6 +307,7 @@ extension HTTPConnection {
             return true
         }
         let cause = UpstreamVerdict.cause(upstream.head, bytes, exchange.passage)
+        guard upstream.head.status > 500 else { return cause.flatMap { (self as? any RefusalPresenter)?.presents($0) } ?? false }
         guard let error = ErrorResponse.replacing(status: upstream.head.status, cause: cause, for: self) else { return false }
         respondError(error, by: .service)
         return true
@@ -639,7 +636,7 @@ extension HTTPConnection {
         if let deadline = exchange.callDeadline { return awaitCall(deadline) }
         let settings = context.settings
         let judged = exchange.request.isDone || settings.readTimeout == .zero ? nil : context.loop.now + settings.readTimeout
-        let due = settings.responseTimeout == .zero ? nil : lastProgress + exchange.headTimeout(settings)
+        let due = exchange.responseTimeout(settings) == .zero ? nil : lastProgress + exchange.headTimeout(settings)
         switch (judged, due) {
         case (let judged?, let due?): setTimer(at: min(judged, due))
         case (let only?, nil), (nil, let only?): setTimer(at: only)
@@ -694,7 +691,7 @@ extension HTTPConnection {
                 upstreamLost()
                 return
             }
-            if settings.responseTimeout == .zero || now < lastProgress + exchange.headTimeout(settings) {
+            if exchange.responseTimeout(settings) == .zero || now < lastProgress + exchange.headTimeout(settings) {
                 awaitHead()
                 return
             }

@@ -341,6 +341,7 @@ open class HTTPConnection: ChannelDelegate {
             advance()
         case .routing, .detaching:
             keep(bytes.span)
+            if let held = exchange.held { held.arrived(at: self) }
         case .exchanging:
             exchangeReceived(bytes.span)
         case .draining:
@@ -467,7 +468,7 @@ open class HTTPConnection: ChannelDelegate {
     }
 
     private func beginRequest() {
-        if !responseEdits.fields.isEmpty || !responseEdits.droppedCookies.isEmpty { responseEdits = ResponseRewrite() }
+        if responseEdits.changesFields { responseEdits = ResponseRewrite() }
         summary = ExchangeSummary()
         summary.started = context.loop.now
         trace = RequestTrace(head, input.span.extracting(0..<head.length))

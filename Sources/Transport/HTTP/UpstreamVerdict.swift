@@ -16,10 +16,11 @@ enum UpstreamVerdict {
         return nil
     }
 
-    /// The cause that an error response names. Services can only blame themselves.
+    /// The cause that an error response names. Services can only blame themselves, or refuse a visitor as their agent could.
     static func cause(_ head: borrowing Head, _ bytes: Span<UInt8>, _ passage: Passage) -> FailureCause? {
         guard let field = head.firstValue(of: .xPikoCause) else { return nil }
         let cause = FailureCause.allCases.first { equalsIgnoringCase(bytes, field, $0.name) }
+        if (401..<500).contains(head.status), cause?.isAgentsRefusal == true { return cause }
         return passage.isOurs || head.status >= 500 && cause?.isOfService == true ? cause : nil
     }
 }

@@ -11,6 +11,7 @@ final class TunnelClaims {
     private let endpoint: String
     private let logger: Logger
     private var port: UInt16?
+    var visitorKeys: VisitorKeys?
     /// Where clients reach the claimed hosts and port.
     private(set) var addresses: [String] = []
 
@@ -27,6 +28,7 @@ final class TunnelClaims {
 
     /// Reads the server's answer. Returns an error if the server ignored a claim or `tls`. The listener retries until an upgrade.
     func take(_ upgraded: Upgraded, server: ServerURL) -> ConnectError? {
+        if let error = takeVisitorKey(upgraded) { return error }
         guard let answer = upgraded.offer.flatMap({ EndpointOffer($0) }) else {
             if offer.hasClaims {
                 let name = offer.names.first?.phrase ?? "a port"
@@ -47,6 +49,21 @@ final class TunnelClaims {
         port = answer.port?.number
         let granted = EndpointOffer(kind: offer.kind, hosts: offer.hosts, port: answer.port)
         addresses = Self.addresses(of: granted, publicURL: upgraded.publicURL, server: server)
+        return nil
+    }
+
+    /// A listener with rules of its own does not serve unless the server can tell it who each visitor is.
+    private func takeVisitorKey(_ upgraded: Upgraded) -> ConnectError? {
+        guard let need = offer.visitors else { return nil }
+        guard let answer = upgraded.offer.flatMap({ EndpointOffer($0) }), let key = answer.visitorKey else {
+            let reason = "upgrade it, or use --basic-auth in place of --allow-email, --allow-domain and --allow-ip"
+            return ConnectError(status: 501, description: "the server can't identify visitors; \(reason)")
+        }
+        guard need == .address || answer.visitors == .login else {
+            let reason = "ask its operator to set login.providers, or use --basic-auth in place of --allow-email and --allow-domain"
+            return ConnectError(status: 501, description: "the server has no login; \(reason)")
+        }
+        visitorKeys?.add(key, of: self)
         return nil
     }
 

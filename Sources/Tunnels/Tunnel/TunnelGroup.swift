@@ -25,6 +25,7 @@ package final class TunnelGroup {
             ) { [unowned self] in tunnelEnded() }
             tunnel.gauge.metrics = metrics
             tunnel.claims = TunnelClaims(offer, endpoint: endpoint, logger: context.logger)
+            tunnel.claims?.visitorKeys = (service as? any ChecksVisitors)?.visitorKeys
             tunnel.pool?.budget = context.idleData
             tunnel.windowBytes = connect.stream.windowBytes
             tunnel.serverCount = servers.count - connect.redundancy + 1

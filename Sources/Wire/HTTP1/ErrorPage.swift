@@ -61,6 +61,8 @@ public struct ErrorPage: Sendable {
     private static func words(status: Int, cause: FailureCause?) -> (title: String, message: String) {
         switch (status, cause) {
         case (_, .noAgent): ("This site is offline", "Nothing is connected at this address. Check the address, or try again later.")
+        case (_, .loginRequired): ("You need to log in", "Open the site again to log in.")
+        case (_, .bodyLimit): ("This upload is too large", "Send less data, or ask the owner of the site to raise the limit.")
         case (504, _): ("This site took too long to answer", "Try again in a moment.")
         case (401, _), (403, _): ("You cannot open this site", "Ask the owner of the site for access.")
         case (429, _): ("This site is busy", "It gets too many requests. Try again in a moment.")

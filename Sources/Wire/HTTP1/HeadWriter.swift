@@ -57,6 +57,8 @@ public struct RequestRewrite: Sendable {
     /// What the request is known by; nil: what it says of that goes through as it came.
     public var trace: RequestTrace?
     public var routed: RoutedRequest?
+    /// What the endpoint's rules change.
+    public var edits: FieldEdits?
 
     public init() {}
 }
@@ -72,10 +74,15 @@ public struct ResponseRewrite: Sendable {
     public var fields: [UInt8] = []
     /// The Set-Cookie fields to leave out, by the offset of their names.
     public var droppedCookies: [Int] = []
+    /// Any other fields to leave out, in the same way and in ascending order.
+    public var droppedFields: [Int] = []
     /// Whether `x-piko-cause` is passed on. The next worker or node trusts it.
     public var keepsCause = true
 
     public init() {}
+
+    /// Whether any field is added or left out.
+    public var changesFields: Bool { !fields.isEmpty || !droppedCookies.isEmpty || !droppedFields.isEmpty }
 }
 
 /// Writes heads that came from one side for the other side.
@@ -96,7 +103,7 @@ public enum HeadWriter {
             if isHostKept, let host = head.hostRange { output.append(bytes.extracting(host)) }
             output.append("\r\n")
         }
-        copyFields(head, bytes, into: &output) { field in
+        copyFields(head, bytes, without: rewrite.edits?.dropped ?? [], into: &output) { field in
             switch field.known {
             case .other: !field.isConnectionNamed
             case .host: isHostKept
@@ -114,6 +121,7 @@ public enum HeadWriter {
             }
         }
         if !rewrite.client.isEmpty { ForwardedFields.write(head, bytes, rewrite, into: &output) }
+        if let added = rewrite.edits?.added { output.append(added.span) }
         output.append(rewrite.fields.span)
         rewrite.trace?.writeFields(into: &output)
         if rewrite.forward { output.append("x-piko-forward: true\r\n") }
@@ -132,7 +140,7 @@ public enum HeadWriter {
         output.append(0x20)
         output.append(bytes.extracting(head.reason))
         output.append("\r\n")
-        copyFields(head, bytes, into: &output) { field in
+        copyFields(head, bytes, without: rewrite.droppedFields, into: &output) { field in
             switch field.known {
             case .other: !field.isConnectionNamed
             // A word between nodes, which no service may say.
@@ -170,15 +178,18 @@ public enum HeadWriter {
     /// Copies the lines of the fields that `keeps` wants, in runs of neighbours.
     @inline(__always)
     private static func copyFields(
-        _ head: Head, _ bytes: Span<UInt8>, into output: inout ByteBuffer, keeps: (HeaderField) -> Bool
+        _ head: Head, _ bytes: Span<UInt8>, without dropped: [Int], into output: inout ByteBuffer, keeps: (HeaderField) -> Bool
     ) {
         guard let first = head.fields.first else { return }
         var runStart = first.name.lowerBound
         var position = runStart
         var isRunning = true
+        var next = 0
         for field in head.fields {
             position = field.name.lowerBound
-            let isKept = keeps(field)
+            let isDropped = next < dropped.count && dropped[next] == position
+            if isDropped { next += 1 }
+            let isKept = !isDropped && keeps(field)
             if isKept == isRunning { continue }
             if isRunning { output.append(bytes.extracting(runStart..<position)) } else { runStart = position }
             isRunning = isKept

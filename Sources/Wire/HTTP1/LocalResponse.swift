@@ -13,6 +13,7 @@ public struct LocalResponse: Sendable {
     public var omitsBody: Bool
     /// Whether to forbid browsers to guess at the type of the body.
     public var noSniff: Bool
+    /// Empty: the fields state it, or there is none.
     public var contentType: StaticString
     /// More field lines, each with its CRLF.
     public var fields: StaticString
@@ -60,9 +61,11 @@ extension HeadWriter {
         HTTPDate.write(response.unixSeconds, into: &output)
         output.append("\r\n")
         if let bodyLength {
-            output.append("Content-Type: ")
-            output.append(response.contentType)
-            output.append("\r\n")
+            if response.contentType.utf8CodeUnitCount > 0 {
+                output.append("Content-Type: ")
+                output.append(response.contentType)
+                output.append("\r\n")
+            }
             writeFraming(.length(UInt64(bodyLength)), into: &output)
         }
         if response.noSniff { output.append("X-Content-Type-Options: nosniff\r\n") }

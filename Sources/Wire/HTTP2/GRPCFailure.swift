@@ -21,8 +21,9 @@ public struct GRPCFailure: Equatable, Sendable {
         switch cause {
         case .serviceTimeout, .clientTimeout: status = .deadlineExceeded
         case .clientLeft: status = .cancelled
-        case .requestLimit, .streamLimit, .byteLimit: status = .resourceExhausted
-        case .tenantSuspended, .addressDenied, .tokenEndpoint: status = .permissionDenied
+        case .requestLimit, .streamLimit, .byteLimit, .bodyLimit: status = .resourceExhausted
+        case .tenantSuspended, .addressDenied, .tokenEndpoint, .loginDenied, .crossOrigin: status = .permissionDenied
+        case .loginRequired, .webhookSignature: status = .unauthenticated
         case .invalidRequest: status = .internalError
         default: status = cause.isPublic ? .unavailable : .unauthenticated
         }

@@ -28,6 +28,7 @@ final class Authentications {
 
     private var ports: Ports
     let tenants = TenantTable()
+    let visitors: VisitorRules
     /// Tokens that are not accepted any more, and a list of them that is being told.
     private(set) var revoked = RevokedTokens()
     private var nextRevoked: [RevokedToken] = []
@@ -46,6 +47,7 @@ final class Authentications {
         self.telemetry = telemetry
         self.supervisor = supervisor
         ports = Ports(config, subjectKey: subjectKey)
+        visitors = VisitorRules(config.rules, nodeKey: subjectKey, questions: LoginQuestions(loop, supervisor: supervisor))
         tenants.hasFolder = ports.hasTenantsFolder
         tenants.publicURL = ports.publicURL
     }
@@ -61,7 +63,10 @@ final class Authentications {
     // MARK: What the supervisor tells
 
     /// Stores new rules for the ports until `apply`.
-    func prepare(_ config: ServerConfig) { nextPorts = Ports(config, subjectKey: subjectKey) }
+    func prepare(_ config: ServerConfig) {
+        nextPorts = Ports(config, subjectKey: subjectKey)
+        visitors.prepare(config.rules)
+    }
 
     /// Stores a new or changed tenant until `apply`; nil removes it.
     func prepare(tenant id: String, _ config: TenantConfig?) {
@@ -95,6 +100,7 @@ final class Authentications {
         nextTenants = [:]
         tenants.change(changes)
         tenants.hosts.apply()
+        visitors.apply()
         tenants.hasFolder = ports.hasTenantsFolder
         tenants.publicURL = ports.publicURL
         return Set(changes.compactMap { id, tenant in tenant?.isSuspended ?? true ? id : nil })
@@ -115,6 +121,9 @@ final class Authentications {
 
     /// Whom requests without a valid token are counted for.
     func subject(of address: IPAddress) -> QuotaSubject { TokenSubject(key: subjectKey).strangers(address) }
+
+    /// Whom a rate of the rules is counted for. No port has this number.
+    func subject(ofRule name: [UInt8]) -> QuotaSubject { TokenSubject(key: subjectKey).named(name, issuer: nil, tenant: [], port: .max) }
 
     func refuseRevoked(_ permission: TokenPermission) throws(AuthenticationError) {
         if revoked.contains(permission.identity.marks, tenant: permission.tenant) { throw .invalid(.revoked) }

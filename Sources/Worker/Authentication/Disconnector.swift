@@ -47,7 +47,9 @@ final class Disconnector {
         let revoked = authentications.revoked
         if revoked.isEmpty { return }
         _ = endClients(Self.revoked) { connection in
-            connection.request.permission.map { revoked.contains($0.identity.marks, tenant: $0.tenant) } ?? false
+            let request = connection.request
+            return request.permission.map { revoked.contains($0.identity.marks, tenant: $0.tenant) } ?? false
+                || request.visit?.visitor?.isRevoked(revoked, tenant: request.target.endpoint?.tenant ?? []) == true
         }
         _ = endAgents(.revoked) { endpoint, _, token in revoked.contains(token, tenant: endpoint.tenant) }
     }

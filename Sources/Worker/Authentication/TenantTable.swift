@@ -32,6 +32,7 @@ final class Tenant {
     let publicURL: String
     /// In small letters.
     let domains: [[UInt8]]
+    let rules: [PreparedRule]
 
     init(_ config: TenantConfig, subjectKey: [UInt8]) {
         id = config.id
@@ -50,6 +51,7 @@ final class Tenant {
         // For a public tenant this accepts every request.
         proxy = config.proxyAuth.isEnabled || config.isPublic
             ? PortAuthentication(.proxy, tenant: config.id, config.proxyAuth, subjectKey: subjectKey) : nil
+        rules = config.endpoints.map { PreparedRule($0, isOperators: false) }
         isSuspended = config.isSuspended
         publicURL = config.publicURL
         access = AddressAccess(config.access)

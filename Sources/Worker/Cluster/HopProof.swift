@@ -37,6 +37,11 @@ struct HopProof {
         return [UInt8](copying: line.span) + Self.tenantField(tenant)
     }
 
+    /// Authenticates more of a request (`VisitProof`). Nil without a key.
+    func code(for bytes: [UInt8]) -> [UInt8]? { keys.first?.code(for: bytes.span) }
+
+    func isValid(_ code: [UInt8], for bytes: [UInt8]) -> Bool { keys.contains { $0.isValid(code.span, for: bytes.span) } }
+
     /// The field line that says the tenant to a process or node of ours; nothing for none.
     static func tenantField(_ tenant: [UInt8]) -> [UInt8] {
         tenant.isEmpty ? [] : Array("x-piko-tenant-id: ".utf8) + tenant + [0x0D, 0x0A]

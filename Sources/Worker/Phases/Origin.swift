@@ -15,13 +15,15 @@ struct Origin {
     let sibling: UInt32?
     /// The verdict on the request's proof that a node sent it.
     var hop = RouteMachine.Hop.none
+    /// This worker made the request itself, for forward auth (`ForwardCheck`).
+    var isCheck = false
 
     /// A sibling has admitted the request, and counts and logs it.
     var isRelayed: Bool { RelayMark.isRelayed(moves) }
     /// Another node has admitted the request.
     var isNode: Bool { hop == .proven }
     /// Whether this worker must check the token and draw the quota.
-    var needsAdmission: Bool { !isRelayed && !isNode }
+    var needsAdmission: Bool { !isRelayed && !isNode && !isCheck }
     /// Whether a Piko process sent it, even with a proof that is too old.
     var isOurs: Bool { isRelayed || hop != .none }
 

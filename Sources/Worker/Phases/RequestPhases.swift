@@ -31,7 +31,7 @@ struct Admitted {
 struct RequestPhases {
     /// In the order in which they run.
     private enum Phase: UInt8 {
-        case method, origin, match, identity, address, kind, quota, ambiguity, pace, localAnswer, end
+        case method, loginSteps, origin, match, identity, address, kind, quota, ambiguity, rules, forwardAuth, pace, localAnswer, end
     }
 
     /// Why `run` stopped.
@@ -40,6 +40,7 @@ struct RequestPhases {
         /// The client is at fault.
         case refuse(HTTPError)
         case respond(status: Int, error: StaticString?)
+        case answer(OwnAnswer)
         case unroutable(RouteRefusal)
         /// Call `run` again after the supervisor's answer, or after the time.
         case awaitAnswer
@@ -51,6 +52,8 @@ struct RequestPhases {
     private(set) var target = EndpointResolver()
     /// Nil if the request needs no token, or another process has checked it.
     private(set) var permission: TokenPermission?
+    /// Nil unless the endpoint's rules or a login concern the request.
+    private(set) var visit: Visit?
     /// What the request drew from quotas. Its owner gives it back.
     var drawn = QuotaHold()
     private let last: Endpoint?
@@ -71,7 +74,7 @@ struct RequestPhases {
         target = EndpointResolver(endpoint, port.authentications.tenants)
     }
 
-    /// Runs the phases that apply to such a client: address and quota. It has no token.
+    /// Runs the phases that apply to such a client: address, quota and rules. It has no token.
     mutating func admitRaw(_ port: ProxyPort) throws(HTTPError) -> Admitted {
         guard let endpoint = target.endpoint else { preconditionFailure("a raw client has an endpoint") }
         guard target.tenant != nil || endpoint.tenant.isEmpty else { throw TenantTable.unknown }
@@ -80,6 +83,7 @@ struct RequestPhases {
             if tenant.isSuspended { throw TenantTable.suspended(status: 403) }
         }
         try draw(addressQuota(of: origin.peer.ip, port) + (target.tenant?.requestQuotas ?? []), port)
+        if let policy = policy(port), !policy.rules.isEmpty { visit = try RuleCheck(port, origin, target).runRaw(policy) }
         return Admitted(endpoint, origin, isUnknown: false)
     }
 
@@ -102,6 +106,7 @@ struct RequestPhases {
     mutating func searchAgain(_ port: ProxyPort) -> Bool {
         guard target.asked != nil, !hasSearchedAgain else { return false }
         (cursor, mustSearch, hasSearchedAgain, hasPaused) = (.match, true, true, false)
+        visit = nil
         giveBack(port, withRate: true)
         return true
     }
@@ -117,7 +122,10 @@ struct RequestPhases {
         switch cursor {
         case .method:
             if head.method == .connect { throw HTTPError(status: 501, reason: "CONNECT is not supported") }
-            if !origin.isRelayed { try port.entrances.roles.checkClient(head, bytes) }
+            if !origin.isRelayed, !origin.isCheck { try port.entrances.roles.checkClient(head, bytes) }
+        case .loginSteps:
+            guard let login = port.authentications.visitors.login, !origin.isCheck else { break }
+            return LoginSteps.outcome(client, head, bytes, origin, login)
         case .origin:
             return try findOrigin(head, bytes, port)
         case .match:
@@ -143,6 +151,14 @@ struct RequestPhases {
             guard case .severalTenants? = target.choice else { break }
             port.telemetry.accessLog.warnOfTenants(target.endpoint?.name ?? "", port.context.loop.now)
             return .unroutable(.noAgent)
+        case .rules:
+            guard let policy = policy(port) else { break }
+            let outcome = try RuleCheck(port, origin, target).run(policy, client, head, bytes, visit: &visit)
+            if permission == nil, origin.needsAdmission { permission = visit?.visitor?.permission }
+            return outcome
+        case .forwardAuth:
+            guard let visit, visit.policy.pinsClient, !origin.isOurs, !origin.isCheck else { break }
+            if try ForwardCheck.startNext(visit, client, head, bytes, origin, target) { return .awaitAnswer }
         case .pace:
             return try keepPace(client)
         case .localAnswer:
@@ -161,7 +177,7 @@ struct RequestPhases {
     /// A node's proof covers the endpoint's name, so this phase reads the name too.
     private mutating func findOrigin(_ head: borrowing Head, _ bytes: Span<UInt8>, _ port: ProxyPort) throws(HTTPError) -> Outcome? {
         let claimsNode = head.contains(.xPikoNode) || head.contains(.xPikoForward)
-        try readName(head, bytes, isOurs: origin.isRelayed || claimsNode, port)
+        try readName(head, bytes, isOurs: origin.isRelayed || origin.isCheck || claimsNode, port)
         if claimsNode, let endpoint = target.endpoint {
             origin.hop = port.judgeHop(head, bytes, endpoint, from: origin)
             // That node has removed the client's token, so only that node can admit the request.
@@ -171,7 +187,7 @@ struct RequestPhases {
                 try readName(head, bytes, isOurs: false, port)
             }
         }
-        mustSearch = !origin.isOurs && target.allowSimilar(head, port)
+        mustSearch = !origin.isOurs && !origin.isCheck && target.allowSimilar(head, port)
         // A search needs a token, unless it must first find the tenant whose keys apply.
         if mustSearch, target.asked?.findsTenant != true { _ = try checkToken(head, bytes, port, for: nil) }
         return nil
@@ -191,12 +207,25 @@ struct RequestPhases {
 
     private func tokens(_ port: ProxyPort) -> PortAuthentication { target.tenant?.proxy ?? port.authentications.proxy }
 
+    private func policy(_ port: ProxyPort) -> EndpointPolicy? { port.authentications.visitors.policy(of: target.endpoint, target.tenant) }
+
     /// Without an endpoint, any valid token passes. A failure counts against the rate of the client's address.
     private mutating func checkToken(
         _ head: borrowing Head, _ bytes: Span<UInt8>, _ port: ProxyPort, for endpoint: Endpoint?
     ) throws(HTTPError) -> TokenPermission? {
-        if port.config.visitors.isHTTPPublic, target.tcp == nil, target.tenant == nil { return nil }
+        // A browser can't send a token, so a login takes its place.
+        let policy = policy(port)
+        if policy?.waivesToken == true { return nil }
+        if port.config.visitors.isHTTPPublic, policy?.requiresToken != true, target.tcp == nil, target.tenant == nil { return nil }
         do throws(HTTPError) {
+            if policy?.requiresToken == true, let endpoint, !tokens(port).isEnabled {
+                // A public tenant has no keys of its own.
+                let all = port.authentications
+                guard let permission = try all.proxy.authorise(head, bytes, endpoint: endpoint.bytes, all) else {
+                    throw HTTPError(status: 401, reason: "missing authorization", cause: .tokenMissing, hint: "the server needs proxy.auth")
+                }
+                return permission
+            }
             guard let endpoint else {
                 try tokens(port).authenticate(head, bytes, port.authentications)
                 return nil
@@ -242,7 +271,7 @@ struct RequestPhases {
 
     /// Sets the pace of the bodies. The request waits first if its tenant is ahead of its byte rate.
     private mutating func keepPace(_ client: ProxyConnection) throws(HTTPError) -> Outcome? {
-        guard !origin.isOurs, let rate = target.tenant?.byteRate else {
+        guard !origin.isOurs, !origin.isCheck, let rate = target.tenant?.byteRate else {
             client.pace = nil
             return nil
         }

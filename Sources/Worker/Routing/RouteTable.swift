@@ -53,6 +53,9 @@ final class Endpoint {
     var traffic: TrafficPlace?
     /// Where its tenant's usage is counted.
     var usage: TrafficPlace?
+    /// Cached by `VisitorRules`.
+    var policy: EndpointPolicy?
+    var visitorKey: String?
     private var turn = 0
     fileprivate var isAsked = false
     /// Whether the table has it; one that was forgotten is of no use to whoever still holds it.

@@ -88,7 +88,8 @@ final class RawConnection: ChannelDelegate, EndpointClient, RouterClient {
     var keptBytes: Int { client.early.count }
 
     var needs: RouteNeeds {
-        RouteNeeds(isTCP: true, becomesStream: true, isRepeatable: true, isRetry: summary.attempts > 0, isMovable: !isSecure)
+        let isMovable = !isSecure && request.visit?.policy.pinsClient != true
+        return RouteNeeds(isTCP: true, becomesStream: true, isRepeatable: true, isRetry: summary.attempts > 0, isMovable: isMovable)
     }
 
     func limitRouting() {
@@ -106,7 +107,8 @@ final class RawConnection: ChannelDelegate, EndpointClient, RouterClient {
 
     func send(toSibling upstream: HTTPUpstream) {
         guard let endpoint = request.target.endpoint else { return }
-        hop(upstream, RawHop.request(endpoint.ownBytes, fields: HopProof.tenantField(endpoint.tenant)))
+        let visit = request.visit?.proof?.siblingField ?? []
+        hop(upstream, RawHop.request(endpoint.ownBytes, fields: HopProof.tenantField(endpoint.tenant) + visit))
     }
 
     func send(toNode upstream: HTTPUpstream) {
@@ -118,7 +120,8 @@ final class RawConnection: ChannelDelegate, EndpointClient, RouterClient {
         let proof = port.hopProof.fields(
             head, bare.span, endpoint: endpoint.bytes, tenant: endpoint.tenant, now: SystemClock.unixSeconds)
         let address = Array("X-Forwarded-For: ".utf8) + clientAddress.hostText + [0x0D, 0x0A]
-        hop(upstream, RawHop.request(endpoint.ownBytes, fields: proof + address))
+        let visit = request.visit?.proof?.nodeField(host: [], after: proof, port.hopProof) ?? []
+        hop(upstream, RawHop.request(endpoint.ownBytes, fields: proof + address + visit))
     }
 
     private func hop(_ upstream: HTTPUpstream, _ request: [UInt8]) {

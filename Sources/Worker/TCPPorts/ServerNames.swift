@@ -17,10 +17,11 @@ struct ServerNames {
         return port.leases.kind(of: endpoint) == .tls ? endpoint : nil
     }
 
-    /// Whether agents, other nodes or `piko forward` connect to the name. Whoever got its connections could obtain a certificate for it,
+    /// Whether logins, agents, other nodes or `piko forward` connect to the name. Whoever got its connections could obtain a certificate for it,
     /// and then read their tokens and traffic.
     private func isOwn(_ name: String) -> Bool {
         name == port.entrances.roles.agentHost || name == port.config.nodeTLS.serverName.lowercased() || name.hasPrefix("forward.")
+            || port.authentications.visitors.login?.hostName.elementsEqual(name.utf8) == true
     }
 
     /// Throws if the request came on another name's connection. Browsers do that when our certificate covers both names.

@@ -143,7 +143,11 @@ async function poll() {
 }
 
 async function replay(edits) {
-  const { id } = await api('/api/replays', 'POST', edits);
+  const { id } = await api('/api/replays', 'POST', edits).catch((error) => {
+    const question = 'This request had no valid signature, so anybody may have sent it. Sign it and send it to the service?';
+    if (!error.message.includes('(--sign)') || !confirm(question)) throw error;
+    return api('/api/replays', 'POST', { ...edits, sign: true });
+  });
   $('editor').close();
   const [loaded] = await Promise.all([loadPair(id, edits.id, false), sync()]);
   await select(id, loaded);

@@ -1,0 +1,85 @@
+// Checks and makes the signatures of webhooks. Every scheme is HMAC-SHA-256 over the raw body, behind a prefix. Pure.
+
+internal import PikoConfig
+internal import PikoCrypto
+internal import PikoMemory
+
+/// One scheme with its secret.
+struct WebhookSignature {
+    private let scheme: WebhookScheme
+    private let key: MessageAuthentication
+
+    /// How far a signed time may be from ours, in both directions.
+    private static let secondsMax: UInt64 = 300
+    /// Senders list a few signatures while they rotate a secret.
+    private static let signaturesMax: Int = 16
+
+    /// Nil if the listener verifies no webhooks.
+    init?(_ scheme: WebhookScheme, secret: String) {
+        guard scheme != .off else { return nil }
+        self.scheme = scheme
+        var bytes: [UInt8] = Array(secret.utf8)
+        if scheme == .standard {
+            let text: [UInt8] = bytes.dropFirst(secret.hasPrefix("whsec_") ? 6 : 0).filter { $0 != UInt8(ascii: "=") }
+            // A last digit may have spare bits, which the decoder would refuse.
+            let padded: [UInt8] = text + repeatElement(UInt8(ascii: "A"), count: (4 - text.count % 4) % 4)
+            bytes = Base64.standard.decode(padded.span).map { Array($0.prefix(text.count * 3 / 4)) } ?? bytes
+        }
+        key = MessageAuthentication(key: bytes)
+    }
+
+    /// Why the request is refused; nil if its signature is good. `now`: seconds since 1970.
+    func problem(_ message: MessageText, body: [UInt8], now: UInt64) -> StaticString? {
+        let (time, given) = claim(message)
+        guard !given.isEmpty, scheme != .standard || message["webhook-id"] != nil else { return "webhook signature missing" }
+        let wanted: Secret = Secret(signature(time: time ?? "", id: message["webhook-id"] ?? "", body))
+        guard given.prefix(Self.signaturesMax).contains(where: { wanted.matches(Array($0.utf8)) }) else { return "webhook signature wrong" }
+        guard let time else { return nil }
+        return UInt64(time).map { max($0, now) - min($0, now) <= Self.secondsMax } == true ? nil : "webhook timestamp too old or too new"
+    }
+
+    /// The signed time, if the scheme has one, and the signatures.
+    private func claim(_ message: MessageText) -> (time: String?, signatures: [String]) {
+        func items(_ header: String, _ separator: Character, _ prefix: String) -> [String] {
+            let parts: [Substring] = (message[header] ?? "").split(separator: separator).map { $0.drop { $0 == " " } }
+            return parts.filter { $0.hasPrefix(prefix) }.map { String($0.dropFirst(prefix.count)) }
+        }
+        return switch scheme {
+        case .off: (nil, [])
+        case .github: (nil, items("x-hub-signature-256", " ", "sha256="))
+        case .stripe: (items("stripe-signature", ",", "t=").first ?? "", items("stripe-signature", ",", "v1="))
+        case .slack: (message["x-slack-request-timestamp"] ?? "", items("x-slack-signature", " ", "v0="))
+        case .shopify: (nil, items("x-shopify-hmac-sha256", " ", "") + items("shopify-hmac-sha256", " ", ""))
+        case .standard: (message["webhook-timestamp"] ?? "", items("webhook-signature", " ", "v1,"))
+        }
+    }
+
+    private func signature(time: String, id: String, _ body: [UInt8]) -> String {
+        let prefix: String =
+            switch scheme {
+            case .off, .github, .shopify: ""
+            case .stripe: "\(time)."
+            case .slack: "v0:\(time):"
+            case .standard: "\(id).\(time)."
+            }
+        let code: [UInt8] = key.code(for: (prefix.isEmpty ? body : prefix.latin1 + body).span)
+        return scheme == .shopify || scheme == .standard ? code.base64 : code.map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined()
+    }
+
+    /// Replaces the request's signature and time, as its sender would write them now.
+    func sign(_ message: inout MessageText, body: [UInt8], now: UInt64) {
+        let id: String = message["webhook-id"] ?? "msg_\(now)"
+        let value: String = signature(time: "\(now)", id: id, body)
+        let lines: [(String, String)] =
+            switch scheme {
+            case .off: []
+            // The SHA-1 signature would be outdated after an edit.
+            case .github: [("X-Hub-Signature-256", "sha256=\(value)"), ("X-Hub-Signature", "")]
+            case .stripe: [("Stripe-Signature", "t=\(now),v1=\(value)")]
+            case .slack: [("X-Slack-Signature", "v0=\(value)"), ("X-Slack-Request-Timestamp", "\(now)")]
+            case .shopify: [("X-Shopify-Hmac-SHA256", value), ("Shopify-Hmac-SHA256", message["shopify-hmac-sha256"] == nil ? "" : value)]
+            case .standard: [("webhook-id", id), ("webhook-timestamp", "\(now)"), ("webhook-signature", "v1,\(value)")]
+            }
+        for (name, text) in lines { message.set(HeaderLine(name, text)) }
+    }
+}

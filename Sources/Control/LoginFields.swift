@@ -1,0 +1,47 @@
+// The values of the tagged field `login`: a worker's question about a login, and the supervisor's answer. Each is one line of words.
+
+/// A worker names a configured provider, never a URL.
+public struct LoginQuestion: Equatable, Sendable {
+    public var number: UInt64 = 0
+    public var provider: String
+    /// Empty: the worker asks for the provider's authorization URL. None of these contains a space.
+    public var code: String
+    public var verifier: String
+    public var nonce: String
+
+    public init(provider: String, code: String = "", verifier: String = "", nonce: String = "") {
+        self.provider = provider
+        self.code = code
+        self.verifier = verifier
+        self.nonce = nonce
+    }
+
+    public var text: String { "\(number) \(provider) \(code) \(verifier) \(nonce)" }
+
+    public init?(_ text: String) {
+        let words = text.split(separator: " ", omittingEmptySubsequences: false).map(String.init)
+        guard words.count == 5, text.utf8.count <= 8_192, let number = UInt64(words[0]) else { return nil }
+        self.init(provider: words[1], code: words[2], verifier: words[3], nonce: words[4])
+        self.number = number
+    }
+}
+
+/// The supervisor's answer.
+public struct LoginAnswer: Equatable, Sendable {
+    public var number: UInt64
+    /// The URL or the identity; nil if the provider gave none. The supervisor logs why.
+    public var value: String?
+
+    public init(number: UInt64, value: String?) {
+        self.number = number
+        self.value = value
+    }
+
+    public var text: String { value.map { "\(number) \($0)" } ?? "\(number)" }
+
+    public init?(_ text: String) {
+        let words = text.split(separator: " ", maxSplits: 1).map(String.init)
+        guard let number = words.first.flatMap({ UInt64($0) }) else { return nil }
+        self.init(number: number, value: words.count == 2 ? words[1] : nil)
+    }
+}

@@ -1,0 +1,67 @@
+// The cookies of a login. The `__Host-` prefix keeps sibling hosts from setting them, and services can neither see nor set them.
+
+import PikoMemory
+import PikoWire
+
+/// Reads and writes those cookies.
+enum LoginCookie {
+    /// Binds a ticket to the browser that asked for it, at the endpoint's host.
+    static let visit = "__Host-piko-visit"
+    /// Binds `state` to the browser, at the login host.
+    static let browser = "__Host-piko-login"
+    /// Set by a logout, so that the provider asks again who the visitor is.
+    static let loggedOut = "__Host-piko-logout"
+    private static let sessionPrefix = "__Host-piko-session-"
+
+    static func sessionName(_ endpoint: String) -> String { sessionPrefix + EndpointPolicy.digest([endpoint]) }
+
+    /// The field line. Zero seconds delete the cookie, which needs the same attributes.
+    static func line(_ name: String, _ value: String, seconds: UInt64) -> String {
+        "Set-Cookie: \(name)=\(value); Path=/; Max-Age=\(seconds); Secure; HttpOnly; SameSite=Lax\r\n"
+    }
+
+    /// Whether a cookie that starts at `range` is ours. Browsers accept a leading "=" for a cookie without a name, and send it without.
+    static func isOurs(_ bytes: Span<UInt8>, _ range: Range<Int>) -> Bool {
+        var rest = range
+        while let first = rest.first, bytes[first] == UInt8(ascii: "=") || bytes[first] <= 0x20 { rest = rest.dropFirst() }
+        return equalsIgnoringCase(bytes, rest.prefix(12), "__host-piko-")
+    }
+
+    /// Calls `body` with each `name=value` of a Cookie field.
+    static func forEach(in field: Range<Int>, _ bytes: Span<UInt8>, _ body: (Range<Int>) -> Void) {
+        var start = field.lowerBound
+        while start < field.upperBound {
+            let end = firstIndex(of: UInt8(ascii: ";"), in: bytes, range: start..<field.upperBound)
+            while start < end, bytes[start] <= 0x20 { start += 1 }
+            if start < end { body(start..<end) }
+            start = end + 1
+        }
+    }
+
+    /// The value of a `name=value`, if it has that name.
+    static func value(of name: [UInt8], in pair: Range<Int>, _ bytes: Span<UInt8>) -> Range<Int>? {
+        guard pair.count > name.count, bytes[pair.lowerBound + name.count] == UInt8(ascii: "=") else { return nil }
+        for index in name.indices where bytes[pair.lowerBound + index] != name[index] { return nil }
+        return pair.dropFirst(name.count + 1)
+    }
+
+    /// Our cookies in a request, by name.
+    static func all(_ head: borrowing Head, _ bytes: Span<UInt8>) -> [String: String] {
+        var found: [String: String] = [:]
+        for field in head.fields where field.known == .cookie {
+            forEach(in: field.value, bytes) { pair in
+                guard found.count < 64, isOurs(bytes, pair) else { return }
+                let parts = [UInt8](copying: bytes.extracting(pair)).split(separator: UInt8(ascii: "="), maxSplits: 1)
+                guard parts.count == 2, parts.allSatisfy({ $0.allSatisfy(isPlain) }) else { return }
+                found[String(decoding: parts[0], as: UTF8.self)] = String(decoding: parts[1], as: UTF8.self)
+            }
+        }
+        return found
+    }
+
+    static func isSession(_ name: String) -> Bool { name.hasPrefix(sessionPrefix) }
+
+    private static func isPlain(_ byte: UInt8) -> Bool {
+        (byte | 0x20) &- 0x61 < 26 || byte &- 0x30 < 10 || byte == UInt8(ascii: "-") || byte == UInt8(ascii: "_")
+    }
+}

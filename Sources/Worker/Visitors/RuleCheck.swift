@@ -1,0 +1,197 @@
+// Applies an endpoint's rules to one request (docs/visitors.md). The worker that has the client checks them. Every later worker and node
+// demands the proof of that, so a version without rules can't lead around them.
+
+import PikoAuthentication
+import PikoBase
+import PikoConfig
+import PikoControl
+import PikoMemory
+import PikoReactor
+import PikoTelemetry
+import PikoTransport
+import PikoWire
+
+/// The checks of one request whose endpoint is known.
+struct RuleCheck {
+    private let port: ProxyPort
+    private let origin: Origin
+    private let target: EndpointResolver
+
+    static let tooMany = HTTPError(status: 429, reason: "too many requests", cause: .requestLimit)
+    static let unproven = HTTPError(
+        status: 503, reason: "the endpoint's rules were not checked", cause: .rulesUnproven,
+        hint: "give all nodes the same version, rules and cluster key")
+    private static let notHTTP = HTTPError(status: 403, reason: "the endpoint's rules allow only HTTP", cause: .wrongKind)
+    private static let loginRequired = HTTPError(
+        status: 401, reason: "login required", cause: .loginRequired, hint: "open the site in a browser to log in")
+    private static let crossOrigin = HTTPError(status: 403, reason: "request from another origin", cause: .crossOrigin)
+    private static let noProvider = HTTPError(status: 503, reason: "login is not configured", cause: .loginUnavailable)
+    private static let identityNames = ["x-piko-user", "x-piko-email"].map(FieldEdits.name)
+
+    init(_ port: ProxyPort, _ origin: Origin, _ target: EndpointResolver) {
+        self.port = port
+        self.origin = origin
+        self.target = target
+    }
+
+    private var login: LoginKeys? { port.authentications.visitors.login }
+
+    /// Returns nil if the request passes. Sets `visit` unless nothing about the request has to change.
+    func run(_ policy: EndpointPolicy, _ client: ProxyConnection, _ head: borrowing Head, _ bytes: Span<UInt8>, visit made: inout Visit?)
+        throws(HTTPError) -> RequestPhases.Outcome?
+    {
+        if policy.needsHTTP, target.tcp != nil { throw Self.notHTTP }
+        if let timeout = policy.timeout { ExchangeRules.limit(client, responseTimeout: timeout) }
+        var edits = FieldEdits()
+        let isClient = !origin.isOurs && !origin.isCheck
+        let cookie = strip(head, bytes, names: isClient ? policy.droppedNames : [], policy, into: &edits)
+        let proof = VisitProof.read(head, bytes, origin, port.hopProof)
+        if origin.isOurs, !policy.rules.isEmpty {
+            // A sibling has this node's configuration, give or take a moment.
+            guard let proof, origin.isRelayed ? proof.digest != "-" : proof.digest == policy.digest else { throw Self.unproven }
+        }
+        guard !policy.rules.isEmpty || !edits.dropped.isEmpty || proof != nil else { return nil }
+        let visit = Visit(policy, address: proof?.address ?? origin.client(head, bytes, port.entrances).ip)
+        made = visit
+        visit.visitor = proof?.visitor
+        if isClient, !policy.addedLines.isEmpty { edits.added += policy.addedLines }
+        visit.edits = edits
+        guard isClient else { return nil }
+        for rule in policy.rules where !rule.access.admits(visit.address) { throw TenantTable.notAllowed }
+        let session = cookie.flatMap { self.session(in: $0, policy, head, bytes) }
+        if let outcome = try checkLogin(visit, session, head, bytes) { return outcome }
+        if let bytesMax = policy.bodyBytesMax {
+            if head.contentLength ?? 0 > UInt64(bytesMax) { throw ExchangeRules.bodyTooLarge }
+            if head.isChunked { ExchangeRules.limit(client, chunkedBytes: bytesMax) }
+        }
+        try drawRates(policy)
+        return nil
+    }
+
+    /// The same for a client of a TCP port, or one whose TLS is passed through.
+    func runRaw(_ policy: EndpointPolicy) throws(HTTPError) -> Visit {
+        if policy.needsHTTP || policy.requiresToken { throw Self.notHTTP }
+        for rule in policy.rules where !rule.access.admits(origin.peer.ip) { throw TenantTable.notAllowed }
+        try drawRates(policy)
+        return Visit(policy, address: origin.peer.ip)
+    }
+
+    // MARK: Fields
+
+    /// Drops the named fields, the identity fields and our cookies. Returns the place of the endpoint's session cookie.
+    private func strip(_ head: borrowing Head, _ bytes: Span<UInt8>, names: [[UInt8]], _ policy: EndpointPolicy, into edits: inout FieldEdits)
+        -> Range<Int>?
+    {
+        let isReserving = login != nil
+        var session: Range<Int>?
+        for field in head.fields {
+            let isDropped =
+                FieldEdits.isNamed(field, bytes, anyOf: names) || isReserving && FieldEdits.isNamed(field, bytes, anyOf: Self.identityNames)
+            var (hasOurs, hasOthers) = (false, false)
+            if isReserving, field.known == .cookie {
+                LoginCookie.forEach(in: field.value, bytes) { pair in
+                    guard LoginCookie.isOurs(bytes, pair) else { return hasOthers = true }
+                    hasOurs = true
+                    session = session ?? LoginCookie.value(of: policy.cookieName, in: pair, bytes)
+                }
+            }
+            if isDropped || hasOurs { edits.dropped.append(field.name.lowerBound) }
+            guard hasOurs, hasOthers, !isDropped, !field.isConnectionNamed else { continue }
+            var separator = "Cookie: "
+            edits.added.reserveCapacity(edits.added.count + field.value.count)
+            LoginCookie.forEach(in: field.value, bytes) { pair in
+                if LoginCookie.isOurs(bytes, pair) { return }
+                edits.added += exchange(&separator, with: "; ").utf8
+                edits.added += [UInt8](copying: bytes.extracting(pair))
+            }
+            edits.added += "\r\n".utf8
+        }
+        return session
+    }
+
+    // MARK: Login
+
+    /// The cookie's session, if it was made for this provider, host and endpoint.
+    private func session(in cookie: Range<Int>, _ policy: EndpointPolicy, _ head: borrowing Head, _ bytes: Span<UInt8>) -> Session? {
+        guard let login, let session = login.session(in: [UInt8](copying: bytes.extracting(cookie)), now: SystemClock.unixSeconds),
+            session.provider == login.mark(ofProvider: policy.provider), session.endpoint == target.endpoint?.bytes,
+            BrowserRequest.hasHost(session.host, head, bytes)
+        else { return nil }
+        return session
+    }
+
+    private func checkLogin(_ visit: Visit, _ session: Session?, _ head: borrowing Head, _ bytes: Span<UInt8>) throws(HTTPError)
+        -> RequestPhases.Outcome?
+    {
+        visit.isForgeable = session != nil && BrowserRequest.isForgeable(head, bytes)
+        let isRevoked = session?.visitor.isRevoked(port.authentications.revoked, tenant: target.endpoint?.tenant ?? []) ?? false
+        var isKnown = !visit.isForgeable && !isRevoked
+        for rule in visit.policy.rules where rule.hasLogin {
+            if isKnown, let session, rule.admits(session.visitor), rule.config.login.provider == visit.policy.provider { continue }
+            // On a public path, a visitor whom the rule does not admit is anonymous.
+            if isPublic(rule, head, bytes) {
+                isKnown = false
+                continue
+            }
+            if visit.isForgeable { throw Self.crossOrigin }
+            guard let session, isRevoked || session.groupsDigest == visit.policy.groupsDigest else {
+                return demandLogin(visit.policy.provider, head, bytes)
+            }
+            visit.visitor = session.visitor
+            return deny(session.visitor, head, bytes)
+        }
+        if isKnown { visit.visitor = session?.visitor }
+        // Otherwise an agent's rule would ask for one login after another.
+        guard isRevoked, visit.policy.provider == nil, let session else { return nil }
+        return deny(session.visitor, head, bytes)
+    }
+
+    /// Judges the path that the service gets, and nothing else of the request.
+    private func isPublic(_ rule: PreparedRule, _ head: borrowing Head, _ bytes: Span<UInt8>) -> Bool {
+        guard !rule.config.login.publicPaths.isEmpty else { return false }
+        var sent = ByteBuffer()
+        HeadWriter.writeTarget(head, bytes, stripping: target.routed?.strippedBytes ?? 0, into: &sent)
+        return rule.isPublic(path: Array([UInt8](copying: sent.span).prefix { $0 != UInt8(ascii: "?") }))
+    }
+
+    private func demandLogin(_ provider: String?, _ head: borrowing Head, _ bytes: Span<UInt8>) -> RequestPhases.Outcome {
+        guard let login, let provider = login.provider(named: provider) else { return .refuse(Self.noProvider) }
+        guard BrowserRequest.isPageLoad(head, bytes) else { return .refuse(Self.loginRequired) }
+        return .answer(LoginSteps(login, port).begin(head, bytes, target, provider: provider))
+    }
+
+    private func deny(_ visitor: Visitor, _ head: borrowing Head, _ bytes: Span<UInt8>) -> RequestPhases.Outcome {
+        ErrorPage.isWanted(head, bytes)
+            ? .answer(LoginPage.denied(visitor)) : .refuse(HTTPError(status: 403, reason: "visitor not allowed", cause: .loginDenied))
+    }
+
+    /// What the client gets after an agent's refusal. Nil: the agent's own answer.
+    func outcome(ofAgent cause: FailureCause, _ visit: Visit?, _ head: borrowing Head, _ bytes: Span<UInt8>) -> RequestPhases.Outcome? {
+        switch (cause, visit?.visitor) {
+        case (.loginRequired, nil): visit?.isForgeable == true ? .refuse(Self.crossOrigin) : demandLogin(visit?.policy.provider, head, bytes)
+        case (.loginRequired, _): .refuse(Self.unproven)
+        case (.loginDenied, let visitor?): deny(visitor, head, bytes)
+        case (.addressDenied, _): .refuse(TenantTable.notAllowed)
+        default: nil
+        }
+    }
+
+    // MARK: Rates
+
+    private func drawRates(_ policy: EndpointPolicy) throws(HTTPError) {
+        guard policy.pinsClient, let endpoint = target.endpoint, let rate = policy.rules.map(\.config.requestRateMax).filter({ $0 > 0 }).min()
+        else { return }
+        guard Self.draws(UInt32(rate), of: [1] + endpoint.bytes, port) else { throw Self.tooMany }
+    }
+
+    /// Counts one request against a rate that all workers of the node share. Returns false if the rate is used up.
+    static func draws(_ rate: UInt32, of name: [UInt8], _ port: ProxyPort) -> Bool {
+        let quota = Quota(subject: port.authentications.subject(ofRule: name), limits: QuotaLimits(requestRate: rate))
+        guard var hold = try? port.quotas.draw([quota], now: port.context.loop.now.nanoseconds) else {
+            port.telemetry.refusedByQuota(.refusedQuotaRequests)
+            return false
+        }
+        port.quotas.giveBack(&hold)
+        return true
+    }
+}

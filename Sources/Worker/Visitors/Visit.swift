@@ -1,0 +1,103 @@
+// What the rules have found out about one request, and how that changes the request and its response on their way.
+
+import PikoBase
+import PikoControl
+import PikoMemory
+import PikoTransport
+import PikoWire
+
+/// One request that rules or a login concern. Other requests have none.
+final class Visit {
+    let policy: EndpointPolicy
+    /// The client's address, as the worker that has the client saw it.
+    let address: IPAddress?
+    var visitor: Visitor?
+    /// The request had a session, but another origin's page may have sent it.
+    var isForgeable = false
+    var edits = FieldEdits()
+    /// How many of the policy's rules have had their forward auth.
+    var checkedRules = 0
+
+    init(_ policy: EndpointPolicy, address: IPAddress?) {
+        self.policy = policy
+        self.address = address
+    }
+
+    /// Nil if the next worker has nothing to know.
+    var proof: VisitProof? {
+        policy.rules.isEmpty && visitor == nil ? nil : VisitProof(digest: policy.digest, address: address, visitor: visitor)
+    }
+
+    // MARK: The request
+
+    /// Prepares the request for an agent. Only this last step names the visitor in headers.
+    static func prepareForAgent(_ client: ProxyConnection) {
+        let statement = statement(client)
+        guard let visit = client.request.visit else {
+            var edits = FieldEdits()
+            edits.added = statement
+            return ExchangeRules.edit(client, statement.isEmpty ? nil : edits)
+        }
+        var edits = visit.edits
+        if let lines = visit.visitor?.lines { edits.added = edits.added.isEmpty ? lines : edits.added + lines }
+        if !statement.isEmpty { edits.added += statement }
+        ExchangeRules.edit(client, edits)
+    }
+
+    /// Prepares the request for a sibling, and returns the field that proves its checks.
+    static func prepareForSibling(_ client: ProxyConnection) -> [UInt8] {
+        ExchangeRules.edit(client, client.request.visit?.edits)
+        return client.request.visit?.proof?.siblingField ?? []
+    }
+
+    /// The same for a node. `fields`: the request's `HopProof.fields`.
+    static func prepareForNode(_ client: ProxyConnection, after fields: [UInt8]) -> [UInt8] {
+        ExchangeRules.edit(client, client.request.visit?.edits)
+        guard let proof = client.request.visit?.proof else { return [] }
+        return proof.nodeField(host: client.withHeadBytes { EndpointName.host(from: client.head, bytes: $0) }, after: fields, client.port.hopProof)
+    }
+
+    /// Tells an agent with rules of its own who the visitor is: `visitor KEY ADDRESS SUBJECT EMAIL DOMAIN -`. Without it, the agent refuses.
+    private static func statement(_ client: ProxyConnection) -> [UInt8] {
+        let port = client.port
+        guard let place = client.router.route.servedBy?.place, port.agents.load(place)?.traits.checksVisitors == true,
+            let endpoint = client.request.target.endpoint
+        else { return [] }
+        // Without a cluster key, anybody at a node's address could name any client.
+        guard client.request.origin.hop == .none || client.request.origin.isNode && port.hopProof.isKeyed else { return [] }
+        let (address, visitor) = (client.request.visit?.address ?? client.clientAddress.ip, client.request.visit?.visitor)
+        let words = [address?.description, visitor?.subject, visitor?.email, visitor?.domain].map { $0 ?? "" }.joined(separator: " ")
+        return Array("x-piko-credential: visitor \(port.authentications.visitors.agentKey(of: endpoint)) \(words) -\r\n".utf8)
+    }
+
+    // MARK: The response
+
+    /// Applies `response_headers`, and keeps the service from setting our cookies. The worker that has the client does both.
+    static func editResponse(_ client: ProxyConnection, _ head: borrowing Head, _ bytes: Span<UInt8>) {
+        let guardsCookies = head.contains(.setCookie) && client.port.authentications.visitors.login != nil
+        guard guardsCookies || client.request.visit != nil, client.request.origin.needsAdmission else { return }
+        let policy = client.request.visit?.policy
+        let names = policy?.droppedResponseNames ?? []
+        if guardsCookies || !names.isEmpty {
+            for field in head.fields {
+                let isOurs = guardsCookies && field.known == .setCookie && LoginCookie.isOurs(bytes, field.value)
+                if isOurs || FieldEdits.isNamed(field, bytes, anyOf: names) { client.responseEdits.droppedFields.append(field.name.lowerBound) }
+            }
+        }
+        if let lines = policy?.addedResponseLines, !lines.isEmpty { client.responseEdits.fields += lines }
+    }
+}
+
+extension ProxyConnection: RefusalPresenter {
+    /// An agent's own rules have refused the request. Only the worker that has the client can start a login.
+    func presents(_ cause: FailureCause) -> Bool {
+        guard request.origin.needsAdmission else { return false }
+        let check = RuleCheck(port, request.origin, request.target)
+        switch withHeadBytes({ check.outcome(ofAgent: cause, request.visit, head, $0) }) {
+        case .answer(let answer)?: answer.send(on: self)
+        case .refuse(let error)?: respondError(error)
+        default: return false
+        }
+        return true
+    }
+}

@@ -1,0 +1,68 @@
+// A person who has logged in, and the session that says so.
+
+import PikoAuthentication
+import PikoBase
+
+/// Who makes a request. All texts but the groups are visible ASCII.
+final class Visitor {
+    let subject: String
+    /// Empty unless the provider vouches for them.
+    let email: String
+    let domain: String
+    let groups: [String]
+    /// The field lines that tell the service.
+    let lines: [UInt8]
+
+    init(subject: String, email: String, domain: String, groups: [String] = []) {
+        self.subject = subject
+        self.email = email
+        self.domain = domain
+        self.groups = groups
+        lines = Array(("X-Piko-User: \(subject)\r\n" + (email.isEmpty ? "" : "X-Piko-Email: \(email)\r\n")).utf8)
+    }
+
+    var name: String { email.isEmpty ? subject : email }
+
+    /// For the access log and `disconnect`, as if the visitor had a token with this `sub`.
+    private(set) lazy var permission: TokenPermission = {
+        var permission = TokenPermission(expiry: nil, endpoints: .any)
+        permission.identity = TokenIdentity(marks: marks[0], subject: String(name.prefix(TokenIdentity.textBytesMax)))
+        return permission
+    }()
+
+    private lazy var marks: [TokenMarks] = [name, name.lowercased(), subject].map { TokenMarks(subject: TokenDigest.subject(Array($0.utf8))) }
+
+    /// The list may name the address or the provider's subject as `sub`.
+    func isRevoked(_ revoked: RevokedTokens, tenant: [UInt8]) -> Bool {
+        !revoked.isEmpty && marks.contains { revoked.contains($0, tenant: tenant) }
+    }
+}
+
+/// The contents of a session cookie. It holds none of the provider's tokens.
+struct Session {
+    /// `LoginKeys.Provider.mark`.
+    let provider: String
+    /// In lower case, without a port.
+    let host: [UInt8]
+    /// The whole name.
+    let endpoint: [UInt8]
+    /// Seconds since 1970.
+    let began: UInt64
+    let groupsDigest: String
+    let visitor: Visitor
+
+    var fields: [String] {
+        let place = [provider, String(decoding: host, as: UTF8.self), String(decoding: endpoint, as: UTF8.self), "\(began)", groupsDigest]
+        return place + [visitor.subject, visitor.email, visitor.domain] + visitor.groups
+    }
+}
+
+extension Session {
+    init?(fields: some Collection<String>) {
+        let fields = Array(fields)
+        guard fields.count >= 8, let began = UInt64(fields[3]) else { return nil }
+        self.init(
+            provider: fields[0], host: Array(fields[1].utf8), endpoint: Array(fields[2].utf8), began: began, groupsDigest: fields[4],
+            visitor: Visitor(subject: fields[5], email: fields[6], domain: fields[7], groups: Array(fields[8...])))
+    }
+}
