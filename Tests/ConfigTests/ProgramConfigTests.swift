@@ -191,9 +191,20 @@ func refusal<Value: Configuration>(
               state_dir: /s
               revoked_tokens_file: /r
             trusted_proxies: [10.0.0.0/8, "::1"]
+            login:
+              host: login.test
+              keys: [a key of at least thirty-two characters]
+              session_lifetime: 1h
+              providers: [{id: work, issuer: "https://id.test", client_id: piko}]
+            endpoints: [{match: a, timeout: 1s}]
             """)
         var expected = ServerConfig()
         expected.trustedProxies.texts = ["10.0.0.0/8", "::1"]
+        (expected.rules.host, expected.rules.keys) = ("login.test", ["a key of at least thirty-two characters"])
+        (expected.rules.sessionLifetime, expected.rules.providers) = (.seconds(3_600), [LoginProvider()])
+        (expected.rules.providers[0].id, expected.rules.providers[0].issuer) = ("work", "https://id.test")
+        expected.rules.providers[0].clientID = "piko"
+        expected.rules.endpoints = [try EndpointRule(settingText: "match=a&timeout=1s")]
         expected.proxy.entrance = entrance(1)
         expected.upstream.entrance = entrance(2)
         expected.admin.entrance = entrance(3)
@@ -313,7 +324,7 @@ func refusal<Value: Configuration>(
             let isOtherKey = setting.path.hasPrefix("admin.auth.") == setting.path.contains("_key") && setting.path.contains(".auth.")
                 && (setting.path.contains("_key") || setting.path.contains(".jwks."))
             // The domain changes other keys, and has tests of its own.
-            let isExcluded = ["proxy.error_page_file", "server.domain"].contains(setting.path)
+            let isExcluded = ["proxy.error_page_file", "server.domain", "login.key_files"].contains(setting.path)
             #expect(isFilter || isOtherKey || isExcluded || texts != defaults[setting.path, default: []], "\(setting.path)")
         }
         #expect(try ServerConfig(flattened: config.flattened) == config)
