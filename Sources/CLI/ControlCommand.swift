@@ -14,10 +14,16 @@ enum ControlCommand {
     static func run(
         _ command: String, _ invocation: Invocation, _ members: [JSONMember] = [], within time: Duration = Questioner.timeMax
     ) throws(CommandFailure) -> String {
-        let environment = ProgramEnvironment.variables
-        let config = try ConfigurationFile.load(ServerConfig.self, invocation, environment: environment)
+        let config = try ConfigurationFile.load(ServerConfig.self, invocation, environment: ProgramEnvironment.variables)
+        return YAML.write(JSONAsYAML.convert(try answer(command, config, members, within: time), isSorted: false))
+    }
+
+    /// The answer of the first socket at which a server listens.
+    static func answer(
+        _ command: String, _ config: ServerConfig, _ members: [JSONMember] = [], within time: Duration = Questioner.timeMax
+    ) throws(CommandFailure) -> JSONValue {
         var failures: [String] = []
-        for path in paths(config, environment) {
+        for path in paths(config, ProgramEnvironment.variables) {
             let answer: [UInt8]
             do throws(CommandFailure) {
                 answer = try ask(command, members, at: path, within: time)
@@ -26,7 +32,7 @@ enum ControlCommand {
                 continue
             }
             do throws(CommandFailure) {
-                return YAML.write(JSONAsYAML.convert(try result(of: answer), isSorted: false))
+                return try result(of: answer)
             } catch {
                 throw CommandFailure("piko: \(path): \(error.message)")
             }
@@ -79,7 +85,7 @@ enum ControlCommand {
     static func result(of bytes: [UInt8]) throws(CommandFailure) -> JSONValue {
         let answer: JSONValue
         do throws(JSONError) {
-            answer = try JSONValue.parse(bytes.span)
+            answer = try JSONValue.parse(bytes.span, bytesMax: Questioner.answerBytesMax)
         } catch {
             throw CommandFailure("the answer is not JSON; is this a server's control socket?")
         }

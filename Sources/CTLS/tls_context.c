@@ -157,6 +157,19 @@ static int protocol_choose(SSL *ssl, const unsigned char **chosen, unsigned char
     return SSL_TLSEXT_ERR_OK;
 }
 
+static int challenge_choose(SSL *ssl, const unsigned char **chosen, unsigned char *chosen_length, const unsigned char *offered,
+                            unsigned offered_length, void *argument) {
+    (void)ssl;
+    (void)argument;
+    static const unsigned char protocol[] = "\012acme-tls/1";
+    if (offered_length != sizeof protocol - 1 || memcmp(offered, protocol, offered_length) != 0) return SSL_TLSEXT_ERR_ALERT_FATAL;
+    *chosen = protocol + 1;
+    *chosen_length = protocol[0];
+    return SSL_TLSEXT_ERR_OK;
+}
+
+void ctls_context_only_challenges(ctls_context *context) { SSL_CTX_set_alpn_select_cb(context->library, challenge_choose, NULL); }
+
 /* A key of tickets is a name (16 bytes), a key for AES-256 and one for HMAC-SHA-256 (32 bytes each). */
 static int ticket_protect(SSL *ssl, unsigned char *name, unsigned char *vector, EVP_CIPHER_CTX *cipher, EVP_MAC_CTX *mac,
                           int makes) {

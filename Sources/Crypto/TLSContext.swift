@@ -37,6 +37,13 @@ public struct TLSCertificate: Sendable {
     }
 }
 
+extension TLSCertificate {
+    /// The names and wildcards that it is for, in lower case.
+    package var hostNames: [String] {
+        CertificateFacts.read(certificate).first?.names.lowercased().split { $0 == "," || $0 == " " }.map(String.init) ?? []
+    }
+}
+
 /// Whose certificates a client takes.
 public enum TLSTrust: Sendable, Equatable {
     /// Those that the system trusts, which are read from its files.
@@ -70,7 +77,6 @@ public final class TLSContext {
     public init(
         server certificates: [TLSCertificate], clientAuthorities: [UInt8]? = nil, name: String
     ) throws(TLSError) {
-        precondition(!certificates.isEmpty, "a server needs a certificate")
         unsafe core = try Self.make(isServer: true)
         isServer = true
         for index in certificates.indices { try add(certificates[index], index) }
@@ -108,6 +114,9 @@ public final class TLSContext {
         unsafe joined.withUnsafeBufferPointer { unsafe ctls_context_ticket_keys(core, $0.baseAddress, count) }
         SecretBytes.wipe(&joined)
     }
+
+    /// Accepts only the protocol acme-tls/1 (RFC 8737) from now on.
+    public func answerOnlyChallenges() { unsafe ctls_context_only_challenges(core) }
 
     /// Speaks TLS 1.2 and nothing newer: for tests.
     public func limitToTLS12() {

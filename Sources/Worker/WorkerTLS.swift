@@ -23,7 +23,13 @@ final class WorkerTLS {
     private var nodeContext: TLSContext?
     /// The name that other nodes' certificates must be for; empty: their address.
     private(set) var nodeName = ""
-    private var isWanted: [Bool] = []
+    private var settings: [PortTLS] = []
+    let automatic = AutomaticCertificates()
+    /// What the contexts of automatic certificates share with their port.
+    private var tickets: [SecretBytes] = []
+    private var clientAuthorities: [ListenerKind: [UInt8]] = [:]
+    /// The names of each port's own certificates, which come before automatic ones.
+    private var fileNames: [ListenerKind: Set<String>] = [:]
 
     /// Whose certificates a bundle's entries are. Only `tcp` has numbers.
     private struct Owner: Hashable {
@@ -49,13 +55,35 @@ final class WorkerTLS {
     /// Applies a new configuration. Certificates come separately.
     func configure(_ config: ServerConfig) {
         nodeName = config.proxy.nodeTLS.serverName
-        isWanted = PortSettings.table(config).map(\.tls.isEnabled)
+        settings = PortSettings.table(config).map(\.tls)
     }
 
     /// How a connection that comes from outside begins.
     func beginning(_ port: ListenerKind) -> Beginning {
-        guard isWanted[port.place] else { return .plain }
+        guard settings[port.place].isEnabled else { return .plain }
         return contexts[port].map { .secure($0) } ?? .refused
+    }
+
+    /// Whether the port's context depends on the name in the ClientHello.
+    func isAutomatic(_ port: ListenerKind) -> Bool { settings[port.place].isAutomatic }
+
+    /// How a client of such a port begins. Nil: its certificate is being ordered.
+    func beginning(_ port: ListenerKind, name asked: String?, mayWait: Bool) -> Beginning? {
+        if asked == nil, contexts[port] != nil { return beginning(port) }
+        let name = asked ?? automatic.mainName
+        if let own = fileNames[port], own.contains(name) || own.contains(AutomaticCertificates.wildcard(of: name)) { return beginning(port) }
+        switch automatic.choice(for: name, mayWait: mayWait) {
+        case .ordering: return nil
+        case .nothing: return beginning(port)
+        case .certificate(let key):
+            guard settings[port.place].clientAuthorities.isEmpty || clientAuthorities[port] != nil else { return .refused }
+            let context = automatic.context(key, port) { pem in
+                let context = try? ACMECrypto.context(pem, clientAuthorities: clientAuthorities[port], name: "\(port.name)")
+                context?.setTicketKeys(tickets)
+                return context
+            }
+            return context.map { .secure($0) } ?? .refused
+        }
     }
 
     /// The same for an entry of `proxy.ports` that terminates TLS.
@@ -63,7 +91,7 @@ final class WorkerTLS {
 
     /// A connection to that port of another node, which speaks TLS if this node's own port does.
     func channelToNode(_ descriptor: consuming OwnedDescriptor, _ port: ListenerKind) throws -> Channel {
-        guard isWanted[port.place] else { return try Stream(engine.loop, adopting: descriptor) }
+        guard settings[port.place].isEnabled else { return try Stream(engine.loop, adopting: descriptor) }
         let context = try nodeContext ?? nodeMaterial?.context()
         guard let context else { throw TLSError(part: .authorities, description: "TLS to other nodes is not configured") }
         nodeContext = context
@@ -100,13 +128,19 @@ final class WorkerTLS {
         }
         var fresh: [ListenerKind: TLSContext] = [:]
         var freshTCP: [UInt16: TLSContext] = [:]
-        for (port, material) in ports {
+        for (port, material) in ports where !material.certificates.isEmpty {
             // A session is resumed only under the same name, so a ticket of one port or role opens no other.
             let context = try material.context(name: port.kind == .tcp ? "tcp \(port.number)" : "\(port.kind.name)")
             context.setTicketKeys(tickets)
             if port.kind == .tcp { freshTCP[port.number] = context } else { fresh[port.kind] = context }
         }
         (contexts, tcpContexts) = (fresh, freshTCP)
+        (self.tickets, clientAuthorities, fileNames) = (tickets, [:], [:])
+        for (port, material) in ports where port.kind != .tcp {
+            clientAuthorities[port.kind] = material.clientAuthorities
+            fileNames[port.kind] = Set(material.certificates.flatMap(\.hostNames))
+        }
+        automatic.forgetContexts()
         nodeMaterial = nodes
         nodeContext = nil
     }

@@ -115,6 +115,8 @@ final class WorkerTelemetry {
     func tunnelRefused() { counters.add(.refusedByLimit) }
     func refusedByQuota(_ counter: Counter) { counters.add(counter) }
     func count(_ counter: HTTP2Counter) { counters.count(counter) }
+
+    func count(_ counter: CertificateCounter) { counters.count(counter) }
     func tunnelBrokeProtocol() { counters.add(.tunnelProtocolErrors) }
 
     func dataConnectionOpened() { counters.add(.dataConnectionsOpen) }

@@ -43,6 +43,7 @@ struct ServerDiagnosis {
         report.add(Diagnosis.longPaths(chosen: config.upstream.congestionControl, KernelFile.text))
         lookAtPorts()
         lookAtCertificates()
+        CertificatesCommand.diagnose(config, into: &report)
         lookAtStateFolder()
         for check in ProviderCommand.checks(config) { report.add(check) }
         lookAtUser()

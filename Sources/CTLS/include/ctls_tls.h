@@ -56,6 +56,9 @@ bool ctls_context_trust_system(ctls_context *context, struct ctls_fault *fault);
 /* Clients only: takes any certificate of any name. */
 void ctls_context_trust_everyone(ctls_context *context);
 
+/* Servers only: accepts the protocol acme-tls/1 (RFC 8737) and no other. */
+void ctls_context_only_challenges(ctls_context *context);
+
 /* Speaks TLS 1.2 and nothing newer from now on. */
 bool ctls_context_limit_to_1_2(ctls_context *context);
 

@@ -9,15 +9,18 @@ public struct PortTLS: Equatable, Sendable {
     /// Further pairs, "CERT:KEY", for other names.
     public var certificates: [String] = []
     public var clientAuthorities = ""
+    /// Whether the port also has the certificates of `acme`. It follows that setting.
+    public var isAutomatic = false
 
     public init() {}
 
     /// Whether the port speaks TLS.
-    public var isEnabled: Bool { !certificate.isEmpty || !key.isEmpty }
+    public var isEnabled: Bool { hasFiles || isAutomatic }
+    public var hasFiles: Bool { !certificate.isEmpty || !key.isEmpty }
 
     /// The files of each certificate and its key, the default first.
     public var pairs: [(certificate: String, key: String)] {
-        [(certificate, key)] + certificates.compactMap(Self.split)
+        (hasFiles ? [(certificate, key)] : []) + certificates.compactMap(Self.split)
     }
 
     static let settings: [Setting<PortTLS>] = [

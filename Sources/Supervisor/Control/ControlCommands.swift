@@ -11,6 +11,7 @@ struct ControlCommands {
     let upgrader: Upgrader
     let disconnects: DisconnectService
     let leases: LeaseCommands
+    let certificates: CertificateKeeper
 
     /// Makes the reply to a request, and gives it to `reply` now or when it is done.
     func answer(_ request: JSONValue, _ reply: @escaping (JSONValue) -> Void) {
@@ -29,6 +30,9 @@ struct ControlCommands {
             }
         case "disconnect": disconnects.disconnect(request, reply)
         case "release": reply(leases.release(request))
+        case "certificates":
+            if request["retry"] == .bool(true) { certificates.retry() }
+            reply(CertificateReport(certificates).json)
         default: reply(failure("unknown command \"\(command)\""))
         }
     }

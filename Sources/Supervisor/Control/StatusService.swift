@@ -48,6 +48,7 @@ final class StatusService {
         case "upstream/tunnels":
             ask("tunnels", "tunnels", [], isShort: registry.routes.tunnelCount > ControlLimits.tunnelsToldMax, link, request)
         case "ports": send(Report(PortReport.json(lifecycle.setup.config, parts.ports, registry.routes)), to: link, request)
+        case "certificates": send(Report(CertificateReport(problems.automatic).json), to: link, request)
         case "upstream/traffic": send(Report(trafficReport), to: link, request)
         case "endpoints": send(Report(EndpointReport.json(registry, traffic, now: parts.loop.now)), to: link, request)
         case "failures": ask("failures", "failures", [], link, request)

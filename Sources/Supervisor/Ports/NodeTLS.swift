@@ -23,6 +23,9 @@ struct NodeCredentials {
 
     /// Reads the files, and finds out whether they can be used. Nil: no port speaks TLS.
     init?(reading config: ServerConfig) throws(ConfigError) {
+        if config.acme.isEnabled, config.certificateFolder == nil {
+            throw ConfigError("acme.accept_terms: certificates need a folder that survives restarts; set server.state_dir or acme.storage")
+        }
         let secure = config.securePorts
         if secure.isEmpty, config.proxy.ports.withTLS.isEmpty { return nil }
         do throws(TLSFileError) {

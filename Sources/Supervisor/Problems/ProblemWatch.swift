@@ -15,6 +15,7 @@ final class ProblemWatch {
     private let registry: Registry
     private let pool: WorkerPool
     private let oldNodes: OldNodes
+    let automatic: CertificateKeeper
     private var files: [CertificateFile] = []
     private var certificates: [CertificateDates] = []
     private var shortages = Episode(endingAfter: .seconds(60))
@@ -31,7 +32,11 @@ final class ProblemWatch {
     /// Only workers know the other kinds.
     private static let ownKinds = loggedKinds.union([.workerFailed, .logDropped, .nodeLost, .oldNode])
 
-    init(_ parts: NodeParts, lifecycle: Lifecycle, memory: NodeMemory, registry: Registry, pool: WorkerPool, oldNodes: OldNodes) {
+    init(
+        _ parts: NodeParts, lifecycle: Lifecycle, memory: NodeMemory, registry: Registry, pool: WorkerPool, oldNodes: OldNodes,
+        certificates: CertificateKeeper
+    ) {
+        automatic = certificates
         self.oldNodes = oldNodes
         self.parts = parts
         self.lifecycle = lifecycle
@@ -72,9 +77,13 @@ final class ProblemWatch {
             }
         }
         metrics.family("piko_tls_certificate_expiry_seconds", .gauge, "When a setting's first certificate expires, in seconds since 1970.")
-        for (setting, end) in Dictionary(certificates.map { ($0.setting, $0.notAfter) }, uniquingKeysWith: min).sorted(by: <) {
+        let report = CertificateReport(automatic)
+        let ends = certificates.map { ($0.setting, $0.notAfter) } + (report.firstEnd.map { [("acme", $0)] } ?? [])
+        for (setting, end) in Dictionary(ends, uniquingKeysWith: min).sorted(by: <) {
             metrics.value(UInt64(clamping: end), [("setting", setting)])
         }
+        report.render(into: &metrics)
+        CertificateCounter.render(memory.region.read(), into: &metrics)
     }
 
     private var now: Instant { parts.loop.now }
@@ -93,6 +102,7 @@ final class ProblemWatch {
         var seen: Set<String> = []
         let time = Int64(unixSeconds(now))
         return certificates.compactMap { dates in dates.problem(at: time).flatMap { seen.insert(dates.file).inserted ? $0 : nil } }
+            + CertificateReport(automatic, isBrief: true).problems
     }
 
     private func diskProblems() -> [Problem] {

@@ -20,12 +20,16 @@ public enum ClientHelloError: Error, Equatable, Sendable {
 public struct ClientHello: Equatable, Sendable {
     /// In lower case, without a final dot. Nil if the client sent none, or one that is not a host name.
     public let serverName: String?
+    /// Whether the client offers only the protocol acme-tls/1, as a CA does that validates a name (RFC 8737).
+    public private(set) var isChallenge = false
 
     public init(serverName: String?) { self.serverName = serverName }
 
     /// Fatal alerts, each as a whole record.
     public static let unrecognizedName: [UInt8] = [21, 3, 3, 0, 2, 2, 112]
     public static let decodeError: [UInt8] = [21, 3, 3, 0, 2, 2, 50]
+
+    private static let challengeProtocols: [UInt8] = [0, 11, 10] + "acme-tls/1".utf8
 
     /// `body`: the handshake message without its four header bytes.
     fileprivate init(body: Span<UInt8>) throws(ClientHelloError) {
@@ -38,7 +42,11 @@ public struct ClientHello: Equatable, Sendable {
         guard fields.isEmpty else { throw .malformed }
         while !extensions.isEmpty {
             let type = try extensions.number(2, body)
-            var content = Vectors(try extensions.vector(2, body))
+            let range = try extensions.vector(2, body)
+            if type == 16, range.count == Self.challengeProtocols.count {
+                isChallenge = [UInt8](copying: body.extracting(range)) == Self.challengeProtocols
+            }
+            var content = Vectors(range)
             guard type == 0 else { continue }
             // With two names, the service might read another one than we do.
             var names = Vectors(try content.vector(2, body))

@@ -14,7 +14,7 @@ import PikoWire
 final class Entrances {
     private let loop: Loop
     private let telemetry: WorkerTelemetry
-    private let tls: WorkerTLS
+    let tls: WorkerTLS
     private let nodes: NodeTable
     private var trusted = AddressBlocks()
     private var isJudged = false

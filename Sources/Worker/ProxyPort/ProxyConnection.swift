@@ -87,7 +87,7 @@ final class ProxyConnection: HTTPConnection, TrackedConnection, EndpointClient, 
         delayed = nil
         router.reset()
         report.begin()
-        runPhases()
+        if !HTTPChallenge.answers(self) { runPhases() }
     }
 
     private func runPhases() {

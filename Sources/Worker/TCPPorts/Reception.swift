@@ -1,5 +1,5 @@
 // Takes the connections whose socket alone does not say who serves them: those of `proxy.ports`, and those of a proxy port that is
-// shared with agents or passes TLS through.
+// shared with agents, passes TLS through or has automatic certificates.
 //
 //     PROXY header ──► access list, limits ──► ClientHello or first head ──► client, agent, raw client or redirect
 //
@@ -40,6 +40,7 @@ final class Reception {
 
     private unowned let port: ProxyPort
     private let tls: WorkerTLS
+    private let waits: CertificateWaits
     private var tcpPorts: [TCPPort] = []
     private var redirect: HTTPSRedirect
     /// For connections of a shared port whose role is not known yet.
@@ -51,6 +52,7 @@ final class Reception {
     init(_ port: ProxyPort, tls: WorkerTLS, _ config: ServerConfig) {
         self.port = port
         self.tls = tls
+        waits = CertificateWaits(port.context.loop, tls.automatic)
         redirect = HTTPSRedirect(config.proxy)
         unsorted = port.entrances.rules(.proxy)
         configure(config)
@@ -71,7 +73,7 @@ final class Reception {
 
     /// Whether new connections of the port come here.
     func sorts(_ listener: ListenerKind) -> Bool {
-        listener == .tcp || listener == .proxy && (entrances.roles.isShared || port.config.passesTLSThrough)
+        listener == .tcp || listener == .proxy && (entrances.roles.isShared || port.config.passesTLSThrough || port.config.tls.isAutomatic)
     }
 
     private func tcpPort(of stream: Stream) -> (port: TCPPort, number: UInt16)? {
@@ -139,7 +141,8 @@ final class Reception {
                 return passThrough(stream, arrival, RawTarget(endpoint, isPostgres: isPostgres), input: input)
             }
             if isPostgres { return refuseName(stream, arrival, hello) }
-            serve(stream, arrival, as: hello.serverName == entrances.roles.agentHost ? .upstream : .proxy, input: input)
+            if hello.isChallenge, port.config.tls.isAutomatic { return answerChallenge(stream, arrival, hello, input: input) }
+            serve(stream, arrival, as: hello.serverName == entrances.roles.agentHost ? .upstream : .proxy, hello, input: input)
         case .head(let head):
             let isAgent = input.withSpan(0..<input.count) { entrances.roles.isForAgents(head, $0) }
             serve(stream, arrival, as: isAgent ? .upstream : .proxy, input: input)
@@ -156,12 +159,54 @@ final class Reception {
         return false
     }
 
-    private func serve(_ stream: Stream, _ arrival: Arrival, as role: ListenerKind, input: consuming ByteBuffer) {
+    private func serve(
+        _ stream: Stream, _ arrival: Arrival, as role: ListenerKind, _ hello: ClientHello? = nil, input: consuming ByteBuffer
+    ) {
         guard takeRole(role, stream, arrival) else { return }
+        guard tls.isAutomatic(role) else { return begin(stream, arrival, as: role, tls.beginning(role), input: input) }
+        chooseCertificate(stream, arrival, as: role, name: hello?.serverName, mayWait: waits.hasRoom, input: input)
+    }
+
+    private func begin(
+        _ stream: Stream, _ arrival: Arrival, as role: ListenerKind, _ beginning: WorkerTLS.Beginning, input: consuming ByteBuffer
+    ) {
         if role == .upstream { port.telemetry.connectionBecameAgent() }
         let sorted = Arrival(listener: role, peer: arrival.peer, socket: arrival.socket)
-        entrances.secure(stream, sorted, tls.beginning(role), input) { [self] channel, arrival, input in
+        entrances.secure(stream, sorted, beginning, input) { [self] channel, arrival, input in
             if let channel { port.connections.serve(channel, arrival, input: input) } else { port.connections.notServed(role) }
+        }
+    }
+
+    // MARK: Automatic certificates
+
+    private func chooseCertificate(
+        _ stream: Stream, _ arrival: Arrival, as role: ListenerKind, name: String?, mayWait: Bool, input: consuming ByteBuffer
+    ) {
+        switch tls.beginning(role, name: name, mayWait: mayWait) {
+        case .refused?:
+            port.telemetry.count(CertificateCounter.handshakesRefused)
+            turnAway(stream, arrival, .unknown, "no certificate for this name", alert: ClientHello.unrecognizedName, name: name)
+        case let beginning?: begin(stream, arrival, as: role, beginning, input: input)
+        case nil:
+            port.telemetry.count(CertificateCounter.handshakesWaited)
+            let early = [UInt8](copying: input.span)
+            waits.add(name ?? tls.automatic.mainName) { [self] in
+                guard stream.isAlive else { return port.connections.notServed(.proxy) }
+                var input = ByteBuffer()
+                input.append(early.span)
+                chooseCertificate(stream, arrival, as: role, name: name, mayWait: false, input: input)
+            }
+        }
+    }
+
+    private func answerChallenge(_ stream: Stream, _ arrival: Arrival, _ hello: ClientHello, input: consuming ByteBuffer) {
+        guard let context = hello.serverName.flatMap(tls.automatic.challengeContext) else {
+            return turnAway(stream, arrival, .unknown, "no such challenge", alert: ClientHello.unrecognizedName, name: hello.serverName)
+        }
+        port.telemetry.count(CertificateCounter.challenges)
+        entrances.secure(stream, arrival, .secure(context), input) { [self] channel, _, _ in
+            guard let channel else { return port.connections.notServed(.proxy) }
+            TLSChallenge(channel, port.context.loop) { [self] in port.connections.notServed(.proxy) }
         }
     }
 
@@ -215,16 +260,23 @@ final class Reception {
         let parser = HeadParser(kind: .request, limits: Self.redirectLimits)
         entrances.read(.head(parser), from: stream, within: unsorted.headerTime, input: input) { [self] outcome, input in
             var location: [UInt8]?
+            var challenge: HTTPChallenge?
             switch outcome {
-            case .head(let head): location = redirect.location(head, input.span)
+            case .head(let head):
+                location = redirect.location(head, input.span)
+                challenge = HTTPChallenge(head, input.span, port)
             case .badHead: break
             case .hello, .badHello, .timedOut, .ended: return failed(stream, arrival, outcome)
             }
             var response = ByteBuffer()
-            HTTPSRedirect.write(location, now: Int64(SystemClock.unixSeconds), into: &response)
+            if let challenge {
+                challenge.write(into: &response)
+            } else {
+                HTTPSRedirect.write(location, now: Int64(SystemClock.unixSeconds), into: &response)
+                port.telemetry.count(location == nil ? PortCounter.invalid : .redirected)
+            }
             stream.write(response.span)
             stream.close()
-            port.telemetry.count(location == nil ? PortCounter.invalid : .redirected)
             port.connections.notServed(.proxy)
         }
     }

@@ -1,0 +1,50 @@
+// The command that shows automatic certificates, and the words that start the supervisor's helpers for them.
+
+enum CertificateCommands {
+    fileprivate static let retry = FlagSpec(
+        name: "retry", placeholder: "BOOL", isTruth: true, help: "Repeat failed orders now. Rate limits still apply.")
+
+    static let list = CommandSpec(
+        name: "certificates", summary: "Show the automatic certificates.",
+        details: "Lists each name with its state, the days left, the next attempt and the last error.",
+        command: .serverCertificates, flags: Commands.controlFlags + [CommonFlags.output, retry],
+        examples: [
+            ExampleSpec("piko server certificates", "Find out why a name has no certificate:"),
+            ExampleSpec("piko server certificates --retry", "Try again after you have fixed a DNS record:"),
+        ])
+}
+
+extension Invocation {
+    /// Whether `piko server certificates` repeats failed orders.
+    public var retriesOrders: Bool { flags.last { $0.name == CertificateCommands.retry.name }?.value.lowercased() == "true" }
+}
+
+/// `piko WORD USER` becomes the user ("-" keeps it) and exchanges lines of JSON on descriptor 3. See docs/dev/certificates.md.
+public enum ACMEHelper {
+    /// One order, or one question about the time to renew.
+    public static let orderWord = "acme-order"
+    /// Answers DNS queries on descriptors 4 (UDP) and 5 (TCP).
+    public static let dnsWord = "acme-dns"
+    public static let rootsBytesMax = 1 << 20
+    public static let lineBytesMax = 4 << 20
+    /// The time for one order.
+    public static let timeMax = Duration.seconds(300)
+}
+
+/// The ways to prove control of a name.
+public enum ChallengeKind: String, Sendable {
+    case http = "http-01"
+    case tls = "tls-alpn-01"
+    case dns = "dns-01"
+}
+
+/// What kind of failure ended an order. It decides when to try again.
+public enum OrderFault: String, Sendable {
+    /// The CA could not confirm that the name is ours.
+    case validation
+    case rateLimit
+    case unreachable
+    /// The CA no longer knows the account.
+    case account
+    case other
+}

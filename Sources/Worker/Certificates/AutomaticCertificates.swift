@@ -1,0 +1,101 @@
+// The certificates that the supervisor has ordered, and the answers to the CA's challenges. A certificate stays PEM text until a client
+// asks for its name, so thousands of them cost a worker no time at its start.
+
+import PikoBase
+import PikoControl
+import PikoCrypto
+import PikoMemory
+import PikoReactor
+
+/// A worker's table of managed names.
+final class AutomaticCertificates {
+    /// What a name's handshake can use.
+    enum Choice {
+        case certificate(String)
+        case ordering
+        case nothing
+    }
+
+    private struct Entry {
+        var pem: SecretBytes?
+        var notAfter: Int64 = 0
+        var orderingUntil: Int64 = 0
+        var contexts: [ListenerKind: TLSContext] = [:]
+    }
+
+    /// Called after each batch of updates.
+    var changed: () -> Void = {}
+    private(set) var mainName = ""
+    private var entries: [String: Entry] = [:]
+    /// The names that have contexts, the oldest first.
+    private var prepared: [String] = []
+    private var httpAnswers: [String: [UInt8]] = [:]
+    private var tlsAnswers: [String: SecretBytes] = [:]
+
+    /// A context takes about 40 KiB.
+    private static let preparedMax = 1_024
+
+    /// Applies the updates in a memory file.
+    func take(_ file: consuming OwnedDescriptor?, _ length: UInt64) {
+        var buffer = ByteBuffer()
+        defer {
+            var span = buffer.mutableSpan
+            SecretBytes.wipe(&span)
+        }
+        CredentialBundle.makeRoom(min(Int(clamping: length), CertificateUpdate.fileBytesMax), in: &buffer)
+        guard let file, (try? MemoryFile.read(file.raw, bytesMax: CertificateUpdate.fileBytesMax, into: &buffer)) != nil else { return }
+        for update in (try? CertificateUpdate.all(in: buffer.span)) ?? [] { apply(update, buffer.span.extracting(update.value)) }
+        changed()
+    }
+
+    private func apply(_ update: CertificateUpdate, _ value: Span<UInt8>) {
+        switch update.kind {
+        case .certificate: entries[update.name] = Entry(pem: SecretBytes(copying: value), notAfter: update.time)
+        case .ordering: entries[update.name, default: Entry()].orderingUntil = update.time
+        case .forgotten: entries[update.name] = nil
+        case .main: mainName = update.name
+        case .noCertificates: entries = [:]
+        case .noChallenges: (httpAnswers, tlsAnswers) = ([:], [:])
+        case .httpChallenge: httpAnswers[update.name] = [UInt8](copying: value)
+        case .tlsChallenge: tlsAnswers[update.name] = SecretBytes(copying: value)
+        }
+    }
+
+    static func wildcard(of name: String) -> String { "*." + DomainName.parent(name) }
+
+    func manages(_ name: String) -> Bool { entries[name] != nil || entries[Self.wildcard(of: name)] != nil }
+
+    /// An expired certificate is the last resort: the client can then say what is wrong, and our own clock may be the wrong one.
+    func choice(for name: String, mayWait: Bool) -> Choice {
+        let now = Int64(SystemClock.unixSeconds)
+        let candidates = [name, Self.wildcard(of: name)].compactMap { key in entries[key].map { (key: key, entry: $0) } }
+        if let valid = candidates.first(where: { $0.entry.notAfter > now }) { return .certificate(valid.key) }
+        if mayWait, candidates.contains(where: { $0.entry.orderingUntil > now }) { return .ordering }
+        return candidates.first { $0.entry.pem != nil }.map { .certificate($0.key) } ?? .nothing
+    }
+
+    /// The context for a name from `choice`. `make` creates it on first use.
+    func context(_ name: String, _ port: ListenerKind, make: (SecretBytes) -> TLSContext?) -> TLSContext? {
+        guard let entry = entries[name], let pem = entry.pem else { return nil }
+        if let known = entry.contexts[port] { return known }
+        let context = make(pem)
+        if prepared.count >= Self.preparedMax { entries[prepared.removeFirst()]?.contexts = [:] }
+        prepared.append(name)
+        entries[name]?.contexts[port] = context
+        return context
+    }
+
+    /// The keys of tickets or the clients' CAs have changed.
+    func forgetContexts() {
+        for name in prepared { entries[name]?.contexts = [:] }
+        prepared = []
+    }
+
+    func httpAnswer(host: String, token: String) -> [UInt8]? { httpAnswers["\(host)/\(token)"] }
+
+    func challengeContext(_ name: String) -> TLSContext? {
+        let context = tlsAnswers[name].flatMap { try? ACMECrypto.context($0, name: "challenge") }
+        context?.answerOnlyChallenges()
+        return context
+    }
+}
