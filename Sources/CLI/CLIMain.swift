@@ -60,6 +60,7 @@ enum CLIMain {
             case .tokenCreate: text = try TokenCommand.create(invocation)
             case .tokenInspect: text = try TokenCommand.inspect(invocation)
             case .tokenKey: text = TokenCommand.makeSecret()
+            case .fleetKey, .fleetList, .fleetShow, .fleetDiagnose, .fleetApply, .fleetForget: return try FleetCommand.run(invocation)
             case .testCluster:
                 text = try TestCluster.run(invocation)
             case .completion:

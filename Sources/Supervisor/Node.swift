@@ -62,9 +62,10 @@ final class Node {
         cluster: currentCluster)
     private lazy var disconnects = DisconnectService(
         log: log, lifecycle: lifecycle, processes: processes, inquiries: inquiries, cluster: currentCluster)
+    private lazy var fleet = FleetKeeper(parts, lifecycle: lifecycle, processes: processes, counters: counters)
     private(set) lazy var commands = ControlCommands(
         lifecycle: lifecycle, readiness: readiness, status: status, reloader: reloader, upgrader: upgrader, disconnects: disconnects,
-        leases: LeaseCommands(leases: leases, lifecycle: lifecycle, log: log))
+        fleet: fleet, leases: LeaseCommands(leases: leases, lifecycle: lifecycle, log: log))
 
     /// How often the loop's counters are copied to where they are read.
     private static let publishEvery = Duration.seconds(5)
@@ -169,6 +170,7 @@ final class Node {
         pool.watch()
         revocations.start()
         leases.start()
+        fleet.start()
         portUpdater.chooseCongestionControl()
         keyTimer?.schedule(after: TokenKeyring.refreshEvery)
         lifecycle.clock.schedule(at: machine.nextDeadline)
@@ -182,6 +184,7 @@ final class Node {
         publisher?.cancel()
         keyTimer?.cancel()
         revocations.stop()
+        fleet.stop()
         leases.stop()
     }
 
@@ -243,6 +246,7 @@ final class Node {
 
     private func ended() {
         saveUsage(isDurable: true)
+        fleet.stop()
         leases.stop()
         log.info(.server, "server ended")
         loop.stop()
@@ -325,6 +329,7 @@ extension Node: WorkerPoolOwner {
         let worker = process.worker
         dials.workerEnded(worker)
         leases.workerEnded(worker)
+        fleet.workerEnded(worker)
         inquiries.workerEnded(worker)
         reloader.workerEnded(worker, status)
         if case .adapting(let task) = lifecycle.change { task.settled(worker) }
@@ -370,6 +375,7 @@ extension Node: WorkerPoolOwner {
         guard let process = processes[link.worker] else { return }
         // Any message shows that the worker runs. In a burst, our ping may wait behind thousands of others.
         process.ponged = process.pinged
+        if fleet.takes(message, from: link) { return }
         switch message {
         case .workerReady: becameReady(process)
         case .register(let tunnel, let endpoint, let kind, let quotas):

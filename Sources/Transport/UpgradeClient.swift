@@ -95,6 +95,8 @@ public struct Upgraded {
     public var otherTunnels: Int = 0
     /// The answer to `x-piko-offer`. Nil if the server doesn't know that header.
     public var offer: String?
+    /// Set if the server takes calls in the session: the seconds until the token ends it, or 0 for never.
+    public var secondsLeft: UInt64?
 }
 
 extension UpgradeClient {
@@ -262,6 +264,9 @@ public final class UpgradeClient: ChannelDelegate {
         }
         for field in head.fields where field.value.count <= 9 && equalsIgnoringCase(bytes, field.name, "x-piko-other-tunnels") {
             result.otherTunnels = Int(String(decoding: [UInt8](copying: bytes.extracting(field.value)), as: UTF8.self)) ?? 0
+        }
+        for field in head.fields where field.value.count <= 20 && equalsIgnoringCase(bytes, field.name, "x-piko-calls") {
+            result.secondsLeft = UInt64(String(decoding: [UInt8](copying: bytes.extracting(field.value)), as: UTF8.self))
         }
         result.sendsPreambles = Direct.names(head, bytes, .xPikoTransport, Direct.preambles)
         result.permitsEarlyData = Direct.names(head, bytes, .xPikoTransport, Direct.earlyData)

@@ -59,6 +59,7 @@ final class ControlClient: MessageDelegate {
         if case .hello(let version, let binary) = message {
             supervisor.features = fields.features
             worker?.tunnels.repeatOffers()
+            worker?.tunnels.desk?.repeatSightings()
             // A supervisor greets again around an upgrade, possibly with another version.
             hasGreeted = hasGreeted || version == ControlLimits.protocolVersion
             if !hasGreeted { end("the supervisor (\(binary)) speaks control protocol \(version), not \(ControlLimits.protocolVersion)") }
@@ -155,6 +156,7 @@ final class ControlClient: MessageDelegate {
         case .shed(let count): worker.tunnels.shed(Int(count))
         case .reportPage(let request, let status, let bytes, let last):
             worker.questions.reportPage(request, status, bytes, isLast: last)
+        case .inquire where fields.bytes(.orders) != nil: worker.tunnels.desk?.take(orders: fields.lines(.orders))
         case .inquire(let request, let path):
             worker.answers.answer(request, path)
         case .tokenKeys(let port, let kind, let bytes): worker.told(port, kind, bytes)

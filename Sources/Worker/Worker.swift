@@ -105,6 +105,7 @@ final class Worker {
             HTTPContext(loop, settings: .own), nodeID: setup.nodeID, telemetry: telemetry, admission: admission,
             authentications: authentications, hopProof: hopProof, nodes: nodes, tls: tls, questions: questions, connections: connections)
         ports = (proxy, upstream, admin)
+        tunnels.desk = FleetDesk(upstream, supervisor: supervisor)
         connections.ports = [proxy, upstream, admin]
         connections.reception = Reception(proxy, tls: tls, config)
         answers = WorkerAnswers(

@@ -117,6 +117,7 @@ final class WorkerTelemetry {
     func count(_ counter: HTTP2Counter) { counters.count(counter) }
 
     func count(_ counter: CertificateCounter) { counters.count(counter) }
+    func count(fleet counter: FleetCounter) { counters.count(fleet: counter) }
     func tunnelBrokeProtocol() { counters.add(.tunnelProtocolErrors) }
 
     func dataConnectionOpened() { counters.add(.dataConnectionsOpen) }

@@ -21,6 +21,10 @@ final class AgentProgram {
     private let registry = MetricsRegistry()
     private let metrics: MetricsPort
     private let listeners: ListenerSet
+    private let fleet: FleetAgent
+    /// The configuration with the device's name and the listeners from the server.
+    private var config: AgentConfig
+    private var credentials: AgentCredentials
     private let screen: LiveScreen?
     private let observers: Observers
     private var reading: ConfigurationSource.Reading
@@ -50,8 +54,6 @@ final class AgentProgram {
     /// An upgrade may take one attempt to connect, and this.
     private static let upgradeReserve = Duration.seconds(5)
     private static let statusInterval = Duration.seconds(1)
-
-    private var config: AgentConfig { reading.configuration.value }
 
     init(
         _ source: ConfigurationSource, environment: ProxyEnvironment, start: ProgramStart?, inheritance: Inheritance?,
@@ -97,7 +99,9 @@ final class AgentProgram {
             }
         }
         context.announce(credentials.routes)
-        listeners = ListenerSet(context, registry, config, credentials)
+        fleet = try FleetAgent(context, config)
+        (self.config, self.credentials) = fleet.served(config, credentials)
+        listeners = ListenerSet(context, registry, self.config, self.credentials)
         observers = Observers(context, listeners, screen)
         program = self
         try begin()
@@ -133,6 +137,8 @@ final class AgentProgram {
         keepTimer = CallbackTimer(context.loop) { [unowned self] in self.keepCopy(isFirst: false) }
         statusTimer = CallbackTimer(context.loop) { [unowned self] in self.services.status(self.status) }
         listeners.changed = { [unowned self] in self.listenersChanged() }
+        fleet.control?.apply = { [unowned self] in self.servePushedListeners() }
+        fleet.control?.watches = { [unowned self] in self.listeners.watches }
         listeners.finished = { [unowned self] in self.send(.workFinished) }
         if let note = inheritance?.note {
             do {
@@ -319,7 +325,9 @@ final class AgentProgram {
 
     private func use(_ next: ConfigurationSource.Reading, _ credentials: AgentCredentials, isRevert: Bool) {
         let mayRevert = max(config.revertAfter, next.configuration.value.revertAfter) > .zero
-        let plan = ReloadPlan(from: config, to: next.configuration.value, provesConnect: mayRevert || source.lastGoodPath != nil)
+        let before = config
+        (config, self.credentials) = fleet.served(next.configuration.value, credentials)
+        let plan = ReloadPlan(from: before, to: config, provesConnect: mayRevert || source.lastGoodPath != nil)
         let fixedByFlags = next.configuration.keysFixedByFlags(since: reading.configuration)
         var replaced = reading
         let wasConnected = listeners.connectedCount > 0
@@ -332,7 +340,7 @@ final class AgentProgram {
         }
         context.logger.change(level: config.log.level, subsystems: config.log.subsystems)
         context.announce(credentials.routes)
-        listeners.apply(plan, config, credentials)
+        listeners.apply(plan, config, self.credentials)
         observers.attach(config)
         observers.listen(after: .zero)
         context.logger.info(.main, "reloaded") {
@@ -351,6 +359,17 @@ final class AgentProgram {
         scheduleRevert()
         services.ready(status: status)
         send(.reloadDone)
+    }
+
+    /// The listeners from the server have changed. Returns false if this is no time to apply that.
+    private func servePushedListeners() -> Bool {
+        guard machine.isRunning, predecessor == nil else { return false }
+        let (before, own) = (config, reading.configuration.value)
+        credentials.services = Array(credentials.services.prefix(own.listeners.count))
+        (config, credentials) = fleet.served(own, credentials)
+        listeners.apply(ReloadPlan(from: before, to: config, provesConnect: false), config, credentials)
+        observers.attach(config)
+        return true
     }
 
     // MARK: The last good one

@@ -100,6 +100,8 @@ public enum Command: Equatable, Sendable {
     case tokenInspect
     /// `piko token key`
     case tokenKey
+    /// `piko fleet …`
+    case fleetKey, fleetList, fleetShow, fleetDiagnose, fleetApply, fleetForget
     /// `piko completion SHELL`
     case completion
     /// `piko man PAGE`

@@ -53,7 +53,7 @@ public enum Commands {
             ExampleSpec("piko agent http my-endpoint 3000", "Make the HTTP service on port 3000 reachable through it:"),
             ExampleSpec("curl -H 'x-piko-endpoint: my-endpoint' http://localhost:8000", "Send a request:"),
         ],
-        subcommands: [server] + LoginCommands.all + [agent, forward, kubernetes, token, bench, test, completion, manual])
+        subcommands: [server] + LoginCommands.all + [agent, forward, kubernetes, token, FleetCommands.fleet, bench, test, completion, manual])
 
     /// What `piko-supervisor` understands: `piko server` without the commands that ask a running server.
     public static let supervisor = CommandSpec(

@@ -34,6 +34,7 @@ extension CommandSpec {
         "access-log": "The access log",
         "tls": "TLS to the service", "health": "Health checks of the service",
         "acme": "Automatic certificates",
+        "fleet": "Devices that enrol", "enrol": "A device of a fleet", "control": "A device of a fleet",
         "api": "The Kubernetes API", "ingress": "Ingresses", "services": "Exposed services",
     ]
 

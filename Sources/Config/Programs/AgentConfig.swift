@@ -71,6 +71,7 @@ public struct AgentConfig: Configuration {
     public var drainTimeout = Duration.zero
     public var ioBackend = IOBackend.auto
     public var inspect = InspectConfig()
+    public var device = DeviceConfig()
     public var output = AgentOutput.auto
     public var showsQRCode = false
     /// Set if a basic_auth key names an unset variable.
@@ -131,6 +132,7 @@ public struct AgentConfig: Configuration {
                 Setting("server.enabled", \.metrics.isEnabled, "Serve the agent's metrics over HTTP, at /metrics."),
                 Setting("server.bind_addr", \.metrics.bindAddress, "Where the agent serves its metrics."),
             ]
+            + Setting.group("", \.device, DeviceConfig.settings)
             + displaySettings
             + [
                 Setting(
@@ -172,6 +174,7 @@ public struct AgentConfig: Configuration {
         if let emptyPasswordMessage { throw ConfigError(emptyPasswordMessage) }
         try inspect.validate()
         try connect.validate()
+        try device.validate(listeners)
         if revertAfter > .zero, revertAfter < connect.timeout {
             throw ConfigError(
                 "reload.revert_after: must be at least connect.timeout (\(connect.timeout.settingText)), to allow one attempt to connect")
@@ -248,7 +251,7 @@ public struct ListenerConfig: Equatable, Sendable {
     static let settings: [Setting<ListenerConfig>] =
         [
             Setting(
-                "endpoint_id", \.endpointID, isRequired: true, check: Rule.endpoint, "The endpoint's name at the server."),
+                "endpoint_id", \.endpointID, isRequired: true, check: DeviceConfig.endpointProblem, "The endpoint's name at the server."),
             Setting(
                 "addr", \.address, isRequired: true,
                 """

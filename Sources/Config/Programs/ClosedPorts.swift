@@ -18,6 +18,7 @@ extension ServerConfig {
         if isProxyClosed { (proxy.visitors.isHTTPPublic, proxy.passesTLSThrough) = (false, false) }
         proxy.auth.close("proxy.auth", isProxyClosed, isEmpty)
         upstream.auth.close("upstream.auth", isUpstreamClosed, isEmpty)
+        if !fleet.isEnabled { upstream.auth.close("fleet", false, isEmpty) }
         admin.auth.close("admin.auth", isForNobody("admin", admin.tls), isEmpty)
         for index in proxy.ports.indices { proxy.ports[index].closeIfUnguarded("proxy.ports.\(index)", isEmpty) }
         let lacksAgentKeys = isEmpty("upstream.tenants") && upstream.tenants.isEmpty || isEmpty("server.domain")
@@ -64,7 +65,7 @@ extension AuthConfig {
     /// Asks for tokens that nobody has.
     static var closed: AuthConfig {
         var auth = AuthConfig()
-        auth.hmacSecretKey = ServerConfig.secretOfNobody()
+        auth.hmacSecretKey = closedMark + ServerConfig.secretOfNobody()
         return auth
     }
 

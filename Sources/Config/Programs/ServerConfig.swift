@@ -120,6 +120,7 @@ public struct ServerConfig: Configuration {
     public var admin = Port(port: 8002)
     public var rules = RulesConfig()
     public var cluster = Cluster()
+    public var fleet = FleetConfig()
     public var stream = StreamConfig()
     public var log = LogConfig()
     /// The time that requests and tunnels have to end after SIGTERM.
@@ -198,6 +199,7 @@ public struct ServerConfig: Configuration {
             + Setting.group("admin", \.admin.entrance, Entrance.settings)
             + [TrustedProxies.setting] + Setting.group("", \.rules, RulesConfig.settings)
             + Setting.group("cluster", \.cluster, Cluster.settings)
+            + Setting.group("fleet", \.fleet, FleetConfig.settings)
             + Setting.group("stream", \.stream, StreamConfig.settings)
             + Setting.group("log", \.log, LogConfig.settings)
             + [
@@ -231,6 +233,7 @@ public struct ServerConfig: Configuration {
         try cluster.gossip.readKeys(read)
         try proxy.visitors.readFiles(read)
         try rules.readFiles(read)
+        try fleet.readFiles(read)
         try proxy.auth.readFiles("proxy.auth", read)
         try upstream.auth.readFiles("upstream.auth", read)
         try admin.auth.readFiles("admin.auth", read)
@@ -331,6 +334,7 @@ public struct ServerConfig: Configuration {
         try RulesConfig.validate(self)
         if upstream.tenantLimits.hasZero { throw ConfigError("upstream.tenant_defaults.limits: a limit of 0 would stop all tenants; remove it") }
         try trustedProxies.validate()
+        try fleet.validate(stateFolder: server.stateFolder)
         for (path, entrance) in PortSettings.table(self).map({ ("\($0.kind)", $0.entrance) }) {
             try entrance.validate(path, hasTrusted: !trustedProxies.blocks.isEmpty)
         }

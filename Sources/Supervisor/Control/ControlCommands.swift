@@ -10,6 +10,7 @@ struct ControlCommands {
     let reloader: Reloader
     let upgrader: Upgrader
     let disconnects: DisconnectService
+    let fleet: FleetKeeper
     let leases: LeaseCommands
     let certificates: CertificateKeeper
 
@@ -28,6 +29,7 @@ struct ControlCommands {
             } else {
                 reply(failure("the node is \(lifecycle.machine.stateName)"))
             }
+        case "devices": reply(fleet.answer(request))
         case "disconnect": disconnects.disconnect(request, reply)
         case "release": reply(leases.release(request))
         case "certificates":

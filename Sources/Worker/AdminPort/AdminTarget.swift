@@ -34,6 +34,9 @@ enum AdminRoute: Equatable {
         case "/ready": self = .ready
         case "/metrics": self = .metrics
         case "/status/routes": self = .report("routes")
+        case FleetOrder.path, "/status/devices": self = .report("devices")
+        case _ where path.hasPrefix("/status/devices/") && path.utf8.count <= 18 && UInt8(path.dropFirst(16)) != nil:
+            self = .report(String(path.dropFirst("/status/".count)))
         case "/status/upstream/endpoints": self = .endpoints
         case "/status/cluster/nodes", "/status/gossip/nodes", "/status/node", "/status/workers", "/status/upstream/tunnels",
             "/status/upstream/traffic", "/status/usage", "/status/endpoints", "/status/failures", "/status/history",

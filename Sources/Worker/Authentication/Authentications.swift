@@ -14,11 +14,13 @@ import PikoTelemetry
 final class Authentications {
     private struct Ports {
         private let all: [PortAuthentication]
+        let fleet: FleetGate
         let hasTenantsFolder: Bool
         let publicURL: String
 
         init(_ config: ServerConfig, subjectKey: [UInt8]) {
             all = PortSettings.table(config).map { PortAuthentication($0.kind, $0.auth, subjectKey: subjectKey) }
+            fleet = FleetGate(config.fleet, subjectKey: subjectKey)
             hasTenantsFolder = !config.upstream.tenantsFolder.isEmpty
             publicURL = config.proxy.publicURL
         }
@@ -55,10 +57,11 @@ final class Authentications {
     var proxy: PortAuthentication { ports[.proxy] }
     var upstream: PortAuthentication { ports[.upstream] }
     var admin: PortAuthentication { ports[.admin] }
+    var fleet: FleetGate { ports.fleet }
 
     /// Whether an agent's data connections end with its session, whatever ended that. Where agents need a token, what it opened is gone
     /// with it: a session that ended may be one that is not let in any more, and its quota is free for others.
-    var bindsDataToSessions: Bool { upstream.isEnabled || !tenants.isEmpty }
+    var bindsDataToSessions: Bool { upstream.isEnabled || fleet.isEnabled || !tenants.isEmpty }
 
     // MARK: What the supervisor tells
 
@@ -116,6 +119,8 @@ final class Authentications {
     /// Whether the key that an agent's token was signed with is still there.
     func hasKey(_ mark: UInt64, of tenant: [UInt8]) -> Bool {
         let port = tenant.isEmpty ? upstream : tenants.named(String(decoding: tenant, as: UTF8.self))?.upstream
+        if fleet.hasKey(mark, of: tenant) { return true }
+        if fleet.isEnabled, port?.isEnabled == false { return false }
         return port?.keepsTunnels(ofKey: mark) ?? true
     }
 

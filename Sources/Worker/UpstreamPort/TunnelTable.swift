@@ -55,6 +55,7 @@ final class TunnelTable {
     /// Bridges to sessions in other workers, of streams that are used here.
     let bridgesOut = BridgeCount()
     private lazy var departures = Departures(loop)
+    var desk: FleetDesk?
     /// Called when one opened, when one ended, and when anything did that a drain may wait for.
     var opened: () -> Void = {}
     var ended: (Tunnel) -> Void = { _ in }
@@ -203,6 +204,7 @@ final class TunnelTable {
             return unregister(tunnel)
         }
         routes.add(tunnel)
+        desk?.arrived(tunnel, isMoved: isMoved)
         if let place = tunnel.place { agents.open(place) }
         tunnel.endpoint.serveWaiting()
         tunnel.endpoint.agentMayBeBack()
@@ -222,6 +224,7 @@ final class TunnelTable {
     /// The tunnel takes no new streams.
     func left(_ tunnel: Tunnel) {
         guard routes.remove(tunnel) else { return }
+        desk?.left(tunnel)
         freePlace(tunnel)
         unregister(tunnel)
         tunnel.endpoint.serveWaiting()

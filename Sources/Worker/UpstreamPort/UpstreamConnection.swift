@@ -8,6 +8,7 @@ import PikoConfig
 import PikoControl
 import PikoMemory
 import PikoReactor
+import PikoTelemetry
 import PikoTransport
 import PikoWire
 
@@ -40,6 +41,7 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
         if PathProbeAnswer.takes(self, self, port.connections, port.telemetry) { return }
         do throws(HTTPError) {
             try withHeadBytes { bytes throws(HTTPError) in try port.connections.entrances.roles.checkAgent(head, bytes) }
+            if withHeadBytes({ bytes in FleetGate.isTokenRequest(head, bytes) }) { return issueToken() }
             let path = try withHeadBytes { bytes throws(HTTPError) in try ReservedPath.upstream(bytes.extracting(head.path(in: bytes))) }
             switch path {
             case .session(let endpoint):
@@ -54,6 +56,12 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
         } catch {
             respondError(error)
         }
+    }
+
+    private func issueToken() {
+        let (status, answer) = withHeadBytes { bytes in port.authentications.fleet.answer(head, bytes, from: peer, port) }
+        let body = answer.documentBytes
+        respond(status: status, contentType: "application/json", fields: "Cache-Control: no-store\r\n", body: body.span)
     }
 
     /// Counts and logs that the agent can't serve the endpoint.
@@ -76,6 +84,7 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
                 tokens = tenant.upstream
                 name = try Self.name(endpoint, ofTenant: tenant.id)
             }
+            tokens = port.authentications.fleet.keys(for: FleetGate.token("Bearer", head, bytes), beside: tokens)
             permission = try tokens.authorise(head, bytes, endpoint: Array(endpoint.utf8), port.authentications)
             if let tenant, !tenant.access.admits(peer.ip) { throw TenantTable.notAllowed }
             if tenant?.isSuspended == true { throw TenantTable.suspended(status: 503) }
@@ -172,6 +181,9 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
         if let url = publicURL(of: tunnel.endpoint) { answer.append("x-piko-public-url: \(url)\r\n") }
         if otherTunnels > 0 { answer.append("x-piko-other-tunnels: \(otherTunnels)\r\n") }
         if let offer = tunnel.offer { answer.append(OfferHeader.answer(offer.offer, for: tunnel.endpoint, port.authentications.visitors)) }
+        if tunnel.origin.isOurs, withHeadBytes({ bytes in FleetGate.field("x-piko-calls", head, bytes) != nil }) {
+            answer.append("x-piko-calls: \(tunnel.secondsLeft)\r\n")
+        }
         if let agent = tunnel.agent { writeGrant(agent, tunnel, into: &answer) }
         answer.append("\r\n")
         let lost = lostSession(of: tunnel.endpoint)
