@@ -99,7 +99,8 @@ final class AgentDiagnosis {
         var connection = reachServer(route)
         if connection == nil || !isTokenThere || !registers {
             if let (channel, _) = connection { probe.close(channel) }
-            let why = !registers && connection != nil ? "--no-register" : "the server is unreachable, or the token can't be read"
+            var why = !registers && connection != nil ? "--no-register" : "the server is unreachable, or the token can't be read"
+            if config.device.enrols, connection != nil { why = "only the running agent has a token; see its log, or piko fleet diagnose" }
             for listener in config.listeners { skip(tunnelSteps(listener), why) }
         } else {
             for listener in config.listeners {
@@ -123,6 +124,10 @@ final class AgentDiagnosis {
     // MARK: The token
 
     private func lookAtToken() -> Bool {
+        if config.device.enrols {
+            report.add("token", .note, "the agent enrols with \(config.device.enrolmentTokenFile) and gets its own tokens")
+            return false
+        }
         do throws(ConfigError) {
             token = try config.connect.token.read()
         } catch {
