@@ -15,7 +15,7 @@ enum CLIMain {
 
     /// Does what the words say and returns the exit status. Does not return when another program takes over.
     static func run(_ words: [String]) -> Int32 {
-        if let status = KeySetFetchCommand.run(words) ?? ProviderCommand.run(words) { return status }
+        if let status = KeySetFetchCommand.run(words) ?? ProviderCommand.run(words) ?? HelperLine.run(words) { return status }
         if let answer = Completion.answer(words, in: Commands.piko) { return Output.print(answer) ? 0 : 1 }
         do throws(CommandLineError) {
             switch try CommandLineParser(Commands.piko).parse(words, home: HomeFolder(ProgramEnvironment.variables)) {
@@ -86,6 +86,7 @@ enum CLIMain {
                 text = try ControlCommand.run("drain", invocation, [JSONMember("off", .bool(invocation.isOff))])
             case .serverStatusRoutes:
                 text = try StatusCommand.run(invocation)
+            case .serverCertificates: text = try CertificatesCommand.run(invocation)
             case .serverRelease:
                 text = try ControlCommand.run("release", invocation, invocation.released.map { JSONMember($0.member, .string($0.value)) })
             case .serverDisconnect:

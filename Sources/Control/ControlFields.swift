@@ -27,6 +27,10 @@ public enum ControlField: UInt8, CaseIterable, Sendable {
     case sightings = 22
     /// An admin's order for devices, as JSON: in `reportRequest` from the admin port, and in `inquire` number 0 for one tunnel.
     case orders = 23
+    /// In `credentials`, without a value: the memory file holds `CertificateUpdate`s, and not a bundle.
+    case certificates = 10
+    /// In `register`: a digest of the token's subject, or else of its ID. Orders of certificates are counted by it.
+    case tokenOwner = 11
 }
 
 /// The fields that a process has announced. Processes with protocol 6 or 7 announce none.

@@ -42,6 +42,7 @@ final class Node {
     private lazy var configurator = WorkerConfigurator(
         lifecycle: lifecycle, identity: identity, memory: memory, registry: registry, tls: tls, keySets: keySets, revocations: revocations)
     private(set) lazy var leases = LeaseKeeper(parts, lifecycle: lifecycle, registry: registry, counters: counters, cluster: currentCluster)
+    private lazy var certificates = CertificateKeeper(parts, lifecycle: lifecycle, registry: registry, leases: leases, counters: counters)
     private(set) lazy var tenants = TenantStore(
         parts, lifecycle: lifecycle, keySets: keySets, configurator: configurator, oldNodes: leases.oldNodes)
     private lazy var reloader = Reloader(
@@ -58,14 +59,15 @@ final class Node {
     private lazy var status = StatusService(
         parts, lifecycle: lifecycle, identity: identity, memory: memory, traffic: traffic, registry: registry, inquiries: inquiries,
         readiness: readiness,
-        problems: ProblemWatch(parts, lifecycle: lifecycle, memory: memory, registry: registry, pool: pool, oldNodes: leases.oldNodes),
+        problems: ProblemWatch(
+            parts, lifecycle: lifecycle, memory: memory, registry: registry, pool: pool, oldNodes: leases.oldNodes, certificates: certificates),
         cluster: currentCluster)
     private lazy var disconnects = DisconnectService(
         log: log, lifecycle: lifecycle, processes: processes, inquiries: inquiries, cluster: currentCluster)
     private lazy var fleet = FleetKeeper(parts, lifecycle: lifecycle, processes: processes, counters: counters)
     private(set) lazy var commands = ControlCommands(
         lifecycle: lifecycle, readiness: readiness, status: status, reloader: reloader, upgrader: upgrader, disconnects: disconnects,
-        fleet: fleet, leases: LeaseCommands(leases: leases, lifecycle: lifecycle, log: log))
+        fleet: fleet, leases: LeaseCommands(leases: leases, lifecycle: lifecycle, log: log), certificates: certificates)
 
     /// How often the loop's counters are copied to where they are read.
     private static let publishEvery = Duration.seconds(5)
@@ -125,7 +127,10 @@ final class Node {
             pool.dispatcher.gate.clients.nodes = Set(nodes.compactMap { $0.proxyAddress?.ip })
         }
         pool.configureLimits(setup.config)
-        configurator.changed = { [unowned self] in leases.configurationChanged() }
+        configurator.changed = { [unowned self] in
+            leases.configurationChanged()
+            certificates.configurationChanged()
+        }
         keySets.changed = { [unowned self] in if !lifecycle.isFrozen { keys.refresh() } }
         lifecycle.startWorker = { [unowned pool] in pool.start($0, $1, $2, backend: $3.config.server.ioBackend.rawValue) }
         lifecycle.perform = { [unowned self] in perform($0) }
@@ -171,6 +176,7 @@ final class Node {
         revocations.start()
         leases.start()
         fleet.start()
+        certificates.start()
         portUpdater.chooseCongestionControl()
         keyTimer?.schedule(after: TokenKeyring.refreshEvery)
         lifecycle.clock.schedule(at: machine.nextDeadline)
@@ -185,6 +191,7 @@ final class Node {
         keyTimer?.cancel()
         revocations.stop()
         fleet.stop()
+        certificates.stop()
         leases.stop()
     }
 
@@ -247,6 +254,7 @@ final class Node {
     private func ended() {
         saveUsage(isDurable: true)
         fleet.stop()
+        certificates.stop()
         leases.stop()
         log.info(.server, "server ended")
         loop.stop()
@@ -343,7 +351,9 @@ extension Node: WorkerPoolOwner {
 
     func linkGreeted(_ link: WorkerLink) {
         configurator.configure(link)
-        if let process = processes[link.worker] { leases.fill(process) }
+        guard let process = processes[link.worker] else { return }
+        leases.fill(process)
+        certificates.fill(process)
     }
 
     func linkFailed(_ link: WorkerLink, reason: String) {
@@ -380,6 +390,7 @@ extension Node: WorkerPoolOwner {
         case .workerReady: becameReady(process)
         case .register(let tunnel, let endpoint, let kind, let quotas):
             if !leases.register(process, tunnel, endpoint, kind, quotas) { linkFailed(link, reason: "registered tunnel \(tunnel) twice") }
+            certificates.registered(endpoint, tunnel: tunnel, at: process)
         case .release(let tunnel): registry.routes.release(worker: process.worker, tunnel: tunnel)
         case .unregister(let tunnel, let endpoint):
             registry.unregister(process, tunnel, endpoint)

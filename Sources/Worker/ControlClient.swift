@@ -77,7 +77,8 @@ final class ControlClient: MessageDelegate {
             return
         }
         if case .credentials(let length) = message {
-            takeCredentials(descriptors.take(.file), length)
+            guard fields.bytes(.certificates) != nil else { return takeCredentials(descriptors.take(.file), length) }
+            worker?.tls.automatic.take(descriptors.take(.file), length)
             return
         }
         if case .shutdown = message {

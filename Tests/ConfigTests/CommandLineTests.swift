@@ -23,6 +23,7 @@ private func outcome(_ words: String, of root: CommandSpec = Commands.piko) -> S
         ("login p.test --profile w", "login p.test profile=w"), ("logout", "logout"), ("server setup --domain p", "serverSetup domain=p"),
         ("server invite --revoke ada", "serverInvite ada revoke=true"),
         ("server drain", "serverDrain"), ("server drain --off", "serverDrain off=true"),
+        ("server certificates --retry", "serverCertificates retry=true"),
         ("server status upstream endpoints", "serverStatusUpstreamEndpoints"), ("agent start", "agentStart"),
         ("agent http e 3000", "agentHTTP e 3000"), ("agent tcp e 3000", "agentTCP e 3000"), ("forward start", "forwardStart"),
         ("forward tcp 3000 e", "forwardTCP 3000 e"), ("forward 3000 e", "forwardTCP 3000 e"), ("forward 3000 tcp", "forwardTCP 3000 tcp"),

@@ -177,6 +177,15 @@ func refusal<Value: Configuration>(
                 max_packet_size: 1200
                 secret_keys: [0123456789abcdef, "another key, a long one"]
                 secret_key_files: [key-file]
+            acme:
+              accept_terms: true
+              directory: https://ca.test/dir
+              email: a@b.test
+              root_cas: ca.pem
+              storage: /a
+              names: ["*.b.test"]
+              eab: {key_id: id, hmac_key: a2V5, hmac_key_file: eab}
+              dns: {bind_addr: ":53"}
             log: {level: debug, subsystems: [proxy, upstream]}
             stream: {max_window_size: 1048576}
             grace_period: 5s
@@ -243,6 +252,10 @@ func refusal<Value: Configuration>(
         expected.proxy.http.idleTimeout = .seconds(4)
         expected.proxy.http.headBytesMax = 65536
         expected.proxy.tls = tls("a", ["b", "c"], "d")
+        (expected.acme.acceptsTerms, expected.acme.directory, expected.acme.email) = (true, "https://ca.test/dir", "a@b.test")
+        (expected.acme.rootAuthorities, expected.acme.storage, expected.acme.names) = ("ca.pem", "/a", ["*.b.test"])
+        (expected.acme.bindingID, expected.acme.bindingKey, expected.acme.bindingKeyFile) = ("id", "a2V5", "eab")
+        expected.acme.dnsAddress = ":53"
         expected.proxy.nodeTLS.certificate = "e.pem"
         expected.proxy.nodeTLS.key = "e.key"
         expected.proxy.nodeTLS.rootAuthorities = "f.pem"
@@ -318,6 +331,7 @@ func refusal<Value: Configuration>(
         let defaults = Dictionary(grouping: ServerConfig().flattened, by: \.0).mapValues { $0.map(\.1) }
         for setting in ServerConfig.keys {
             let texts = config.flattened.filter { $0.0 == setting.path }.map(\.1)
+            if setting.path == "acme.dns.hook" { continue }  // It excludes acme.dns.bind_addr.
             let isFilter = setting.path.hasSuffix("request_headers.block_list")
                 || setting.path.hasSuffix("response_headers.allow_list")
             // A key set excludes the other keys.

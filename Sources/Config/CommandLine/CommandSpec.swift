@@ -30,6 +30,7 @@ public enum Command: Equatable, Sendable {
     case logout
     /// `piko server release`
     case serverRelease
+    case serverCertificates
     /// `piko server status routes`
     case serverStatusRoutes
     /// `piko server status upstream endpoints`

@@ -85,7 +85,7 @@ public enum Commands {
         subcommands: [
             DomainCommands.setup, DomainCommands.invite,
             serverCheck, serverDiagnose, serverInfo, serverWorkers, serverReload, serverUpgrade, serverDrain, DisconnectFlags.command,
-            ClaimCommands.release, StatusCommands.serverUsage, StatusCommands.serverStatus,
+            ClaimCommands.release, CertificateCommands.list, StatusCommands.serverUsage, StatusCommands.serverStatus,
         ])
 
     private static let serverCheck = CommandSpec(

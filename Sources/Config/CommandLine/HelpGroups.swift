@@ -31,7 +31,7 @@ extension CommandSpec {
         "proxy": "Clients: the proxy port", "upstream": "Agents: the upstream port", "admin": "Status and metrics: the admin port",
         "cluster": "The cluster", "server": "The process", "reload": "Reloads", "log": "Logs", "config": "The configuration file",
         "connect": "The connection to the server", "metrics": "Metrics", "http-client": "Connections to the service",
-        "access-log": "The access log",
+        "access-log": "The access log", "acme": "Automatic certificates",
         "tls": "TLS to the service", "health": "Health checks of the service",
         "acme": "Automatic certificates",
         "fleet": "Devices that enrol", "enrol": "A device of a fleet", "control": "A device of a fleet",

@@ -130,6 +130,7 @@ public struct ServerConfig: Configuration {
     public var reload = Reload()
     public var server = Process()
     public var trustedProxies = TrustedProxies()
+    public var acme = ACMEConfig() { didSet { proxy.tls.isAutomatic = acme.isEnabled } }
     /// Mistakes that the server started with; empty after a reload.
     public var tolerated: [ToleratedError] = []
     /// What `server.revoked_tokens_file` held when the configuration was read.
@@ -198,6 +199,7 @@ public struct ServerConfig: Configuration {
             + Setting.group("admin.tls", \.admin.tls, PortTLS.settings)
             + Setting.group("admin", \.admin.entrance, Entrance.settings)
             + [TrustedProxies.setting] + Setting.group("", \.rules, RulesConfig.settings)
+            + Setting.group("acme", \.acme, ACMEConfig.settings)
             + Setting.group("cluster", \.cluster, Cluster.settings)
             + Setting.group("fleet", \.fleet, FleetConfig.settings)
             + Setting.group("stream", \.stream, StreamConfig.settings)
@@ -234,6 +236,7 @@ public struct ServerConfig: Configuration {
         try proxy.visitors.readFiles(read)
         try rules.readFiles(read)
         try fleet.readFiles(read)
+        try acme.readFiles(read)
         try proxy.auth.readFiles("proxy.auth", read)
         try upstream.auth.readFiles("upstream.auth", read)
         try admin.auth.readFiles("admin.auth", read)
@@ -326,6 +329,7 @@ public struct ServerConfig: Configuration {
         try proxy.nodeTLS.validate("proxy.tls.client")
         try upstreamTLS.validate("upstream.tls")
         try admin.tls.validate("admin.tls")
+        try acme.validate()
         try proxy.auth.validate("proxy.auth")
         try upstream.auth.validate("upstream.auth")
         try admin.auth.validate("admin.auth")

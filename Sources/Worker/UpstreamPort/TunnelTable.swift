@@ -104,7 +104,9 @@ final class TunnelTable {
 
     private func sendRegistration(of tunnel: Tunnel, _ quotas: TunnelQuotas) {
         let kind = tunnel.agent == nil ? TunnelKind.session : .directSession
-        let fields = offerLine(of: tunnel).map { ControlFields(.offers, line: $0) } ?? ControlFields()
+        var fields = offerLine(of: tunnel).map { ControlFields(.offers, line: $0) } ?? ControlFields()
+        let marks = tunnel.token.marks
+        if !marks.isEmpty { fields.set(.tokenOwner, number: marks.subject != 0 ? marks.subject : marks.id) }
         supervisor.send(.register(tunnel: tunnel.id, endpoint: tunnel.endpoint.name, kind: kind, quotas: quotas), fields: fields)
     }
 
