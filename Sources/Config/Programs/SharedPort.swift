@@ -51,6 +51,9 @@ public enum SharedPort {
         if proxy.passesTLSThrough, !proxy.tls.isEnabled {
             throw ConfigError("proxy.tls.passthrough: needs proxy.tls.cert and key; or add a port with route: sni to proxy.ports")
         }
+        if upstream.tls.isAutomatic, !upstream.tls.hasFiles {
+            throw ConfigError("upstream.bind_addr: only the proxy port has automatic certificates; share it, or set upstream.tls.cert")
+        }
         guard config.sharesPort else { return }
         if proxy.entrance.usesProxyProtocol != upstream.entrance.usesProxyProtocol {
             throw ConfigError("upstream.proxy_protocol: differs from proxy.proxy_protocol, but they share a port; set both or neither")
