@@ -157,12 +157,8 @@ extension ControlMessage {
         case .offers: return .offers
         case .login: return .login
         case .pong: return .pong(try cursor.u64(bytes))
-        case .dial:
-            let request = try cursor.u64(bytes)
-            return .dial(request: request, node: try cursor.node(bytes))
-        case .dialAdmin:
-            let request = try cursor.u64(bytes)
-            return .dialAdmin(request: request, node: try cursor.node(bytes))
+        case .dial: return .dial(request: try cursor.u64(bytes), node: try cursor.node(bytes))
+        case .dialAdmin: return .dialAdmin(request: try cursor.u64(bytes), node: try cursor.node(bytes))
         case .keyMissing: return .keyMissing(port: try cursor.tokenPort(bytes))
         case .reportRequest:
             let request = try cursor.u64(bytes)

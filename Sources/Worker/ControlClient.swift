@@ -141,16 +141,14 @@ final class ControlClient: MessageDelegate {
             worker.tunnels.registrationAnswered(tunnel, refusal: reason)
         case .statusPage(let request, _, let entries, let last):
             worker.questions.statusPage(request, entries: entries, isLast: last)
-        case .ready(let ready):
-            worker.setReady(ready)
+        case .ready(let ready): worker.setReady(ready)
         case .drain(let milliseconds):
             worker.drain.begin(within: .milliseconds(Int64(clamping: milliseconds)))
         case .retire(let milliseconds):
             worker.retirement.begin(within: .milliseconds(Int64(clamping: milliseconds)))
         case .siblingRetires(let id):
             if id == worker.setup.worker { worker.retirement.part() } else { worker.siblings.part(id) }
-        case .admitTunnels(let admits):
-            worker.admitTunnels(admits)
+        case .admitTunnels(let admits): worker.admitTunnels(admits)
         case .ping(let number): supervisor.send(.pong(number))
         case .leases: for update in fields.lines(.leases).compactMap(LeaseUpdate.init) { worker.leases.apply(update) }
         case .login: worker.authentications.visitors.questions.answered(fields)
@@ -158,8 +156,7 @@ final class ControlClient: MessageDelegate {
         case .reportPage(let request, let status, let bytes, let last):
             worker.questions.reportPage(request, status, bytes, isLast: last)
         case .inquire where fields.bytes(.orders) != nil: worker.tunnels.desk?.take(orders: fields.lines(.orders))
-        case .inquire(let request, let path):
-            worker.answers.answer(request, path)
+        case .inquire(let request, let path): worker.answers.answer(request, path)
         case .tokenKeys(let port, let kind, let bytes): worker.told(port, kind, bytes)
         case .revoked(let tokens, let last): worker.told(revoked: tokens, isLast: last)
         case .node(let id, let status, let proxy): worker.nodes.set(id, status, proxy)

@@ -33,7 +33,6 @@ extension CommandSpec {
         "connect": "The connection to the server", "metrics": "Metrics", "http-client": "Connections to the service",
         "access-log": "The access log", "acme": "Automatic certificates",
         "tls": "TLS to the service", "health": "Health checks of the service",
-        "acme": "Automatic certificates",
         "fleet": "Devices that enrol", "enrol": "A device of a fleet", "control": "A device of a fleet",
         "api": "The Kubernetes API", "ingress": "Ingresses", "services": "Exposed services",
     ]
