@@ -85,11 +85,10 @@ final class FleetAgent: SessionKeeper {
     private func reportEverywhere() { for session in sessions.values { session.report() } }
 
     var report: JSONValue {
-        let host = (try? FileContents.read("/proc/sys/kernel/hostname", bytesMax: 256)) ?? []
         let labels = config.labels.map(DeviceConfig.parts).map { JSONMember($0.name, .string($0.value)) }
         return JSONValue(fields: [
             "call": .string("report"), "instance": .string(instance),
-            "host": .string(String(decoding: host.filter { $0 > 0x20 }, as: UTF8.self)), "labels": .object(labels),
+            "host": .string(MachineName.current), "labels": .object(labels),
             "allows": JSONValue(strings: config.allowed), "config": control.map { .string($0.digest) }, "order": control?.result,
         ])
     }
