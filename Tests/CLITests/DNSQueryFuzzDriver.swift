@@ -1,0 +1,1 @@
+../Fuzz/dns_query.swift
