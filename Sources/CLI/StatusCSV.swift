@@ -8,7 +8,7 @@ enum StatusCSV {
         switch value {
         case .array(let elements):
             guard case .object? = elements.first else { return "" }
-            let rows = elements.map { JSONValue.object(flattened($0)) }
+            let rows = elements.map { isFlat($0) ? $0 : JSONValue.object(flattened($0)) }
             let names = columns(rows)
             return line(names.map(field)) + rows.map { row in line(names.map { cell(row[$0] ?? .null) }) }.joined()
         case .object: return line(["name", "value"]) + flattened(value).map { line([field($0.name), cell($0.value)]) }.joined()
@@ -39,6 +39,16 @@ enum StatusCSV {
         var names: [String] = []
         for case .object(let members) in rows { names += members.map(\.name).filter { seen.insert($0).inserted } }
         return names
+    }
+
+    private static func isFlat(_ value: JSONValue) -> Bool {
+        guard case .object(let members) = value else { return false }
+        return members.allSatisfy { member in
+            switch member.value {
+            case .array, .object: false
+            default: true
+            }
+        }
     }
 
     private static func flattened(_ value: JSONValue, prefix: String = "") -> [JSONMember] {

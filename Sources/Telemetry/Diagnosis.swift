@@ -129,6 +129,7 @@ public struct Diagnosis: Sendable {
 
     /// Without control characters, and such as turn the direction of text: texts come from other machines.
     public static func plain(_ text: some StringProtocol) -> String {
+        if text.utf8.allSatisfy({ $0 >= 0x20 && $0 < 0x7f }) { return String(text) }
         var output = ""
         for scalar in text.unicodeScalars {
             output.unicodeScalars.append(isShown(scalar) ? scalar : "?")

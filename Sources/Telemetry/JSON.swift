@@ -111,6 +111,8 @@ public struct JSONError: Error, Equatable {
 private struct JSONParser {
     private var offset = 0
     private var depth = 0
+    /// The bytes of the string that is being read. Its storage is reused.
+    private var result: [UInt8] = []
 
     mutating func document(_ bytes: Span<UInt8>) throws(JSONError) -> JSONValue {
         let value = try value(bytes)
@@ -181,7 +183,12 @@ private struct JSONParser {
                 skipSpace(bytes)
                 guard offset < bytes.count, bytes[offset] == UInt8(ascii: "\"") else { throw error("a name is missing") }
                 let name = try string(bytes)
-                guard names.insert(ExactName(name)).inserted else { throw error("duplicate name") }
+                // A set pays only for large objects.
+                if members.count == 24 { names = Set(members.map { ExactName($0.name) }) }
+                let isNew =
+                    names.isEmpty
+                    ? !members.contains { $0.name == name && $0.name.utf8.elementsEqual(name.utf8) } : names.insert(ExactName(name)).inserted
+                guard isNew else { throw error("duplicate name") }
                 guard take(UInt8(ascii: ":"), bytes) else { throw error("a colon is missing") }
                 members.append(JSONMember(name, try value(bytes)))
             } while take(UInt8(ascii: ","), bytes)
@@ -225,7 +232,7 @@ private struct JSONParser {
 
     private mutating func string(_ bytes: Span<UInt8>) throws(JSONError) -> String {
         offset += 1
-        var result: [UInt8] = []
+        result.removeAll(keepingCapacity: true)
         while true {
             guard offset < bytes.count else { throw error("the end of a string is missing") }
             let byte = bytes[offset]

@@ -13,6 +13,7 @@ import Testing
         "listeners: [{endpoint_id: '{device}-a', addr: 80, tls: {root_cas: /etc/a}}]",
         "listeners: [{endpoint_id: '{device}-a', addr: 80, access_log: {show_secrets: true}}]",
         "listeners: [{endpoint_id: '{device}-a', addr: 80, inspect: {enabled: true}}]",
+        "listeners: [{endpoint_id: '{device}-a', addr: 80, health: {interval: 10ms}}]",
         "listeners: [{endpoint_id: '{device}-a', addr: 80}, {endpoint_id: '{device}-a', addr: 81}]",
     ])
     func refusesFromTheServer(text: String) {

@@ -107,9 +107,9 @@ def test_fifty_thousand_devices(fleet, service):
     for number in range(50_000):
         name = f"pump-{checksum(b'%d' % number):020d}"
         facts = {"name": name, "enrolled": True, "version": "piko/1.0.0", "address": "192.0.2.17:40000", "jti": "image-1",
-                 "expires": 1_800_000_000, "host": f"pump{number}", "labels": {"site": f"site-{number % 100}"}, "allows": ["listeners"],
+                 "host": f"pump{number}", "labels": {"site": f"site-{number % 100}"}, "allows": ["listeners"],
                  "config": "0123456789ab", "order": None, "endpoints": [name]}
-        line = f"{name}\tdevice\t1700000000\t{json.dumps(facts, separators=(',', ':'))}".encode()
+        line = f"{name}\tdevice image-1\t1700000000\t{json.dumps(facts, separators=(',', ':'))}".encode()
         pages.setdefault((number % 3, checksum(name.encode()) % 65_521 % 16), []).append(b"%d\t%s\n" % (checksum(line), line))
     for (node, page), lines in pages.items():
         (fleet.folder / f"node{node}").mkdir(exist_ok=True)

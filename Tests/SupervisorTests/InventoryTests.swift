@@ -9,27 +9,32 @@ import Testing
 @Suite struct InventoryTests {
     private let place = TunnelPlace(worker: 1, tunnel: 1)
 
-    private func visit(_ page: inout InventoryPage, _ name: String, isEnrolled: Bool, at now: UInt64) -> Int {
-        let dropped = page.note(name, JSONValue(fields: ["enrolled": .bool(isEnrolled)]), at: place, endpoint: "e", now: now)
-        page.leave(name, at: place, now: now)
+    private func visit(_ page: inout InventoryPage, _ name: String, jti: String?, at now: UInt64, stays: Bool = false) -> Int {
+        let facts = JSONValue(fields: ["enrolled": .bool(jti != nil), "jti": jti.map { .string($0) }])
+        let dropped = page.note(name, facts, at: place, endpoint: "e", now: now)
+        if !stays { page.leave(name, at: place, now: now) }
         return dropped
     }
 
-    @Test func aFullPageDropsTheOldestButNoDeviceForAnotherAgent() {
+    @Test func aFullPageDropsTheOldestOfThoseThatFillIt() {
         var page = InventoryPage()
-        for number in 0..<InventoryPage.entriesMax { _ = visit(&page, "d\(number)", isEnrolled: true, at: UInt64(number)) }
-        #expect(visit(&page, "a@b", isEnrolled: false, at: 10_000) == 1 && page.entries["a@b"] == nil)
-        #expect(visit(&page, "new", isEnrolled: true, at: 10_000) == 128)
-        #expect(page.entries["d127"] == nil && page.entries["d128"] != nil && page.entries["new"] != nil)
+        _ = visit(&page, "rare", jti: "a", at: 0)
+        for number in 1..<8_192 { _ = visit(&page, "d\(number)", jti: "b", at: UInt64(number)) }
+        for number in 0..<2_048 { _ = visit(&page, "acme/a@\(number)", jti: nil, at: 9_000, stays: true) }
+        #expect(visit(&page, "acme/a@more", jti: nil, at: 10_000) == 1 && page.entries["acme/a@more"] == nil)
+        #expect(visit(&page, "beta/a@b", jti: nil, at: 10_000) == 128 && page.entries["beta/a@b"] != nil)
+        #expect(visit(&page, "d1", jti: "b", at: 1) == 0 && visit(&page, "new", jti: "b", at: 10_000) == 128)
+        #expect(["rare", "d128", "d129", "new"].map { page.entries[$0] != nil } == [true, false, true, true])
     }
 
     @Test func theStoredFormStaysAndDamageCostsOneLine() {
         var page = InventoryPage()
-        _ = visit(&page, "pump", isEnrolled: true, at: 7)
-        let text = "piko devices 1\n1221793685308089101\tpump\tdevice\t7\t{\"enrolled\":true,\"endpoints\":[\"e\"]}\n"
+        _ = visit(&page, "pump", jti: "a", at: 7)
+        let text = "piko devices 1\n4214662200715745078\tpump\tdevice a\t7\t{\"enrolled\":true,\"jti\":\"a\",\"endpoints\":[\"e\"]}\n"
         #expect(page.stored(now: 9) == Array(text.utf8) && InventoryPages.page(of: "acme/pump") == 11)
         var damaged = 0
         let read = InventoryPage(stored: Array((text + text.dropLast(5).replacing("pump", with: "cut")).utf8), damaged: &damaged)
         #expect(damaged == 1 && read.stored(now: 9) == Array(text.utf8))
+        #expect(InventoryPage(stored: [], damaged: &damaged).entries.isEmpty && damaged == 2)
     }
 }

@@ -82,7 +82,7 @@ class Fleet:
         lines = [line for node in self.nodes for line in self.ask(node, "/metrics").decode().splitlines()]
         return sum(float(line.split()[-1]) for line in lines if line.startswith(f"{name} "))
 
-    def device(self, state: str, port: int, *flags: object, node: int = 0, kind: str = "http", wait: bool = True) -> Any:
+    def device(self, state: str, port: int | str, *flags: object, node: int = 0, kind: str = "http", wait: bool = True) -> Any:
         """Starts an agent. Its `device` is its name."""
         agent = self.program(
             "agent", kind, "{device}", port, *connect_flags(self.nodes[node].upstream), "--enrol.token-file", self.enrolment,

@@ -8,6 +8,7 @@ import json
 import shutil
 import signal
 import socket
+import time
 
 import jwt
 import pytest
@@ -73,7 +74,9 @@ def test_a_device_can_serve_only_its_own_endpoints(fleet, web, peers):
     assert ask_token(node, key, copied) == (401, {"error": "the grant belongs to another device's key"})
     assert ask_token(node, key, own["token"])[0] == 401
     assert ask_token(node, key, own["grant"], nonce="1.AAAA")[1]["error"] == "use_dpop_nonce"
-    assert ask_token(node, key, own["grant"])[1].keys() == {"token", "expires_in"}
+    nonce = ask_token(node, key, own["grant"], nonce="0")[1]["nonce"]
+    assert ask_token(node, key, own["grant"], nonce)[1].keys() == {"token", "expires_in"}
+    assert ask_token(node, key, own["grant"], nonce)[1]["error"] == "use_dpop_nonce"
 
 
 def test_renewal_rotation_and_an_upgrade_cut_nothing(fleet, web, service, transport):
@@ -117,6 +120,12 @@ def test_a_new_token_in_the_file_renews_the_session(new_node, real_agent, web, t
     path.with_suffix(".new").replace(path)
     until(lambda: metric(node, "piko_token_renewals_total") == 1)
     assert len(agent.logged("^connected")) == 1
+    # Open connections are revoked by the token that they began with, so another jti needs another session.
+    path.write_text(token(seconds=9 * SLOW, jti="1"))
+    agent = real_agent(node.upstream, "http", "other", web, "--connect.token-file", path)
+    path.with_suffix(".new").write_text(token(jti="2"))
+    path.with_suffix(".new").replace(path)
+    assert "needs a new session" in agent.wait_log("cannot renew")["err"]
 
 
 def test_revoking_a_device_an_enrolment_and_a_whole_image(fleet, web):
@@ -159,7 +168,8 @@ def test_the_inventory_merges_nodes_and_survives_restarts(fleet, web):
     assert list(until(lambda: fleet.listed("--expires-within", "1h"))) == ["=1+1@127.0.0.1"]
     row, = fleet.listed("--label", "site=oslo").values()
     assert (row["name"], row["node"], row["endpoints"]) == (second.device, fleet.nodes[1].id, [second.device])
-    assert "\x1b" not in fleet.command("list").stdout + fleet.command("show", first.device).stdout
+    assert "\x1b" not in fleet.command("list").stdout + fleet.command("list", "--output", "csv").stdout
+    assert "\x1b" not in fleet.command("show", first.device).stdout
     assert next(csv.DictReader(io.StringIO(fleet.command("list", "--output", "csv").stdout)))["name"] == "'=1+1@127.0.0.1"
     shutil.copytree(fleet.folder / "a", fleet.folder / "clone")
     clone = fleet.device("clone", web, node=1)
@@ -212,7 +222,11 @@ def test_the_device_decides_what_the_server_may_do(fleet, web, service):
     secret = service()
     agent = fleet.device("a", web, "--control.allow", "listeners", "--control.allow-addrs", f"127.0.0.1:{web}")
     closed = fleet.device("b", web)
-    fleet.wait_reported(2)
+    guarded = fleet.device("c", f"http://127.0.0.1:{secret.port}/public", *CONTROL)
+    fleet.wait_reported(3)
+    _, rows = fleet.apply([{"endpoint_id": "{device}-x", "addr": secret.port}], "--device", guarded.device)
+    assert "protects its port" in rows[guarded.device]["detail"]
+    assert "no devices are selected" in fleet.command("apply", fleet.folder / "listeners.yaml", "--all=false").stderr
 
     def failure(**listener):
         status, rows = fleet.apply([{"endpoint_id": "{device}-x", **listener}], "--device", agent.device)
@@ -229,6 +243,8 @@ def test_the_device_decides_what_the_server_may_do(fleet, web, service):
     assert fleet.fetch(agent.device) == b"hello"
     assert fleet.apply([], "--device", closed.device)[1][closed.device]["result"] == "not allowed"
     assert "does not include diagnose" in fleet.command("diagnose", agent.device).stdout
+    forged = [("x-piko-order", base64url(b'{"action":"forget"}')), ("x-piko-order-proof", f"{int(time.time())}.{base64url(bytes(32))}")]
+    assert request(fleet.nodes[0].admin, "POST", target="/fleet/orders", host="admin", headers=forged).status == 403
     reader = output("token", "create", "--key-file", fleet.folder / "admin.key").strip()
     assert fleet.command("list", token=reader).returncode == 0
     assert "--manage-fleet" in fleet.command("diagnose", agent.device, token=reader).stderr

@@ -72,7 +72,9 @@ final class DeviceIdentity {
             if let key = DeviceProof.decode(text).flatMap(DeviceKey.init) { return key }
         } catch {
             if error.code == ENOENT || error.code == ENOTDIR { return nil }
-            if error.code != EFBIG { throw ConfigError("state_dir: cannot read the device's key: \(error); check its owner and mode") }
+            if ![EFBIG, EIO, EISDIR, EINVAL].contains(error.code) {
+                throw ConfigError("state_dir: cannot read the device's key: \(error); check its owner and mode")
+            }
         }
         logger.error(.main, "the device's key is damaged; enrolling under a new name") { $0.field("path", path) }
         FileContents.move(path, to: path + ".damaged")

@@ -39,7 +39,7 @@ final class FleetAgent: SessionKeeper {
         if (own.device.enrolmentTokenFile, own.device.stateFolder) != (config.enrolmentTokenFile, config.stateFolder) {
             context.logger.warn(.main, "a restart is needed to apply the changed settings") { $0.field("keys", ["enrol", "state_dir"]) }
         }
-        if own.device != config { reportEverywhere() }
+        if enrols || own.device != config { reportEverywhere() }
         config = own.device
         var (served, credentials) = (own, credentials)
         served.listeners = control?.listeners(beside: own) ?? own.listeners
@@ -89,7 +89,7 @@ final class FleetAgent: SessionKeeper {
         return JSONValue(fields: [
             "call": .string("report"), "instance": .string(instance),
             "host": .string(MachineName.current), "labels": .object(labels),
-            "allows": JSONValue(strings: config.allowed), "config": control.map { .string($0.digest) }, "order": control?.result,
+            "allows": JSONValue(strings: config.allowed), "config": control.map { .string($0.servedDigest) }, "order": control?.result,
         ])
     }
 

@@ -19,9 +19,7 @@ internal import PikoTunnels
 final class RemoteControl {
     /// The state of the last order.
     private(set) var result: JSONValue?
-    /// Identifies the file that passed its trial. Empty if there is none.
-    private(set) var digest = ""
-    /// Called when one of those two has changed.
+    /// Called when the result has changed.
     var changed: () -> Void = {}
     /// Makes the agent serve `listeners(beside:)`. Returns false while it can't, as during an upgrade.
     var apply: () -> Bool = { false }
@@ -32,6 +30,8 @@ final class RemoteControl {
     private let startedAt: Instant
     private var own: AgentConfig
     private var proven: [ListenerConfig] = []
+    /// Identifies the file that passed its trial. Empty if there is none.
+    private var digest = ""
     private var onTrial: [ListenerConfig]?
     private var orderID = ""
     private var isBusy = false
@@ -66,6 +66,12 @@ final class RemoteControl {
         return mine + restricted(onTrial ?? proven).filter { pushed in !mine.contains { $0.endpointID == pushed.endpointID } }
     }
 
+    /// The digest of the file that the device serves. Empty if its own configuration leaves some of those listeners out.
+    var servedDigest: String {
+        let mine = Set(own.listeners.map(\.endpointID))
+        return own.device.allowed.contains("listeners") && !proven.contains { mine.contains($0.endpointID) } ? digest : ""
+    }
+
     private func named(_ listener: ListenerConfig) -> ListenerConfig {
         guard listener.endpointID.hasPrefix(DeviceConfig.placeholder) else { return listener }
         var named = listener
@@ -76,7 +82,7 @@ final class RemoteControl {
     private func restricted(_ pushed: [ListenerConfig]) -> [ListenerConfig] {
         pushed.map { listener in
             var listener = named(listener)
-            listener.address.allowed = AllowedAddresses(own.device.allowedAddresses)
+            listener.address.allowed = AllowedAddresses(own)
             return listener
         }
     }

@@ -29,7 +29,7 @@ final class FleetClient {
                 guard isReachable else { throw CommandFailure("unreachable") }
                 var wanted: [Int?] = pages.flatMap { $0.count == 1 ? $0.map { $0 } : nil } ?? [nil]
                 while let page = wanted.popLast() {
-                    let answer = try get(page: page, from: node)
+                    let answer = try get(page.map { "\($0)" }, from: node)
                     if page == nil, answer["pages"] != .integer(0) { wanted = (pages ?? Set(0..<InventoryPages.count)).map { $0 } }
                     for facts in answer["devices"]?.array ?? [] {
                         let device = FleetDevice(facts, node: node)
@@ -49,8 +49,20 @@ final class FleetClient {
         return devices
     }
 
-    private func get(page: Int?, from node: String) throws(CommandFailure) -> JSONValue {
-        guard config.controlSocket.isEmpty else { return try askSocket(["page": page.map { .string("\($0)") }]) }
+    /// What devices have reported of an order, by key. Nodes that don't answer are left out.
+    func results(of id: String) -> [String: JSONValue] {
+        var results: [String: JSONValue] = [:]
+        for node in nodes {
+            for facts in (try? get("order-\(id)", from: node))?["devices"]?.array ?? [] {
+                let key = FleetDevice(facts, node: node).key
+                if results[key].map({ $0.text("state") == "running" }) ?? true { results[key] = facts["order"] }
+            }
+        }
+        return results
+    }
+
+    private func get(_ page: String?, from node: String) throws(CommandFailure) -> JSONValue {
+        guard config.controlSocket.isEmpty else { return try askSocket(["page": page.map { .string($0) }]) }
         return try ClusterNodes.get("/status/devices" + (page.map { "/\($0)" } ?? ""), from: node, config.status)
     }
 

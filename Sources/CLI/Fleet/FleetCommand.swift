@@ -45,7 +45,7 @@ enum FleetCommand {
             let (rows, isGood) = try rollout.start()
             // The summary has counted the others.
             let shown = format == .table ? rows.filter { ["failed", "offline", "not allowed"].contains($0.text("result")) } : rows
-            return (shown.isEmpty ? "" : StatusCommand.text(of: .array(shown), format), isGood)
+            return (shown.isEmpty ? "" : StatusCommand.text(of: .array(format == .csv ? shown.map(\.visible) : shown), format), isGood)
         case .fleetShow:
             return (StatusCommand.text(of: try find(invocation, client, config).details, format == .table ? .yaml : format), true)
         case .fleetDiagnose: return try diagnose(try find(invocation, client, config), client, format)
@@ -53,6 +53,9 @@ enum FleetCommand {
             let device = try find(invocation, client, config)
             if device.isOnline { throw CommandFailure("the device is online; stop or revoke it first") }
             for node in client.nodes { _ = try client.give(JSONValue(fields: ["action": .string("forget")]), for: [device.key], at: node) }
+            guard try client.devices(onPages: [InventoryPages.page(of: device.key)])[device.key] == nil else {
+                throw CommandFailure("the device has just returned; stop or revoke it first")
+            }
             return ("", client.missing.isEmpty)
         default:
             let now = now

@@ -1,5 +1,6 @@
 // One agent in the inventory, merged from what several nodes know of it.
 
+internal import PikoBase
 internal import PikoConfig
 internal import PikoTelemetry
 
@@ -56,7 +57,7 @@ struct FleetDevice {
     func row(isFlat: Bool, hasTenants: Bool) -> JSONValue {
         func time(_ seconds: Int64?) -> JSONValue { seconds.map { .string(Timestamp.text(unixSeconds: UInt64(clamping: $0))) } ?? .null }
         let labels = facts["labels"]?.allMembers ?? []
-        return JSONValue(fields: [
+        let row = JSONValue(fields: [
             "name": facts["name"], "tenant": hasTenants ? .string(facts.text("tenant")) : nil, "status": .string(status),
             "last_seen": time(isOnline ? nil : lastSeen), "version": facts["version"], "host": .string(facts.text("host")),
             "address": facts["address"], "node": .string(node), "token_expires": time(facts["expires"]?.integer),
@@ -64,6 +65,7 @@ struct FleetDevice {
             "endpoints": isFlat ? .string(endpoints.joined(separator: " ")) : JSONValue(strings: endpoints),
             "labels": isFlat ? .string(labels.map { "\($0.name)=\($0.value.string ?? "")" }.joined(separator: " ")) : .object(labels),
         ])
+        return isFlat ? row.visible : row
     }
 
     /// Everything that is known.
@@ -73,5 +75,14 @@ struct FleetDevice {
             "last_order": facts["order"] == .null ? nil : facts["order"],
         ])
         return row(isFlat: false, hasTenants: facts["tenant"] != nil).updating(more.allMembers)
+    }
+}
+
+extension JSONValue {
+    /// The row with control characters written out, because CSV may go to a terminal.
+    var visible: JSONValue {
+        let members = allMembers
+        guard members.contains(where: { $0.value.string?.utf8.contains { $0 < 0x20 || $0 > 0x7e } == true }) else { return self }
+        return .object(members.map { JSONMember($0.name, $0.value.string.map { .string(VisibleText.escaping($0)) } ?? $0.value) })
     }
 }

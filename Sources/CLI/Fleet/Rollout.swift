@@ -28,6 +28,11 @@ struct OrderRun {
         var (deadline, nextSend, isFirst) = (Instant.never, SystemClock.now, true)
         while !waiting.isEmpty, SystemClock.now < deadline {
             if SystemClock.now >= nextSend {
+                if !isFirst, !unaware.isEmpty {
+                    // They may be at other nodes by now.
+                    let known = (try? client.devices(onPages: Set(unaware.map { InventoryPages.page(of: $0.key) }))) ?? [:]
+                    unaware = unaware.map { known[$0.key] ?? $0 }
+                }
                 for (node, group) in Dictionary(grouping: unaware, by: \.node) {
                     do throws(CommandFailure) {
                         _ = try client.give(order, for: group.map(\.key), at: node)
@@ -39,17 +44,10 @@ struct OrderRun {
                 (nextSend, isFirst) = (SystemClock.now + Self.repeatAfter, false)
             }
             usleep(waiting.count > 100 ? 1_000_000 : 200_000)
-            let known = (try? client.devices(onPages: Set(waiting.map(InventoryPages.page)))) ?? [:]
-            let before = outcomes.count
-            unaware = []
-            for device in waiting.compactMap({ known[$0] }) {
-                guard let result = device.facts["order"], result.text("id") == id else {
-                    if device.isOnline { unaware.append(device) }
-                    continue
-                }
-                guard result.text("state") != "running" else { continue }
-                outcomes[device.key] = (result.text("state") == "done", result.text("detail"))
-                waiting.remove(device.key)
+            let (results, before) = (client.results(of: id), outcomes.count)
+            unaware.removeAll { results[$0.key] != nil }
+            for (key, result) in results where result.text("state") != "running" && waiting.remove(key) != nil {
+                outcomes[key] = (result.text("state") == "done", result.text("detail"))
             }
             if outcomes.count > before { progress(outcomes.count) }
         }
@@ -68,6 +66,9 @@ struct Rollout {
     private var results: [String: (result: String, detail: String)] = [:]
 
     init(file: String, _ config: FleetToolConfig) throws(CommandFailure) {
+        guard config.isForAll || !config.labels.isEmpty || !config.devices.isEmpty else {
+            throw CommandFailure("no devices are selected; use --label, --device or --all")
+        }
         let text: String
         do {
             text = String(decoding: SavedText.utf8(try FileContents.read(file, bytesMax: ConfigFile.bytesMax)), as: UTF8.self)
@@ -92,13 +93,16 @@ struct Rollout {
     mutating func start() throws(CommandFailure) -> (rows: [JSONValue], isGood: Bool) {
         var isWaiting = false
         while true {
+            let started = SystemClock.now
             let ready = try survey()
+            // The larger the inventory, the less often it is read.
+            let pause = UInt32(2 + min(20 * ((SystemClock.now - started) / .seconds(1)), 60))
             if results.isEmpty { throw CommandFailure("no enrolled device matches; see piko fleet list") }
             // Devices that return later follow the same steps, because those that went before may have been none.
             guard try roll(ready), config.waits, count("offline") > 0, count("not started") == 0 else { break }
             if !isWaiting { Output.complain("waiting for \(count("offline")) offline devices\n") }
             isWaiting = true
-            sleep(2)
+            sleep(pause)
         }
         let kinds = ["applied", "unchanged", "offline", "not allowed", "failed", "not started"].filter { count($0) > 0 }
         Output.complain("config \(digest): " + kinds.map { "\(count($0)) \($0)" }.joined(separator: ", ") + "\n")
@@ -115,6 +119,10 @@ struct Rollout {
         let selected = try client.devices().values.filter { $0.isEnrolled && $0.matches(config, now: 0) }
         if let name = config.devices.first(where: { name in !selected.contains { $0.isCalled(name) } }) {
             throw CommandFailure("no enrolled device matches \"\(name)\"; see piko fleet list")
+        }
+        // Any tenant's device can give itself any label.
+        if !config.labels.isEmpty, Set(selected.map { $0.facts.text("tenant") }).count > 1 {
+            throw CommandFailure("devices of several tenants have these labels; add --tenant-id")
         }
         // A device that was forgotten meanwhile is not waited for.
         results = results.filter { $0.value.result != "offline" }

@@ -40,7 +40,7 @@ public struct DeviceConfig: Equatable, Sendable {
             "The addresses that listeners from the server may connect to, for example 127.0.0.1:3000-3099 or 10.0.0.0/24:80."),
     ]
 
-    @Sendable static func labelProblem(_ text: String) -> String? {
+    @Sendable public static func labelProblem(_ text: String) -> String? {
         let name = text.utf8.prefix { $0 != UInt8(ascii: "=") }
         guard !name.isEmpty, name.count < text.utf8.count, name.allSatisfy(AddressText.isSegmentByte) else {
             return "is not NAME=VALUE with a name of letters, digits and - . _ ~"

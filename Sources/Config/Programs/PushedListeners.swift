@@ -48,6 +48,7 @@ public struct PushedListeners: Configuration {
             if listeners[..<index].contains(where: { $0.endpointID == listener.endpointID }) {
                 throw ConfigError("\(path).endpoint_id: another listener has the same name")
             }
+            if listener.health.interval < .seconds(1) { throw ConfigError("\(path).health.interval: must be at least 1s") }
             if listener.address.unixSocket != nil || listener.address.isSecure {
                 throw ConfigError("\(path).addr: only the device's own file can name a Unix socket or an https URL")
             }

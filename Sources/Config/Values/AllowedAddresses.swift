@@ -24,12 +24,29 @@ public struct AllowedAddresses: Hashable, Sendable {
     }
 
     private let entries: [Entry]
+    private let closedPorts: Set<UInt16>
 
     /// The texts have passed `problem`.
-    public init(_ texts: [String]) { entries = texts.compactMap(Entry.init) }
+    public init(_ texts: [String], except closedPorts: Set<UInt16> = []) {
+        entries = texts.compactMap(Entry.init)
+        self.closedPorts = closedPorts
+    }
+
+    /// What a device allows. A listener from the server must not be a way round the device's own protection, so the agent's own ports and
+    /// those of protected services are closed. That goes by port alone, because a service may have several addresses.
+    public init(_ config: AgentConfig) {
+        let protected = config.listeners.filter { $0.basicAuth.isEnabled || $0.rules != ListenerRules() || !$0.address.pathPrefix.isEmpty }
+        var ports = Set(protected.map(\.address.port))
+        if config.metrics.isEnabled { ports.insert(config.metrics.bindAddress.port) }
+        if config.inspect.isEnabled || config.listeners.contains(where: \.isInspected) {
+            // The inspector takes a later port if its own is in use.
+            ports.formUnion((config.inspect.bindAddress.port...UInt16.max).prefix(20))
+        }
+        self.init(config.device.allowedAddresses, except: ports)
+    }
 
     public func contains(_ address: IPAddress, port: UInt16) -> Bool {
-        entries.contains { $0.ports.contains(port) && $0.block.contains(address) }
+        !closedPorts.contains(port) && entries.contains { $0.ports.contains(port) && $0.block.contains(address) }
     }
 
     @Sendable static func problem(_ text: String) -> String? {

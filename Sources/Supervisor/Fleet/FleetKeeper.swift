@@ -20,15 +20,20 @@ final class FleetKeeper {
     /// Devices with several running agents: since when, or nil once that was logged.
     private var duplicates: [String: Instant?] = [:]
     private var timer: CallbackTimer?
+    private var refresher: CallbackTimer?
     private var nextPage = 0
     private var isRunning = false
     private var writeWarning = WarningLimit()
 
-    /// Up to this many agents are reported in one answer.
-    private static let onePageMax = 2_000
+    /// An inventory of up to this size is reported in one answer.
+    private static let oneAnswerBytesMax = 1 << 20
     /// After a power cut, a device's dead session lives beside its new one for less than this.
     private static let duplicateTime = Duration.seconds(90)
-    private static let saveEvery = Duration.seconds(1)
+    /// The pause after saving a page grows with its size, so that a large fleet does not keep the disk busy.
+    private static let savePause = Duration.seconds(5)
+    private static let savedBytesPerSecond = 50_000
+    /// After a crash, the last-seen times of devices that were online are at most about this much too early.
+    private static let refreshEvery = Duration.seconds(3_600)
 
     init(_ parts: NodeParts, lifecycle: Lifecycle, processes: ProcessTable, counters: Counters) {
         loop = parts.loop
@@ -37,6 +42,10 @@ final class FleetKeeper {
         self.processes = processes
         self.counters = counters
         timer = CallbackTimer(loop) { [unowned self] in tick() }
+        refresher = CallbackTimer(loop) { [unowned self] in
+            markOnlinePages()
+            start()
+        }
         load()
     }
 
@@ -44,16 +53,20 @@ final class FleetKeeper {
 
     func start() {
         isRunning = true
+        refresher?.schedule(after: Self.refreshEvery)
         changed()
     }
 
-    /// Saves everything, before the node ends or another program takes over.
+    /// Saves what has changed, before the node ends or another program takes over.
     func stop() {
         isRunning = false
         timer?.cancel()
-        for page in pages.indices where pages[page].isChanged || pages[page].entries.values.contains(where: { !$0.tunnels.isEmpty }) {
-            save(page)
-        }
+        refresher?.cancel()
+        for page in pages.indices where pages[page].isChanged { save(page) }
+    }
+
+    private func markOnlinePages() {
+        for page in pages.indices where pages[page].entries.values.contains(where: { !$0.tunnels.isEmpty }) { pages[page].isChanged = true }
     }
 
     // MARK: From workers
@@ -114,16 +127,18 @@ final class FleetKeeper {
         return JSONValue(fields: ["body": .string(String(decoding: report.body, as: UTF8.self))])
     }
 
-    /// One page. Without a number: all agents if they are few, and otherwise only the number of pages to ask for.
+    /// One page by its number, or the devices that have reported "order-ID". Without either: all agents if they are few, and otherwise
+    /// only the number of pages to ask for.
     private func report(page: Substring) -> Report {
-        var wanted = pages.reduce(0) { $0 + $1.entries.count } <= Self.onePageMax ? pages.indices : 0..<0
-        if !page.isEmpty {
+        let order = page.hasPrefix("order-") ? String(page.dropFirst(6)) : nil
+        var wanted = order != nil || pages.reduce(0) { $0 + $1.bytes } <= Self.oneAnswerBytesMax ? pages.indices : 0..<0
+        if !page.isEmpty, order == nil {
             guard let number = Int(page), pages.indices.contains(number) else { return .failure(404, "no such page") }
             wanted = number..<number + 1
         }
         var report = Report(status: 200)
         report.body = Array("{\"pages\":\(wanted.isEmpty ? pages.count : 0),\"devices\":[".utf8)
-        for number in wanted { pages[number].appendReport(to: &report.body) }
+        for number in wanted { pages[number].appendReport(to: &report.body, order: order) }
         if report.body.last == UInt8(ascii: ",") { report.body.removeLast() }
         report.body += "]}".utf8
         return report.body.count > Report.bodyBytesMax ? .tooLong : report
@@ -176,7 +191,7 @@ final class FleetKeeper {
         var damaged = 0
         for page in pages.indices {
             guard let path = path(page), FileStamp(of: path) != nil else { continue }
-            if let text = try? FileContents.readFile(path, bytesMax: 4 * InventoryPage.bytesMax) {
+            if let text = try? FileContents.readFile(path, bytesMax: Report.bodyBytesMax) {
                 pages[page] = InventoryPage(stored: text, damaged: &damaged)
             } else {
                 damaged += 1
@@ -188,14 +203,14 @@ final class FleetKeeper {
         }
     }
 
-    private func changed() { if isRunning, timer?.isScheduled == false { timer?.schedule(after: Self.saveEvery) } }
+    private func changed() { if isRunning, timer?.isScheduled == false { timer?.schedule(after: Self.savePause) } }
 
     /// Saves one page at a time.
     private func tick() {
         if let page = (nextPage..<nextPage + pages.count).map({ $0 % pages.count }).first(where: { pages[$0].isChanged }) {
             nextPage = page + 1
             save(page)
-            changed()
+            timer?.schedule(after: Self.savePause + .seconds(pages[page].bytes / Self.savedBytesPerSecond))
         }
         for case (let key, let since?) in duplicates {
             changed()
@@ -209,10 +224,10 @@ final class FleetKeeper {
         }
     }
 
-    /// Does not wait for the disk. A power cut can lose recent changes, which devices repeat when they connect.
+    /// A power cut leaves the old file or the new one.
     private func save(_ page: Int) {
         do throws(SystemError) {
-            if let path = path(page) { try FileContents.replace(path, with: pages[page].stored(now: now), isDurable: false) }
+            if let path = path(page) { try FileContents.replace(path, with: pages[page].stored(now: now)) }
             pages[page].isChanged = false
         } catch {
             guard writeWarning.isDue(loop.now) else { return }

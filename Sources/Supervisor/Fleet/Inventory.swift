@@ -18,76 +18,121 @@ struct InventoryPage {
         var facts: [UInt8] = []
         /// When something last changed, in seconds since 1970.
         var seen: UInt64 = 0
-        var isEnrolled = false
+        /// The ID of the token that it enrolled with. Nil for an agent that is not enrolled.
+        var enrolment: String?
+        /// The ID of the last order that it has reported.
+        var order: String?
         /// The endpoint of each open tunnel, and the agent process that it belongs to, if known.
-        var tunnels: [TunnelPlace: (endpoint: String, instance: String)] = [:]
+        private(set) var tunnels: [TunnelPlace: (endpoint: String, instance: String)] = [:]
+        /// The number of tunnels of each process.
+        private(set) var instances: [String: Int] = [:]
 
-        var instances: [String] { isEnrolled ? Set(tunnels.values.lazy.map(\.instance).filter { !$0.isEmpty }).sorted() : [] }
+        var isEnrolled: Bool { enrolment != nil }
+
+        mutating func set(_ place: TunnelPlace, to tunnel: (endpoint: String, instance: String)?) {
+            if let old = tunnels[place]?.instance, let count = instances[old] { instances[old] = count > 1 ? count - 1 : nil }
+            tunnels[place] = tunnel
+            if let instance = tunnel?.instance, !instance.isEmpty, isEnrolled { instances[instance, default: 0] += 1 }
+        }
+    }
+
+    /// A number of entries and the size of their facts.
+    struct Size {
+        var entries = 0
+        var bytes = 0
     }
 
     /// By TENANT/NAME or NAME.
     private(set) var entries: [String: Entry] = [:]
-    private var bytes = 0
+    /// Devices and other agents have separate limits, so that neither kind can displace the other.
+    private var sizes = [true: Size(), false: Size()]
     var isChanged = false
 
-    static let entriesMax = 8_192
-    static let bytesMax = 6 << 20
+    static let limits = [true: Size(entries: 8_192, bytes: 6 << 20), false: Size(entries: 2_048, bytes: 1 << 20)]
     private static let endpointsMax = 40
     private static let header = Array("piko devices 1".utf8)
 
     init() {}
 
-    /// Notes an open tunnel. Returns how many agents had to be dropped; the agent itself may be one.
+    var bytes: Int { sizes.values.reduce(0) { $0 + $1.bytes } }
+
+    /// Notes an open tunnel. Returns how many entries had to be dropped; this update may be one of them.
     mutating func note(_ key: String, _ facts: JSONValue, at place: TunnelPlace, endpoint: String, now: UInt64) -> Int {
-        let isEnrolled = facts["enrolled"] == .bool(true)
-        let dropped = entries[key] == nil ? makeRoom(evictsEnrolled: isEnrolled) : 0
-        if entries[key] == nil, isFull { return dropped + 1 }
-        var entry = entries.removeValue(forKey: key) ?? Entry()
-        entry.tunnels[place] = (endpoint, facts["instance"]?.string ?? "")
+        var entry = remove(key) ?? Entry()
+        entry.enrolment = facts["enrolled"] == .bool(true) ? VisibleText.escaping(facts["jti"]?.string ?? "") : nil
+        entry.set(place, to: (endpoint, facts["instance"]?.string ?? ""))
+        entry.seen = now
+        if let order = facts["order"] { entry.order = order["id"]?.string }
         let endpoints = Set(entry.tunnels.values.prefix(Self.endpointsMax).map(\.endpoint)).sorted()
         let news = facts.allMembers.filter { $0.name != "instance" } + [JSONMember("endpoints", JSONValue(strings: endpoints))]
-        let text = (JSONValue(document: entry.facts) ?? .null).updating(news).documentBytes
-        // Entries may still grow on a full page, but not without a bound.
-        if bytes + text.count <= 2 * Self.bytesMax {
-            bytes += text.count - entry.facts.count
-            entry.facts = text
+        let before = entry.facts
+        entry.facts = (JSONValue(document: before) ?? .null).updating(news).documentBytes
+        var dropped = fits(entry) ? 0 : makeRoom(for: entry, key)
+        if !fits(entry) {
+            entry.facts = before
+            dropped += 1
         }
-        (entry.seen, entry.isEnrolled, isChanged) = (now, isEnrolled, true)
-        entries[key] = entry
+        if !entry.facts.isEmpty { insert(entry, key) }
+        isChanged = true
         return dropped
     }
 
     mutating func leave(_ key: String, at place: TunnelPlace, now: UInt64) {
-        entries[key]?.tunnels[place] = nil
+        entries[key]?.set(place, to: nil)
         entries[key]?.seen = now
         isChanged = true
     }
 
     /// Removes an offline entry. Returns whether there was one.
     mutating func forget(_ key: String) -> Bool {
-        guard let entry = entries[key], entry.tunnels.isEmpty else { return false }
-        bytes -= entry.facts.count
-        entries[key] = nil
+        guard entries[key]?.tunnels.isEmpty == true else { return false }
         isChanged = true
-        return true
+        return remove(key) != nil
     }
 
-    private var isFull: Bool { entries.count >= Self.entriesMax || bytes >= Self.bytesMax }
-
-    /// Drops a batch of those that have been offline longest. Agents that are not enrolled go first, and never displace a device.
-    private mutating func makeRoom(evictsEnrolled: Bool) -> Int {
-        guard isFull else { return 0 }
-        var offline = entries.filter { $0.value.tunnels.isEmpty && !$0.value.isEnrolled }
-        if offline.isEmpty, evictsEnrolled { offline = entries.filter { $0.value.tunnels.isEmpty } }
-        return offline.sorted { $0.value.seen < $1.value.seen }.prefix(128).count { forget($0.key) }
+    private mutating func insert(_ entry: Entry, _ key: String) {
+        entries[key] = entry
+        sizes[entry.isEnrolled]?.entries += 1
+        sizes[entry.isEnrolled]?.bytes += entry.facts.count
     }
 
-    /// Appends the entries as JSON objects, each followed by a comma.
-    func appendReport(to text: inout [UInt8]) {
-        for entry in entries.values {
+    private mutating func remove(_ key: String) -> Entry? {
+        guard let entry = entries.removeValue(forKey: key) else { return nil }
+        sizes[entry.isEnrolled]?.entries -= 1
+        sizes[entry.isEnrolled]?.bytes -= entry.facts.count
+        return entry
+    }
+
+    private func fits(_ entry: Entry) -> Bool {
+        guard let size = sizes[entry.isEnrolled], let limit = Self.limits[entry.isEnrolled] else { return false }
+        return size.entries < limit.entries && size.bytes + entry.facts.count <= limit.bytes
+    }
+
+    /// Drops a batch from the tenant and enrolment token that take the most room, longest offline first. Their online entries give way
+    /// only to somebody else's.
+    private mutating func makeRoom(for newcomer: Entry, _ key: String) -> Int {
+        func owner(_ key: String, _ entry: Entry) -> String {
+            "\(key[..<(key.firstIndex(of: "/") ?? key.startIndex)])/\(entry.enrolment ?? "")"
+        }
+        let owners = Dictionary(grouping: entries.lazy.filter { $0.value.isEnrolled == newcomer.isEnrolled }) { owner($0.key, $0.value) }
+        let weights = owners.mapValues { $0.reduce(0) { $0 + max($1.value.facts.count, 512) } }
+        guard let largest = weights.max(by: { $0.value < $1.value })?.key, let all = owners[largest] else { return 0 }
+        var candidates = all.filter(\.value.tunnels.isEmpty)
+        if candidates.isEmpty, largest != owner(key, newcomer) { candidates = all }
+        return candidates.sorted { $0.value.seen < $1.value.seen }.prefix(128).count { remove($0.key) != nil }
+    }
+
+    /// Appends the entries as JSON objects, each followed by a comma. `order`: only those that have reported this order.
+    func appendReport(to text: inout [UInt8], order: String? = nil) {
+        for entry in entries.values where order == nil || entry.order == order {
             text += entry.facts.dropLast()
             text += ",\"last_seen\":\(entry.seen),\"online\":".utf8
-            text += entry.tunnels.isEmpty ? "false".utf8 : "true,\"instances\":\(JSONValue(strings: entry.instances).documentText)".utf8
+            if entry.tunnels.isEmpty {
+                text += "false".utf8
+            } else {
+                text += "true,\"instances\":".utf8
+                text += JSONValue(strings: Array(entry.instances.keys.prefix(4))).documentBytes
+            }
             text += "},".utf8
         }
     }
@@ -97,8 +142,8 @@ struct InventoryPage {
     func stored(now: UInt64) -> [UInt8] {
         var text = Self.header + [UInt8(ascii: "\n")]
         for (key, entry) in entries {
-            let line =
-                Array("\(key)\t\(entry.isEnrolled ? "device" : "agent")\t\(entry.tunnels.isEmpty ? entry.seen : now)\t".utf8) + entry.facts
+            let kind = entry.enrolment.map { "device " + $0 } ?? "agent"
+            let line = Array("\(key)\t\(kind)\t\(entry.tunnels.isEmpty ? entry.seen : now)\t".utf8) + entry.facts
             text += "\(InventoryPages.checksum(line[...]))\t".utf8
             text += line
             text.append(UInt8(ascii: "\n"))
@@ -108,7 +153,8 @@ struct InventoryPage {
 
     /// Reads a file, and counts the lines that are damaged.
     init(stored text: [UInt8], damaged: inout Int) {
-        for line in text.split(separator: UInt8(ascii: "\n")) where !line.elementsEqual(Self.header) && !isFull {
+        if !text.starts(with: Self.header) { damaged += 1 }
+        for line in text.split(separator: UInt8(ascii: "\n")).dropFirst() {
             let parts = line.split(separator: UInt8(ascii: "\t"), maxSplits: 4)
             func word(_ index: Int) -> String { String(decoding: parts[index], as: UTF8.self) }
             guard parts.count == 5, UInt64(word(0)) == InventoryPages.checksum(line[parts[1].startIndex...]), let seen = UInt64(word(3))
@@ -116,8 +162,10 @@ struct InventoryPage {
                 damaged += 1
                 continue
             }
-            entries[word(1)] = Entry(facts: Array(parts[4]), seen: seen, isEnrolled: word(2) == "device")
-            bytes += parts[4].count
+            var entry = Entry()
+            (entry.facts, entry.seen) = (Array(parts[4]), seen)
+            if word(2).hasPrefix("device ") { entry.enrolment = String(word(2).dropFirst(7)) }
+            if fits(entry) { insert(entry, word(1)) } else { damaged += 1 }
         }
     }
 }

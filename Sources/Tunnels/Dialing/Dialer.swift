@@ -149,7 +149,8 @@ package final class Dialer {
     private func begin(_ dial: Dial) {
         guard let allowed else { return dial.begin(with: addresses) }
         let permitted = addresses.filter { if case .network(let peer) = $0 { allowed.contains(peer.ip, port: peer.port) } else { false } }
-        if permitted.isEmpty { dial.refuse("the address is outside the device's control.allow_addrs") } else { dial.begin(with: permitted) }
+        guard permitted.isEmpty else { return dial.begin(with: permitted) }
+        dial.refuse("the address is outside the device's control.allow_addrs, or the device's own file protects its port")
     }
 
     private func remember(_ found: [SocketAddress]) {

@@ -50,9 +50,9 @@ final class AdminConnection: HTTPConnection, TrackedConnection {
     override func requestArrived() {
         let target = AdminTarget(withHeadBytes { bytes in ReservedPath.text(bytes.extracting(head.originTarget)) ?? "" })
         do throws(HTTPError) {
-            try authorise(target)
+            if target.path != FleetOrder.path { try authorise(target) }
             order = try withHeadBytes { bytes throws(HTTPError) in
-                target.path == FleetOrder.path ? try FleetOrder(head, bytes, from: peer, port.authentications) : nil
+                target.path == FleetOrder.path ? try FleetOrder(head, bytes, for: target.forward, from: peer, port) : nil
             }
         } catch {
             respondError(status: error.status, error.reason)

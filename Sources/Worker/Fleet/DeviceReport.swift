@@ -5,23 +5,28 @@ import PikoTelemetry
 
 /// Checks reports.
 enum DeviceReport {
-    private static let bytesMax = 12_288
-
-    /// The known members of a report. Nil if it is too large.
-    static func members(of call: JSONValue) -> [JSONMember]? {
-        func text(_ value: JSONValue?, _ bytesMax: Int = 64) -> JSONValue {
-            .string(String(decoding: (value?.string ?? "").utf8.prefix(bytesMax), as: UTF8.self))
+    /// The known members of a report. Only enrolled devices take orders.
+    static func members(of call: JSONValue, isEnrolled: Bool) -> [JSONMember] {
+        /// Control characters would take six bytes each in JSON.
+        func text(_ value: JSONValue?, _ bytesMax: Int = 64, keepsLines: Bool = false) -> JSONValue {
+            let bytes = (value?.string ?? "").utf8.prefix(bytesMax).map { $0 >= 0x20 || keepsLines && $0 == 0x0A ? $0 : UInt8(ascii: "?") }
+            return .string(String(decoding: bytes, as: UTF8.self))
         }
-        var names: Set<String> = []
-        let labels = (call["labels"]?.allMembers ?? []).prefix(DeviceConfig.labelsMax).filter { names.insert($0.name).inserted }
-        let order = call["order"].map { order in
-            JSONValue(fields: ["id": text(order["id"]), "state": text(order["state"]), "detail": text(order["detail"], 4_096)])
+        let labels = (call["labels"]?.allMembers ?? []).prefix(DeviceConfig.labelsMax).filter { label in
+            !label.name.contains("=") && DeviceConfig.labelProblem("\(label.name)=\(label.value.string ?? "")") == nil
         }
-        let report = JSONValue(fields: [
+        let common = JSONValue(fields: [
             "host": text(call["host"]), "labels": .object(labels.map { JSONMember($0.name, text($0.value, DeviceConfig.labelBytesMax)) }),
+        ])
+        guard isEnrolled else { return common.allMembers }
+        let order = call["order"].map { order in
+            let detail = text(order["detail"], 4_096, keepsLines: true)
+            return JSONValue(fields: ["id": text(order["id"]), "state": text(order["state"]), "detail": detail])
+        }
+        let own = JSONValue(fields: [
             "allows": .array((call["allows"]?.array ?? []).prefix(4).map { text($0) }), "config": text(call["config"]),
             "instance": text(call["instance"]), "order": order ?? .null,
         ])
-        return report.documentBytes.count <= bytesMax ? report.allMembers : nil
+        return common.allMembers + own.allMembers
     }
 }

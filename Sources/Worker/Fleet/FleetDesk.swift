@@ -22,13 +22,17 @@ final class FleetDesk {
     private unowned let port: UpstreamPort
     private let supervisor: SupervisorLink
     private var serving: [UInt64: Tunnel] = [:]
-    /// Lines for the supervisor. They are sent together, so that a burst of agents makes few messages.
-    private var news: [String] = []
+    /// What the supervisor has yet to hear: tunnels that have changed, with whether each is new, and tunnels that are gone.
+    private var changed: [UInt64: Bool] = [:]
+    private var gone: [UInt64] = []
+    private var needsReset = false
     private var sender: CallbackTimer?
 
     /// Calls of one session in ten seconds.
     private static let callsMax = 30
-    private static let newsDelay = Duration.milliseconds(20)
+    /// News goes out in slices, so that agents can't keep the supervisor busy.
+    private static let newsDelay = Duration.milliseconds(25)
+    private static let newsBytesMax = 32_768
 
     init(_ port: UpstreamPort, supervisor: SupervisorLink) {
         self.port = port
@@ -40,20 +44,21 @@ final class FleetDesk {
 
     func arrived(_ tunnel: Tunnel, isMoved: Bool) {
         serving[tunnel.id] = tunnel
-        tell(sighting(of: tunnel, isNew: !isMoved))
+        tell(of: tunnel, isNew: !isMoved)
         // Its report stayed at the worker that it came from.
         if isMoved, isEnrolled(tunnel) { tunnel.ring() }
     }
 
     func left(_ tunnel: Tunnel) {
-        if serving.removeValue(forKey: tunnel.id) != nil { tell(JSONValue(fields: ["gone": JSONValue(unsigned: tunnel.id)])) }
+        guard serving.removeValue(forKey: tunnel.id) != nil else { return }
+        if changed.removeValue(forKey: tunnel.id) != true { gone.append(tunnel.id) }
+        sendSoon()
     }
 
     /// Tells a supervisor that has just taken over who is here.
     func repeatSightings() {
-        news = []
-        tell(JSONValue(fields: ["reset": .bool(true)]))
-        for tunnel in serving.values { tell(sighting(of: tunnel)) }
+        (changed, gone, needsReset) = (serving.mapValues { _ in false }, [], true)
+        sendSoon()
     }
 
     private func isEnrolled(_ tunnel: Tunnel) -> Bool {
@@ -73,7 +78,9 @@ final class FleetDesk {
         let facts = JSONValue(fields: [
             "name": .string(name), "tenant": tenant.isEmpty ? nil : .string(tenant), "enrolled": .bool(isEnrolled),
             "version": .string(origin.program), "address": .string(origin.address), "jti": .string(token.id),
-            "expires": tunnel.expiry.map { JSONValue(unsigned: $0) } ?? .null, "labels": isNew && !isEnrolled ? .object([]) : nil,
+            "labels": isNew && !isEnrolled ? .object([]) : nil,
+            // A device renews its own token, and each renewal would have to be stored.
+            "expires": isEnrolled ? nil : tunnel.expiry.map { JSONValue(unsigned: $0) } ?? .null,
         ])
         return JSONValue(fields: [
             "tunnel": JSONValue(unsigned: tunnel.id), "endpoint": .string(tunnel.endpoint.ownName),
@@ -81,13 +88,26 @@ final class FleetDesk {
         ])
     }
 
-    private func tell(_ line: JSONValue) {
-        news.append(line.documentText)
-        if sender?.isScheduled == false { sender?.schedule(after: Self.newsDelay) }
+    private func tell(of tunnel: Tunnel, isNew: Bool = false) {
+        if changed[tunnel.id] == nil { changed[tunnel.id] = isNew }
+        sendSoon()
     }
 
+    private func sendSoon() { if sender?.isScheduled == false { sender?.schedule(after: Self.newsDelay) } }
+
     private func sendNews() {
-        defer { news = [] }
+        var news = needsReset ? [JSONValue(fields: ["reset": .bool(true)]).documentText] : []
+        var bytes = 0
+        for (id, isNew) in Array(changed.prefix(200)) where bytes < Self.newsBytesMax {
+            changed[id] = nil
+            guard let line = serving[id].map({ sighting(of: $0, isNew: isNew).documentText }) else { continue }
+            news.append(line)
+            bytes += line.utf8.count
+        }
+        news += gone.suffix(1_000).map { JSONValue(fields: ["gone": JSONValue(unsigned: $0)]).documentText }
+        gone.removeLast(min(gone.count, 1_000))
+        needsReset = false
+        if !changed.isEmpty || !gone.isEmpty { sendSoon() }
         guard supervisor.features.contains(ControlFeatures(field: .sightings)) else { return }
         for page in ControlFields.pages(.sightings, lines: news) {
             supervisor.send(.reportRequest(request: 0, path: "devices"), fields: page)
@@ -137,9 +157,9 @@ final class FleetDesk {
         switch call["call"]?.string {
         case "renew": return renew(tunnel, with: Array((call["token"]?.string ?? "").utf8))
         case "report":
-            guard let report = DeviceReport.members(of: call) else { return refusal("the report is too large") }
+            let report = DeviceReport.members(of: call, isEnrolled: isEnrolled(tunnel))
+            if report != caller(of: tunnel).report { tell(of: tunnel) }
             caller(of: tunnel).report = report
-            tell(sighting(of: tunnel))
             return JSONValue(fields: ["order": caller(of: tunnel).order.take()])
         default: return refusal("unknown call")
         }
@@ -150,7 +170,8 @@ final class FleetDesk {
         return JSONValue(fields: ["error": .string(text)])
     }
 
-    /// Replaces the tunnel's token by one with the same owner and limits. Any other change needs a new session.
+    /// Replaces the tunnel's token by one with the same `sub`, `jti` and limits. Any other change needs a new session, because open
+    /// connections at all nodes are revoked by the token that they began with.
     private func renew(_ tunnel: Tunnel, with token: [UInt8]) -> JSONValue {
         let (all, endpoint, now) = (port.authentications, tunnel.endpoint, SystemClock.unixSeconds)
         let tenant = all.tenants.named(String(decoding: endpoint.tenant, as: UTF8.self))
@@ -165,12 +186,13 @@ final class FleetDesk {
             all.refused(error, by: keys)
             return refusal("\(error.text)")
         }
-        guard permission.identity.marks.subject == tunnel.token.marks.subject, tunnel.offer?.offer.hasClaims != true,
+        let (old, new) = (tunnel.token.marks, permission.identity.marks)
+        guard new.subject == old.subject, new.id == old.id, tunnel.offer?.offer.hasClaims != true,
             permission.quotas + (tenant?.tunnelQuotas ?? []) == tunnel.quotas
-        else { return refusal("the token needs a new session, because its owner or limits differ or the tunnel has claims") }
+        else { return refusal("the token needs a new session, because its sub, jti or limits differ or the tunnel has claims") }
         tunnel.renew(permission.identity, expiry: keys.endsTunnels ? permission.expiry : nil)
         port.telemetry.count(fleet: .renewals)
-        tell(sighting(of: tunnel))
+        if !isEnrolled(tunnel) { tell(of: tunnel) }
         let credential = tunnel.agent.map { agent in
             endpoint.data?.renewed(agent, limit: tunnel.expiry, token: tunnel.token.marks)
             var text = ByteBuffer()

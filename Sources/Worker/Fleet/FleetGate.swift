@@ -15,6 +15,10 @@ final class FleetGate {
     private let config: FleetConfig
     private let subjectKey: [UInt8]
     private var ports: [String: PortAuthentication] = [:]
+    /// Digests of the proofs that this worker has accepted lately, in two generations.
+    private var proofs: (new: Set<Int>, old: Set<Int>) = ([], [])
+
+    private static let proofsMax = 16_384
 
     init(_ config: FleetConfig, subjectKey: [UInt8]) {
         self.config = config
@@ -79,10 +83,12 @@ final class FleetGate {
         }
         let now = SystemClock.unixSeconds
         let life = UInt64(clamping: config.tokenLife.components.seconds)
+        let proof = Self.field("dpop", head, bytes) ?? []
         do throws(FleetKeys.Refusal) {
             let issue = try keys.issue(
-                credential: Self.token("DPoP", head, bytes), proof: Self.field("dpop", head, bytes) ?? [],
+                credential: Self.token("DPoP", head, bytes), proof: proof,
                 revoked: port.authentications.revoked, now: now, life: life)
+            guard isFirstUse(of: proof) else { throw .needsNonce }
             let tenants = port.authentications.tenants
             if tenants.named(id)?.isSuspended == true { return refusal(503, "tenant suspended") }
             guard tenants.admits(id) else { return refusal(401, "unknown tenant") }
@@ -94,6 +100,12 @@ final class FleetGate {
             guard error == .needsNonce else { return refusal(401, error.text) }
             return (401, JSONValue(fields: ["error": .string(error.text), "nonce": .string(keys.nonce(at: now))]))
         }
+    }
+
+    private func isFirstUse(of proof: [UInt8]) -> Bool {
+        let digest = proof[..<(proof.lastIndex(of: UInt8(ascii: ".")) ?? 0)].hashValue
+        if proofs.new.count >= Self.proofsMax { proofs = ([], proofs.new) }
+        return !proofs.old.contains(digest) && proofs.new.insert(digest).inserted
     }
 
     private func note(_ issue: FleetKeys.Issue, tenant: String, _ peer: PeerAddress, _ telemetry: WorkerTelemetry) {
