@@ -36,6 +36,7 @@ private func outcome(_ words: String, of root: CommandSpec = Commands.piko) -> S
         ("agent http e 1 --http-client.max-idle-conns -1", "agentHTTP e 1 http-client.max-idle-conns=-1"),
         ("server --io-backend epoll --server.workers 2", "serverRun io-backend=epoll server.workers=2"),
         ("server status --server.url http://a upstream endpoints", "serverStatusUpstreamEndpoints server.url=http://a"),
+        ("fleet list", "fleetList"), ("fleet show d", "fleetShow d"), ("fleet apply f --all", "fleetApply f all=true"),
         ("completion fish", "completion fish"), ("man piko-server.yaml", "manual piko-server.yaml"),
     ]
 
@@ -43,7 +44,7 @@ private func outcome(_ words: String, of root: CommandSpec = Commands.piko) -> S
     func selects(row: Int) { #expect(outcome(Self.rows[row].0) == Self.rows[row].1) }
 
     static let refusals: [(String, String)] = [
-        ("", "piko needs a command: server, login, logout, http, tcp, tls, agent, forward, kubernetes, token, bench, test, completion, man\nRun \"piko --help\" for usage."),
+        ("", "piko needs a command: server, login, logout, http, tcp, tls, agent, forward, kubernetes, token, fleet, bench, test, completion, man\nRun \"piko --help\" for usage."),
         ("serve", "unknown command \"serve\"; did you mean \"server\"?\nRun \"piko --help\" for usage."),
         ("sevrer --x", "unknown command \"sevrer\"; did you mean \"server\"?\nRun \"piko --help\" for usage."),
         ("xyz", "unknown command \"xyz\"\nRun \"piko --help\" for usage."),

@@ -116,6 +116,8 @@ func refusal<Value: Configuration>(
               auth:
                 hmac_secret_key: a
                 hmac_secret_key_file: b
+                extra_hmac_secret_keys: [s]
+                extra_hmac_secret_key_files: [t]
                 rsa_public_key: c
                 rsa_public_key_file: d
                 ecdsa_public_key: e
@@ -131,6 +133,8 @@ func refusal<Value: Configuration>(
               auth:
                 hmac_secret_key: i
                 hmac_secret_key_file: j
+                extra_hmac_secret_keys: [u]
+                extra_hmac_secret_key_files: [v]
                 rsa_public_key: k
                 rsa_public_key_file: l
                 ecdsa_public_key: m
@@ -188,6 +192,7 @@ func refusal<Value: Configuration>(
               dns: {bind_addr: ":53"}
             log: {level: debug, subsystems: [proxy, upstream]}
             stream: {max_window_size: 1048576}
+            fleet: {key_file: [fleet.key], key: [the secret of a fleet which is long enough], token_ttl: 9m}
             grace_period: 5s
             shutdown_delay: 6s
             reload: {drain_timeout: 8s, max_generations: 5}
@@ -326,6 +331,10 @@ func refusal<Value: Configuration>(
         expected.server.isFiltered = false
         expected.server.stateFolder = "/s"
         expected.server.revokedTokensFile = "/r"
+        (expected.proxy.auth.extraSecrets, expected.proxy.auth.extraSecretFiles) = (["s"], ["t"])
+        (expected.upstream.auth.extraSecrets, expected.upstream.auth.extraSecretFiles) = (["u"], ["v"])
+        (expected.fleet.keyFiles, expected.fleet.keys) = (["fleet.key"], ["the secret of a fleet which is long enough"])
+        expected.fleet.tokenLife = .seconds(540)
         #expect(config == expected)
         // Every key differs from its default, so that none can be forgotten in the text form.
         let defaults = Dictionary(grouping: ServerConfig().flattened, by: \.0).mapValues { $0.map(\.1) }

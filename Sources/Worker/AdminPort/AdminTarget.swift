@@ -35,7 +35,7 @@ enum AdminRoute: Equatable {
         case "/metrics": self = .metrics
         case "/status/routes": self = .report("routes")
         case FleetOrder.path, "/status/devices": self = .report("devices")
-        case _ where path.hasPrefix("/status/devices/") && path.utf8.count <= 18 && UInt8(path.dropFirst(16)) != nil:
+        case _ where path.hasPrefix("/status/devices/") && Self.isName(path.dropFirst("/status/devices/".count)):
             self = .report(String(path.dropFirst("/status/".count)))
         case "/status/upstream/endpoints": self = .endpoints
         case "/status/cluster/nodes", "/status/gossip/nodes", "/status/node", "/status/workers", "/status/upstream/tunnels",
