@@ -556,7 +556,8 @@ def test_row_26_our_agent_comes_back_with_the_new_token(new_node, real_agent, se
     load = Load(node, host)
     try:
         load.more(20)
-        path.write_text(token(endpoints=[endpoint], seconds=600))
+        # Another jti rules out a renewal inside the session.
+        path.write_text(token(endpoints=[endpoint], seconds=600, jti="2"))
         agent.wait_log("asks to connect elsewhere", timeout=30)
         wait_until(lambda: counter(node, "piko_upstreams_expired_total") == 1 or len(agent.logged("^connected$")) > 1, 30 * SLOW, "the change")
         time.sleep(12)

@@ -37,7 +37,8 @@ final class AdminQuestions {
     /// Asks for a document about the node or the cluster.
     func askReport(_ connection: AdminConnection, _ path: String, order: FleetOrder? = nil) -> UInt64 {
         let request = number(for: connection)
-        supervisor.send(.reportRequest(request: request, path: path), fields: order.map { ControlFields(.orders, line: $0.line) } ?? .init())
+        let fields = order.map { ControlFields(.orders, line: $0.line) } ?? ControlFields()
+        supervisor.send(.reportRequest(request: request, path: path), fields: fields)
         return request
     }
 
