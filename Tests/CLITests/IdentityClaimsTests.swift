@@ -1,0 +1,40 @@
+// What the claims of Google, Entra and others prove.
+
+import PikoConfig
+import PikoTelemetry
+import Testing
+
+@testable import PikoCLI
+
+@Suite struct IdentityClaimsTests {
+    private func identity(_ claims: String, issuer: String = "https://id.test", trustsEmail: Bool = false) throws -> LoginIdentity {
+        var provider = LoginProvider()
+        (provider.issuer, provider.trustsEmail) = (issuer, trustsEmail)
+        var job = LoginHelper(provider, callbackURL: "")
+        job.nonce = "n"
+        let text = Array(#"{"sub": "a b", "nonce": "n", "exp": 1, "email": "ada@Example.com", \#(claims)}"#.utf8)
+        let identity = try IdentityClaims(try JSONValue.parse(text.span), for: job).identity
+        #expect(LoginIdentity(text: identity.text) == identity && identity.subject == "a%20b")
+        return identity
+    }
+
+    @Test func googleProvesADomainOnlyWithHostedDomain() throws {
+        let google = "https://accounts.google.com"
+        #expect(try identity(#""email_verified": true, "hd": "example.com""#, issuer: google).domain == "example.com")
+        #expect(try identity(#""email_verified": true, "hd": "other.com""#, issuer: google).domain == "")
+        #expect(try identity(#""email_verified": true"#, issuer: google).domain == "")
+        #expect(try identity(#""email_verified": true"#).domain == "example.com")
+    }
+
+    @Test func anAddressCountsOnlyIfItIsVerified() throws {
+        #expect(try identity(#""tid": "t""#).email == "")
+        #expect(try identity(#""xms_edov": true"#).email == "ada@Example.com")
+        #expect(try identity(#""tid": "t""#, trustsEmail: true).email == "ada@Example.com")
+        #expect(try identity(#""email_verified": false"#, trustsEmail: true).email == "")
+    }
+
+    @Test func missingGroupsAreReported() throws {
+        #expect(try identity(#""_claim_names": {"groups": "src1"}"#).lacksGroups)
+        #expect(try identity(#""groups": "one""#).groups == ["one"])
+    }
+}

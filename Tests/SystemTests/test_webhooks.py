@@ -1,0 +1,94 @@
+"""Webhook signatures at the agent, and signed replays. script/check-login compares them with the senders' libraries."""
+
+import base64
+import hmac
+import time
+
+import pytest
+
+from inspected import INSPECT, Inspector
+from logins import OK, WEBSOCKET, verdict
+from peer import agent as agents
+from peer import http1
+from peer.http1 import Connection, request
+from programs import SLOW
+
+pytestmark = pytest.mark.parametrize("transport", ["direct"])
+SCHEMES = ["github", "stripe", "slack", "shopify", "standard"]
+RAW_SECRET = b"k" * 32
+SECRET = "whsec_" + base64.b64encode(RAW_SECRET).decode()
+BODY = '{"a": "é"}'.encode()
+REFUSED = (401, "webhook_signature")
+
+
+def signed(scheme, body, moment=None):
+    moment = int(moment or time.time())
+    prefix = {"stripe": f"{moment}.", "slack": f"v0:{moment}:", "standard": f"id.{moment}."}.get(scheme, "")
+    code = hmac.digest(RAW_SECRET if scheme == "standard" else SECRET.encode(), prefix.encode() + body, "sha256")
+    text = base64.b64encode(code).decode()
+    return {
+        "github": [("X-Hub-Signature-256", f"sha256={code.hex()}")],
+        "stripe": [("Stripe-Signature", f"t={moment},v1=00,v1={code.hex()}")],
+        "slack": [("X-Slack-Signature", f"v0={code.hex()}"), ("X-Slack-Request-Timestamp", str(moment))],
+        "shopify": [("X-Shopify-Hmac-SHA256", text), ("X-Shopify-Shop-Domain", "a.myshopify.com")],
+        "standard": [("webhook-id", "id"), ("webhook-timestamp", str(moment)), ("webhook-signature", f"v1,AAAA v1,{text}")],
+    }[scheme]
+
+
+@pytest.fixture
+def hooks(node, real_agent, service, endpoint, tmp_path):
+    """A factory: an agent that verifies webhooks. Returns its inspector, and what its service has seen."""
+    def make(scheme, *arguments):
+        (tmp_path / "secret").write_text(SECRET + "\n")
+        recorder = agents.Recorder()
+        agent = real_agent(node.upstream, "http", endpoint, service(recorder).port, "--verify-webhook", scheme,
+                           "--webhook-secret-file", tmp_path / "secret", *INSPECT, *arguments)
+        return Inspector(agent), recorder.requests
+    return make
+
+
+@pytest.mark.parametrize("scheme", SCHEMES)
+def test_only_signed_requests_reach_the_service(node, hooks, host, scheme):
+    inspector, seen = hooks(scheme)
+
+    def post(headers, body=BODY):
+        return verdict(request(node.proxy, "POST", "/", headers, body, host=host))
+    assert post(signed(scheme, BODY)) == OK
+    assert post(signed(scheme, BODY), BODY + b" ") == post([]) == post([(name, "") for name, _ in signed(scheme, BODY)]) == REFUSED
+    assert [one.body for one in seen] == [BODY]
+    for offset in (-600, 600):
+        assert post(signed(scheme, BODY, time.time() + offset)) == (OK if scheme in ("github", "shopify") else REFUSED)
+
+    assert inspector.replay(1, body=base64.b64encode(b"edited").decode())["response"]["status_code"] == 200
+    assert seen[-1].body == b"edited"
+    assert inspector.finished(2)["response"]["status_code"] == 401
+    assert inspector.call("POST", "/api/replays", {"id": "2"}).status == 409
+    assert inspector.replay(2, sign=True)["response"]["status_code"] == 200
+    assert seen[-1].body == BODY + b" "
+
+
+def test_long_and_chunked_bodies_are_held_up_to_a_limit(node, hooks, host):
+    _, seen = hooks("github", "--webhook-max-bytes", "300000")
+    body = bytes(range(256)) * 1_000
+
+    def send(client, body, *fields):
+        lines = "".join(f"{name}: {value}\r\n" for name, value in (*signed("github", body), *fields))
+        client.send(f"POST / HTTP/1.1\r\nHost: {host}\r\n{lines}\r\n")
+    with Connection(node.proxy, timeout=30 * SLOW) as client:
+        assert verdict(client.request("POST", "/", signed("github", body), body, host=host)) == OK
+        send(client, body, ("Transfer-Encoding", "chunked"))
+        client.send(http1.chunk(body[:7]) + http1.chunk(body[7:]) + b"0\r\n\r\n")
+        assert verdict(client.read_response()) == OK
+        send(client, body, ("Content-Length", len(body)), ("Expect", "100-continue"))
+        assert client.read_until(b"\r\n\r\n").startswith(b"HTTP/1.1 100")
+        client.send(body)
+        assert verdict(client.read_response()) == OK
+        assert verdict(client.request("POST", "/", signed("github", body), body[::-1], host=host)) == REFUSED
+    with Connection(node.proxy) as client:
+        send(client, body, ("Content-Length", len(body)))
+        client.send(body[:-1])
+    with Connection(node.proxy, timeout=30 * SLOW) as client:
+        send(client, b"", ("Content-Length", 300_001))
+        assert verdict(client.read_response()) == (413, "body_limit")
+    assert verdict(request(node.proxy, headers=WEBSOCKET + signed("github", b""), host=host)) == REFUSED
+    assert [one.body for one in seen] == [body] * 3

@@ -1,0 +1,37 @@
+// Patterns of rules, and the sealed values of a login.
+
+import PikoConfig
+import Testing
+
+@testable import PikoWorker
+
+@Suite struct VisitorRulesTests {
+    @Test(arguments: [
+        ("graf*", "GRAFANA", true), ("graf*", "acme/grafana", true), ("graf*", "grafana/wiki", false), ("a", "ab", false),
+        ("a*a", "a", false), ("a*b*c", "abbc", true), ("a*b*c", "acb", false), ("acme/*", "acme/x", true), ("acme/*", "x", false),
+        ("*/x", "x", false), ("*", "acme/x", true),
+    ])
+    func patterns(_ pattern: String, _ name: String, _ expected: Bool) throws {
+        #expect(PreparedRule(try EndpointRule(settingText: "match=\(pattern)&timeout=1s"), isOperators: true).matches(name: name) == expected)
+    }
+
+    private func keys(_ secrets: String...) throws -> LoginKeys {
+        var config = RulesConfig()
+        (config.keys, config.providers) = (secrets, [LoginProvider()])
+        return try #require(LoginKeys(config))
+    }
+
+    @Test func aSealedValueOpensOnlyUnchangedInTimeAndForItsPurpose() throws {
+        let (old, fields) = (try keys("old"), ["", "a\nb", "9999999999"])
+        let sealed = Array(old.seal(.ticket, fields, until: 100).utf8)
+        #expect(try keys("new", "old").open(.ticket, sealed, now: 99)?.fields == fields)
+        #expect(try keys("new").open(.ticket, sealed, now: 99) == nil)
+        #expect(old.open(.ticket, sealed, now: 100) == nil && old.open(.session, sealed, now: 99) == nil)
+        #expect(Array(old.seal(.ticket, fields, until: 100).utf8) != sealed)
+        for index in sealed.indices {
+            var changed = sealed
+            changed[index] = changed[index] == 0x41 ? 0x42 : 0x41
+            #expect(old.open(.ticket, changed, now: 99) == nil && old.open(.ticket, Array(sealed[..<index]), now: 99) == nil)
+        }
+    }
+}
