@@ -97,7 +97,8 @@ final class Reloader {
             if !outcome.changed.isEmpty { try refuseBlankFile() }
             try cluster()?.owner.leases.oldNodes.check(config, after: lifecycle.setup.config)
             let oldNodes = cluster()?.owner.leases.oldNodes.names ?? []
-            try RuleSupport.check(config, after: lifecycle.setup.config, oldNodes: oldNodes, workers: registry.processes.workers)
+            let features = registry.processes.workers.filter(\.link.hasGreeted).map { ($0.worker, $0.link.features) }
+            try RuleSupport.check(config, after: lifecycle.setup.config, oldNodes: oldNodes, workers: features)
             outcome.kept = try fixedKeys(config)
             begin(config, workers, outcome, done)
         } catch {
