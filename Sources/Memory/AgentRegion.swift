@@ -52,8 +52,8 @@ public struct AgentTraits: OptionSet, Equatable, Sendable {
 
     /// Whether the agent has rules of its own, and must be told who each visitor is. No bit is free, so a range of listener numbers says it.
     public var checksVisitors: Bool {
-        get { rawValue >> 24 == 0xff }
-        set { if newValue != checksVisitors { self = AgentTraits(rawValue: newValue ? rawValue | 0xff << 24 : rawValue ^ 1 << 31) } }
+        get { rawValue >> 18 == 0x3fff }
+        set { if newValue != checksVisitors { self = AgentTraits(rawValue: newValue ? rawValue | 0x3fff << 18 : rawValue ^ 1 << 31) } }
     }
 
     /// The traits that hold a number for the listener with that name.

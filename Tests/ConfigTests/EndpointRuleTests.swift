@@ -32,10 +32,12 @@ import Testing
     }
 
     @Test(arguments: [
-        ("{match: a}", "has no rule"), ("{access: {allow: [10.0.0.1]}}", "match is missing"), ("{match: 'a|b', timeout: 1s}", "not a pattern"),
+        ("{match: a}", "has no rule"), ("{access: {allow: [10.0.0.1]}}", "match is missing"),
+        ("{match: 'a|b', timeout: 1s}", "not a pattern"),
         ("{match: a, login: }", "login is empty"), ("{match: a, login: {}}", "login is empty"),
         ("{match: a, logn: {provider: work}}", "unknown key \"logn\""), ("{match: a, login: {provider: work}}", "names nobody"),
-        ("{match: a, login: {emails: [a@b.test]}}", "provider is missing"), ("{match: a, login: {provider: work, groups: []}}", "groups is empty"),
+        ("{match: a, login: {emails: [a@b.test]}}", "provider is missing"),
+        ("{match: a, login: {provider: work, groups: []}}", "groups is empty"),
         ("{match: a, login: {provider: home, groups: [a]}}", "not in login.providers"),
         ("{match: a, login: {provider: work, emails: ['*@b.test']}}", "not an email address"),
         ("{match: a, login: {provider: work, groups: [a], public_paths: ['/a*']}}", "not a plain path"),
@@ -60,9 +62,12 @@ import Testing
     @Test func anAgentsEmptyRuleIsRefused() {
         #expect(refusal(AgentConfig.self, "agent http a 80 --allow-email=").contains("is empty"))
         #expect(refusal(AgentConfig.self, "agent http a 80 --verify-webhook github").contains("need each other"))
-        for (keys, expected) in [("allow_ip: ", "missing"), ("allow_domain: [$NONE]", "is empty"), ("allow_ip: [10.0.0.1], protocol: tcp", "only work")] {
+        for (keys, expected) in [
+            ("allow_ip: ", "missing"), ("allow_domain: [$NONE]", "is empty"), ("allow_ip: [10.0.0.1], protocol: tcp", "only work"),
+        ] {
             let file = "listeners: [{endpoint_id: a, addr: 80, \(keys)}]"
-            #expect(refusal(AgentConfig.self, "agent start --config.path file.yaml --config.expand-env", file).contains(expected), "\(keys)")
+            #expect(
+                refusal(AgentConfig.self, "agent start --config.path file.yaml --config.expand-env", file).contains(expected), "\(keys)")
         }
     }
 }

@@ -294,9 +294,8 @@ def test_an_agent_enforces_its_own_rules(clusters, real_agent, service, provider
         assert verdict(browser.ask(f"{APP}/", [("Origin", "https://evil.piko.test")], "POST")) == (403, "cross_origin")
         with Connection(node.proxy, source="127.0.0.2") as far:
             assert verdict(far.request(headers=[("X-Forwarded-For", "127.0.0.1"), *browser.cookies(HOST)], host=HOST)) == (403, "address_denied")
-        with Connection(node.proxy) as raw:
-            assert raw.request("GET", "/_piko/v1/tcp/app", [("Connection", "Upgrade"), ("Upgrade", "piko-raw/1")], host=HOST).status == 101
-            assert verdict(raw.request(headers=forged, host=HOST)) == (403, "rules_unproven")
+        node.expected_errors.append('"connection"')
+        assert request(node.proxy, "GET", "/_piko/v1/tcp/app", WEBSOCKET).status == 502
     changed(nodes[0], "upgrade")
     assert verdict(browser.ask(f"{APP}/")) == OK
     assert [one.all("x-piko-email") for one in guarded.requests] == [["ada@example.com"]] * 6

@@ -61,7 +61,8 @@ def test_each_rule_holds_on_each_way_in(clusters, tunnel, provider):  # noqa: F8
             for host, headers in ((f"Has-{name}.piko.test", []), (f"has-{name}.piko.test", []), (f"{name}.routed.test", []),
                                   ("127.0.0.1", [("x-piko-endpoint", f"Has-{name}")]),
                                   (f"Has-{name}.piko.test", [("Connection", "Upgrade, HTTP2-Settings"), ("Upgrade", "h2c")])):
-                assert verdict(request(node.proxy, "POST", "/", headers, b"ab", host=host)) == expected, (name, host)
+                wanted = (403, "misdirected") if (name, host) == ("auth", "127.0.0.1") else expected
+                assert verdict(request(node.proxy, "POST", "/", headers, b"ab", host=host)) == wanted, (name, host)
             with http2.Peer(node.proxy) as peer:
                 fields = http2.head(f"Has-{name}.piko.test", method="POST", fields=[("content-length", "2")])
                 assert peer.request(fields, b"ab").status == expected[0]
@@ -100,6 +101,7 @@ def test_what_passes_is_changed_once_through_siblings_and_nodes(clusters, tunnel
         assert ask(node, "db", "GET", "/_piko/v1/tcp/db", RAW).status == 101
         assert verdict(ask(node, "slow")) == (504, "service_timeout")
         assert verdict(ask(node, "rare")) == OK
+        assert verdict(ask(node, "rare", "GET", "/_piko/v1/tcp/rare", RAW)) == (403, "wrong_kind")
         wait_until(lambda node=node: verdict(ask(node, "rare")) == (429, "request_limit"), 20 * SLOW)
     assert len(recorder.requests) == 8
     assert all(is_served(port) for _ in range(4)) and not is_served(port, source="127.0.0.2")
@@ -160,8 +162,9 @@ def test_forward_auth(clusters, tunnel):
     rule = {"endpoint_id": "checker", "path": "/check?a=b", "copy_headers": ["Remote-User", "Remote-Groups"]}
     nodes = clusters.start(2, workers=2, arguments=CLUSTER_KEY, config=rules(
         {"match": "app", "forward_auth": rule}, {"match": "orphan", "forward_auth": {**rule, "endpoint_id": "nobody"}},
-        {"match": "*", "access": {"deny": ["0.0.0.0/0"]}}))
-    answers = {"good": http1.response(202, headers=[("Remote-User", "ada"), ("X-Other", "1")]), "broken": http1.response(500),
+        {"match": "*", "access": {"deny": ["0.0.0.0/0"]}}, proxy={"public_url": "https://*.piko.test"}))
+    answers = {"good": http1.response(202, headers=[("Remote-User", "ada"), ("X-Other", "1"), ("Set-Cookie", "new=1")]),
+               "broken": http1.response(500),
                None: http1.response(302, headers=[("Location", "https://auth.test/"), ("Set-Cookie", "a=b"), ("Content-Type", "a/b")], body=b"go")}
     checker, app = agents.Recorder(lambda asked: answers[asked.get("cookie")]), agents.Recorder()
     tunnel(nodes[0], checker, name="checker")
@@ -173,7 +176,8 @@ def test_forward_auth(clusters, tunnel):
     for node in nodes * 2:
         node.expected_errors.append('"request"')
         body = b"x" * 200_000
-        assert verdict(ask(node, "app", "PUT", "/a?b", [("Cookie", "good"), *forged], body)) == OK
+        answer = ask(node, "app", "PUT", "/a?b", [("Cookie", "good"), *forged], body)
+        assert (answer.status, answer.all("set-cookie")) == (200, ["new=1"])
         asked, seen = checker.requests.pop(), app.requests.pop()
         assert (asked.method, asked.target, asked.body, checker.requests) == ("GET", "/check?a=b", b"", [])
         assert [asked.all(f"x-forwarded-{name}") for name in ("method", "proto", "host", "uri", "for")] == [
@@ -184,6 +188,8 @@ def test_forward_auth(clusters, tunnel):
         assert (*verdict(refused), refused.body, refused.all("content-type")) == (302, "auth_refused", b"go", ["a/b"])
         assert (refused.get("location"), refused.get("set-cookie")) == ("https://auth.test/", "a=b")
         assert verdict(ask(node, "app", headers=[("Cookie", "broken")])) == verdict(ask(node, "orphan")) == (503, "auth_unavailable")
+        for host, headers in (("public.piko.test", [("x-piko-endpoint", "app")]), ("app.public.test", [])):
+            assert verdict(request(node.proxy, headers=[("Cookie", "good"), *headers], host=host)) == (403, "misdirected")
         assert app.requests == []
         checker.requests.clear()
 
@@ -235,11 +241,14 @@ def test_a_released_node_leads_around_no_rule(clusters, tunnel, real_agent, serv
     tunnel(old, agents.echo, name="db")
     with Connection(old.proxy) as stream:
         assert stream.request("GET", "/_piko/v1/tcp/db", RAW).status == 101
+        old.expected_errors += ["not reloaded", "upgrade"]
+        configure(old, rules({"match": "more", "access": NEAR}))
+        status, said = command(old, "upgrade", "--binary", BIN / "piko")
+        assert status == 1 and "upgrade without the rules" in said
+        configure(old, "{}")
         assert command(old, "upgrade", "--binary", BIN / "piko")[0] == 0
-        old.expected_errors.append("not reloaded")
         configure(old, rules({"match": "more", "access": NEAR}))
         status, said = command(old, "reload")
-        assert status == 1 and "from before the upgrade" in said
+        assert status == 1 and "runs a version without them" in said
     wait_until(lambda: command(old, "reload")[0] == 0, 30 * SLOW, every=0.2)
-    old.expected_errors.append("upgrade")
     assert command(old, "upgrade", "--binary", built(EARLIER[-1]) / "piko")[0] == 1

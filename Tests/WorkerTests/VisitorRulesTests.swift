@@ -12,7 +12,8 @@ import Testing
         ("*/x", "x", false), ("*", "acme/x", true),
     ])
     func patterns(_ pattern: String, _ name: String, _ expected: Bool) throws {
-        #expect(PreparedRule(try EndpointRule(settingText: "match=\(pattern)&timeout=1s"), isOperators: true).matches(name: name) == expected)
+        #expect(
+            PreparedRule(try EndpointRule(settingText: "match=\(pattern)&timeout=1s"), isOperators: true).matches(name: name) == expected)
     }
 
     private func keys(_ secrets: String...) throws -> LoginKeys {

@@ -8,7 +8,8 @@ internal import PikoWire
 /// The request of a replay.
 enum ReplayRequest {
     /// `edits` may have `method`, `uri`, `header_list` (replaces all headers), `set_headers`, `body` (Base64) and `allow_truncated`.
-    static func bytes(of original: CapturedMessage, id: Int, edits: JSONValue, signer: WebhookSignature? = nil) throws(APIError) -> [UInt8] {
+    static func bytes(of original: CapturedMessage, id: Int, edits: JSONValue, signer: WebhookSignature? = nil) throws(APIError) -> [UInt8]
+    {
         var text: MessageText = MessageText(original.head)
         let isChunked: Bool = text["transfer-encoding"] != nil
         let hadLength: Bool = text["content-length"] != nil

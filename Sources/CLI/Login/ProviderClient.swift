@@ -89,7 +89,9 @@ struct ProviderClient {
 
     private func json(_ url: String, fields: [String] = [], body: [UInt8]? = nil) throws(CommandFailure) -> JSONValue {
         let bytes = try fetch(url, fields: fields, body: body)
-        guard let value = try? JSONValue.parse(bytes.span), case .object = value else { throw CommandFailure("\(url): the answer is not JSON") }
+        guard let value = try? JSONValue.parse(bytes.span), case .object = value else {
+            throw CommandFailure("\(url): the answer is not JSON")
+        }
         return value
     }
 
@@ -110,5 +112,7 @@ struct ProviderClient {
         throw CommandFailure("\(text): status \(answer.status)\(code)")
     }
 
-    private static func shown(_ value: JSONValue?) -> String { PercentText.encode(String((value?.string ?? "").prefix(200)), keeping: ":/{} ") }
+    private static func shown(_ value: JSONValue?) -> String {
+        PercentText.encode(String((value?.string ?? "").prefix(200)), keeping: ":/{} ")
+    }
 }

@@ -13,7 +13,8 @@ enum ProviderCommand {
         var answer: [UInt8]
         do {
             let user = words[2] == "-" ? nil : UserIdentity(text: words[2])
-            guard user != nil || words[2] == "-", let job = ProgramEnvironment.variables[LoginHelper.variable].flatMap(LoginHelper.init(text:))
+            guard user != nil || words[2] == "-",
+                let job = ProgramEnvironment.variables[LoginHelper.variable].flatMap(LoginHelper.init(text:))
             else { throw CommandFailure("this command is only for the server") }
             try Confinement.dropPrivileges(user)
             let client = try ProviderClient(job.provider, within: .milliseconds(time))
@@ -30,7 +31,9 @@ enum ProviderCommand {
         let rules = config.rules
         if rules.providers.isEmpty { return [] }
         var checks = [Diagnosis.Check("login callback", .ok, "register \(rules.callbackURL) as the redirect URI at each provider")]
-        if config.proxy.publicURL.isEmpty, config.proxy.routes.isEmpty, config.upstream.tenants.isEmpty, config.upstream.tenantsFolder.isEmpty {
+        if config.proxy.publicURL.isEmpty, config.proxy.routes.isEmpty, config.upstream.tenants.isEmpty,
+            config.upstream.tenantsFolder.isEmpty
+        {
             checks.append(
                 .init("login hosts", .warn, "a login only returns to hosts that the configuration names", hint: "set proxy.public_url"))
         }

@@ -35,7 +35,9 @@ extension Commands {
             FlagSpec(name: "allow-truncated", placeholder: "BOOL", isTruth: true, help: "Replay even if only part of the body was kept."),
             FlagSpec(
                 name: "sign", placeholder: "BOOL", isTruth: true,
-                help: "With --verify-webhook: sign the request even if its own signature was not good. Verified requests are always signed again."),
+                help:
+                    "With --verify-webhook: sign the request even if its own signature was not good. Verified requests are always signed again."
+            ),
         ] + inspectorFlags,
         examples: [
             ExampleSpec("piko agent replay 7", "Replay request 7 unchanged:"),

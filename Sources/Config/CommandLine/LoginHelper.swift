@@ -53,7 +53,9 @@ public struct LoginIdentity: Equatable, Sendable {
 
     public init?(text: String) {
         let words = text.split(separator: " ", omittingEmptySubsequences: false).map { PercentText.decode(String($0)) ?? "" }
-        guard words.count >= 4, !words[0].isEmpty, words[..<3].allSatisfy({ $0.utf8.allSatisfy { $0 > 0x20 && $0 < 0x7f } }) else { return nil }
+        guard words.count >= 4, !words[0].isEmpty, words[..<3].allSatisfy({ $0.utf8.allSatisfy { $0 > 0x20 && $0 < 0x7f } }) else {
+            return nil
+        }
         (subject, email, domain, lacksGroups, groups) = (words[0], words[1], words[2], words[3] == "true", Array(words[4...]))
     }
 }

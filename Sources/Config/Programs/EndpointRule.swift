@@ -138,7 +138,8 @@ public struct EndpointRule: SettingItem {
             let isQuoted = setting.form != .scalar(mayBeQuoted: false)
             let values = setting.texts(self).map { YAMLNode(.scalar(text: $0, isQuoted: isQuoted), at: start) }
             let keys = setting.path.split(separator: ".").map(String.init)
-            let leaf = YAMLEntry(key: keys[keys.count - 1], at: start, value: setting.form == .list ? YAMLNode(.list(values), at: start) : values[0])
+            let leaf = YAMLEntry(
+                key: keys[keys.count - 1], at: start, value: setting.form == .list ? YAMLNode(.list(values), at: start) : values[0])
             if keys.count == 1 {
                 entries.append(leaf)
             } else if entries.last?.key == keys[0], case .map(let others)? = entries.last?.value.content {

@@ -34,7 +34,9 @@ public struct ListenerRules: Equatable, Sendable {
                 "allow_ip", list: \.rules.addresses, placeholder: "BLOCK", check: Rule.addressBlock, isGuard: true,
                 "Admit only visitors from this address or CIDR block."),
             Setting("verify_webhook", \.rules.webhook, "Admit only requests that carry a valid webhook signature of this scheme."),
-            Setting("webhook_secret_file", \.rules.webhookSecretFile, placeholder: "FILE", "The file with the webhook's signing secret."),
+            Setting(
+                "webhook_secret_file", \.rules.webhookSecretFile, placeholder: "FILE", isGuard: true,
+                "The file with the webhook's signing secret."),
             Setting(
                 "webhook_max_bytes", \.rules.webhookBytesMax, check: Rule.within(1...268_435_456),
                 "The largest webhook body. The agent holds it in memory until it has checked the signature. Larger ones get 413."),
@@ -44,7 +46,9 @@ public struct ListenerRules: Equatable, Sendable {
     }
 
     /// Whether a key that came out empty would leave the listener open.
-    static func isGuard(_ key: String) -> Bool { ["allow_email", "allow_domain", "allow_ip"].contains { key.hasSuffix($0) } }
+    static func isGuard(_ key: String) -> Bool {
+        ["allow_email", "allow_domain", "allow_ip", "webhook_secret_file"].contains { key.hasSuffix($0) }
+    }
 
     func validate(_ path: String, _ kind: ListenerProtocol) throws(ConfigError) {
         if kind != .http, needsVisitors || webhook != .off {

@@ -17,7 +17,9 @@ public struct LoginProvider: Equatable, Sendable {
 
     public init() {}
 
-    public var scope: String { scopes.isEmpty ? "openid email profile" : (["openid"] + scopes.filter { $0 != "openid" }).joined(separator: " ") }
+    public var scope: String {
+        scopes.isEmpty ? "openid email profile" : (["openid"] + scopes.filter { $0 != "openid" }).joined(separator: " ")
+    }
     public var isGoogle: Bool { issuer == "https://accounts.google.com" }
 
     /// Whether secrets may be sent to the URL: it has TLS, or stays on this machine.
@@ -129,7 +131,13 @@ public struct RulesConfig: Equatable, Sendable {
             if rules.providers.isEmpty { throw ConfigError("login.providers: is missing; add an OpenID Connect provider") }
             if rules.keys.isEmpty { throw ConfigError("login.key_files: is missing; create a key with piko token key") }
             if rules.keys.count > 8 { throw ConfigError("login.key_files: has more than 8 keys; remove old ones") }
-            if rules.hostName == config.upstream.host.lowercased() { throw ConfigError("login.host: is upstream.host; choose another name") }
+            if rules.hostName == config.upstream.host.lowercased() {
+                throw ConfigError("login.host: is upstream.host; choose another name")
+            }
+            // Browsers send a host's cookies to all its ports.
+            if let index = config.proxy.ports.firstIndex(where: { $0.route == .agents && $0.tls.isEnabled }) {
+                throw ConfigError("proxy.ports.\(index).tls: an agent that claims this port could read visitors' login cookies; remove tls")
+            }
         }
         for (index, provider) in rules.providers.enumerated() where rules.providers[..<index].contains(where: { $0.id == provider.id }) {
             throw ConfigError("login.providers.\(index).id: \"\(provider.id)\" is there twice")
@@ -140,7 +148,9 @@ public struct RulesConfig: Equatable, Sendable {
     private static let clusterKeyProblem =
         "rules need a cluster key, so that nodes can prove their checks; set cluster.gossip.secret_key_files"
 
-    private static func lacksClusterKey(_ config: ServerConfig) -> Bool { !config.cluster.join.isEmpty && config.cluster.gossip.keyBytes.isEmpty }
+    private static func lacksClusterKey(_ config: ServerConfig) -> Bool {
+        !config.cluster.join.isEmpty && config.cluster.gossip.keyBytes.isEmpty
+    }
 
     /// A start goes on with these: the node refuses other nodes' requests for protected endpoints.
     static func mistakes(_ config: ServerConfig) -> [ToleratedError] {

@@ -49,7 +49,9 @@ struct ItemForm: Sendable {
                     ConfigError("\(fileName):\($0.position.line):\($0.position.column): \(path): \($0.message)")
                 }
                 try decoder.decodeItem(try prepared.get(), prefix: "\(path).", into: &item)
-                if let problem = item.problem { throw ConfigError("\(fileName):\(map.position.line):\(map.position.column): \(path): \(problem)") }
+                if let problem = item.problem {
+                    throw ConfigError("\(fileName):\(map.position.line):\(map.position.column): \(path): \(problem)")
+                }
                 return item.settingText
             }
         }

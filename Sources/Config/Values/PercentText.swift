@@ -6,7 +6,8 @@ public enum PercentText {
     public static func encode(_ text: String, keeping kept: String = "") -> String {
         var output: [UInt8] = []
         for byte in text.utf8 {
-            if (0x61...0x7a).contains(byte | 0x20) || (0x30...0x39).contains(byte) || "-._~".utf8.contains(byte) || kept.utf8.contains(byte) {
+            if (0x61...0x7a).contains(byte | 0x20) || (0x30...0x39).contains(byte) || "-._~".utf8.contains(byte) || kept.utf8.contains(byte)
+            {
                 output.append(byte)
             } else {
                 output += ((byte < 16 ? "%0" : "%") + String(byte, radix: 16, uppercase: true)).utf8

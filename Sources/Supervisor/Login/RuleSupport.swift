@@ -3,11 +3,13 @@
 import PikoConfig
 import PikoControl
 
-/// Decides whether a reload may add rules.
+/// Decides whether a reload or an upgrade may add rules.
 enum RuleSupport {
-    /// Throws if the reload adds or changes a rule. Removing rules is always allowed.
-    static func check(_ new: ServerConfig, after old: ServerConfig, oldNodes: [String], workers: [WorkerProcess]) throws(ConfigError) {
-        let oldWorkers = workers.filter { $0.link.hasGreeted && !$0.link.features.contains(ControlFeatures(field: .login)) }
+    /// Throws if the new configuration adds or changes a rule. Removing rules is always allowed.
+    static func check(_ new: ServerConfig, after old: ServerConfig, oldNodes: [String], workers: [(UInt32, ControlFeatures)])
+        throws(ConfigError)
+    {
+        let oldWorkers = workers.filter { !$0.1.contains(ControlFeatures(field: .login)) }
         guard !oldNodes.isEmpty || !oldWorkers.isEmpty, !rules(of: new).isSubset(of: rules(of: old)) else { return }
         guard oldNodes.isEmpty else {
             let names = oldNodes.prefix(5).joined(separator: ", ")
@@ -15,8 +17,8 @@ enum RuleSupport {
         }
         throw ConfigError(
             """
-            endpoints: rules can't be added or changed while worker \(oldWorkers[0].worker) from before the upgrade runs; wait until \
-            it has ended, or set reload.drain_timeout
+            endpoints: rules can't be added or changed while worker \(oldWorkers[0].0) runs a version without them; upgrade without \
+            the rules, wait until the old workers have ended, and then reload
             """)
     }
 

@@ -97,6 +97,7 @@ private final class Rehearsal: WorkerLinkOwner {
             throw StateError(
                 "a worker speaks control protocol \(old.protocolVersion), which version 0.1.0 and newer don't know; restart the server instead")
         }
+        try RuleSupport.check(config, after: state.setup.config, oldNodes: [], workers: state.workers.map { ($0.worker, $0.features) })
         _ = RoutingTable(taking: state.tunnels, version: state.routesVersion)
         if state.cluster != nil {
             _ = try GossipMachine(

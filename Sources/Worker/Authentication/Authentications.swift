@@ -49,7 +49,8 @@ final class Authentications {
         self.telemetry = telemetry
         self.supervisor = supervisor
         ports = Ports(config, subjectKey: subjectKey)
-        visitors = VisitorRules(config.rules, nodeKey: subjectKey, questions: LoginQuestions(loop, supervisor: supervisor))
+        let questions = LoginQuestions(loop, supervisor: supervisor)
+        visitors = VisitorRules(config.rules, nodeKey: subjectKey, tenants: tenants, questions: questions)
         tenants.hasFolder = ports.hasTenantsFolder
         tenants.publicURL = ports.publicURL
     }

@@ -21,7 +21,9 @@ enum OfferHeader {
     /// The header of the 101. It tells the agent that the server has understood, and which port the endpoint has.
     static func answer(_ offer: EndpointOffer, for endpoint: Endpoint, _ rules: VisitorRules) -> String {
         var answer = EndpointOffer(kind: offer.kind, port: offer.port)
-        if offer.visitors != nil { (answer.visitors, answer.visitorKey) = (rules.login == nil ? .address : .login, rules.agentKey(of: endpoint)) }
+        if offer.visitors != nil {
+            (answer.visitors, answer.visitorKey) = (rules.login == nil ? .address : .login, rules.agentKey(of: endpoint))
+        }
         let granted = answer.text
         return "x-piko-offer: \(granted.isEmpty ? "accepted" : granted)\r\n"
     }

@@ -292,7 +292,9 @@ final class RouteTable {
 
     /// Ends the time in which an answer counts that named nobody.
     func forgetIfEmpty(_ endpoint: Endpoint) {
-        if endpoint.route?.isEmpty == true, endpoint.remote.isEmpty || endpoint.remote.contains(where: { $0.listeners == 0 }) { endpoint.route = nil }
+        if endpoint.route?.isEmpty == true, endpoint.remote.isEmpty || endpoint.remote.contains(where: { $0.listeners == 0 }) {
+            endpoint.route = nil
+        }
         if endpoint.isUnused, endpoint.route == nil { forget(endpoint) }
     }
 

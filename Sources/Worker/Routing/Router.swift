@@ -188,6 +188,11 @@ final class Router {
             client.send(toAgent: upstream, mayDecline: carrier.mayDecline)
             if origin.isRelayed, let sibling = origin.sibling { port.data.giveSpare(of: endpoint, to: sibling) }
         case .stream(let channel):
+            // In a stream, the client could write our statement about the visitor itself (`Visit.prepareForAgent`).
+            if carrier.agent.place.flatMap(port.agents.load)?.traits.checksVisitors == true {
+                channel.abort()
+                return tryAnother(502)
+            }
             guard carrier.mayDecline else { return join(.init(channel: channel)) }
             route.opening = StreamOpening(channel) { [self] in opened(channel, $0) }
             client.limitRouting()

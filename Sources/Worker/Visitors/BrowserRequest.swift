@@ -49,7 +49,9 @@ enum BrowserRequest {
         let target = [UInt8](copying: bytes.extracting(head.originTarget.prefix(32_768)))
         let pairs = target.drop { $0 != UInt8(ascii: "?") }.dropFirst().split(separator: UInt8(ascii: "&")).prefix(32).map { pair in
             let name = pair.prefix { $0 != UInt8(ascii: "=") }
-            return (String(decoding: name, as: UTF8.self), PercentText.decode(String(decoding: pair.dropFirst(name.count + 1), as: UTF8.self)))
+            return (
+                String(decoding: name, as: UTF8.self), PercentText.decode(String(decoding: pair.dropFirst(name.count + 1), as: UTF8.self))
+            )
         }
         return Dictionary(pairs) { _, _ in nil }.compactMapValues { $0 }
     }

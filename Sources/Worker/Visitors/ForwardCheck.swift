@@ -23,6 +23,12 @@ final class ForwardCheck: Channel {
     private static let unavailable = HTTPError(
         status: 503, reason: "the authentication service is not available", cause: .authUnavailable,
         hint: "check the endpoint that forward_auth names")
+    private static let restricted = HTTPError(
+        status: 503, reason: "the authentication service is not available", cause: .authUnavailable,
+        hint: "the operator's rules restrict the endpoint that forward_auth names")
+    private static let otherHost = HTTPError(
+        status: 403, reason: "not the endpoint's own host", cause: .misdirected,
+        hint: "forward auth needs a host that public_url, a tenant's domain or a route gives to the endpoint")
     /// Fields that describe the request's body or connection, and those that we state ourselves.
     private static let withheld = [
         "host", "content-length", "transfer-encoding", "connection", "upgrade", "expect", "te", "trailer", "max-forwards", "forwarded",
@@ -40,13 +46,16 @@ final class ForwardCheck: Channel {
 
     /// Starts the request's next check. Returns false if none is left. Otherwise the client is answered, or its phases run again.
     static func startNext(
-        _ visit: Visit, _ client: ProxyConnection, _ head: borrowing Head, _ bytes: Span<UInt8>, _ origin: Origin, _ target: EndpointResolver
+        _ visit: Visit, _ client: ProxyConnection, _ head: borrowing Head, _ bytes: Span<UInt8>, _ origin: Origin,
+        _ target: EndpointResolver
     ) throws(HTTPError) -> Bool {
         guard let index = visit.policy.rules[visit.checkedRules...].firstIndex(where: \.hasForwardAuth) else { return false }
         let (port, rule) = (client.port, visit.policy.rules[index])
         let name = (rule.isOperators ? "" : target.tenant.map { "\($0.id)/" } ?? "") + rule.config.forwardAuth.endpointID
         // The question skips the rules of the endpoint that it asks, and a tenant must not skip the operator's.
-        if !rule.isOperators, port.authentications.visitors.hasOwnRule(for: name) { throw unavailable }
+        if !rule.isOperators, port.authentications.visitors.isRestricted(name) { throw restricted }
+        let host = String(decoding: EndpointName.host(from: head, bytes: bytes), as: UTF8.self)
+        guard EndpointHosts.isOwn(host, of: target, visit.policy, port) else { throw otherHost }
         visit.checkedRules = index + 1
         let check = ForwardCheck(client, visit, rule)
         check.timer = CallbackTimer(port.context.loop) { [check] in check.conclude() }
@@ -127,12 +136,21 @@ final class ForwardCheck: Channel {
         let bytes = headBytes.span
         var lines: [UInt8] = []
         let isAllowed = (200..<300).contains(response.status)
+        // The operator's service may well set a cookie for the whole domain.
+        let shared = rule.isOperators ? [] : client.port.cookies.check(response.head, bytes, for: client)
         for field in response.head.fields where !Self.isOwn(field, bytes) {
-            let isKept =
-                isAllowed ? FieldEdits.isNamed(field, bytes, anyOf: rule.copied) : !FieldEdits.isNamed(field, bytes, anyOf: Self.ownOfResponse)
-            if isKept { lines += Self.line(field, bytes) }
+            if field.known == .setCookie {
+                // After a 2xx, the cookie renews the visitor's session.
+                if !LoginCookie.isOurs(bytes, field.value), !shared.contains(field.name.lowerBound) {
+                    visit.cookieLines += Self.line(field, bytes)
+                }
+            } else if FieldEdits.isNamed(field, bytes, anyOf: isAllowed ? rule.copied : Self.ownOfResponse) == isAllowed {
+                lines += Self.line(field, bytes)
+            }
         }
-        guard isAllowed else { return OwnAnswer(status: response.status, fields: lines, body: response.body, cause: .authRefused).send(on: client) }
+        guard isAllowed else {
+            return OwnAnswer(status: response.status, fields: lines, body: response.body, cause: .authRefused).send(on: client)
+        }
         visit.edits.added += lines
         client.lookedUp()
     }

@@ -32,7 +32,8 @@ enum LoginPage {
     static func unavailable(again url: String) -> OwnAnswer {
         page(
             503, .loginUnavailable, "The login is not available",
-            "The identity provider did not confirm the login. If the problem stays, tell the owner of the site.", .link("Try again", to: url))
+            "The identity provider did not confirm the login. If the problem stays, tell the owner of the site.",
+            .link("Try again", to: url))
     }
 
     static func page(_ status: Int, _ cause: FailureCause?, _ title: String, _ message: String, _ action: Action?, cookies: String = "")

@@ -38,7 +38,8 @@ extension Wish {
     init?(_ fields: [String]) {
         guard fields.count >= Self.fieldCount else { return nil }
         self.init(
-            provider: fields[0], authority: fields[1], endpoint: fields[2], target: fields[3], visit: fields[4], asksAgain: !fields[5].isEmpty)
+            provider: fields[0], authority: fields[1], endpoint: fields[2], target: fields[3], visit: fields[4],
+            asksAgain: !fields[5].isEmpty)
     }
 }
 
@@ -53,8 +54,8 @@ struct LoginSteps {
     private static let ticketSeconds: UInt64 = 60
     /// A longer target would not fit into `state`; the visitor then returns to its path, or to "/".
     private static let targetBytesMax = 2_048
-    /// Codes that one address may have redeemed in a second. Each starts a process.
-    private static let redeemRate: UInt32 = 20
+    /// For the codes of one address. Each starts a process, and one stranger must not occupy all of a provider's.
+    private static let redeemLimits = QuotaLimits(streams: 4, requestRate: 20)
     private static let expired = "It took too long, or it began in another browser. Open the site again."
 
     init(_ keys: LoginKeys, _ port: ProxyPort) {
@@ -66,8 +67,9 @@ struct LoginSteps {
 
     /// Sends the visitor to the login host.
     func begin(_ head: borrowing Head, _ bytes: Span<UInt8>, _ target: EndpointResolver, provider: LoginKeys.Provider) -> OwnAnswer {
+        let policy = port.authentications.visitors.policy(of: target.endpoint, target.tenant)
         let host = String(decoding: EndpointName.host(from: head, bytes: bytes), as: UTF8.self)
-        guard let endpoint = target.endpoint, isNamed(host, for: endpoint, target) else {
+        guard let endpoint = target.endpoint, EndpointHosts.isOwn(host, of: target, policy, port) else {
             return LoginPage.failed("This is not the site's own address. Use that address, or ask the operator to set public_url.")
         }
         let cookies = LoginCookie.all(head, bytes)
@@ -85,18 +87,6 @@ struct LoginSteps {
 
     /// Logins in several tabs share one random value.
     private static func reused(_ value: String?) -> String { value.flatMap { $0.utf8.count == 43 ? $0 : nil } ?? LoginKeys.randomText() }
-
-    /// Whether the configuration gives the host to the endpoint. Any host with the right first label or header reaches an endpoint, and
-    /// a ticket must not go to a stranger's.
-    private func isNamed(_ host: String, for endpoint: Endpoint, _ target: EndpointResolver) -> Bool {
-        if target.routed != nil { return true }
-        let (name, label) = (endpoint.ownName.lowercased(), String(host.prefix { $0 != "." }))
-        if label == name, target.tenant?.domains.contains(Array(DomainName.parent(host).utf8)) == true { return true }
-        // The shared URL reaches a tenant only while no other tenant has the name.
-        let url = target.tenant.flatMap { $0.publicURL.isEmpty && port.config.infersTenant ? nil : $0.publicURL } ?? port.config.publicURL
-        let named = PublicHost(url: url)
-        return named.endpoint(of: host) == name || !host.isEmpty && named.name == host && label == name
-    }
 
     /// Turns a ticket into a session.
     private func finish(_ head: borrowing Head, _ bytes: Span<UInt8>) -> OwnAnswer {
@@ -135,7 +125,8 @@ struct LoginSteps {
         let steps = LoginSteps(keys, client.port)
         switch (isLoginHost, head.method, BrowserRequest.text(bytes, path.prefix(32))) {
         case (true, .get, "/_piko/login"): return steps.authorise(client, head, bytes)
-        case (true, .get, "/_piko/callback"): return steps.redeem(client, head, bytes, from: origin.client(head, bytes, client.port.entrances).ip)
+        case (true, .get, "/_piko/callback"):
+            return steps.redeem(client, head, bytes, from: origin.client(head, bytes, client.port.entrances).ip)
         case (false, .get, "/_piko/session"): return .answer(steps.finish(head, bytes))
         case (false, .get, "/_piko/logout"), (false, .post, "/_piko/logout"): return .answer(steps.logOut(head, bytes))
         default: return .refuse(HTTPError(status: 404, reason: "not found", cause: .misdirected))
@@ -181,7 +172,8 @@ struct LoginSteps {
         -> RequestPhases.Outcome
     {
         let query = BrowserRequest.query(head, bytes)
-        guard let (wish, secrets) = open(.state, query["state"]), secrets.count == 3, let provider = keys.provider(named: wish.provider) else {
+        guard let (wish, secrets) = open(.state, query["state"]), secrets.count == 3, let provider = keys.provider(named: wish.provider)
+        else {
             return .answer(LoginPage.failed(Self.expired))
         }
         guard Self.isSame(LoginCookie.all(head, bytes)[LoginCookie.browser], secrets[0]) else {
@@ -191,21 +183,24 @@ struct LoginSteps {
         guard query["error"] == nil, query["iss"] ?? provider.config.issuer == provider.config.issuer, let code = query["code"],
             (1...4_096).contains(code.utf8.count), code.utf8.allSatisfy({ $0 > 0x20 && $0 < 0x7f })
         else { return .answer(LoginPage.failed("The identity provider refused it.", again: wish.url)) }
-        guard RuleCheck.draws(Self.redeemRate, of: [0] + (address?.source.bytes ?? []), port) else { return .refuse(RuleCheck.tooMany) }
-        return ask(LoginQuestion(provider: wish.provider, code: code, verifier: secrets[1], nonce: secrets[2]), for: client) { text in
+        guard let hold = RuleCheck.draw(Self.redeemLimits, of: [0] + (address?.source.bytes ?? []), port) else {
+            return .refuse(RuleCheck.tooMany)
+        }
+        let question = LoginQuestion(provider: wish.provider, code: code, verifier: secrets[1], nonce: secrets[2])
+        return ask(question, for: client, holding: hold) { text in
             guard let identity = text.flatMap(LoginIdentity.init(text:)) else { return LoginPage.unavailable(again: wish.url) }
             return ticket(for: identity, wish, provider)
         }
     }
 
     private func ticket(for identity: LoginIdentity, _ wish: Wish, _ provider: LoginKeys.Provider) -> OwnAnswer {
-        let all = port.authentications
-        let policy = all.visitors.policy(named: wish.endpoint, all.tenants.named(NameSearch.tenant(wish.endpoint)))
+        let policy = port.authentications.visitors.policy(named: wish.endpoint)
         let visitor = Visitor(
             subject: identity.subject, email: identity.email, domain: identity.domain,
             groups: policy.rules.compactMap { $0.group(among: identity.groups) })
         if identity.lacksGroups, policy.rules.contains(where: { !$0.config.login.groups.isEmpty && !$0.admits(visitor) }) {
-            return LoginPage.failed("You are in more groups than your identity provider reports. Ask the operator to use application roles.")
+            return LoginPage.failed(
+                "You are in more groups than your identity provider reports. Ask the operator to use application roles.")
         }
         let began = SystemClock.unixSeconds
         let session = Session(
@@ -216,10 +211,13 @@ struct LoginSteps {
     }
 
     /// The client may leave while the supervisor works.
-    private func ask(_ question: LoginQuestion, for client: ProxyConnection, then answer: @escaping (String?) -> OwnAnswer)
-        -> RequestPhases.Outcome
-    {
+    private func ask(
+        _ question: LoginQuestion, for client: ProxyConnection, holding hold: QuotaHold = QuotaHold(),
+        then answer: @escaping (String?) -> OwnAnswer
+    ) -> RequestPhases.Outcome {
         port.authentications.visitors.questions.ask(question) { [weak client, started = client.summary.started] value in
+            var hold = hold
+            if !hold.isEmpty { port.quotas.giveBack(&hold) }
             guard let client, client.isRouting, client.summary.started == started else { return }
             answer(value).send(on: client)
         }

@@ -26,6 +26,9 @@ struct RuleCheck {
         status: 401, reason: "login required", cause: .loginRequired, hint: "open the site in a browser to log in")
     private static let crossOrigin = HTTPError(status: 403, reason: "request from another origin", cause: .crossOrigin)
     private static let noProvider = HTTPError(status: 503, reason: "login is not configured", cause: .loginUnavailable)
+    private static let twoProviders = HTTPError(
+        status: 503, reason: "the endpoint's rules name two providers", cause: .loginUnavailable,
+        hint: "name the operator's provider in the tenant's rule")
     private static let identityNames = ["x-piko-user", "x-piko-email"].map(FieldEdits.name)
 
     init(_ port: ProxyPort, _ origin: Origin, _ target: EndpointResolver) {
@@ -40,7 +43,7 @@ struct RuleCheck {
     func run(_ policy: EndpointPolicy, _ client: ProxyConnection, _ head: borrowing Head, _ bytes: Span<UInt8>, visit made: inout Visit?)
         throws(HTTPError) -> RequestPhases.Outcome?
     {
-        if policy.needsHTTP, target.tcp != nil { throw Self.notHTTP }
+        if target.tcp != nil, refusesStreams(policy) { throw Self.notHTTP }
         if let timeout = policy.timeout { ExchangeRules.limit(client, responseTimeout: timeout) }
         var edits = FieldEdits()
         let isClient = !origin.isOurs && !origin.isCheck
@@ -70,16 +73,23 @@ struct RuleCheck {
 
     /// The same for a client of a TCP port, or one whose TLS is passed through.
     func runRaw(_ policy: EndpointPolicy) throws(HTTPError) -> Visit {
-        if policy.needsHTTP || policy.requiresToken { throw Self.notHTTP }
+        if refusesStreams(policy) || policy.requiresToken { throw Self.notHTTP }
         for rule in policy.rules where !rule.access.admits(origin.peer.ip) { throw TenantTable.notAllowed }
         try drawRates(policy)
         return Visit(policy, address: origin.peer.ip)
     }
 
+    /// One stream to an HTTP listener could carry any number of requests, so a rate permits streams only if the agents announce TCP or TLS.
+    private func refusesStreams(_ policy: EndpointPolicy) -> Bool {
+        policy.needsHTTP || policy.pinsClient && !origin.isOurs && target.endpoint.flatMap { port.leases.kind(of: $0.name) } == nil
+    }
+
     // MARK: Fields
 
     /// Drops the named fields, the identity fields and our cookies. Returns the place of the endpoint's session cookie.
-    private func strip(_ head: borrowing Head, _ bytes: Span<UInt8>, names: [[UInt8]], _ policy: EndpointPolicy, into edits: inout FieldEdits)
+    private func strip(
+        _ head: borrowing Head, _ bytes: Span<UInt8>, names: [[UInt8]], _ policy: EndpointPolicy, into edits: inout FieldEdits
+    )
         -> Range<Int>?
     {
         let isReserving = login != nil
@@ -127,7 +137,8 @@ struct RuleCheck {
         let isRevoked = session?.visitor.isRevoked(port.authentications.revoked, tenant: target.endpoint?.tenant ?? []) ?? false
         var isKnown = !visit.isForgeable && !isRevoked
         for rule in visit.policy.rules where rule.hasLogin {
-            if isKnown, let session, rule.admits(session.visitor), rule.config.login.provider == visit.policy.provider { continue }
+            guard rule.config.login.provider == visit.policy.provider else { throw Self.twoProviders }
+            if isKnown, let session, rule.admits(session.visitor) { continue }
             // On a public path, a visitor whom the rule does not admit is anonymous.
             if isPublic(rule, head, bytes) {
                 isKnown = false
@@ -168,7 +179,8 @@ struct RuleCheck {
     /// What the client gets after an agent's refusal. Nil: the agent's own answer.
     func outcome(ofAgent cause: FailureCause, _ visit: Visit?, _ head: borrowing Head, _ bytes: Span<UInt8>) -> RequestPhases.Outcome? {
         switch (cause, visit?.visitor) {
-        case (.loginRequired, nil): visit?.isForgeable == true ? .refuse(Self.crossOrigin) : demandLogin(visit?.policy.provider, head, bytes)
+        case (.loginRequired, nil):
+            visit?.isForgeable == true ? .refuse(Self.crossOrigin) : demandLogin(visit?.policy.provider, head, bytes)
         case (.loginRequired, _): .refuse(Self.unproven)
         case (.loginDenied, let visitor?): deny(visitor, head, bytes)
         case (.addressDenied, _): .refuse(TenantTable.notAllowed)
@@ -179,19 +191,20 @@ struct RuleCheck {
     // MARK: Rates
 
     private func drawRates(_ policy: EndpointPolicy) throws(HTTPError) {
-        guard policy.pinsClient, let endpoint = target.endpoint, let rate = policy.rules.map(\.config.requestRateMax).filter({ $0 > 0 }).min()
+        guard policy.pinsClient, let endpoint = target.endpoint,
+            let rate = policy.rules.map(\.config.requestRateMax).filter({ $0 > 0 }).min()
         else { return }
-        guard Self.draws(UInt32(rate), of: [1] + endpoint.bytes, port) else { throw Self.tooMany }
+        guard var hold = Self.draw(QuotaLimits(requestRate: UInt32(rate)), of: [1] + endpoint.bytes, port) else { throw Self.tooMany }
+        port.quotas.giveBack(&hold)
     }
 
-    /// Counts one request against a rate that all workers of the node share. Returns false if the rate is used up.
-    static func draws(_ rate: UInt32, of name: [UInt8], _ port: ProxyPort) -> Bool {
-        let quota = Quota(subject: port.authentications.subject(ofRule: name), limits: QuotaLimits(requestRate: rate))
-        guard var hold = try? port.quotas.draw([quota], now: port.context.loop.now.nanoseconds) else {
+    /// Counts one request against limits that all workers of the node share. Returns nil if one is reached.
+    static func draw(_ limits: QuotaLimits, of name: [UInt8], _ port: ProxyPort) -> QuotaHold? {
+        let quota = Quota(subject: port.authentications.subject(ofRule: name), limits: limits)
+        guard let hold = try? port.quotas.draw([quota], now: port.context.loop.now.nanoseconds) else {
             port.telemetry.refusedByQuota(.refusedQuotaRequests)
-            return false
+            return nil
         }
-        port.quotas.giveBack(&hold)
-        return true
+        return hold
     }
 }

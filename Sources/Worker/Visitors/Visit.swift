@@ -17,6 +17,8 @@ final class Visit {
     var edits = FieldEdits()
     /// How many of the policy's rules have had their forward auth.
     var checkedRules = 0
+    /// The Set-Cookie lines of forward auth, for the response.
+    var cookieLines: [UInt8] = []
 
     init(_ policy: EndpointPolicy, address: IPAddress?) {
         self.policy = policy
@@ -54,7 +56,8 @@ final class Visit {
     static func prepareForNode(_ client: ProxyConnection, after fields: [UInt8]) -> [UInt8] {
         ExchangeRules.edit(client, client.request.visit?.edits)
         guard let proof = client.request.visit?.proof else { return [] }
-        return proof.nodeField(host: client.withHeadBytes { EndpointName.host(from: client.head, bytes: $0) }, after: fields, client.port.hopProof)
+        return proof.nodeField(
+            host: client.withHeadBytes { EndpointName.host(from: client.head, bytes: $0) }, after: fields, client.port.hopProof)
     }
 
     /// Tells an agent with rules of its own who the visitor is: `visitor KEY ADDRESS SUBJECT EMAIL DOMAIN -`. Without it, the agent refuses.
@@ -81,10 +84,13 @@ final class Visit {
         if guardsCookies || !names.isEmpty {
             for field in head.fields {
                 let isOurs = guardsCookies && field.known == .setCookie && LoginCookie.isOurs(bytes, field.value)
-                if isOurs || FieldEdits.isNamed(field, bytes, anyOf: names) { client.responseEdits.droppedFields.append(field.name.lowerBound) }
+                if isOurs || FieldEdits.isNamed(field, bytes, anyOf: names) {
+                    client.responseEdits.droppedFields.append(field.name.lowerBound)
+                }
             }
         }
         if let lines = policy?.addedResponseLines, !lines.isEmpty { client.responseEdits.fields += lines }
+        if let lines = client.request.visit?.cookieLines, !lines.isEmpty { client.responseEdits.fields += lines }
     }
 }
 

@@ -30,7 +30,9 @@ final class Visitor {
         return permission
     }()
 
-    private lazy var marks: [TokenMarks] = [name, name.lowercased(), subject].map { TokenMarks(subject: TokenDigest.subject(Array($0.utf8))) }
+    private lazy var marks: [TokenMarks] = [name, name.lowercased(), subject].map {
+        TokenMarks(subject: TokenDigest.subject(Array($0.utf8)))
+    }
 
     /// The list may name the address or the provider's subject as `sub`.
     func isRevoked(_ revoked: RevokedTokens, tenant: [UInt8]) -> Bool {

@@ -1,6 +1,8 @@
 // A worker's copy of the operator's rules and of the login settings.
 
+import PikoBase
 import PikoConfig
+import PikoControl
 import PikoCrypto
 
 /// Finds the policy of each endpoint.
@@ -10,6 +12,7 @@ final class VisitorRules {
     /// Whether the operator has configured a login or any rule.
     private(set) var isUsed = false
     let questions: LoginQuestions
+    private let tenants: TenantTable
     private var rules: [PreparedRule] = []
     private var next: RulesConfig?
     /// Changes with every configuration, which outdates the policies that endpoints have cached.
@@ -17,7 +20,8 @@ final class VisitorRules {
     private let nodeKey: MessageAuthentication
 
     /// `nodeKey` lasts for the node's life, upgrades included.
-    init(_ config: RulesConfig, nodeKey: [UInt8], questions: LoginQuestions) {
+    init(_ config: RulesConfig, nodeKey: [UInt8], tenants: TenantTable, questions: LoginQuestions) {
+        self.tenants = tenants
         self.questions = questions
         self.nodeKey = MessageAuthentication(key: Array("piko: key of an endpoint's agents".utf8) + nodeKey)
         next = config
@@ -39,19 +43,24 @@ final class VisitorRules {
     func policy(of endpoint: Endpoint?, _ tenant: Tenant?) -> EndpointPolicy? {
         guard isUsed || tenant?.rules.isEmpty == false, let endpoint else { return nil }
         if let known = endpoint.policy, known.version == version { return known }
-        let policy = policy(named: endpoint.name, tenant)
+        // A request that has waited may hold an outdated tenant, so the table's counts.
+        let policy = policy(named: endpoint.name)
         endpoint.policy = policy
         return policy
     }
 
     /// `name`: the whole name.
-    func policy(named name: String, _ tenant: Tenant?) -> EndpointPolicy {
+    func policy(named name: String) -> EndpointPolicy {
+        let tenant = tenants.named(NameSearch.tenant(name))
         let found = [rules, tenant?.rules ?? []].compactMap { list in list.first { $0.matches(name: name) } }
         return EndpointPolicy(found, endpoint: name, version: version)
     }
 
-    /// Whether one of the operator's rules matches the whole name.
-    func hasOwnRule(for name: String) -> Bool { rules.contains { $0.matches(name: name) } }
+    /// Whether the operator's rules restrict who reaches the endpoint of that whole name.
+    func isRestricted(_ name: String) -> Bool {
+        guard let rule = rules.first(where: { $0.matches(name: name) }) else { return false }
+        return rule.hasLogin || rule.hasForwardAuth || rule.config.requiresToken || !rule.access.isOpen
+    }
 
     /// The secret by which an endpoint's agents tell our word about a visitor from a client's. A client can send any bytes to an agent
     /// through a TCP stream, or through a server that knows no logins.
