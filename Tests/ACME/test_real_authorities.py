@@ -142,6 +142,7 @@ def config(folder, directory="https://localhost:14000/dir", redirect=f"{SERVER}:
     acme |= {"accept_terms": True, "directory": directory, "root_cas": f"{certificate_folder().name}/cert", "email": "ops@example.org"}
     ports = [{"bind_addr": redirect, "route": "redirect"}] if redirect else []
     proxy = {"public_url": f"https://*.{DOMAIN}"} if proxy is None else proxy
+    proxy = {"tls": {"client": {"insecure_skip_verify": True}}, **proxy}  # the clusters here forward nothing
     return yaml.safe_dump({"acme": {"storage": str(folder / "acme"), **acme}, "proxy": {"ports": ports, **proxy}})
 
 
@@ -197,7 +198,7 @@ def test_pebble_explains_wrong_records_and_closed_ports(tmp_path, new_node):
 def test_a_full_disk_causes_no_order(tmp_path, new_node):
     disk = tmp_path / "disk"
     disk.mkdir()
-    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=256k", "tmpfs", disk], check=True)
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=256k,mode=700", "tmpfs", disk], check=True)
     with pebble(tmp_path) as (context, log):
         node = public_node(new_node, config(disk))
         node.expected_errors.append("cannot write to acme.storage")
@@ -212,6 +213,21 @@ def test_a_full_disk_causes_no_order(tmp_path, new_node):
         (disk / "filler").unlink()
         issued(node, f"new.{DOMAIN}")
     subprocess.run(["umount", "--lazy", disk], check=True)
+
+
+def test_a_hung_storage_does_not_stop_the_server(tmp_path, new_node):
+    with pebble(tmp_path) as (context, _):
+        node = public_node(new_node, config(tmp_path))
+        issued(node, DOMAIN)
+        time.sleep(2)  # for the question about renewal, which follows the order
+        # A FUSE mount whose program never answers.
+        with open("/dev/fuse", "r+b", buffering=0) as device:
+            options = f"fd={device.fileno()},rootmode=40000,user_id=0,group_id=0"
+            subprocess.run(["mount", "-ic", "-t", "fuse", "-o", options, "hung", tmp_path / "acme"], pass_fds=[device.fileno()], check=True)
+            wait_until(lambda: node.logged("has a problem", problem="certificate"), 60 * SLOW, node.tail)
+            assert "acme.storage does not respond" in node.log and served(context, DOMAIN)
+        subprocess.run(["umount", "-cl", tmp_path / "acme"], check=True)
+        node.wait_log("a problem of this node is over", 60)
 
 
 @pytest.mark.parametrize("redirect", [f"{SERVER}:80", None])
@@ -231,7 +247,7 @@ def test_acme2certifier_sets_the_time_to_renew(tmp_path, new_node):
         node = public_node(new_node, config(tmp_path, "http://127.0.0.1:14002/directory"))
         issued(node, DOMAIN)
         assert served(ssl.create_default_context(cafile=f"{own}/cert"), DOMAIN)
-        record = tmp_path / f"acme/state/{DOMAIN}.json"
+        record = next(tmp_path.glob(f"acme/ca/*/state/{DOMAIN}.json"))
         wait_until(lambda: yaml.safe_load(record.read_text())["renew_at"], 60 * SLOW, node.tail, 0.1)
         path = re.search(r'GET (/acme/renewal-info/\S+) HTTP/1.1" 200', log.read_text())[1]
         window = yaml.safe_load(urllib.request.urlopen(f"http://127.0.0.1:14002{path}").read())["suggestedWindow"]

@@ -116,6 +116,15 @@ import Testing
         #expect(record.next(life, now: Self.start) == (.order, 0))
     }
 
+    @Test func anOrderThatKeepsFailingIsDroppedButOutlastsAnOutage() {
+        var record = CertificateRecord(order: "url")
+        for _ in 0..<20 { _ = record.failed(OrderFailure(text: "down", fault: .unreachable), now: Self.start) }
+        #expect(record.order == "url" && record.rejections == 0)
+        let outcomes = (0..<5).map { _ in record.failed(OrderFailure(text: "500", fault: .unreachable, hasReachedCA: true), now: Self.start)
+        }
+        #expect(outcomes == [.issued, .issued, .issued, .issued, .abandoned] && record.order.isEmpty)
+    }
+
     @Test func eachTokenLeavesAsMuchAsItTakes() {
         var ledger = OrderLedger()
         let taken = ["a", "b", "c", OrderLedger.operatorName].map { owner in
@@ -152,6 +161,8 @@ import Testing
         #expect(names.configured.keys.sorted() == ["piko.test", "shop.test"] && names.main == "piko.test")
         let endpoints = ["App", "acme/app", "other/app", "a.b", "a_b", "*", "-a", "../a"]
         #expect(endpoints.compactMap(names.name) == ["app.piko.test", "app.acme.test"])
+        config.rules.host = "Login.test:8443"
+        #expect(CertificateNames(config, covered: []).configured["login.test"] != nil)
         config.acme.dnsHook = "/hook"
         #expect(CertificateNames(config, covered: []).zones == ["acme.test", "piko.test", "wild.test"])
     }

@@ -112,14 +112,21 @@ class Authority:
         builder = builder.add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(self.key.public_key()), False)
         return builder.sign(self.key, hashes.SHA256())
 
+    def folder(self, storage):
+        """This CA's part of a server's storage."""
+        own = storage / "ca" / f"127.0.0.1-{self.server.server_port}-directory"
+        for folder in storage, own.parent, own:
+            folder.mkdir(0o700, exist_ok=True)
+        return own
+
     def store(self, storage, name, start=None, life=90 * DAY):
         """Puts a certificate into a server's storage, as if the server had ordered it earlier."""
         key = ec.generate_private_key(ec.SECP256R1())
         certificate = self.sign(name, key.public_key(), start, life)
         dates = {"not_before": certificate.not_valid_before_utc, "not_after": certificate.not_valid_after_utc}
         facts = {"format": 1, "directory": f"{self.url}/directory", **{key: int(date.timestamp()) for key, date in dates.items()}}
-        (storage / "certificates").mkdir(parents=True, exist_ok=True)
-        (storage / "certificates" / f"{name}.pem").write_bytes(json.dumps(facts).encode() + b"\n" + key_pem(key) + pem(certificate))
+        (self.folder(storage) / "certificates").mkdir(0o700, exist_ok=True)
+        (self.folder(storage) / "certificates" / f"{name}.pem").write_bytes(json.dumps(facts).encode() + b"\n" + key_pem(key) + pem(certificate))
         return certificate
 
     def verify(self, path, body):

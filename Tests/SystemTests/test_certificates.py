@@ -2,6 +2,7 @@
 
 import concurrent.futures
 import os
+import re
 import signal
 import ssl
 import subprocess
@@ -126,7 +127,7 @@ def test_agents_get_certificates_and_strangers_do_not(setup):
     code, table = command(node, "certificates")
     assert code == 0 and table.split("\n")[1].split()[:3] == [f"app.{DOMAIN}", "valid", "89"], table
     assert metric(node, "piko_acme_orders_total", result="issued") == metric(node, "piko_acme_certificates", state="valid") == 3
-    assert all(path.stat().st_mode & 0o077 == 0 for path in [setup.storage, *setup.storage.glob("certificates/*")])
+    assert all(path.stat().st_mode & 0o077 == 0 for path in [setup.storage, *setup.storage.rglob("*")])
 
 
 def test_certificates_survive_new_workers_an_upgrade_and_a_restart(setup):
@@ -191,13 +192,17 @@ def test_a_wildcard_from_a_hook(setup, tmp_path):
     hook.write_text(f'#!/bin/sh\ntest -e {calls} && echo "$@" >>{calls}\n')
     hook.chmod(0o700)
     setup.ca.targets["dns-01"] = [lambda host: calls.read_text().split(f"add _acme-challenge.{host} ", 1)[1]]
-    node = setup.node(setup.config({}, names=[f"*.{DOMAIN}"], dns={"hook": str(hook)}))
+    node = setup.node(setup.config({"public_url": f"https://*.{DOMAIN}"}, dns={"hook": str(hook)}))
     failure(node, f"*.{DOMAIN}", "hook add ended with exit code 1")
+    # Until the hook works, endpoints get their own certificates.
+    setup.agent(node, "app")
+    issued(node, f"app.{DOMAIN}")
     calls.touch()
     assert command(node, "certificates", "--retry")[0] == 0
     issued(node, f"*.{DOMAIN}")
-    assert setup.serial(node, f"any.{DOMAIN}") and len(setup.ca.orders) == 1
-    wait_until(lambda: calls.read_text().splitlines()[-1].startswith(f"remove _acme-challenge.{DOMAIN} "), 30 * SLOW, calls.read_text)
+    assert setup.serial(node, f"any.{DOMAIN}")
+    added = calls.read_text().split("add ")[1].splitlines()[0]
+    wait_until(lambda: f"remove {added}" in calls.read_text(), 30 * SLOW, calls.read_text)
 
 
 def test_failures_say_what_to_fix_and_keep_the_old_certificate(setup):
@@ -233,16 +238,17 @@ def test_failures_say_what_to_fix_and_keep_the_old_certificate(setup):
     assert "dns.test: renewing, 9 days left" in diagnosis and expected["dns.test"] in diagnosis, diagnosis
 
 
-def test_a_wrong_clock_a_wrong_directory_and_unwritable_storage_cause_no_order(setup):
+def test_a_wrong_clock_a_wrong_directory_and_unsafe_storage_cause_no_order(setup):
     setup.ca.skew = 3 * DAY
     node = setup.node(setup.config(redirect=False))
     failure(node, DOMAIN, "set the clock")
     configure(node, setup.config(redirect=False, directory=f"{setup.ca.url}/website"))
     changed(node, "reload")
     failure(node, DOMAIN, "check acme.directory")
-    configure(node, setup.config(redirect=False, storage=str(setup.ca.file)))
+    setup.storage.chmod(0o777)
+    configure(node, setup.config(redirect=False))
     changed(node, "reload")
-    failure(node, DOMAIN, "is writable and has free space")
+    failure(node, DOMAIN, "only the server can write to it")
     assert listed(node)[DOMAIN]["state"] == "failed" and setup.serial(node, DOMAIN) is None and setup.ca.orders == []
 
 
@@ -259,11 +265,14 @@ def test_retry_after_outlasts_a_restart(setup):
 
 
 def test_one_token_cannot_use_up_the_limit(setup):
-    folder = setup.storage / "ca" / f"127.0.0.1-{setup.ca.server.server_port}-directory"
-    folder.mkdir(parents=True)
+    folder = setup.ca.folder(setup.storage)
     (folder / "orders").write_text("".join(f"{n} {int(time.time())} e{n}.{DOMAIN} - new issued\n" for n in range(47)))
     node = setup.node(setup.config())
     issued(node, DOMAIN)
+    setup.ca.refusals[f"refused.{DOMAIN}"] = Refusal("rateLimited", "no", 429, {"Retry-After": 7200})
+    setup.agent(node, "refused", sub="mallory")
+    failure(node, f"refused.{DOMAIN}", "rate limit")
+    assert re.search(rf"refused.{DOMAIN} token:\w+ new abandoned", (folder / "orders").read_text())
     setup.agent(node, "first")
     issued(node, f"first.{DOMAIN}")
     setup.agent(node, "second")
@@ -294,7 +303,7 @@ def test_a_damaged_certificate_and_a_lost_account_are_replaced(setup):
     node = setup.node(setup.config())
     issued(node, DOMAIN)
     assert node.stop() == 0
-    file = setup.storage / "certificates" / f"{DOMAIN}.pem"
+    file = setup.ca.folder(setup.storage) / "certificates" / f"{DOMAIN}.pem"
     file.write_bytes(file.read_bytes()[:500])
     setup.ca.accounts.clear()
     node = setup.node(setup.config())
@@ -319,33 +328,52 @@ def test_files_come_first_and_client_certificates_are_still_required(setup, tmp_
     assert setup.serial(node, "a.own.test") == own.serial_number and setup.ca.ordered() == ["app.example.test"]
 
 
+def test_a_try_of_another_ca_loses_no_certificate(setup, tmp_path):
+    first = setup.ca.store(setup.storage, DOMAIN).serial_number
+    node = setup.node(setup.config(redirect=False))
+    (tmp_path / "other").mkdir()
+    other = Authority(tmp_path / "other")
+    try:
+        other.targets["tls-alpn-01"] = [node.proxy]
+        other.validates.clear()
+        configure(node, setup.config(redirect=False, directory=f"{other.url}/directory"))
+        changed(node, "reload")
+        assert setup.serial(node, DOMAIN) == first
+        other.validates.set()
+        issued(node, DOMAIN)
+        configure(node, setup.config(redirect=False))
+        changed(node, "reload")
+        assert setup.serial(node, DOMAIN) == first and setup.ca.orders == []
+    finally:
+        other.close()
+
+
 def test_another_node_answers_the_challenge_and_finishes_the_order(setup, clusters):
-    first = clusters.node(config=setup.config({}))
-    second = clusters.node(join=[first], config=setup.config({}))
+    # The second configuration is the last, so the CA validates only at the second node.
+    proxy = {"tls": {"client": {"server_name": "node.cluster.test", "root_cas": str(setup.ca.file)}}}
+    plain = [setup.config(proxy), setup.config(proxy)]
+    public = [text.replace("\nproxy:\n", "\nproxy:\n  public_url: https://*.cluster.test\n") for text in plain]
+    first = clusters.node(config=plain[0])
+    second = clusters.node(join=[first], config=plain[1])
     wait_all_active([first, second])
-    setup.agent(first, "a", "kind=http")
-    for node in first, second:
-        path = f"{node.folder.name}/server.yaml"
-        with open(path) as file:
-            config = yaml.safe_load(file)
-        config["proxy"]["public_url"] = "https://*.cluster.test"
-        configure(node, yaml.safe_dump(config))
-    # The CA validates only at the second node, which knows nothing of the first one's names.
+    setup.agent(first, "a")
+    configure(first, public[0])
     changed(first, "reload")
-    issued(first, "a.cluster.test")
-    wait_until(lambda: setup.serial(second, "a.cluster.test"), 30 * SLOW, second.tail, 0.1)
-    issued(first, "cluster.test")
+    names = ["a.cluster.test", "cluster.test", "node.cluster.test"]
+    wait_until(lambda: all(setup.serial(node, name) for node in (first, second) for name in names), 60 * SLOW, second.tail, 0.2)
+    wait_until(lambda: setup.get(second, "a.cluster.test").body == b"a", 30 * SLOW, second.tail, 0.1)
 
     setup.ca.validates.clear()
     setup.agent(first, "b")
     wait_until(lambda: setup.ca.orders[-1]["name"] == "b.cluster.test" and "challenge" in setup.ca.orders[-1], 30 * SLOW, first.tail)
     first.kill()
+    configure(second, public[1])
     changed(second, "reload")
     setup.agent(second, "b")
     setup.ca.validates.set()
     issued(second, "b.cluster.test")
     assert setup.get(second, "b.cluster.test").body == b"b"
-    assert setup.ca.ordered() == ["a.cluster.test", "b.cluster.test", "cluster.test"]
+    assert setup.ca.ordered() == sorted([*names, "b.cluster.test"])
 
 
 def test_bad_settings_say_what_to_fix(tmp_path):
@@ -360,7 +388,9 @@ def test_bad_settings_say_what_to_fix(tmp_path):
         "it must be a PEM file": {"root_cas": str(tmp_path / "server.yaml")},
         "has no effect without acme.accept_terms": {"accept_terms": False, "names": ["example.test"]},
     }
+    cases |= {"name a folder that all nodes share": {}, "nodes need a name to verify each other": {"storage": "/shared"}}
     for text, acme in cases.items():
-        (tmp_path / "server.yaml").write_text(yaml.safe_dump({"acme": base | acme}))
+        cluster = {"cluster": {"join": ["127.0.0.1:1"]}} if "nodes" in text else {}
+        (tmp_path / "server.yaml").write_text(yaml.safe_dump({"acme": base | acme} | cluster))
         done = subprocess.run([BIN / "piko", "server", "check", "--config.path", tmp_path / "server.yaml"], capture_output=True, text=True)
         assert done.returncode == 1 and text in done.stderr, done.stderr

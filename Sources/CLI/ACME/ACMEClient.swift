@@ -67,7 +67,7 @@ final class ACMEClient {
         account = job.text(of: "account")
         let pem = Array(job.text(of: "account_key").utf8)
         guard let key = try? SigningKey(pem: pem), key.algorithm == .es256, let point = ACMECrypto.point(of: pem) else {
-            throw ACMEProblem("the account's key in acme.storage is damaged; remove the file account.json to get a new account")
+            throw ACMEProblem("account.json in acme.storage is unreadable or damaged; restore it, or remove it to get a new account")
         }
         self.key = key
         let (x, y) = (Self.encoded(Array(point[..<32])), Self.encoded(Array(point[32...])))

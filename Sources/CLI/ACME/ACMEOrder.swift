@@ -30,7 +30,7 @@ final class ACMEOrder {
         } catch {
             result = JSONValue(record: [
                 "error": .string(error.text), "fault": .string(error.fault.rawValue), "retry_after": .integer(error.retryAfter),
-                "ends_order": .bool(error.endsOrder), "issued": .bool(order?.isIssued ?? false),
+                "ends_order": .bool(error.endsOrder), "issued": .bool(order?.isIssued ?? false), "reached": .bool(order != nil),
             ])
         }
         supervisor.tell(result)
@@ -68,8 +68,9 @@ final class ACMEOrder {
         } else {
             order = try resume(url)
         }
-        if order.text(of: "status") == "pending" {
-            guard let list = order["authorizations"]?.array, list.count <= 2 else { throw .nonsense("the order has no authorization") }
+        // The authorization of an invalid order says why it has failed.
+        if ["pending", "invalid"].contains(order.text(of: "status")) {
+            guard let list = order["authorizations"]?.array, list.count <= 2 else { throw ending(.nonsense("it has no authorization")) }
             for entry in list { try authorize(entry.string ?? "") }
             order = try poll(url, while: ["pending"], first: .zero)
         }

@@ -33,7 +33,7 @@ struct ACMEProblem: Error, Equatable {
         let detail = cause.text(of: "detail")
         let said = Self.quoted(!detail.isEmpty ? detail : !type.isEmpty ? type : status > 0 ? "status \(status)" : "no reason given")
         let host = name.hasPrefix("*.") ? String(name.dropFirst(2)) : name
-        let advice = Self.advice(type) ?? challenge.map { Self.advice(type, host, $0, hasHook: hasHook) }
+        let advice = Self.advice(type, isOfAccount: challenge == nil) ?? challenge.map { Self.advice(type, host, $0, hasHook: hasHook) }
         text = (challenge.map { "\($0.rawValue) failed: " } ?? "the CA refused: ") + said + (advice.map { "; \($0)" } ?? "")
         if type == "rateLimited" || status == 429 {
             fault = .rateLimit
@@ -47,11 +47,12 @@ struct ACMEProblem: Error, Equatable {
         endsOrder = fault == .validation || fault == .account
     }
 
-    private static func advice(_ type: String) -> String? {
+    private static func advice(_ type: String, isOfAccount: Bool) -> String? {
         switch type {
         case "caa": "a CAA record of the domain forbids this CA; add a record that allows it"
         case "rateLimited": "this is the CA's rate limit, and Piko waits for its end"
         case "externalAccountRequired": "set acme.eab.key_id and acme.eab.hmac_key"
+        case "unauthorized" where isOfAccount: "if the account is deactivated, remove account.json from acme.storage to get a new one"
         case "invalidContact", "unsupportedContact": "correct acme.email"
         case "rejectedIdentifier", "unsupportedIdentifier": "the CA does not issue for this name; use a domain that you own"
         default: nil

@@ -44,7 +44,7 @@ public struct ACMEConfig: Equatable, Sendable {
             "accept_terms", \.acceptsTerms,
             "Accept the CA's terms of service, and get certificates for the proxy port automatically (docs/certificates.md)."),
         Setting("directory", \.directory, placeholder: "URL", check: directoryRule, "The CA's ACME directory."),
-        Setting("email", \.email, placeholder: "ADDRESS", check: emailRule, "A contact address for the account at the CA."),
+        Setting("email", \.email, placeholder: "ADDRESS", check: emailRule, "The contact address for a new account at the CA."),
         Setting(
             "root_cas", \.rootAuthorities, placeholder: "FILE",
             "Verify the directory's HTTPS with the CAs in this PEM file. Defaults to the system's CAs."),
@@ -90,7 +90,7 @@ public struct ACMEConfig: Equatable, Sendable {
     @Sendable private static func addressRule(_ text: String) -> String? {
         if text.isEmpty { return nil }
         guard let address = try? BindAddress(settingText: text), address.port != 0, DomainName.normalised(address.host) == nil else {
-            return "is not an IP address with a port (for example 192.0.2.1:53 or :53)"
+            return "is not an IP address with a port (for example 192.0.2.1:53)"
         }
         return nil
     }
@@ -112,7 +112,23 @@ public struct ACMEConfig: Equatable, Sendable {
         }
     }
 
-    func validate() throws(ConfigError) {
+    /// Workers never talk to the CA.
+    var withoutBinding: ACMEConfig {
+        var rest = self
+        (rest.bindingID, rest.bindingKey, rest.bindingKeyFile) = ("", "", "")
+        return rest
+    }
+
+    private func validateCluster(_ proxy: ServerConfig.Proxy) throws(ConfigError) {
+        if storage.isEmpty {
+            throw ConfigError("acme.storage: is not set, but this node joins a cluster; name a folder that all nodes share")
+        }
+        guard proxy.nodeTLS.serverName.isEmpty, !proxy.nodeTLS.skipsVerification, !proxy.tls.hasFiles else { return }
+        throw ConfigError("proxy.tls.client.server_name: nodes need a name to verify each other; set one such as node.piko.example.com")
+    }
+
+    func validate(_ config: ServerConfig) throws(ConfigError) {
+        if isEnabled, !config.cluster.join.isEmpty { try validateCluster(config.proxy) }
         if !isEnabled, !names.isEmpty || hasDNS {
             throw ConfigError("acme.\(hasDNS ? "dns" : "names"): has no effect without acme.accept_terms; read the CA's terms and set it")
         }

@@ -22,7 +22,8 @@ final class CertificateKeeper {
     /// Nil while ACME is off.
     private(set) var table: CertificateTable?
     private(set) var desk: OrderDesk?
-    private(set) lazy var board = ChallengeBoard(ChallengeDNS(parts.loop, log: parts.log, program: program), feed: feed, registry: registry)
+    private(set) lazy var board = ChallengeBoard(
+        ChallengeDNS(parts.loop, log: parts.log, program: program), gate: StorageGate(parts.loop), feed: feed, registry: registry)
     private let parts: NodeParts
     private let lifecycle: Lifecycle
     private let registry: Registry
@@ -32,10 +33,17 @@ final class CertificateKeeper {
     private var names = CertificateNames(ServerConfig(), covered: [])
     private var brought: [String: Brought] = [:]
     private var isRunning = false
+    /// The token of each endpoint, for names that are brought later than their agent.
+    private var tokens: [String: UInt64] = [:]
+    /// Whether a plan or a tick waits for the storage.
+    private var (isPlanning, isTicking) = (false, false)
     private var ticks = 0
     private var earliestPlan = Instant(nanoseconds: 0)
-    private lazy var planner = CallbackTimer(parts.loop) { [unowned self] in plan() }
-    private lazy var ticker = CallbackTimer(parts.loop) { [unowned self] in tick() }
+    private lazy var planner = CallbackTimer(parts.loop) { [unowned self] in planWhenPossible() }
+    private lazy var ticker = CallbackTimer(parts.loop) { [unowned self] in
+        isTicking = true
+        board.gate.pass { [unowned self] in tick() }
+    }
     private lazy var surveyor = CallbackTimer(parts.loop) { [unowned self] in survey() }
 
     static let broughtMax = 20_000
@@ -70,7 +78,7 @@ final class CertificateKeeper {
         isRunning = false
         for timer in [planner, ticker, surveyor] { timer.cancel() }
         desk?.cancelAll()
-        desk?.catchUp()
+        if !board.gate.isStalled { desk?.catchUp() }
         board.dns.listen(at: "")
     }
 
@@ -89,19 +97,19 @@ final class CertificateKeeper {
         let added = names.configured.keys.flatMap(expect)
         feed.send(isNew ? allItems : [.init(kind: .main, name: names.main)] + added)
         if !surveyor.isScheduled { surveyor.schedule(after: .milliseconds(100)) }
-        if !ticker.isScheduled { ticker.schedule(after: .zero) }
+        if !ticker.isScheduled, !isTicking { ticker.schedule(after: .zero) }
         planSoon()
     }
 
     private func open(_ root: String?) {
         desk?.cancelAll()
         if table != nil { feed.send([.init(kind: .noCertificates)]) }
-        (table, desk, board.folder) = (nil, nil, "")
+        (table, desk, board.gate.folder) = (nil, nil, "")
         guard let root else { return brought = [:] }
         let table = CertificateTable(CertificateStorage(root: root, directory: config.acme.directory), feed: feed, log: parts.log)
         let desk = OrderDesk(parts, table, board, counters: counters, program: program)
         desk.ended = { [unowned self] in runEnded(isIssued: $0) }
-        (self.table, self.desk, board.folder) = (table, desk, table.storage.notesFolder)
+        (self.table, self.desk, board.gate.folder) = (table, desk, table.storage.notesFolder)
     }
 
     private var allItems: [CertificateFeed.Item] {
@@ -118,7 +126,9 @@ final class CertificateKeeper {
     func registered(_ endpoint: String, tunnel: UInt64, at process: WorkerProcess) {
         guard table != nil, registry.routes.contains(worker: process.worker, tunnel: tunnel) else { return }
         let fields = process.link.receivedFields
-        let owner = CertificateNames.owner(of: endpoint, token: fields.number(.tokenOwner) ?? 0)
+        // A pool of data connections registers too, without a token.
+        if let token = fields.number(.tokenOwner), tokens.count < Self.broughtMax { tokens[endpoint] = token }
+        let owner = CertificateNames.owner(of: endpoint, token: fields.number(.tokenOwner) ?? tokens[endpoint] ?? 0)
         let hosts = fields.lines(.offers).first.flatMap(OfferLine.init)?.offer.offer.hosts ?? []
         var items = names.name(of: endpoint).map { bring($0, Brought(endpoint: endpoint, owner: owner, isClaimed: false)) } ?? []
         for host in hosts.compactMap(names.usable) { items += bring(host, Brought(endpoint: endpoint, owner: owner, isClaimed: true)) }
@@ -140,7 +150,7 @@ final class CertificateKeeper {
     private func expect(_ name: String) -> [CertificateFeed.Item] {
         guard let table, !isBelowWildcard(name) else { return [] }
         let entry = table[name]
-        guard !entry.isValid(at: now), entry.orderingUntil < now + 10, max(entry.next(at: now).at, Int64(entry.heldUntil)) <= now + 5 else {
+        guard !entry.isValid(at: now), entry.orderingUntil < now + 10, entry.hindrance == nil, entry.next(at: now).at <= now + 5 else {
             return []
         }
         table[name].orderingUntil = now + 60
@@ -156,11 +166,11 @@ final class CertificateKeeper {
         return leases.facts.local[.use(.host(name))] != nil
     }
 
-    /// Names get their own certificates after all if the wildcard has none and its validation fails.
+    /// While the wildcard has no certificate, names keep their own. If it fails twice, new names get their own too.
     private func isBelowWildcard(_ name: String) -> Bool {
         let wildcard = CertificateNames.wildcard(of: name)
         guard wildcard != name, names.configured[wildcard] != nil, let entry = table?[wildcard] else { return false }
-        return entry.isValid(at: now) || entry.record.failedValidations < 2
+        return entry.isValid(at: now) || entry.record.rejections < 2 && table?.names[name]?.certificate == nil
     }
 
     private func owner(of name: String) -> String? {
@@ -180,7 +190,9 @@ final class CertificateKeeper {
             let owner = former[name]?.owner ?? CertificateNames.owner(of: endpoint, token: token)
             items += bring(name, Brought(endpoint: endpoint, owner: owner, isClaimed: isClaimed))
         }
-        for (endpoint, _) in registry.routes.localCounts { add(names.name(of: endpoint), endpoint, token: 0, isClaimed: false) }
+        for (endpoint, _) in registry.routes.localCounts {
+            add(names.name(of: endpoint), endpoint, token: tokens[endpoint] ?? 0, isClaimed: false)
+        }
         for case .use(.host(let host)) in leases.facts.local.keys {
             if let lease = leases.store.book[.host(host)] {
                 add(names.usable(host), lease.endpoint.text, token: lease.holder, isClaimed: true)
@@ -194,7 +206,18 @@ final class CertificateKeeper {
 
     private func planSoon() { if isRunning { planner.schedule(at: earliestPlan) } }
 
-    /// Starts what is due: certificates that are about to expire first, then new ones, then checks.
+    private func planWhenPossible() {
+        guard !isPlanning else { return }
+        // A node that is starting or draining could not answer challenges.
+        guard lifecycle.machine.isServing else { return planner.schedule(after: .milliseconds(100)) }
+        isPlanning = true
+        board.gate.pass { [unowned self] in
+            isPlanning = false
+            if isRunning { plan() }
+        }
+    }
+
+    /// Starts what is due: renewals first, then new names, then checks.
     private func plan() {
         guard let table, let desk else { return }
         let (clock, now, begin) = (OrderDesk.clock, now, SystemClock.now)
@@ -204,17 +227,18 @@ final class CertificateKeeper {
         where desk.runs[name] == nil {
             let entry = table[name]
             let next = entry.next(at: now)
-            let start = max(Double(next.at), entry.heldUntil, min(desk.pausedUntil, clock + 60))
+            let held = max(entry.heldUntil, desk.pausedUntil, begin) - begin
+            let start = max(Double(next.at), clock + held.seconds)
             if start > clock {
                 wake = min(wake, start)
             } else if desk.hasRoom(for: next.task) {
                 // Visitors may be waiting for a name that an agent has just brought.
-                let isUrgent = entry.isValid(at: now) || name == names.main || brought[name] != nil
-                due.append((next.task == .check ? 2 : isUrgent ? 0 : 1, next.at, name))
+                let rank = entry.isValid(at: now) || name == names.main ? 0 : brought[name] != nil ? 1 : 2
+                due.append((next.task == .check ? 3 : rank, next.at, name))
             }
         }
         var starts = 0
-        for (rank, _, name) in due.sorted(by: <) where desk.hasRoom(for: rank == 2 ? .check : .order) {
+        for (rank, _, name) in due.sorted(by: <) where desk.hasRoom(for: rank == 3 ? .check : .order) {
             guard let owner = owner(of: name) else {
                 if brought.removeValue(forKey: name) != nil { table.release(name) }
                 continue
@@ -230,13 +254,8 @@ final class CertificateKeeper {
     }
 
     private func runEnded(isIssued: Bool) {
-        if isIssued {
-            table?.prune(now: now, isWanted: isWanted)
-            let now = now
-            _ = try? table?.storage.changeLedger { $0.prune(now: now) }
-        } else {
-            surveyIfWildcardFails()
-        }
+        table?.prune(now: now, isClockConfirmed: isIssued, isWanted: isWanted)
+        if !isIssued { surveyIfWildcardFails() }
         planSoon()
     }
 
@@ -246,12 +265,15 @@ final class CertificateKeeper {
     }
 
     private func tick() {
-        guard let table, let desk else { return }
-        board.poll(now: now)
-        if table.verifySome() { planSoon() }
+        isTicking = false
+        guard isRunning, let table, let desk else { return }
+        if !table.storage.isPrepared { try? table.storage.prepare() }
+        if table.storage.isPrepared { board.poll(now: parts.loop.now) }
+        if table.sweep(now: parts.loop.now, skipping: { desk.runs[$0] != nil }) { planSoon() }
         ticks += 1
         if ticks % 10 == 0 { desk.catchUp() }
         if ticks % 100 == 0 {
+            tokens = tokens.filter { registry.routes.localCount($0.key) > 0 }
             for name in brought.keys where !isWanted(name) && desk.runs[name] == nil {
                 brought[name] = nil
                 table.release(name)
@@ -274,8 +296,7 @@ final class CertificateKeeper {
     /// Repeats failed orders without the rest of their pause.
     func retry() {
         guard let table else { return }
-        table.storage.readLedger()
-        for name in Array(table.names.keys) { (table[name].skipsPause, table[name].heldUntil) = (true, 0) }
+        for name in Array(table.names.keys) { (table[name].skipsPause, table[name].heldUntil) = (true, parts.loop.now) }
         planSoon()
     }
 }

@@ -24,7 +24,9 @@ struct CertificateNames {
         guard config.acme.isEnabled else { return }
         let host = PublicHost(url: config.proxy.publicURL)
         let nodeName = config.cluster.join.isEmpty ? "" : config.proxy.nodeTLS.serverName
-        let own = [host.domain ?? host.name, config.agentHost] + config.acme.names + [nodeName] + config.proxy.routes.map(\.host)
+        let own =
+            [host.domain ?? host.name, config.agentHost] + config.acme.names + [nodeName, config.rules.hostName]
+            + config.proxy.routes.map(\.host)
         for name in own { add(name, OrderLedger.operatorName) }
         addPattern(host, tenant: "", OrderLedger.operatorName)
         for tenant in config.upstream.tenants where !tenant.isSuspended {

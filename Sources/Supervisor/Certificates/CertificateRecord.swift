@@ -39,6 +39,8 @@ struct OrderFailure: Error, Equatable {
     var endsOrder = false
     /// Whether the CA has issued a certificate all the same.
     var isIssued = false
+    /// Whether the CA's directory has answered.
+    var hasReachedCA = false
 }
 
 /// The attempts to get one name's next certificate. It is stored, so that a restart or another node continues them.
@@ -57,6 +59,8 @@ struct CertificateRecord: Equatable {
     var checkAt: Int64 = 0
     var failures: Int64 = 0
     var failedValidations: Int64 = 0
+    /// The failures that waiting will not mend.
+    var rejections: Int64 = 0
     var failedAt: Int64 = 0
     var error = ""
     /// Our own pause, and the one that the CA has asked for.
@@ -113,7 +117,8 @@ struct CertificateRecord: Equatable {
     /// Returns what the ledger should say about the attempt; nil if the CA never had an order.
     mutating func failed(_ failure: OrderFailure, now: Int64) -> OrderLedger.Outcome? {
         failures += 1
-        orderFailures += failure.fault == .unreachable || failure.fault == .rateLimit ? 0 : 1
+        rejections += failure.fault == .unreachable || failure.fault == .rateLimit ? 0 : 1
+        orderFailures += failure.fault == .rateLimit || failure.fault == .unreachable && !failure.hasReachedCA ? 0 : 1
         (failedAt, error) = (now, failure.text)
         blockedUntil = now + (failure.retryAfter > 0 ? failure.retryAfter : failure.fault == .rateLimit ? 3_600 : 0)
         if failure.fault == .validation {
@@ -135,7 +140,7 @@ extension CertificateRecord {
         [
             ("follows", \.follows), ("renew_at", \.renewAt), ("check_at", \.checkAt), ("failures", \.failures),
             ("failed_validations", \.failedValidations), ("failed_at", \.failedAt), ("retry_at", \.retryAt),
-            ("blocked_until", \.blockedUntil), ("method", \.method), ("order_failures", \.orderFailures),
+            ("blocked_until", \.blockedUntil), ("method", \.method), ("rejections", \.rejections), ("order_failures", \.orderFailures),
         ]
     }
 

@@ -1,13 +1,16 @@
 // The state of automatic certificates for people: the list, the problems and the metrics.
 
+import PikoBase
 import PikoConfig
 import PikoTelemetry
 
 /// A snapshot of the keeper.
 struct CertificateReport {
     /// The worst first.
-    enum State: String, CaseIterable {
+    enum State: Int, CaseIterable {
         case failed, renewing, ordering, valid, unused
+
+        var word: String { ["failed", "renewing", "ordering", "valid", "unused"][rawValue] }
     }
 
     private struct Row {
@@ -31,28 +34,28 @@ struct CertificateReport {
         self.keeper = keeper
         for (name, entry) in keeper.table?.names ?? [:] {
             let unsaved = entry.isUnsaved ? "the certificate is only in memory; free space in acme.storage or fix the folder" : ""
-            let error = [entry.hindrance ?? "", entry.record.error, unsaved].filter { !$0.isEmpty }.joined(separator: ". ")
+            let error = [entry.hindrance?.text ?? "", entry.record.error, unsaved].filter { !$0.isEmpty }.joined(separator: ". ")
             if isBrief, error.isEmpty { continue }
             let (life, isWanted) = (entry.certificate?.life, keeper.isWanted(name))
             guard isWanted || life != nil else { continue }
             let renewal = life.map { $0.directory == entry.record.directory ? entry.record.renewalTime($0) : 0 } ?? 0
-            let next = renewal > now ? renewal : max(entry.next(at: now).at, Int64(entry.heldUntil), now)
+            let next = renewal > now ? renewal : max(entry.next(at: now).at, entry.hindrance?.until ?? 0, now)
             let state: State =
                 !isWanted ? .unused : entry.isValid(at: now) ? (renewal > now ? .valid : .renewing) : error.isEmpty ? .ordering : .failed
             let since = entry.record.failedAt > 0 ? entry.record.failedAt : now
             rows.append(
                 Row(name: name, state: state, notAfter: life?.notAfter, nextAttempt: isWanted ? next : nil, error: error, since: since))
         }
-        let ranks = Dictionary(uniqueKeysWithValues: zip(State.allCases, 0...))
-        rows.sort { (ranks[$0.state] ?? 0, $0.name) < (ranks[$1.state] ?? 0, $1.name) }
     }
+
+    private var sorted: [Row] { rows.sorted { ($0.state.rawValue, $0.name) < ($1.state.rawValue, $1.name) } }
 
     private static func time(_ seconds: Int64?) -> JSONValue { seconds.map { .string(Timestamp.text(unixSeconds: UInt64($0))) } ?? .null }
 
     var json: JSONValue {
-        let list = rows.prefix(Self.rowsMax).map { row in
+        let list = sorted.prefix(Self.rowsMax).map { row in
             JSONValue(record: [
-                "name": .string(row.name), "state": .string(row.state.rawValue),
+                "name": .string(row.name), "state": .string(row.state.word),
                 "days_left": row.notAfter.map { .integer(max($0 - now, 0) / 86_400) } ?? .null, "expires": Self.time(row.notAfter),
                 "next_attempt": Self.time(row.nextAttempt), "last_error": .string(row.error),
             ])
@@ -65,11 +68,15 @@ struct CertificateReport {
     /// The text before the first parenthesis identifies each problem.
     var problems: [Problem] {
         guard let table = keeper.table else { return [] }
-        var problems = rows.filter { !$0.error.isEmpty && $0.state != .unused }.prefix(Self.problemsMax).map { row in
+        var problems = sorted.filter { !$0.error.isEmpty && $0.state != .unused }.prefix(Self.problemsMax).map { row in
             let left = row.notAfter.flatMap { $0 > now ? $0 - now : nil }
             let what =
                 left.map { "can't renew \(row.name) (expires in \(Diagnosis.span(UInt64($0))))" } ?? "no certificate for \(row.name) (acme)"
             return Problem(.certificate, left ?? 0 < 86_400 ? .critical : .warning, since: UInt64(row.since), "\(what): \(row.error)")
+        }
+        if keeper.board.gate.isStalled {
+            let text = "acme.storage does not respond (\(table.storage.root)), so nothing is ordered or renewed; check the mount"
+            problems.append(Problem(.certificate, .critical, since: UInt64(now - keeper.board.gate.silence.components.seconds), text))
         }
         if let failure = keeper.board.dns.failure { problems.append(Problem(.certificate, .warning, since: UInt64(now), failure)) }
         guard !keeper.config.acme.hasDNS else { return problems }
@@ -85,7 +92,7 @@ struct CertificateReport {
 
     func render(into metrics: inout MetricsWriter) {
         metrics.family("piko_acme_certificates", .gauge, "Names with automatic certificates, by state.")
-        for state in State.allCases { metrics.value(UInt64(rows.count { $0.state == state }), [("state", state.rawValue)]) }
+        for state in State.allCases { metrics.value(UInt64(rows.count { $0.state == state }), [("state", state.word)]) }
     }
 
     /// When the first certificate in use expires.

@@ -33,6 +33,8 @@ final class CertificateStorage {
     let directory: String
     /// As it was last read or written.
     private(set) var ledger = OrderLedger()
+    private(set) var isPrepared = false
+    /// The CA's own folder. Nodes that differ in `acme.directory` must not replace each other's certificates.
     private let authority: String
     private var ledgerStamp: FileStamp?
     /// Changes that wait for the ledger's lock. Nil removes an entry.
@@ -49,19 +51,32 @@ final class CertificateStorage {
 
     var notesFolder: String { "\(root)/notes" }
 
-    /// Creates the folders that are missing.
+    /// Creates the folders that are missing. Throws if others can write to one: they could plant links and challenges.
     func prepare() throws(SystemError) {
-        for folder in ["\(root)/certificates", "\(root)/state", "\(root)/locks", notesFolder, authority] { try make(folder) }
+        try makeParents(of: root)
+        let own = ["certificates", "state", "locks"].map { "\(authority)/\($0)" }
+        for folder in [ProgramEnvironment.realPath(root) ?? root, notesFolder, "\(root)/ca", authority] + own {
+            try FileContents.makePrivateDirectory(folder)
+        }
+        isPrepared = true
     }
 
-    private func make(_ folder: String) throws(SystemError) {
-        if FileContents.isDirectory(folder) { return }
-        if let slash = folder.lastIndex(of: "/"), slash != folder.startIndex { try make(String(folder[..<slash])) }
-        try FileContents.makePrivateDirectory(folder)
+    private func makeParents(of path: String) throws(SystemError) {
+        guard let slash = path.lastIndex(of: "/"), slash != path.startIndex, !FileContents.isDirectory(String(path[..<slash])) else {
+            return
+        }
+        try makeParents(of: String(path[..<slash]))
+        try FileContents.makePrivateDirectory(String(path[..<slash]))
     }
 
     private func path(_ folder: String, _ name: String, _ suffix: String) -> String {
-        "\(root)/\(folder)/\(name.hasPrefix("*") ? "_" + name.dropFirst() : name)\(suffix)"
+        "\(authority)/\(folder)/\(name.hasPrefix("*") ? "_" + name.dropFirst() : name)\(suffix)"
+    }
+
+    /// The parts of the storage that belong to other CAs.
+    var others: [CertificateStorage] {
+        let all = (try? FileContents.names(in: "\(root)/ca")) ?? []
+        return all.map { CertificateStorage(root: root, directory: "//\($0)") }.filter { $0.authority != authority }
     }
 
     private func json(_ path: String) -> JSONValue? {
@@ -75,7 +90,7 @@ final class CertificateStorage {
     func names() -> Set<String> {
         var found: Set<String> = []
         for (folder, suffix) in [("certificates", ".pem"), ("state", ".json")] {
-            for file in (try? FileContents.names(in: "\(root)/\(folder)")) ?? [] where file.hasSuffix(suffix) {
+            for file in (try? FileContents.names(in: "\(authority)/\(folder)")) ?? [] where file.hasSuffix(suffix) {
                 let name = file.dropLast(suffix.count)
                 found.insert(name.hasPrefix("_") ? "*" + name.dropFirst() : String(name))
             }
@@ -84,6 +99,8 @@ final class CertificateStorage {
     }
 
     func lock(_ name: String) throws(SystemError) -> FileLock? { try FileLock(path("locks", name, "")) }
+
+    func stamp(_ name: String) -> FileStamp? { FileStamp(of: path("certificates", name, ".pem")) }
 
     func certificate(_ name: String) -> StoredCertificate? {
         guard var bytes = try? FileContents.readFile(path("certificates", name, ".pem"), bytesMax: Self.fileBytesMax) else { return nil }
@@ -112,6 +129,8 @@ final class CertificateStorage {
 
     /// The URL is empty until the CA has registered the key.
     var account: (key: String, url: String)? { json("\(authority)/account.json").map { ($0.text(of: "key"), $0.text(of: "url")) } }
+
+    var hasAccountFile: Bool { FileStamp(of: "\(authority)/account.json") != nil }
 
     func lockAccount() throws(SystemError) -> FileLock? { try FileLock("\(authority)/account.lock") }
 
@@ -146,11 +165,11 @@ final class CertificateStorage {
         return true
     }
 
-    /// Records an attempt's end, now or with a later `flushLedger`.
-    func settle(_ attempt: String, _ entry: OrderLedger.Entry?) {
+    /// Records an attempt's end, now or with a later `flushLedger`. `confirmed`: the time, if the CA has confirmed our clock.
+    func settle(_ attempt: String, _ entry: OrderLedger.Entry?, confirmed: Int64? = nil) {
         unwritten.updateValue(entry, forKey: attempt)
         ledger.entries[attempt] = entry
-        flushLedger()
+        _ = try? changeLedger { if let confirmed { $0.prune(now: confirmed) } }
     }
 
     func flushLedger() { if !unwritten.isEmpty { _ = try? changeLedger { _ in } } }

@@ -1,5 +1,6 @@
 // The certificates and records that this node knows, as copies of the storage, and what its workers know of them.
 
+import PikoBase
 import PikoConfig
 import PikoControl
 import PikoReactor
@@ -12,9 +13,11 @@ struct ManagedName {
     /// Until then, handshakes wait for the certificate.
     var orderingUntil: Int64 = 0
     /// This node leaves the name alone until then: another node has it, or a limit is reached.
-    var heldUntil = 0.0
-    /// The limit.
-    var hindrance: String?
+    var heldUntil = Instant(nanoseconds: 0)
+    /// The limit, or the fault of the storage.
+    var hindrance: OrderLedger.Hindrance?
+    /// Of the certificate's file, when the sweep last read it.
+    var stamp: FileStamp?
     var skipsPause = false
     /// The storage is behind this copy.
     var isUnsaved = false
@@ -32,10 +35,11 @@ final class CertificateTable {
     var names: [String: ManagedName] = [:]
     private let feed: CertificateFeed
     private let log: Logger
-    /// Certificates from the start that OpenSSL has not looked at yet. That takes a millisecond each, so it is spread out.
-    private var unverified: [String] = []
+    /// The names that the current sweep has not reached yet.
+    private var unswept: [String] = []
+    private var nextSweep = Instant(nanoseconds: 0)
 
-    /// How long a name that nobody wants stays after its certificate's end or its last failure.
+    /// How long a name that nobody wants stays after its certificate's end.
     private static let keepTime: Int64 = 30 * 86_400
 
     /// Reads the whole storage. A restart usually follows a repair, so failed orders are repeated at once.
@@ -49,7 +53,15 @@ final class CertificateTable {
             entry.skipsPause = true
             names[name] = entry
         }
-        unverified = Array(names.keys)
+        // After a change of the CA, the previous one's certificates serve until they are replaced.
+        for other in storage.others {
+            for name in other.names() where names[name]?.certificate == nil {
+                guard let certificate = other.certificate(name), certificate.life.notAfter > Int64(OrderDesk.clock) else { continue }
+                self[name].certificate = certificate
+                self[name].record.follows = certificate.life.notAfter
+            }
+        }
+        try? storage.prepare()
         storage.readLedger()
     }
 
@@ -100,17 +112,29 @@ final class CertificateTable {
         try storage.save(entry.record, of: name)
     }
 
-    /// Verifies a few stored certificates. Returns whether one was damaged.
-    func verifySome() -> Bool {
-        var foundDamage = false
-        for _ in 0..<4 {
-            guard let name = unverified.popLast(), names[name]?.certificate?.isUsable == false else { continue }
-            log.error(.server, "a stored certificate is damaged and will be ordered again") { $0.field("name", name) }
-            names[name] = nil
-            feed.send(items(of: name))
-            foundDamage = true
+    /// Goes on with a slow walk over all names. It finds damaged certificates and those whose note this node has missed, and it repeats
+    /// updates that a worker may have lost for want of descriptors. Returns whether a certificate has changed.
+    func sweep(now: Instant, skipping isBusy: (String) -> Bool) -> Bool {
+        if unswept.isEmpty, now >= nextSweep { (unswept, nextSweep) = (Array(storage.names().union(names.keys)), now + .seconds(60)) }
+        var (swept, hasChanged): ([String], Bool) = ([], false)
+        // OpenSSL needs a millisecond for a certificate.
+        let deadline = SystemClock.now + .milliseconds(4)
+        while swept.count < 100, SystemClock.now < deadline, let name = unswept.popLast() {
+            guard !isBusy(name) else { continue }
+            swept.append(name)
+            guard let stamp = storage.stamp(name), stamp != names[name]?.stamp else { continue }
+            let before = names[name]?.certificate
+            if before?.isUsable == false {
+                log.error(.server, "a stored certificate is damaged and will be ordered again") { $0.field("name", name) }
+                names[name] = nil
+                feed.send(items(of: name))
+            }
+            reload(name)
+            self[name].stamp = stamp
+            hasChanged = hasChanged || self[name].certificate?.life != before?.life
         }
-        return foundDamage
+        feed.send(swept.flatMap(items))
+        return hasChanged
     }
 
     /// Forgets a name that was wanted, if it has left nothing to keep.
@@ -120,11 +144,12 @@ final class CertificateTable {
         feed.send(items(of: name))
     }
 
-    /// Deletes a few names that have long been out of use. Call it only when the CA has confirmed our clock.
-    func prune(now: Int64, isWanted: (String) -> Bool) {
+    /// Deletes a few names that have long been out of use. A wrong clock must not delete certificates.
+    func prune(now: Int64, isClockConfirmed: Bool, isWanted: (String) -> Bool) {
         func isOld(_ entry: ManagedName) -> Bool {
-            let end = max(entry.certificate?.life.notAfter ?? 0, entry.record.failedAt)
-            return end > 0 && end + Self.keepTime < now
+            let (failedAt, end) = (entry.record.failedAt, entry.certificate.map { $0.life.notAfter + Self.keepTime })
+            if let end { return isClockConfirmed && end < now }
+            return failedAt > 0 && max(failedAt + 86_400, entry.record.blockedUntil) < now
         }
         for name in names.filter({ isOld($0.value) && !isWanted($0.key) }).keys.prefix(16) {
             guard let lock = try? storage.lock(name) else { continue }

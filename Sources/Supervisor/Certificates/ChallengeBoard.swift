@@ -1,6 +1,6 @@
 // The open challenges of the whole cluster, and the notes by which nodes tell each other about them and about new certificates.
 //
-// A note is a small file in the shared storage, named after the time at which anyone may delete it. A node confirms that it can answer
+// A note is a small file in the shared storage, which anyone may delete after six minutes. A node confirms that it can answer
 // a challenge by creating NOTE.NODE beside it.
 
 import PikoBase
@@ -49,8 +49,7 @@ final class ChallengeBoard {
     }
 
     let dns: ChallengeDNS
-    /// Empty: there is no storage.
-    var folder = ""
+    let gate: StorageGate
     /// Called with another node's news about a name.
     var heard: (News, String) -> Void = { _, _ in }
     private let feed: CertificateFeed
@@ -60,13 +59,19 @@ final class ChallengeBoard {
     private var open: [String: (challenge: Challenge, item: CertificateFeed.Item?)] = [:]
     private var own: Set<String> = []
     private var seen: Set<String> = []
+    /// When each file first appeared. Nodes' clocks may differ, so the files' own times don't count.
+    private var appeared: [String: Instant] = [:]
 
-    init(_ dns: ChallengeDNS, feed: CertificateFeed, registry: Registry) {
+    private static let noteLife = ACMEHelper.timeMax + .seconds(60)
+
+    init(_ dns: ChallengeDNS, gate: StorageGate, feed: CertificateFeed, registry: Registry) {
         self.dns = dns
+        self.gate = gate
         self.feed = feed
         self.registry = registry
     }
 
+    private var folder: String { gate.folder }
     var peers: [String] { registry.routes.remote.nodes.filter { $0.status == .active }.map(\.id) }
 
     /// The later of two challenges for one name wins.
@@ -92,15 +97,15 @@ final class ChallengeBoard {
 
     /// If the note can't be written, the other nodes find out when they next read the name's files.
     @discardableResult
-    private func write(_ note: JSONValue, life: UInt64) -> String {
-        let id = "\(UInt64(OrderDesk.clock) + life)-\(String(Random.number(), radix: 16))"
+    private func write(_ note: JSONValue) -> String {
+        let id = "\(UInt64(OrderDesk.clock))-\(String(Random.number(), radix: 16))"
         seen.insert(id)
         try? FileContents.replace("\(folder)/\(id)", with: note.line, isDurable: false)
         return id
     }
 
     func announce(_ news: News, _ name: String) {
-        write(JSONValue(record: ["news": .string(news.rawValue), "name": .string(name)]), life: 120)
+        write(JSONValue(record: ["news": .string(news.rawValue), "name": .string(name)]))
     }
 
     /// Returns the challenge's ID.
@@ -108,7 +113,7 @@ final class ChallengeBoard {
         let note = JSONValue(record: [
             "challenge": .string(challenge.kind.rawValue), "name": .string(challenge.host), "answer": .string(challenge.answer),
         ])
-        let id = write(note, life: 600)
+        let id = write(note)
         own.insert(id)
         open[id] = (challenge, challenge.item)
         publish()
@@ -118,7 +123,7 @@ final class ChallengeBoard {
     func withdraw(_ id: String) {
         own.remove(id)
         open[id] = nil
-        for file in [id] + peers.map({ "\(id).\($0)" }) { FileContents.remove("\(folder)/\(file)") }
+        for file in [id] + peers.map({ "\(id).\($0)" }) where !gate.isStalled { FileContents.remove("\(folder)/\(file)") }
         publish()
     }
 
@@ -130,19 +135,21 @@ final class ChallengeBoard {
     }
 
     /// Reads the other nodes' notes.
-    func poll(now: Int64) {
+    func poll(now: Instant) {
         guard !folder.isEmpty, let listing = try? FileContents.names(in: folder) else { return }
         let files = Set(listing)
         let gone = open.keys.filter { !files.contains($0) && !own.contains($0) }
         var hasChanged = !gone.isEmpty
         for id in gone { open[id] = nil }
         seen.formIntersection(files)
+        appeared = Dictionary(uniqueKeysWithValues: files.map { ($0, appeared[$0] ?? now) })
         var news: [(News, String)] = []
         for id in listing {
-            if let end = Int64(id.prefix { $0 != "-" }), end < now { FileContents.remove("\(folder)/\(id)") }
-            guard !id.contains("."), seen.insert(id).inserted, let bytes = try? FileContents.readFile("\(folder)/\(id)", bytesMax: 4_096),
+            if now - (appeared[id] ?? now) > Self.noteLife { FileContents.remove("\(folder)/\(id)") }
+            guard !id.contains("."), !seen.contains(id), let bytes = try? FileContents.readFile("\(folder)/\(id)", bytesMax: 4_096),
                 let note = try? JSONValue.parse(bytes.span), let name = ACMEConfig.certificateName(note.text(of: "name"))
             else { continue }
+            seen.insert(id)
             if let kind = News(rawValue: note.text(of: "news")) { news.append((kind, name)) }
             guard let challenge = Challenge(note, host: name) else { continue }
             open[id] = (challenge, challenge.item)

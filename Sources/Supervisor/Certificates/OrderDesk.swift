@@ -10,7 +10,9 @@ import PikoTelemetry
 final class OrderDesk {
     private(set) var runs: [String: OrderRun] = [:]
     /// Nothing starts before this time: the CA is unreachable, or wants us to slow down.
-    private(set) var pausedUntil = 0.0
+    private(set) var pausedUntil = Instant(nanoseconds: 0)
+    /// The same for the new names of one token or tenant, whose limits must not hold up others.
+    private var pausedOwners: [String: Instant] = [:]
     /// Called after each run. The flag says whether it brought a certificate.
     var ended: (Bool) -> Void = { _ in }
     private let parts: NodeParts
@@ -50,6 +52,7 @@ final class OrderDesk {
 
     /// Starts what is due for the name, or holds the name back.
     func begin(_ name: String, owner: String, _ config: ACMEConfig, _ names: CertificateNames) {
+        if let end = pausedOwners[owner], end > parts.loop.now, !table[name].isValid(at: now) { return table[name].heldUntil = end }
         if table[name].next(at: now).task == .order, isHindered(name, entry(for: name, owner: owner), by: storage.ledger) { return }
         do throws(SystemError) {
             try storage.prepare()
@@ -66,7 +69,7 @@ final class OrderDesk {
             if storage.account?.url.isEmpty != false {
                 guard let lock = try storage.lockAccount() else { return hold(name, for: 0.25) }
                 run.locks.append(lock)
-                if storage.account == nil { try storage.saveAccount(key: try Self.newKey(), url: "") }
+                if !storage.hasAccountFile { try storage.saveAccount(key: try Self.newKey(), url: "") }
             }
             let job = try self.job(next.task, name, config, names)
             if next.task == .order, try !reserve(name, owner: owner) { return }
@@ -79,7 +82,7 @@ final class OrderDesk {
         }
     }
 
-    private func hold(_ name: String, for seconds: Double) { table[name].heldUntil = Self.clock + seconds }
+    private func hold(_ name: String, for seconds: Double) { table[name].heldUntil = parts.loop.now + .seconds(max(seconds, 0)) }
 
     private static func newKey() throws(SystemError) -> String {
         guard let key = ACMECrypto.newKey() else { throw SystemError(code: 12, call: "generate a key") }
@@ -96,11 +99,13 @@ final class OrderDesk {
     private func isHindered(_ name: String, _ order: OrderLedger.Entry, by ledger: OrderLedger) -> Bool {
         let known = table[name]
         let isVeryShort = known.certificate?.life.isVeryShort ?? false
-        let hindrance =
-            known.record.order.isEmpty ? ledger.hindrance(to: order, attempt: known.record.attempt, isVeryShort: isVeryShort) : nil
-        table[name].hindrance = hindrance?.text
+        let isRequested = order.isRenewal && known.record.renewAt > 0
+        let found = ledger.hindrance(to: order, attempt: known.record.attempt, isVeryShort: isVeryShort, isRequested: isRequested)
+        let hindrance = known.record.order.isEmpty ? found : nil
+        table[name].hindrance = hindrance
         guard let hindrance else { return false }
-        table[name].heldUntil = Double(hindrance.until)
+        // An order in progress may fail and free its place sooner.
+        hold(name, for: Double(min(hindrance.until - now, 600)))
         table.setOrdering(name, until: 0)
         guard known.hindrance == nil else { return true }
         counters.count(CertificateCounter.ordersDeferred)
@@ -154,9 +159,9 @@ final class OrderDesk {
     }
 
     private func cannotStart(_ name: String, _ error: SystemError) {
-        let text = "\(error); check that acme.storage (\(storage.root)) is writable and has free space"
-        if table[name].hindrance != text { report(name, text, nextAttempt: now + 10) }
-        table[name].hindrance = text
+        let text = "\(error); check that acme.storage (\(storage.root)) has free space, and that only the server can write to it"
+        if table[name].hindrance?.text != text { report(name, text, nextAttempt: now + 10) }
+        table[name].hindrance = OrderLedger.Hindrance(until: now + 10, text: text)
         hold(name, for: 10)
         table.setOrdering(name, until: 0)
     }
@@ -193,7 +198,7 @@ final class OrderDesk {
         var retryAfter = answer.number(of: "retry_after")
         if case .failure(let failure) = result {
             retryAfter = max(failure.retryAfter, 3_600)
-            pause(after: failure)
+            pause(after: failure, owner: OrderLedger.operatorName)
             parts.log.info(.server, "the CA did not say when to renew a certificate") {
                 $0.field("name", name)
                 $0.field("err", failure.text)
@@ -213,7 +218,7 @@ final class OrderDesk {
             failed(name, OrderFailure(text: "the CA's certificate can't be used", isIssued: true), order)
             return false
         }
-        storage.settle(table[name].record.attempt, order)
+        storage.settle(table[name].record.attempt, order, confirmed: now)
         table.install(certificate, of: name)
         table[name].record.issued(life, isRenewal: order.isRenewal, now: now)
         // A CA may backdate a short certificate so far that it is due at once.
@@ -232,9 +237,11 @@ final class OrderDesk {
         var entry = order
         let outcome = table[name].record.failed(failure, now: now)
         entry.outcome = outcome ?? .abandoned
-        storage.settle(attempt, outcome == nil ? nil : entry)
+        // Names that the CA refuses cost their token its share too. Otherwise it could bring them without end.
+        let isCharged = order.owner != OrderLedger.operatorName && failure.hasReachedCA && storage.account?.url.isEmpty == false
+        storage.settle(attempt, outcome != nil || isCharged ? entry : nil)
         if failure.fault == .account, let key = storage.account?.key { try? storage.saveAccount(key: key, url: "") }
-        pause(after: failure)
+        pause(after: failure, owner: order.isRenewal ? OrderLedger.operatorName : order.owner)
         let next = table[name].next(at: now).at
         table.setOrdering(name, until: next <= now + 2 ? now + 10 : 0)
         store(name)
@@ -242,10 +249,13 @@ final class OrderDesk {
         report(name, failure.text, nextAttempt: next)
     }
 
-    private func pause(after failure: OrderFailure) {
+    private func pause(after failure: OrderFailure, owner: String) {
         guard failure.fault == .unreachable || failure.fault == .rateLimit else { return }
         // A limit may concern only this name, so the others wait for a minute at most.
-        pausedUntil = Self.clock + Double(min(max(failure.retryAfter, 1), 60))
+        let end = parts.loop.now + .seconds(min(max(failure.retryAfter, 1), 60))
+        guard failure.fault == .rateLimit, owner != OrderLedger.operatorName else { return pausedUntil = end }
+        pausedOwners = pausedOwners.filter { $0.value > parts.loop.now }
+        pausedOwners[owner] = end
     }
 
     private func store(_ name: String, withCertificate: Bool = false) {
@@ -254,7 +264,7 @@ final class OrderDesk {
             board.announce(.changed, name)
         } catch {
             // The record on disk is older, and must not cut the pause short.
-            if !table[name].isUnsaved { table[name].heldUntil = Double(table[name].next(at: now).at) }
+            if !table[name].isUnsaved { hold(name, for: Double(table[name].next(at: now).at - now)) }
             parts.log.error(.server, "cannot write to acme.storage; free some space or fix the folder") {
                 $0.field("err", error.description)
             }

@@ -48,7 +48,8 @@ struct OrderLedger: Equatable {
     }
 
     /// Nil if the order may be placed at `order.time`. `attempt`: its own entry, if it has one already.
-    func hindrance(to order: Entry, attempt: String = "", isVeryShort: Bool = false) -> Hindrance? {
+    /// `isRequested`: the CA has asked for this renewal, which exempts it from the limit on orders.
+    func hindrance(to order: Entry, attempt: String = "", isVeryShort: Bool = false, isRequested: Bool = false) -> Hindrance? {
         let domain = Self.domain(of: order.name)
         var (recent, new, duplicates, failures): ([Entry], [Entry], [Entry], [Entry]) = ([], [], [], [])
         for (id, entry) in entries where id != attempt && entry.time <= order.time + 86_400 {
@@ -64,7 +65,7 @@ struct OrderLedger: Equatable {
             Self.limit(failures, Self.failuresMax, 3_600, "failed validations of this name in an hour"),
             isVeryShort ? nil : Self.limit(duplicates, Self.duplicatesMax, Self.week, "certificates for this name in 7 days"),
             Self.limit(new, Self.newPerDomainMax, Self.week, "new certificates for \(domain) in 7 days", for: owner),
-            Self.limit(recent, Self.ordersMax, 10_800, "orders in 3 hours", for: owner),
+            isVeryShort || isRequested ? nil : Self.limit(recent, Self.ordersMax, 10_800, "orders in 3 hours", for: owner),
         ]
         return found.compactMap { $0 }.max { $0.until < $1.until }
     }

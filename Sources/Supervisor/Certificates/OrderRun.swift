@@ -40,10 +40,12 @@ final class OrderRun {
     }
 
     func start(_ program: HelperProcess.Program, _ job: JSONValue, step: @escaping (Step) -> Void) throws(SystemError) {
-        helper = try CertificateHelper(loop, program, ACMEHelper.orderWord) { [weak self] in self?.heard($0) }
+        helper = try CertificateHelper(loop, program, ACMEHelper.orderWord) { [weak self] message in
+            self?.withStorage { $0.heard(message) }
+        }
         self.step = step
         helper?.send(job)
-        limit = CallbackTimer(loop) { [unowned self] in fail("the order took longer than 5 minutes") }
+        limit = CallbackTimer(loop) { [unowned self] in withStorage { $0.fail("the order took longer than 5 minutes") } }
         limit?.schedule(after: ACMEHelper.timeMax)
     }
 
@@ -64,6 +66,10 @@ final class OrderRun {
         }
     }
 
+    private func withStorage(_ work: @escaping (OrderRun) -> Void) {
+        board.gate.pass { [self] in if step != nil { work(self) } }
+    }
+
     private func fail(_ text: String) { end(.failure(OrderFailure(text: text))) }
 
     private func end(_ result: Result<JSONValue, OrderFailure>) {
@@ -81,6 +87,7 @@ final class OrderRun {
             var failure = OrderFailure(text: text, fault: OrderFault(rawValue: message.text(of: "fault")) ?? .other)
             failure.retryAfter = min(message.number(of: "retry_after"), OrderLedger.week)
             (failure.endsOrder, failure.isIssued) = (message["ends_order"] == .bool(true), message["issued"] == .bool(true))
+            failure.hasReachedCA = message["reached"] == .bool(true)
             end(.failure(failure))
         } else if let challenge = Challenge(message, host: CertificateNames.host(of: name)) {
             present(challenge)
@@ -97,13 +104,13 @@ final class OrderRun {
         if challenge.kind == .dns, !hook.isEmpty {
             hooked = challenge
             return board.dns.run(hook: hook, "add", challenge) { [weak self] failure in
-                if let failure { self?.fail(failure) } else { self?.proceed() }
+                if let failure { self?.withStorage { $0.fail(failure) } } else { self?.proceed() }
             }
         }
         let id = board.post(challenge)
         let deadline = loop.now + Self.confirmationTime
         posted = id
-        watch = CallbackTimer(loop) { [unowned self] in confirm(id, needsDNS: challenge.kind == .dns, until: deadline) }
+        watch = CallbackTimer(loop) { [unowned self] in withStorage { $0.confirm(id, needsDNS: challenge.kind == .dns, until: deadline) } }
         watch?.schedule(after: .zero)
     }
 

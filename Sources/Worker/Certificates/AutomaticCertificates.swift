@@ -21,6 +21,8 @@ final class AutomaticCertificates {
         var notAfter: Int64 = 0
         var orderingUntil: Int64 = 0
         var contexts: [ListenerKind: TLSContext] = [:]
+        /// Whether a context was used again since it was last in line for eviction.
+        var isBusy = false
     }
 
     /// Called after each batch of updates.
@@ -50,7 +52,11 @@ final class AutomaticCertificates {
 
     private func apply(_ update: CertificateUpdate, _ value: Span<UInt8>) {
         switch update.kind {
-        case .certificate: entries[update.name] = Entry(pem: SecretBytes(copying: value), notAfter: update.time)
+        case .certificate:
+            // The supervisor repeats certificates from time to time.
+            let pem = SecretBytes(copying: value)
+            if entries[update.name]?.pem?.isSame(as: pem) != true { entries[update.name] = Entry(pem: pem, notAfter: update.time) }
+            entries[update.name]?.orderingUntil = 0
         case .ordering: entries[update.name, default: Entry()].orderingUntil = update.time
         case .forgotten: entries[update.name] = nil
         case .main: mainName = update.name
@@ -77,9 +83,16 @@ final class AutomaticCertificates {
     /// The context for a name from `choice`. `make` creates it on first use.
     func context(_ name: String, _ port: ListenerKind, make: (SecretBytes) -> TLSContext?) -> TLSContext? {
         guard let entry = entries[name], let pem = entry.pem else { return nil }
-        if let known = entry.contexts[port] { return known }
+        if let known = entry.contexts[port] {
+            entries[name]?.isBusy = true
+            return known
+        }
         let context = make(pem)
-        if prepared.count >= Self.preparedMax { entries[prepared.removeFirst()]?.contexts = [:] }
+        while prepared.count >= Self.preparedMax {
+            let oldest = prepared.removeFirst()
+            if entries[oldest]?.isBusy == true { prepared.append(oldest) } else { entries[oldest]?.contexts = [:] }
+            entries[oldest]?.isBusy = false
+        }
         prepared.append(name)
         entries[name]?.contexts[port] = context
         return context
