@@ -174,7 +174,7 @@ async function read(node) {
   }
 }
 
-/** Every node knows all claims, so one answer is enough. After a failure the previous list stays. */
+/** Every node knows all claims and certificates, so one answer is enough. After a failure the previous list stays. */
 async function readRoutes() {
   if (performance.now() - routesTime < TOLD_EVERY) return;
   routesTime = performance.now();
@@ -182,6 +182,10 @@ async function readRoutes() {
   if (!routes) return;
   tables.routes.set(routes);
   $("routes").hidden = $("to-routes").hidden = routes.length === 0;
+  const { certificates } = await askIfKnown("certificates", null, {}).catch(() => ({}));
+  if (!certificates) return;
+  tables.certificates.set(certificates);
+  $("certificates").hidden = $("to-certificates").hidden = certificates.length === 0;
 }
 
 /** A node's inventory. A long one comes in pages. */
@@ -356,6 +360,7 @@ const charts = {
 const muted = (condition) => condition ? "muted" : "";
 const CLAIM_MARKS = { active: "good", held: "warning", blocked: "bad" };
 const DEVICE_MARKS = { online: "good", offline: "warning", duplicate: "bad" };
+const certificateMark = (row) => row.state === "failed" ? "bad" : row.last_error ? "warning" : row.state === "valid" ? "good" : "";
 const WEIGHTS = { bad: 4, warning: 2, "": 0, good: 0 };
 
 /** What a tunnel is at. The service's state is missing in answers of older nodes. */
@@ -429,6 +434,13 @@ const tables = {
     { name: "State", value: (row) => row.state, kind: (row) => `badge ${CLAIM_MARKS[row.state] ?? ""}`, title: (row) => row.held_until ? `until ${row.held_until}` : "" },
     { name: "Age", isFigure: true, value: (row) => row.age_seconds, text: (row) => age(row.age_seconds) },
   ], { searched: (row) => [row.name, endpointKey(row), row.state] }),
+  certificates: new Table($("certificates"), "Automatic certificates", [
+    { name: "Name", value: (row) => row.name, kind: () => "name", title: (row) => row.name },
+    { name: "State", value: (row) => WEIGHTS[certificateMark(row)], text: (row) => row.state, kind: (row) => `badge ${certificateMark(row)}`, isRanked: true },
+    { name: "Days left", isFigure: true, value: (row) => row.days_left, text: (row) => number(row.days_left), title: (row) => row.expires ?? "" },
+    { name: "Next attempt", value: (row) => row.next_attempt ?? "–", kind: () => "name" },
+    { name: "Last error", value: (row) => row.last_error, kind: () => "cause", title: (row) => row.last_error },
+  ], { sortBy: 1, descending: true, searched: (row) => [row.name, row.state, row.last_error] }),
   workers: new Table($("workers"), "Workers: the processes that carry the traffic", [
     { name: "Node", value: (row) => row.node },
     { name: "Worker", isFigure: true, value: (row) => row.id, text: (row) => String(row.id) },

@@ -290,7 +290,7 @@ public struct ServerConfig: Configuration {
     /// The text form without tenants and routes, which workers get separately.
     public var workerSettings: [(String, String)] {
         var rest = withoutTenants
-        (rest.proxy.routes, rest.rules) = ([], rules.withoutClientSecrets)
+        (rest.proxy.routes, rest.rules, rest.acme) = ([], rules.withoutClientSecrets, acme.withoutBinding)
         return rest.flattened
     }
 
@@ -329,7 +329,7 @@ public struct ServerConfig: Configuration {
         try proxy.nodeTLS.validate("proxy.tls.client")
         try upstreamTLS.validate("upstream.tls")
         try admin.tls.validate("admin.tls")
-        try acme.validate()
+        try acme.validate(self)
         try proxy.auth.validate("proxy.auth")
         try upstream.auth.validate("upstream.auth")
         try admin.auth.validate("admin.auth")
