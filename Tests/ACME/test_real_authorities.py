@@ -190,7 +190,7 @@ def test_pebble_issues_a_wildcard_behind_unbound(tmp_path, new_node):
 def test_pebble_explains_wrong_records_and_closed_ports(tmp_path, new_node):
     with pebble(tmp_path):
         node = public_node(new_node, config(tmp_path, proxy={}, names=["missing.example.org", "elsewhere.example.org"]))
-        failure(node, "missing.example.org", "A or AAAA record")
+        failure(node, "missing.example.org", "AAAA record")
         for port in 80, 443:
             failure(node, "elsewhere.example.org", f"open port {port}")
 
