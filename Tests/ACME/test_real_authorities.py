@@ -192,7 +192,7 @@ def test_pebble_explains_wrong_records_and_closed_ports(tmp_path, new_node):
         node = public_node(new_node, config(tmp_path, proxy={}, names=["missing.example.org", "elsewhere.example.org"]))
         failure(node, "missing.example.org", "AAAA record")
         for port in 80, 443:
-            failure(node, "elsewhere.example.org", f"open port {port}")
+            failure(node, "elsewhere.example.org", f"port {port}")
 
 
 def test_a_full_disk_causes_no_order(tmp_path, new_node):

@@ -197,6 +197,7 @@ class Authority:
             names = csr.extensions.get_extension_for_class(x509.SubjectAlternativeName).value.get_values_for_type(x509.DNSName)
             assert order["status"] == "ready" and csr.is_signature_valid and names == [order["name"]]
             order.update(certificate=self.sign(order["name"], csr.public_key()), status="valid")
+            return 200, {**self.show(order), "status": "processing"}, {}  # Pebble may name the certificate this early
         elif step == "certificate":
             return 200, self.forged.get(order["name"], pem(order["certificate"]) + pem(self.root)), {}
         return 200, self.show(order), {}

@@ -134,6 +134,18 @@ upstream: {{auth: {{hmac_secret_key: "{SECRET}"}}}}
     peers.call(agent.abort())
 
 
+def test_certificates(browser, new_node, tmp_path):
+    node = new_node(config=f"""
+server: {{state_dir: {tmp_path}}}
+acme: {{accept_terms: true, directory: "http://127.0.0.1:1/directory", names: [shop.test]}}
+""")
+    node.wait_log("cannot get a certificate")
+    browser.get(page_of(node))
+    browser.wait(lambda: "shop.test" in browser.text("#certificates"), "the certificate")
+    [row] = browser.rows("certificates")
+    assert row["State"] == "failed" and "cannot reach the CA" in row["Last error"] and row["Next attempt"].startswith("20")
+
+
 def test_keys_reach_everything(page):
     """Tab goes through the page in its order; what has the focus has a name, and the tables' regions can be scrolled by keys."""
     page.execute_script("""

@@ -50,7 +50,7 @@ final class ACMEClient {
     private let key: SigningKey
     /// The members are in the order that the thumbprint needs (RFC 7638).
     private let publicKey: JSONValue
-    private let secure: TLSContext
+    private var secure: TLSContext?
     private var nonce: String?
 
     private static let requestTime = Duration.seconds(30)
@@ -72,12 +72,6 @@ final class ACMEClient {
         self.key = key
         let (x, y) = (Self.encoded(Array(point[..<32])), Self.encoded(Array(point[32...])))
         publicKey = JSONValue(record: ["crv": .string("P-256"), "kty": .string("EC"), "x": .string(x), "y": .string(y)])
-        let roots = Array(job.text(of: "roots").utf8)
-        do {
-            secure = try TLSClientMaterial(trust: roots.isEmpty ? .system : .authorities(roots)).context()
-        } catch {
-            throw ACMEProblem("acme.root_cas: \(error.description)")
-        }
         let answer = try get(job.text(of: "directory"))
         directory = answer.json
         guard directory["newOrder"]?.string != nil else { throw .nonsense("the directory has no newOrder") }
@@ -149,10 +143,20 @@ final class ACMEClient {
         throw problem
     }
 
+    private func trust() throws(ACMEProblem) -> TLSContext {
+        let roots = Array(job.text(of: "roots").utf8)
+        do {
+            return try TLSClientMaterial(trust: roots.isEmpty ? .system : .authorities(roots)).context()
+        } catch {
+            throw ACMEProblem("acme.root_cas: \(error.description)")
+        }
+    }
+
     private func send(_ method: Method, _ text: String, body: [UInt8]? = nil) throws(ACMEProblem) -> ACMEAnswer {
         guard let url = FetchURL(text), url.server.isSecure || job.text(of: "directory").hasPrefix("http://") else {
             throw .nonsense("\"\(ACMEProblem.quoted(text))\" is not an https URL")
         }
+        if url.server.isSecure, secure == nil { secure = try trust() }
         let fields = ["User-Agent: piko/\(BuildInfo.version)"] + (body == nil ? [] : ["Content-Type: application/jose+json"])
         let request = ClientRequest(method, url.target, host: url.server.authority, fields: fields, body: body)
         let answer: ACMEAnswer

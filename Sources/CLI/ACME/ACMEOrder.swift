@@ -80,7 +80,9 @@ final class ACMEOrder {
             }
             order = try client.post(order.text(of: "finalize"), JSONValue(record: ["csr": .string(ACMEClient.encoded(request))])).json
         }
-        if order["certificate"] == nil, order.text(of: "status") != "invalid" { order = try poll(url, while: ["processing", "ready"]) }
+        // Some CAs name the certificate before the order is valid, and others only when they are asked again.
+        let isDone = order.text(of: "status") == "valid" ? order["certificate"] != nil : order.text(of: "status") == "invalid"
+        if !isDone { order = try poll(url, while: ["processing", "ready"]) }
         guard order.text(of: "status") == "valid" else { throw ending(ACMEProblem(order["error"] ?? .null, name: name)) }
         isIssued = true
         return try accepted(try client.post(order.text(of: "certificate")).body)
