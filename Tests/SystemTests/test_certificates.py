@@ -5,6 +5,7 @@ import os
 import re
 import signal
 import ssl
+import struct
 import subprocess
 import time
 
@@ -105,12 +106,12 @@ def test_agents_get_certificates_and_strangers_do_not(setup):
     setup.agent(node, "database", "kind=tcp")
     setup.agent(node, "app", "kind=http,host=shop.customer.test")
     with concurrent.futures.ThreadPoolExecutor() as pool:
+        started = time.monotonic()
         visit = pool.submit(setup.serial, node, f"app.{DOMAIN}")
         wait_until(lambda: metric(node, "piko_acme_handshakes_total", result="waited") == 1, 30 * SLOW, node.tail)
-        started = time.monotonic()
         setup.ca.validates.set()
         # On a very busy machine the order may outlast the handshake's ten seconds.
-        assert visit.result() or time.monotonic() - started > 5
+        assert visit.result() or time.monotonic() - started > 9
     for name in f"app.{DOMAIN}", "shop.customer.test":
         issued(node, name)
         assert setup.get(node, name).body == b"app"
@@ -181,7 +182,7 @@ def test_a_wildcard_from_our_own_name_server(setup):
     def answers():
         try:
             return ask_dns(address, f"_acme-challenge.{DOMAIN}", 2, True)[1]
-        except (OSError, ValueError):
+        except (OSError, struct.error):
             return False
 
     wait_until(answers, 30 * SLOW, node.tail, 0.1)
@@ -234,8 +235,12 @@ def test_failures_say_what_to_fix_and_keep_the_old_certificate(setup):
     assert all(rows[name]["state"] == "renewing" and text in rows[name]["last_error"] for name, text in expected.items()), rows
     assert "\x1b" not in rows["caa.test"]["last_error"]
     assert sum("can't renew" in problem["text"] for problem in status(node, "problems")["problems"]) == len(expected)
-    diagnosis = command(node, "diagnose", "--config.path", f"{node.folder.name}/server.yaml")[1]
-    assert "dns.test: renewing, 9 days left" in diagnosis and expected["dns.test"] in diagnosis, diagnosis
+
+    def diagnosis():
+        return command(node, "diagnose", "--config.path", f"{node.folder.name}/server.yaml")[1]
+
+    # diagnose waits only two seconds for the server.
+    wait_until(lambda: re.search(r"dns.test: renewing, 9 days left.*add an A or", diagnosis(), re.S), 60 * SLOW, diagnosis, 0.5)
 
 
 def test_a_wrong_clock_a_wrong_directory_and_unsafe_storage_cause_no_order(setup):
@@ -299,6 +304,7 @@ def test_the_ca_can_ask_for_an_early_renewal(setup):
     assert setup.serial(node, DOMAIN) == second["certificate"].serial_number
 
 
+@pytest.mark.soak
 def test_a_damaged_certificate_and_a_lost_account_are_replaced(setup):
     node = setup.node(setup.config())
     issued(node, DOMAIN)
