@@ -24,6 +24,12 @@ public enum FileAccess {
         return try body()
     }
 
+    /// The user who owns the path; nil if nothing is there.
+    public static func owner(of path: String) -> UInt32? {
+        var facts = stat()
+        return unsafe stat(path, &facts) == 0 ? facts.st_uid : nil
+    }
+
     /// For root, runs `body` as the folder's owner. New files then belong to that user, and that user's links can't mislead root.
     public static func asOwner<Value, Failure: Error>(of folder: String, _ body: () throws(Failure) -> Value) throws(Failure) -> Value {
         var facts = stat()

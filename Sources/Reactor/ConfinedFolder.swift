@@ -30,6 +30,13 @@ public final class ConfinedFolder {
         /// The names in a folder, sorted.
         public func names() throws(SystemError) -> [String] { try FileContents.names(in: link) }
 
+        /// Whether a name in this folder is a folder or a regular file. Nil for anything else, including links. Cheaper than opening it.
+        public func isFolder(child name: String) -> Bool? {
+            var facts = stat()
+            guard unsafe fstatat(descriptor.raw, name, &facts, AT_SYMLINK_NOFOLLOW) == 0 else { return nil }
+            return facts.st_mode & S_IFMT == S_IFDIR ? true : facts.st_mode & S_IFMT == S_IFREG ? false : nil
+        }
+
         /// Up to `count` bytes. Empty at the end of the file, and after an error.
         public func read(at offset: UInt64, count: Int) -> [UInt8] {
             let number = descriptor.raw

@@ -8,7 +8,8 @@ import Testing
     private static let key = "ssh-ed25519 AAAA" + String(repeating: "b", count: 64)
     private static let confined = [
         "allowtcpforwarding remote", "allowstreamlocalforwarding no", "gatewayports no", "permittunnel no", "forcecommand none",
-        "authorizedkeysfile /keys", "clientaliveinterval 15", "clientalivecountmax 3",
+        "authorizedkeysfile /keys", "clientaliveinterval 15", "clientalivecountmax 3", "authorizedkeyscommand none",
+        "trustedusercakeys none", "permitopen none", "disableforwarding no",
     ]
 
     @Test func onlyOnePlainKeyIsTaken() {

@@ -11,14 +11,14 @@ import Testing
     }
 
     private func load(_ flags: String = "", file: String = "") throws -> ServerConfig {
-        try ServerConfig(try invocation(flags), file: ConfigFile(name: "f", bytes: Array(file.utf8)), environment: ["HOME": "/home/a"])
+        try ServerConfig(try invocation(flags), file: ConfigFile(name: "f", bytes: Array(file.utf8)), environment: ["HOME": "/users/a"])
     }
 
     @Test func defaults() throws {
         let config = try load()
         #expect(config.sharesPort && config.proxy.bindAddress.port == 443 && config.proxy.ports.map(\.route) == [.redirect])
         #expect(config.openPorts.isEmpty && config.cluster.gossip.bindAddress.host == "127.0.0.1")
-        #expect(config.upstream.auth.hmacSecretKeyFile == "/home/a/.local/state/piko/agents.key")
+        #expect(config.upstream.auth.hmacSecretKeyFile == "/users/a/.local/state/piko/agents.key")
         #expect(config.proxy.nodeTLS.serverName == "forward.p.test")
         #expect(InviteTerms(text: InviteTerms(config, folder: "/").text).url == "https://p.test")
         #expect(try ServerConfig(flattened: config.flattened) == config)
@@ -43,6 +43,15 @@ import Testing
         #expect(proxy.auth.isEnabled && !proxy.visitors.isHTTPPublic && !proxy.passesTLSThrough)
     }
 
+    @Test(arguments: ["proxy: {auth: {issuer: a}}", "proxy:\n  auth:\n"])
+    func anyAuthSectionClosesHTTP(file: String) throws { #expect(try !load(file: file).proxy.visitors.isHTTPPublic) }
+
+    @Test func forwardHasACertificateAndAnAddress() throws {
+        #expect(try load("--acme.accept-terms --acme.names a.test").acme.names == ["a.test", "forward.p.test"])
+        #expect(InviteTerms(try load(), folder: "/").unusualForwardURL == nil)
+        #expect(InviteTerms(try load("--upstream.bind-addr :8001"), folder: "/").unusualForwardURL == "https://forward.p.test")
+    }
+
     @Test func gossipOnTheNetworkNeedsAKey() {
         #expect(throws: ConfigError.self) { try load("--cluster.gossip.bind-addr :8003") }
     }
@@ -51,7 +60,7 @@ import Testing
         let flags = "--server.workers 3 --proxy.access.deny 10.0.0.0/8,::1 --proxy.trace.disable --proxy.error-page \"\\<#"
         let text = SetupFile.text(try invocation(flags), folder: "/w")
         let file = ConfigFile(name: "f", bytes: Array(text.utf8))
-        let read = try ServerConfig(Invocation(command: .serverCheck), file: file, environment: ["HOME": "/home/a"])
+        let read = try ServerConfig(Invocation(command: .serverCheck), file: file, environment: ["HOME": "/users/a"])
         #expect(read == (try load(flags + " --proxy.tls.cert /w/c --proxy.tls.key /w/k")))
     }
 }

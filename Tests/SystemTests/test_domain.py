@@ -185,6 +185,9 @@ def test_http_has_the_same_address_next_time_and_sets_no_shared_cookie(site, inv
     assert first.wait_log("public address")["url"] == f"https://{first.endpoint}.localhost:{site.port}"
     response = site.get(first.endpoint)
     assert (response.status, response.body, response.all("set-cookie")) == (200, b"hello", ["own=1"])
+    # Nobody answers under another user's host.
+    hosts = ("other", "forward", first.endpoint)
+    assert [site.get(host, headers=[("x-piko-endpoint", first.endpoint)]).status for host in hosts] == [400, 200, 200]
     second = invited.share("http", port)
     assert second.endpoint == first.endpoint
     second.wait_log("another agent already serves")
@@ -193,8 +196,7 @@ def test_http_has_the_same_address_next_time_and_sets_no_shared_cookie(site, inv
 
 def test_tcp_needs_a_client_token_and_takes_no_http(site, invited, user, canned):
     port, received = canned(b"secret")
-    agent = invited.share("tcp", port)
-    name = agent.endpoint
+    name = invited.share("tcp", port).endpoint
     assert site.get(name).status == 403
     upgrade = [("Connection", "Upgrade"), ("Upgrade", "websocket"), ("Sec-WebSocket-Version", "13"), ("Sec-WebSocket-Key", "A" * 22 + "==")]
     for token in ([], [("Authorization", "Bearer " + site.invite("other").split("~")[1])]):
@@ -203,13 +205,22 @@ def test_tcp_needs_a_client_token_and_takes_no_http(site, invited, user, canned)
     with http1.Connection(programs.address_of(forward.wait_log("listening")["addr"]), DEADLINE) as client:
         client.send(b"hello")
         assert client.read_exactly(6) == b"secret"
-    # A request that waits for the agent's return must not get through either.
-    assert agent.stop() == 0
-    with http1.Connection(site.address, DEADLINE) as visitor:
-        visitor.send(f"GET / HTTP/1.1\r\nHost: {name}.localhost\r\n\r\n".encode())
-        invited.share("tcp", port)
-        assert visitor.read_response().status in (403, 502)
     assert [data for data in received if data] == [b"hello"]
+
+
+def test_waiting_requests_do_not_reach_an_endpoint_that_becomes_tcp(new_site, laptop, canned):
+    own = new_site("--proxy.reconnect-wait", "60s")
+    assert laptop.log_in(own, own.invite("ada")).returncode == 0
+    port, received = canned(page())
+    laptop.share("http", "ada", canned(page())[0]).kill()
+    visitors = [http1.Connection(own.address, DEADLINE) for _ in range(4)]
+    for visitor in visitors:
+        visitor.send(b"GET / HTTP/1.1\r\nHost: ada.localhost\r\n\r\n")
+    laptop.share("tcp", "ada", port)
+    for visitor in visitors:
+        with visitor:
+            assert visitor.read_response().status in (403, 502)
+    assert not any(received)
 
 
 def tls_service(canned):
@@ -312,6 +323,7 @@ def test_mistakes_say_what_to_do(site, laptop, canned, tmp_path):
         (["login", f"http://127.0.0.1:{canned(page())[0]}"], 1, "not a Piko server"),
         (["logout", "--profile", "../x"], 2, "valid name"),
         (["agent", "http", "x", "./no-such-folder"], 1, "name a folder"),
+        (["agent", "http", "x", "/"], 1, "a folder inside it"),
     ]:
         result = laptop.run(*words)
         assert (result.returncode, advice in result.stderr) == (status, True), (words, result.stderr)

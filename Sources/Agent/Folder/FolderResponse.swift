@@ -8,7 +8,7 @@ internal import PikoWire
 /// One response.
 struct FolderResponse {
     /// A listing names at most this many entries, and says so.
-    static let listedMax = 5_000
+    static let listedMax = 2_000
 
     var status: String
     var fields: [String] = []
@@ -38,7 +38,7 @@ struct FolderResponse {
             } else if let index = try? Self.open(path.segments + ["index.html"], in: folder), !index.isFolder {
                 send(index, name: "index.html", headers)
             } else {
-                list(try entry.names(), at: path.segments, in: folder)
+                try list(entry, at: path.segments, in: folder)
             }
         } catch {
             if [EMFILE, ENFILE, ENOMEM].contains(error.code) { self = .busy }
@@ -76,15 +76,15 @@ struct FolderResponse {
         }
     }
 
-    private mutating func list(_ names: [String], at segments: [String], in folder: ConfinedFolder) {
+    private mutating func list(_ entry: ConfinedFolder.Entry, at segments: [String], in folder: ConfinedFolder) throws(SystemError) {
         let title = Self.escaped("/" + segments.map { $0 + "/" }.joined())
         var page =
             "<!doctype html>\n<meta name=\"viewport\" content=\"width=device-width\">\n<title>\(title)</title>\n<h1>\(title)</h1>\n<ul>\n"
         if !segments.isEmpty { page += "<li><a href=\"../\">../</a>\n" }
-        let visible = names.filter { !FolderPath.isHidden($0) }
+        let visible = try entry.names().filter { !FolderPath.isHidden($0) }
         for name in visible.prefix(Self.listedMax) {
-            guard let entry = try? Self.open(segments + [name], in: folder) else { continue }
-            let slash = entry.isFolder ? "/" : ""
+            guard let isFolder = entry.isFolder(child: name) ?? (try? Self.open(segments + [name], in: folder))?.isFolder else { continue }
+            let slash = isFolder ? "/" : ""
             page += "<li><a href=\"./\(FolderPath.encoded(name))\(slash)\">\(Self.escaped(name))\(slash)</a>\n"
         }
         page += "</ul>\n" + (visible.count > Self.listedMax ? "<p>\(visible.count - Self.listedMax) more are not listed.\n" : "")

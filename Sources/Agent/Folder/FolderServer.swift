@@ -18,10 +18,11 @@ final class FolderServer: ListenerDelegate {
     private var listener: Listener?
     private var resume: CallbackTimer?
 
-    /// Whether a command's ADDR means a folder. "3000" is a port, even if a folder has that name.
-    static func isMeant(by text: String) -> Bool {
+    /// Whether a command's ADDR means a folder. "3000" is a port, even if a folder has that name. For `piko agent http`, a bare
+    /// word stays the error that it has always been.
+    static func isMeant(by text: String, isShort: Bool) -> Bool {
         guard (try? ServiceAddress(settingText: text)) == nil else { return false }
-        return ["/", "./", "../"].contains(where: text.hasPrefix) || FileContents.isDirectory(text)
+        return ["/", "./", "../"].contains(where: (text + "/").hasPrefix) && !text.isEmpty || isShort && FileContents.isDirectory(text)
     }
 
     init(_ path: String, environment: [String: String]) throws(ProgramError) {
@@ -32,6 +33,10 @@ final class FolderServer: ListenerDelegate {
                 ENOSYS: "sharing a folder needs Linux 5.6 or newer", ENOTDIR: "name a folder, or write unix:PATH for a socket",
             ]
             throw ProgramError("cannot share \(path): \(error); \(hints[error.code] ?? "name a folder that you can read")")
+        }
+        // An unset variable or the wrong working directory must not publish everything.
+        if [ProgramEnvironment.realPath(environment["HOME"] ?? "/"), "/"].contains(folder.path) {
+            throw ProgramError("cannot share \(folder.path): it is the root or your home folder; name a folder inside it")
         }
         let places = [environment["XDG_RUNTIME_DIR"], environment["TMPDIR"], "/tmp", "/dev/shm"].compactMap(\.self)
         guard let socket = places.lazy.filter({ $0.hasPrefix("/") }).compactMap({ try? PrivateSocket(in: $0) }).first else {

@@ -15,7 +15,7 @@ struct AgentLaunch {
     init(_ given: Invocation, environment: [String: String]) throws(ProgramError) {
         invocation = given
         guard var service = given.arguments.last else { return }
-        if given.command == .agentHTTP, FolderServer.isMeant(by: service) {
+        if given.command == .agentHTTP, FolderServer.isMeant(by: service, isShort: given.isShort) {
             let server = try FolderServer(service, environment: environment)
             (folder, service) = (server, server.folder.path)
             invocation.arguments[given.arguments.count - 1] = server.address

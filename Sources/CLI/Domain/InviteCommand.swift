@@ -15,6 +15,10 @@ struct InviteCommand {
     private let config: InviteConfig
     private let files: DomainFiles
     private let terms: InviteTerms
+    private let server: ServerURL
+
+    /// In the ID of an invite by SSH key.
+    private static let sshMark = "-ssh-"
 
     /// Returns the exit status. The line for the user goes to standard output, and explanations to standard error.
     static func run(_ invocation: Invocation) throws(CommandFailure) -> Int32 {
@@ -44,6 +48,13 @@ struct InviteCommand {
         } catch {
             throw CommandFailure("piko: \(error); run this command as root or as the server's user")
         }
+        // These end up in commands for other people's shells.
+        guard let server = try? ServerURL(settingText: terms.url),
+            [terms.url, terms.unusualForwardURL ?? ""].allSatisfy(SSHRules.needsNoQuoting)
+        else {
+            throw CommandFailure("piko: \(files.terms) has no plain URL; check upstream.host and proxy.public_url, and restart the server")
+        }
+        self.server = server
     }
 
     private var record: String { "\(files.invites)/\(name)" }
@@ -56,15 +67,17 @@ struct InviteCommand {
     // MARK: Inviting
 
     private func invite() throws(CommandFailure) -> String {
-        let (token, expiry) = try issue(endpoints: [name, name + "-*"])
+        let (token, expiry) = try issue(id: newID("-"), endpoints: [name, name + "-*"])
         Output.complain("Invited \(name) \(expiry), for the endpoints \(name) and \(name)-*. Send \(name) this command privately:\n")
-        return "piko login \(terms.url) --token \(token.text)\n"
+        return "piko login \(terms.url)\(terms.unusualForwardURL.map { " --forward-url " + $0 } ?? "") --token \(token.text)\n"
     }
 
     private func inviteBySSH() throws(CommandFailure) -> String {
         let ssh = try SSHAccess(keyFile: config.sshKeyFile, for: name)
-        let (token, expiry) = try issue(endpoints: [name])
-        let (line, command) = try ssh.install(token: token.agent, url: terms.url)
+        let id = newID(Self.sshMark)
+        let (token, expiry) = try issue(id: id, endpoints: [name])
+        let (line, command) = try ssh.install(token: token.agent, id: id, server: server)
+        for warning in ssh.warnings(url: terms.url) { Output.complain("Warning: \(VisibleText.escaping(warning))\n") }
         let address = terms.publicURL.split(separator: "*").joined(separator: name)
         Output.complain(
             """
@@ -77,13 +90,14 @@ struct InviteCommand {
         return command + "\n"
     }
 
-    private func issue(endpoints: [String]) throws(CommandFailure) -> (token: InviteToken, expiry: String) {
+    private func newID(_ mark: String) -> String { name + mark + String(Random.number(), radix: 36) }
+
+    private func issue(id: String, endpoints: [String]) throws(CommandFailure) -> (token: InviteToken, expiry: String) {
         guard !terms.agents.keyFile.isEmpty else {
             throw CommandFailure("piko: invites need upstream.auth.hmac_secret_key_file and no tenants; use piko token create instead")
         }
         var client = NewToken()
-        (client.endpoints, client.subject) = (endpoints, name)
-        client.id = "\(name)-\(String(Random.number(), radix: 36))"
+        (client.endpoints, client.subject, client.id) = (endpoints, name, id)
         if config.expires > .zero {
             client.expiry = SystemClock.unixNanoseconds / 1_000_000_000 + max(1, UInt64(clamping: config.expires.components.seconds))
         }
@@ -125,7 +139,7 @@ struct InviteCommand {
     // MARK: Revoking
 
     private func revoke() throws(CommandFailure) -> String {
-        let count = try inState { () throws(CommandFailure) in
+        let ids = try inState { () throws(CommandFailure) in
             let ids: [String]
             do throws(SystemError) {
                 ids = try recordedIDs()
@@ -137,15 +151,15 @@ struct InviteCommand {
                 throw CommandFailure("piko: \(name) has no invite from this server" + (known.isEmpty ? "" : "; it has invited \(known)"))
             }
             try addRevocations(ids)
-            FileContents.remove(record)
-            return ids.count
+            return ids
         }
-        try SSHAccess.remove(name, url: terms.url)
-        return """
-            Revoked \(count == 1 ? "the invite" : "\(count) invites") of \(name). The server closes the tunnels within two seconds.
-            In a cluster, copy \(terms.revocationFile) to the other nodes.
-
-            """
+        let byKey = ids.filter { $0.contains(Self.sshMark) }
+        if !byKey.isEmpty { try SSHAccess.remove(ids: byKey) }
+        // The record goes last, so that the command can be repeated after a failure. It stays if it has a new invite meanwhile.
+        try inState { if (try? recordedIDs()) == ids { FileContents.remove(record) } }
+        var text = "Revoked \(ids.count == 1 ? "the invite" : "\(ids.count) invites") of \(name). The tunnels close within two seconds.\n"
+        if !byKey.isEmpty { text += "The SSH key is removed. An SSH connection that is still open stays, but gets no requests.\n" }
+        return text + "In a cluster, copy \(VisibleText.escaping(terms.revocationFile)) to the other nodes.\n"
     }
 
     /// Appends to the list, so that the operator's entries and comments stay.
@@ -157,7 +171,8 @@ struct InviteCommand {
             let old = try FileContents.readFile(path, bytesMax: RevocationFile.bytesMax)
             guard let entries = try RevocationFile.parse(ConfigFile(name: path, bytes: old)) else { throw RevocationFile.blank(path) }
             let new = (entries.isEmpty ? [] : old.last == 0x0a ? old : old + [0x0a]) + Array(lines.utf8)
-            _ = try RevocationFile.parse(ConfigFile(name: path, bytes: new))
+            let listed = Set((try RevocationFile.parse(ConfigFile(name: path, bytes: new)) ?? []).map(\.value))
+            guard listed.isSuperset(of: ids) else { throw ConfigError("\(path): can't be extended; save it as UTF-8") }
             try FileContents.replace(path, with: new)
         } catch {
             throw CommandFailure("piko: cannot revoke: \(error)\nAdd these entries to \(path) yourself:\n\(lines.dropLast())")

@@ -8,12 +8,14 @@ internal import PikoReactor
 struct SSHAccess {
     private static let folder = "/var/lib/piko-ssh"
     static let keysFile = folder + "/authorized_keys"
+    /// Holds the highest port that anyone has had. No port is given out twice, because a revoked user's connection may still claim it.
+    private static let portFile = folder + "/last-port"
 
     private let name: String
     private let key: String
     private let group: UInt32
     private let agent: String
-    private let sshPort: String
+    private let settings: [String: String]
 
     /// Checks the key, the machine and sshd's configuration. Changes nothing.
     init(keyFile: String, for name: String) throws(CommandFailure) {
@@ -38,7 +40,7 @@ struct SSHAccess {
                 "piko: --ssh-key: \(SSHRules.name(of: other)) already uses this key; use another key, or revoke that invite")
         }
         (self.name, self.key, self.group, self.agent) = (name, key, group, agent)
-        sshPort = try Self.checkedSettings()["port"] ?? "22"
+        settings = try Self.checkedSettings()
     }
 
     private static func checkedSettings() throws(CommandFailure) -> [String: String] {
@@ -53,7 +55,7 @@ struct SSHAccess {
             throw CommandFailure(
                 """
                 piko: --ssh-key: sshd does not confine the user \(SSHRules.user), so nobody was invited. It needs: \
-                \(missing.joined(separator: ", ")). Include /etc/ssh/sshd_config.d/piko.conf in sshd_config, before any other Match block.
+                \(missing.joined(separator: ", ")). Include /etc/ssh/sshd_config.d/00-piko.conf in sshd_config, before any other Match block.
                 """)
         }
         return settings
@@ -70,45 +72,69 @@ struct SSHAccess {
         }
     }
 
-    private static func tokenFile(_ name: String) -> String { "\(folder)/\(name).token" }
+    /// Named after the token's ID, so that an old key or session never gets a newer token.
+    private static func tokenFile(_ id: String) -> String { "\(folder)/\(id).token" }
 
-    /// Adds the key. Returns its line, and the command for the user. All keys of one user share a port.
-    func install(token: String, url: String) throws(CommandFailure) -> (line: String, command: String) {
-        guard let server = try? ServerURL(settingText: url), SSHRules.needsNoQuoting(url) else {
-            throw CommandFailure("piko: --ssh-key: the server's URL is not usable; restart the server")
+    /// What may keep the user from connecting, although the invite is sound.
+    func warnings(url: String) -> [String] {
+        let lists = ["AllowUsers", "AllowGroups"].filter { settings[$0.lowercased()] != nil }
+        var warnings = lists.map { "sshd has \($0); make sure that it includes \(SSHRules.user)" }
+        // The agent's login, without a token and without a place to store one. A server that it reaches asks for the token.
+        let answer = Subprocess.run(["/usr/bin/env", "-i", "HOME=/dev/null", agent, "login", url]).output
+        if !answer.contains("needs a token") {
+            warnings.append("the user's agent runs on this machine, and must reach and trust \(url) from here: \(answer.dropLast())")
         }
+        return warnings
+    }
+
+    /// Adds the key. Returns its line, and the command for the user. A key that is invited again keeps its port.
+    func install(token: String, id: String, server: ServerURL) throws(CommandFailure) -> (line: String, command: String) {
+        let (url, sshPort) = (server.settingText, settings["port"] ?? "22")
         try Self.writing { () throws(SystemError) in
             try FileAccess.makeFolders(Self.folder)
             try FileAccess.share(Self.folder, mode: 0o750, group: group)
         }
         return try FileAccess.locking(Self.folder) { () throws(CommandFailure) in
             let lines = try Self.lines()
-            let taken = Set(lines.compactMap(SSHRules.port))
-            let own = lines.first { SSHRules.name(of: $0) == name }.flatMap(SSHRules.port)
-            guard let port = own ?? SSHRules.ports.first(where: { !taken.contains($0) && Self.isFree($0) }) else {
-                throw CommandFailure("piko: --ssh-key: no port is free for another user; revoke an invite first")
+            let port: UInt16
+            if let own = lines.first(where: { $0.contains(" \(key) ") }).flatMap(SSHRules.port) {
+                port = own
+            } else {
+                port = try takePort(lines)
             }
             let command = [
-                agent, "agent", "http", name, "127.0.0.1:\(port)", "--connect.url", url, "--connect.token-file", Self.tokenFile(name),
+                agent, "agent", "http", name, "127.0.0.1:\(port)", "--connect.url", url, "--connect.token-file", Self.tokenFile(id),
                 "--until-hangup", "--grace-period", "1s", "--log.format", "live",
             ]
             let line = SSHRules.line(key: key, name: name, port: port, command: command)
-            try Self.write([token], to: Self.tokenFile(name), group: group)
+            try Self.write([token], to: Self.tokenFile(id), group: group)
             try Self.write(lines.filter { !$0.contains(" \(key) ") } + [line], to: Self.keysFile, group: group)
             let options = "-o ExitOnForwardFailure=yes" + (sshPort == "22" ? "" : " -p \(sshPort)")
             return (line, "ssh \(options) -R \(port):localhost:3000 \(SSHRules.user)@\(server.host)")
         }
     }
 
-    /// Removes the user's keys for this server, if there are any.
-    static func remove(_ name: String, url: String) throws(CommandFailure) {
-        guard ProgramEnvironment.userIdentifier == 0, let group = FileAccess.group(ofUser: SSHRules.user) else { return }
+    private func takePort(_ lines: [String]) throws(CommandFailure) -> UInt16 {
+        let saved = (try? SecretFile.read(Self.portFile, "", FileContents.readFile)).flatMap { UInt16($0) }
+        let last = (lines.compactMap(SSHRules.port) + [saved ?? 0]).max() ?? 0
+        guard let port = SSHRules.ports.first(where: { $0 > last && Self.isFree($0) }) else {
+            throw CommandFailure(
+                "piko: --ssh-key: all ports are used up; revoke the SSH users, end their sessions, and remove \(Self.portFile)")
+        }
+        try Self.write(["\(port)"], to: Self.portFile, group: group)
+        return port
+    }
+
+    /// Removes the keys and tokens of these invites.
+    static func remove(ids: [String]) throws(CommandFailure) {
+        guard ProgramEnvironment.userIdentifier == 0 else {
+            throw CommandFailure("piko: the tokens are revoked, but the user's SSH key is still installed; repeat this command as root")
+        }
+        guard let group = FileAccess.group(ofUser: SSHRules.user), !FileAccess.isMissing(keysFile) else { return }
         try FileAccess.locking(folder) { () throws(CommandFailure) in
-            let all = try lines()
-            let kept = all.filter { SSHRules.name(of: $0) != name || !$0.contains(" \(url) ") }
-            guard kept.count < all.count else { return }
-            try write(kept, to: keysFile, group: group)
-            FileContents.remove(tokenFile(name))
+            let files = ids.filter { !$0.contains("/") }.map(tokenFile)
+            try write(try lines().filter { line in !files.contains { line.contains(" \($0) ") } }, to: keysFile, group: group)
+            for file in files { FileContents.remove(file) }
         }
     }
 

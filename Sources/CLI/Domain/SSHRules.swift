@@ -19,12 +19,14 @@ enum SSHRules {
         return "\(words[0]) \(words[1])"
     }
 
-    /// `command` must need no quoting. The comment at the end names the user.
+    /// `command` must need no quoting. The comment at the end names the user. `port-forwarding` also permits -L and -W, so the line
+    /// limits them to a name that never resolves. That holds even if sshd's configuration changes later.
     static func line(key: String, name: String, port: UInt16, command: [String]) -> String {
-        "restrict,pty,port-forwarding,permitlisten=\"localhost:\(port)\",command=\"exec \(command.joined(separator: " "))\" \(key) \(name)"
+        let options = "restrict,pty,port-forwarding,permitopen=\"piko.invalid:1\",permitlisten=\"localhost:\(port)\""
+        return "\(options),command=\"exec \(command.joined(separator: " "))\" \(key) \(name)"
     }
 
-    /// Whether a word is safe in a forced command.
+    /// Whether a word is safe in a shell command.
     static func needsNoQuoting(_ word: String) -> Bool {
         word.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || "/:._-".contains($0)) }
     }
@@ -41,11 +43,12 @@ enum SSHRules {
         return Dictionary(pairs.map { ($0[0].lowercased(), String($0[1])) }) { first, _ in first }
     }
 
-    /// The settings that sshd lacks. A key's options can't forbid -L and -W without forbidding -R, and those would reach the admin port.
+    /// The settings that sshd lacks. A key from any other source than our file would have no forced command, and would get a shell.
     static func missing(in settings: [String: String], keysFile: String) -> [String] {
         let wanted = [
             ("AllowTcpForwarding", "remote"), ("AllowStreamLocalForwarding", "no"), ("GatewayPorts", "no"), ("PermitTunnel", "no"),
-            ("ForceCommand", "none"), ("AuthorizedKeysFile", keysFile),
+            ("ForceCommand", "none"), ("AuthorizedKeysFile", keysFile), ("AuthorizedKeysCommand", "none"), ("TrustedUserCAKeys", "none"),
+            ("PermitOpen", "none"), ("DisableForwarding", "no"),
         ]
         let wrong = wanted.filter { settings[$0.0.lowercased()] != $0.1 }.map { "\($0.0) \($0.1)" }
         let findsDeadClients = ["clientaliveinterval", "clientalivecountmax"].allSatisfy { Int(settings[$0] ?? "") ?? 0 > 0 }

@@ -1,6 +1,7 @@
 // `piko server setup`: turns the Debian package's service into a public server, and undoes that if the service does not start.
 
 internal import PikoConfig
+internal import PikoCrypto
 internal import PikoReactor
 
 /// Configures and restarts `piko-server.service`.
@@ -42,17 +43,33 @@ enum SetupCommand {
         return config == packaged
     }
 
+    /// Whether an earlier setup wrote the file, and nobody has edited it since.
+    private static var isOwnFile: Bool {
+        guard let bytes = try? FileContents.readFile(configPath, bytesMax: ConfigFile.bytesMax), let end = bytes.firstIndex(of: 0x0a)
+        else { return false }
+        return bytes[...end].elementsEqual(checksumLine(Array(bytes[(end + 1)...])))
+    }
+
+    private static func checksumLine(_ body: [UInt8]) -> [UInt8] {
+        let code = MessageAuthentication(key: Array(unit.utf8)).code(for: body.span).prefix(8).reduce(UInt64(0)) { $0 << 8 | UInt64($1) }
+        return Array("# Checksum \(String(code, radix: 16)). Once you edit this file, setup no longer replaces it.\n".utf8)
+    }
+
     static func run(_ invocation: Invocation) throws(CommandFailure) -> String {
         guard FileContents.isDirectory("/run/systemd/system"), !FileAccess.isMissing(configPath),
             let group = FileAccess.group(ofUser: "piko")
         else { throw CommandFailure("piko: setup needs systemd and the package piko-server; without them, run piko server --domain NAME") }
         guard ProgramEnvironment.userIdentifier == 0 else { throw CommandFailure("piko: setup changes a system service; run it as root") }
-        guard let installed = installedConfig(), isUntouched(installed) || !installed.server.domain.isEmpty else {
-            throw CommandFailure("piko: \(configPath) has your own settings; add server.domain to it, or restore the package's file first")
+        guard installedConfig().map(isUntouched) == true || isOwnFile else {
+            throw CommandFailure(
+                """
+                piko: \(configPath) has your own settings, which setup would drop. Edit server.domain in it, and restart \(unit). \
+                docs/debian.md shows how to permit ports 80 and 443.
+                """)
         }
         let config = try ConfigurationFile.load(ServerConfig.self, invocation, environment: [:])
         try ServerCheck.checkFiles(config)
-        let text = SetupFile.text(invocation, folder: ProgramEnvironment.workingDirectory ?? ".")
+        let body = Array(SetupFile.text(invocation, folder: ProgramEnvironment.workingDirectory ?? ".").utf8)
         let backup = (1...).lazy.map { "\(configPath).\($0).old" }.first(where: FileAccess.isMissing) ?? configPath + ".old"
         let hadDropIn = !FileAccess.isMissing(dropInPath)
         do throws(SystemError) {
@@ -62,7 +79,7 @@ enum SetupCommand {
                 try FileAccess.share(dropInFolder, mode: 0o755)
             }
             if !hadDropIn { try write(Array(dropIn.utf8), to: dropInPath, mode: 0o644, group: nil) }
-            try write(Array(text.utf8), to: configPath, mode: 0o640, group: group)
+            try write(checksumLine(body) + body, to: configPath, mode: 0o640, group: group)
         } catch {
             throw CommandFailure("piko: cannot configure \(unit): \(error)")
         }

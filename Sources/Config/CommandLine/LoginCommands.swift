@@ -45,6 +45,8 @@ enum LoginCommands {
         ],
         [
             ArgumentSpec(name: "--basic-auth USER:PASSWORD", help: "Ask visitors for a password."),
+            ArgumentSpec(name: "--allow-email EMAIL", help: "Admit only this person, after a login. Also: --allow-domain."),
+            ArgumentSpec(name: "--allow-ip BLOCK", help: "Admit only these addresses."),
             ArgumentSpec(name: "--host-header rewrite", help: "Send the service its own address as Host."),
             ArgumentSpec(name: "--inspect", help: "Show and replay requests in a browser."),
             ArgumentSpec(name: "--qr", help: "Show the address as a QR code."),

@@ -13,7 +13,7 @@ public struct DomainDefaults {
     @Sendable static func rule(_ text: String) -> String? {
         if text.isEmpty { return nil }
         let isAddress = text.split(separator: ".").last?.allSatisfy(\.isNumber) == true
-        guard TenantRule.domain(text) != nil || isAddress else { return nil }
+        guard TenantRule.domain(text) != nil || isAddress || text.contains("_") else { return nil }
         return "is not a domain; write a name such as piko.example.com, without https://, \"*.\" or a port"
     }
 
@@ -32,7 +32,7 @@ public struct DomainDefaults {
     func apply(to config: inout ServerConfig) throws(ConfigError) {
         guard !config.server.domain.isEmpty else { return }
         config.server.domain = config.server.domain.lowercased()
-        guard config.proxy.tls.isEnabled || Self.ordersCertificates(config) else {
+        guard config.proxy.tls.isEnabled else {
             throw ConfigError(
                 """
                 server.domain: needs certificates; add --acme.accept-terms to get them from Let's Encrypt, or set proxy.tls.cert and \
@@ -43,14 +43,8 @@ public struct DomainDefaults {
         applyPorts(to: &config)
         try applyCluster(to: &config)
         applyAccess(to: &config)
-        if Self.ordersCertificates(config), let names = ServerConfig.schema.settings.first(where: { $0.path == "acme.names" }) {
-            let name = "\(Self.clientLabel).\(config.server.domain)"
-            if !names.texts(config).contains(name) { try? names.assign(&config, name) }
-        }
-    }
-
-    private static func ordersCertificates(_ config: ServerConfig) -> Bool {
-        ServerConfig.schema.settings.first { $0.path == "acme.accept_terms" }?.texts(config) == ["true"]
+        let clientHost = "\(Self.clientLabel).\(config.server.domain)"
+        if config.acme.isEnabled, !config.acme.names.contains(clientHost) { config.acme.names.append(clientHost) }
     }
 
     private func applyPorts(to config: inout ServerConfig) {
@@ -92,11 +86,8 @@ public struct DomainDefaults {
         if !config.upstream.auth.isEnabled, config.upstream.tenants.isEmpty, config.upstream.tenantsFolder.isEmpty {
             config.upstream.auth.hmacSecretKeyFile = files.agentKey
         }
-        // An operator who configures clients' keys expects every client to need a token.
-        let hasOwnClientKeys = ["hmac_secret_key", "rsa_public_key", "ecdsa_public_key"].contains {
-            given.has("proxy.auth.\($0)") || given.has("proxy.auth.\($0)_file")
-        }
-        let isPrivate = hasOwnClientKeys || given.has("proxy.auth.jwks")
+        // An operator who configures clients' tokens expects every client to need one, even if the section came out empty.
+        let isPrivate = given.has("proxy.auth")
         if !config.proxy.auth.isEnabled { config.proxy.auth.hmacSecretKeyFile = files.clientKey }
         if !given.has("proxy.public_http") { config.proxy.visitors.isHTTPPublic = !isPrivate }
         // Pass-through checks neither tokens nor client certificates, so it is only for servers whose visitors need neither.

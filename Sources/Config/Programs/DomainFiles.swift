@@ -94,6 +94,13 @@ public struct InviteTerms: Equatable, Sendable {
         }
     }
 
+    /// Where `piko forward` connects, if `piko login` would not guess it from `url`.
+    public var unusualForwardURL: String? {
+        let parts = publicURL.split(separator: "*", omittingEmptySubsequences: false)
+        guard let actual = try? ServerURL(settingText: parts.joined(separator: DomainDefaults.clientLabel)) else { return nil }
+        return (try? ServerURL(settingText: url)).flatMap(LoginConfig.usualForwardURL) == actual ? nil : actual.settingText
+    }
+
     /// One NAME=VALUE line for each field.
     public var text: String { Self.fields.map { "\($0.name)=\(self[keyPath: $0.property].filter { !$0.isNewline })\n" }.joined() }
 }

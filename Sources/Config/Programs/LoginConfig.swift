@@ -27,10 +27,14 @@ public struct LoginConfig: Configuration {
         } catch {
             throw ConfigError("URL: \(error.message)")
         }
-        guard forwardURL.isEmpty else { return }
+        if forwardURL.isEmpty { forwardURL = Self.usualForwardURL(url)?.settingText ?? "" }
+    }
+
+    /// Nil if the server is named by its address.
+    static func usualForwardURL(_ url: ServerURL) -> ServerURL? {
         var other = url
         other.host = "\(DomainDefaults.clientLabel).\(url.host)"
-        if DomainDefaults.rule(url.host) == nil { forwardURL = other.settingText }
+        return DomainDefaults.rule(url.host) == nil ? other : nil
     }
 
     public func validate() throws(ConfigError) {}

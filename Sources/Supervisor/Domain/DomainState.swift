@@ -14,17 +14,29 @@ enum DomainState {
 
     private static func create(for config: ServerConfig) throws(ConfigError) {
         guard !config.server.domain.isEmpty else { return }
+        let folder = config.server.stateFolder
+        if folder == DomainDefaults.systemStateFolder, ProgramEnvironment.userIdentifier == 0, FileAccess.owner(of: folder) ?? 0 != 0 {
+            throw ConfigError(
+                """
+                server.state_dir: \(folder) belongs to the system's service, which could not read root's files; configure that service \
+                with piko server setup, or name another folder with --server.state-dir
+                """)
+        }
         let files = DomainFiles.used(by: config)
         let isFirstStart = !files.contains { $0.kind != .revocations && !FileAccess.isMissing($0.path) }
+        // If the list goes missing later, an empty one must not bring revoked tokens back.
+        let createsList = isFirstStart || FileAccess.isMissing(DomainFiles(folder: folder).invites)
+        let missing = files.filter { FileAccess.isMissing($0.path) && ($0.kind != .revocations || createsList) }
         let clusterKey = try DomainFiles.clusterKey(of: config, FileContents.readFile)
-        let folder = config.server.stateFolder
         do throws(SystemError) {
             try FileAccess.makeFolders(folder)
-            try FileAccess.locking(folder) { () throws(SystemError) in
-                // The list comes first. If it goes missing later, an empty one must not bring revoked tokens back.
-                for (path, kind) in files.reversed() where FileAccess.isMissing(path) {
-                    if kind == .revocations, !isFirstStart, !FileAccess.isMissing(DomainFiles(folder: folder).invites) { continue }
-                    try FileContents.replace(path, with: Array(contents(kind, clusterKey).utf8))
+            guard !missing.isEmpty else { return }
+            // `piko server invite` reads them as the folder's owner.
+            try FileAccess.asOwner(of: folder) { () throws(SystemError) in
+                try FileAccess.locking(folder) { () throws(SystemError) in
+                    for (path, kind) in missing where FileAccess.isMissing(path) {
+                        try FileContents.replace(path, with: Array(contents(kind, clusterKey).utf8))
+                    }
                 }
             }
         } catch {

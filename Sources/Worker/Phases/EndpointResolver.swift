@@ -55,10 +55,21 @@ struct EndpointResolver {
             tcp = try TCPUpgrade(head, bytes)
             endpoint = try Self.endpoint(prefix, Array(name.utf8).span, last, port.routes)
         } else if let range = try EndpointName.endpoint(from: head, bytes: bytes) {
+            if !isOurs, port.config.visitors.isHTTPPublic, head.contains(.xPikoEndpoint) { try Self.checkHost(head, bytes, range, port) }
             endpoint = try Self.endpoint(prefix, bytes.extracting(range), last, port.routes)
         } else {
             throw HTTPError(status: 400, reason: "missing endpoint id")
         }
+    }
+
+    /// Where visitors need no token, the header must not let one user answer under another's host: browsers would send that host's
+    /// cookies, and cache the response for it.
+    private static func checkHost(_ head: borrowing Head, _ bytes: Span<UInt8>, _ name: Range<Int>, _ port: ProxyPort) throws(HTTPError) {
+        let host = String(decoding: EndpointName.host(from: head, bytes: bytes), as: UTF8.self)
+        guard let label = PublicHost(url: port.config.publicURL).endpoint(of: host), label != DomainDefaults.clientLabel,
+            label != String(decoding: [UInt8](copying: bytes.extracting(name)), as: UTF8.self).lowercased()
+        else { return }
+        throw HTTPError(status: 400, reason: "x-piko-endpoint names another endpoint than the host")
     }
 
     /// Returns false if the host has neither routes nor a claim. Headers can't lead away from a route.
