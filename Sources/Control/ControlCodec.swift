@@ -145,7 +145,7 @@ enum ControlType: UInt16 {
     func maySend(_ party: ControlParty) -> Bool {
         if self == .hello { return true }
         return switch party {
-        case .supervisor: rawValue < 64
+        case .supervisor: rawValue < 64 || self == .login
         case .worker: rawValue >= 64 && rawValue < 128
         case .sibling: rawValue >= 128
         }

@@ -39,6 +39,12 @@ public struct SealedBox: Sendable {
         return nil
     }
 
+    /// Compares in a time that depends only on the lengths.
+    public static func isSame(_ secret: [UInt8], _ given: Span<UInt8>) -> Bool {
+        guard secret.count == given.count else { return false }
+        return unsafe given.withUnsafeBufferPointer { unsafe ctls_equal(secret, $0.baseAddress, secret.count) }
+    }
+
     /// SHA-256.
     public static func digest(_ bytes: [UInt8]) -> [UInt8] {
         var digest = [UInt8](repeating: 0, count: Int(CTLS_SHA256_BYTES))

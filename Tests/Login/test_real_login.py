@@ -130,7 +130,7 @@ def test_chromium_logs_in_across_nodes_and_stays_logged_in(clusters, glewlwyd, c
     balancer.targets[:] = [nodes[1].proxy]
     changed(nodes[0], "new workers")
     log_in(chromium, "eve", "You are logged in as eve@other.org")
-    nodes[1].wait_log("request", status=302)
+    nodes[1].wait_log("request", cause="login_denied")
     chromium.find_element(By.TAG_NAME, "button").click()
     wait_until(lambda: "You are logged out" in chromium.page_source, 30 * SLOW)
     chromium.get(url)

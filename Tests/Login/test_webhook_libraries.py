@@ -9,8 +9,12 @@ import shopify_app
 import slack_sdk.signature
 import standardwebhooks
 import stripe
+from selenium.webdriver.support import expected_conditions
+from selenium.webdriver.support.wait import WebDriverWait
 
-from peer.http1 import request
+from peer.http1 import request, wait_until
+from programs import SLOW
+from test_real_login import chromium  # noqa: F401
 from test_webhooks import BODY, SCHEMES, SECRET, hooks, signed  # noqa: F401 (hooks is a fixture)
 
 LIBRARIES = {
@@ -43,3 +47,16 @@ def test_the_agent_and_the_library_agree(node, hooks, host, scheme):  # noqa: F8
         seen.clear()
         inspector.replay(number, **edits)
         assert accepts(scheme, seen[0].body, seen[0].headers)
+
+
+def test_the_page_asks_before_it_signs_a_failed_request(node, hooks, host, chromium):  # noqa: F811
+    inspector, seen = hooks("stripe")
+    assert request(node.proxy, "POST", body=BODY, host=host).status == 401
+    chromium.get(inspector.url)
+    chromium.find_element("id", "row-1").click()
+    WebDriverWait(chromium, 30 * SLOW).until(expected_conditions.element_to_be_clickable(("id", "replay"))).click()
+    question = WebDriverWait(chromium, 30 * SLOW).until(expected_conditions.alert_is_present())
+    assert "no valid signature" in question.text and seen == []
+    question.accept()
+    wait_until(lambda: seen, 30 * SLOW)
+    assert accepts("stripe", seen[0].body, seen[0].headers)

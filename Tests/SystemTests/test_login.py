@@ -70,7 +70,7 @@ def test_each_step_may_run_at_another_node(clusters, tunnel, provider):
         assert peer.request(http2.head(HOST)).status == 401
         assert peer.request(http2.head(HOST, fields=[("cookie", "a=b"), ("cookie", "=".join(browser.session(HOST)))])).status == 200
     assert sum(metric(node, "piko_logins_total") for node in nodes) == 1
-    nodes[1].wait_log("request", status=200, sub="ada@example.com")
+    nodes[1].wait_log("request", token_sub="ada@example.com")
     assert not any(secret in node.log for node in nodes for secret in (browser.session(HOST)[1], provider.tokens[0], "the secret"))
 
 
@@ -309,7 +309,7 @@ def test_an_agent_enforces_its_own_rules(clusters, real_agent, service, provider
 
 def test_an_agent_does_not_serve_without_the_servers_help(node, python_server, real_agent, service, endpoint):
     for upstream, flag, reason in ((node.upstream, "--allow-domain=example.com", "has no login"),
-                                   (python_server().upstream, "--allow-ip=127.0.0.1", "can't identify visitors")):
+                                   (python_server().upstream_address, "--allow-ip=127.0.0.1", "can't identify visitors")):
         one = real_agent(upstream, "http", endpoint, service().port, flag, wait=False)
         wait_until(lambda one=one, reason=reason: reason in one.log, 20 * SLOW, one.tail)
         assert not one.logged("^connected")

@@ -8,14 +8,17 @@ import pytest
 
 import programs
 from clusters import endpoints, wait_all_active
-from logins import CLUSTER_KEY, OK, STAFF, WEBSOCKET, settings, verdict
+from logins import CLUSTER_KEY, OK, PAGE, STAFF, WEBSOCKET, settings, verdict
 from peer import agent as agents
 from peer import http1, http2
+from peer.hello import client_hello
 from peer.http1 import Connection, request, wait_until
 from programs import BIN, SLOW, metric
 from test_auth import SECRET, bearer, token
+from test_claims import KEY as AGENT_KEY
+from test_claims import setup  # noqa: F401
 from test_login import provider  # noqa: F401
-from test_ports import entry, is_served
+from test_ports import answer_to, entry, is_served
 from test_reload import changed, command, configure, free_port
 from test_tenant_files import folder  # noqa: F401
 from test_tenants import agent  # noqa: F401
@@ -69,8 +72,21 @@ def test_each_rule_holds_on_each_way_in(clusters, tunnel, provider):  # noqa: F8
             for upgrade in (RAW, WEBSOCKET):
                 assert request(node.proxy, "GET", f"/_piko/v1/tcp/Has-{name}", upgrade).status in (401, 403)
             assert not is_served(own[name], b"GET / HTTP/1.1\r\nHost: a\r\n\r\n")
-        assert metric(node, "piko_failures_total", cause="body_limit", port="proxy") == 6
+        wait_until(lambda node=node: metric(node, "piko_failures_total", cause="body_limit", port="proxy") == 6, 10 * SLOW)
     assert recorder.requests == []
+
+
+def test_claims_and_passed_through_tls_lead_around_no_login(new_node, setup, provider, tmp_path):  # noqa: F811
+    port = free_port()
+    node = new_node(workers=1, config=settings(
+        provider, {"match": "app*", "login": STAFF}, proxy={"ports": [entry(port, route="sni")]}, login={"host": "login.sso.test"},
+        upstream={"auth": {"hmac_secret_key": AGENT_KEY}}, server={"state_dir": str(tmp_path)}))
+    assert setup.offer(node, "thief", "host=login.sso.test").startswith("403")
+    assert setup.offer(node, "app", "host=app.evil.test") == "accepted"
+    assert verdict(request(node.proxy, headers=PAGE, host="app.evil.test")) == (403, "login_failed")
+    assert setup.offer(node, "app-tls", "kind=tls") == "kind=tls"
+    assert answer_to(port, client_hello("app-tls.piko.test")) == b""
+    wait_until(lambda: metric(node, "piko_failures_total", cause="wrong_kind") == 1, 10 * SLOW)
 
 
 def test_what_passes_is_changed_once_through_siblings_and_nodes(clusters, tunnel):

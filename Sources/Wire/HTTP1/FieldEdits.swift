@@ -6,6 +6,8 @@ public struct FieldEdits: Sendable {
     public var dropped: [Int] = []
     /// Whole field lines.
     public var added: [UInt8] = []
+    /// More lines, which name the visitor. They are kept apart so that all requests of a session can share them.
+    public var identity: [UInt8] = []
 
     public init() {}
 

@@ -121,7 +121,10 @@ public enum HeadWriter {
             }
         }
         if !rewrite.client.isEmpty { ForwardedFields.write(head, bytes, rewrite, into: &output) }
-        if let added = rewrite.edits?.added { output.append(added.span) }
+        if let edits = rewrite.edits {
+            output.append(edits.added.span)
+            output.append(edits.identity.span)
+        }
         output.append(rewrite.fields.span)
         rewrite.trace?.writeFields(into: &output)
         if rewrite.forward { output.append("x-piko-forward: true\r\n") }

@@ -29,8 +29,8 @@ final class LoginKeys {
     private let marks: [String: String]
     private let boxes: [Purpose: SealedBox]
     private let lifetime: UInt64
-    /// A browser sends the same cookie with every request.
-    private var sessions: [[UInt8]: (session: Session, expiry: UInt64)] = [:]
+    /// A browser sends the same cookie with every request. The key is the start of its random salt.
+    private var sessions: [UInt64: (cookie: [UInt8], session: Session, expiry: UInt64)] = [:]
 
     private static let sessionsMax = 4_096
     static let sealedBytesMax = 8_192
@@ -82,12 +82,16 @@ final class LoginKeys {
     }
 
     /// The session in a cookie. A shorter `session_lifetime` applies to existing sessions too.
-    func session(in cookie: [UInt8], now: UInt64) -> Session? {
-        if let known = sessions[cookie] { return now < known.expiry ? known.session : nil }
+    func session(in text: Span<UInt8>, now: UInt64) -> Session? {
+        guard (8...Self.sealedBytesMax).contains(text.count) else { return nil }
+        var key: UInt64 = 0
+        for index in 0..<8 { key = key << 8 | UInt64(text[index]) }
+        if let known = sessions[key], SealedBox.isSame(known.cookie, text) { return now < known.expiry ? known.session : nil }
+        let cookie = [UInt8](copying: text)
         guard let (fields, expiry) = open(.session, cookie, now: now), let session = Session(fields: fields) else { return nil }
         if sessions.count >= Self.sessionsMax { sessions.removeAll(keepingCapacity: true) }
         let end = min(expiry, session.began + lifetime)
-        sessions[cookie] = (session, end)
+        sessions[key] = (cookie, session, end)
         return now < end ? session : nil
     }
 

@@ -138,9 +138,8 @@ struct LoginSteps {
         return (wish, Array(fields.dropFirst(Wish.fieldCount)))
     }
 
-    /// Compares digests, so that the time tells nothing about the secret.
     private static func isSame(_ given: String?, _ secret: String) -> Bool {
-        given.map { SealedBox.digest(Array($0.utf8)) } == SealedBox.digest(Array(secret.utf8))
+        SealedBox.isSame(Array(secret.utf8), Array((given ?? "").utf8).span)
     }
 
     // MARK: At the login host

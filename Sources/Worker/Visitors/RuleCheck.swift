@@ -29,6 +29,9 @@ struct RuleCheck {
     private static let twoProviders = HTTPError(
         status: 503, reason: "the endpoint's rules name two providers", cause: .loginUnavailable,
         hint: "name the operator's provider in the tenant's rule")
+    private static let cookieStart = Array("Cookie: ".utf8)
+    private static let cookieSeparator = Array("; ".utf8)
+    private static let lineEnd = Array("\r\n".utf8)
     private static let identityNames = ["x-piko-user", "x-piko-email"].map(FieldEdits.name)
 
     init(_ port: ProxyPort, _ origin: Origin, _ target: EndpointResolver) {
@@ -107,14 +110,14 @@ struct RuleCheck {
             }
             if isDropped || hasOurs { edits.dropped.append(field.name.lowerBound) }
             guard hasOurs, hasOthers, !isDropped, !field.isConnectionNamed else { continue }
-            var separator = "Cookie: "
+            var separator = Self.cookieStart
             edits.added.reserveCapacity(edits.added.count + field.value.count)
             LoginCookie.forEach(in: field.value, bytes) { pair in
                 if LoginCookie.isOurs(bytes, pair) { return }
-                edits.added += exchange(&separator, with: "; ").utf8
-                edits.added += [UInt8](copying: bytes.extracting(pair))
+                edits.added += exchange(&separator, with: Self.cookieSeparator)
+                for index in pair { edits.added.append(bytes[index]) }
             }
-            edits.added += "\r\n".utf8
+            edits.added += Self.lineEnd
         }
         return session
     }
@@ -123,7 +126,7 @@ struct RuleCheck {
 
     /// The cookie's session, if it was made for this provider, host and endpoint.
     private func session(in cookie: Range<Int>, _ policy: EndpointPolicy, _ head: borrowing Head, _ bytes: Span<UInt8>) -> Session? {
-        guard let login, let session = login.session(in: [UInt8](copying: bytes.extracting(cookie)), now: SystemClock.unixSeconds),
+        guard let login, let session = login.session(in: bytes.extracting(cookie), now: SystemClock.unixSeconds),
             session.provider == login.mark(ofProvider: policy.provider), session.endpoint == target.endpoint?.bytes,
             BrowserRequest.hasHost(session.host, head, bytes)
         else { return nil }

@@ -37,12 +37,12 @@ final class Visit {
         let statement = statement(client)
         guard let visit = client.request.visit else {
             var edits = FieldEdits()
-            edits.added = statement
+            edits.identity = statement
             return ExchangeRules.edit(client, statement.isEmpty ? nil : edits)
         }
         var edits = visit.edits
-        if let lines = visit.visitor?.lines { edits.added = edits.added.isEmpty ? lines : edits.added + lines }
-        if !statement.isEmpty { edits.added += statement }
+        let lines = visit.visitor?.lines ?? []
+        edits.identity = statement.isEmpty ? lines : lines + statement
         ExchangeRules.edit(client, edits)
     }
 
