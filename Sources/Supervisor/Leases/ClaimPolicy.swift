@@ -21,7 +21,8 @@ struct ClaimPolicy: ClaimRules {
     init(_ config: ServerConfig) {
         agentPorts = config.proxy.agentPorts
         let advertised = [config.proxy.advertiseAddress, config.upstream.advertiseAddress, config.admin.advertiseAddress].map(\.host)
-        own = Set(([config.upstream.host, config.proxy.nodeTLS.serverName, config.rules.hostName] + advertised).compactMap(ClaimName.hostName))
+        let named = [config.upstream.host, config.proxy.nodeTLS.serverName, config.rules.hostName]
+        own = Set((named + advertised).compactMap(ClaimName.hostName))
         routed = Set(config.proxy.routes.map(\.host))
         reserve(url: config.proxy.publicURL, for: "")
         // The first label of these hosts selects an endpoint, whatever `public_url` says.
