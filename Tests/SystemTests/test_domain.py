@@ -191,7 +191,7 @@ def test_http_has_the_same_address_next_time_and_sets_no_shared_cookie(site, inv
     second = invited.share("http", port)
     assert second.endpoint == first.endpoint
     second.wait_log("another agent already serves")
-    assert not first.logged("another agent")
+    assert not first.logged("another agent") and not site.server.logged("agent rejected", **{"endpoint-id": user})
 
 
 def test_tcp_needs_a_client_token_and_takes_no_http(site, invited, user, canned):

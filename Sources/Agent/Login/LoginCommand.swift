@@ -59,7 +59,8 @@ enum LoginCommand {
     /// Asks for a tunnel without the WebSocket headers. A server checks the token first and then refuses, so no endpoint is registered.
     private static func check(_ login: LoginConfig, token: String, endpoint: String, environment: [String: String]) throws(ProgramError) {
         let path = "\(login.url.pathPrefix)/piko/v1/upstream/\(FolderPath.encoded(endpoint))"
-        let request = ClientRequest(.get, path, host: login.url.authority, fields: token.isEmpty ? [] : ["Authorization: Bearer \(token)"])
+        let fields = ["User-Agent: piko-login"] + (token.isEmpty ? [] : ["Authorization: Bearer \(token)"])
+        let request = ClientRequest(.get, path, host: login.url.authority, fields: fields)
         let response = try send(request, login, environment: environment)
         let body = response.body
         let message = TerminalText.safe(String(((try? JSONValue.parse(body.span))?["error"]?.string ?? "").prefix(200)))

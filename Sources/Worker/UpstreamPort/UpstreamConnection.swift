@@ -48,7 +48,7 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
                 do throws(HTTPError) {
                     try beginSession(endpoint)
                 } catch {
-                    rejected(error, endpoint)
+                    if error.status != 400 || !isLoginCheck { rejected(error, endpoint) }
                     throw error
                 }
             case .data(let endpoint): try acceptData(endpoint)
@@ -62,6 +62,11 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
         let (status, answer) = withHeadBytes { bytes in port.authentications.fleet.answer(head, bytes, from: peer, port) }
         let body = answer.documentBytes
         respond(status: status, contentType: "application/json", fields: "Cache-Control: no-store\r\n", body: body.span)
+    }
+
+    /// `piko login` tests its token with a request that can't be upgraded. The 400 is then no failure.
+    private var isLoginCheck: Bool {
+        withHeadBytes { bytes in head.firstValue(of: .userAgent).map { equalsIgnoringCase(bytes, $0, "piko-login") } ?? false }
     }
 
     /// Counts and logs that the agent can't serve the endpoint.
