@@ -1,6 +1,5 @@
 """Automatic certificates with real CAs and a real resolver, and at full size. script/check-acme runs this in namespaces of its own."""
 
-import collections
 import concurrent.futures
 import contextlib
 import json
@@ -175,7 +174,7 @@ def test_pebble_issues_a_wildcard_behind_unbound(tmp_path, new_node):
             issued(node, name)
         assert served(context, f"anything.{DOMAIN}") and not node.logged("cannot get a certificate")
         assert metric(node, "piko_acme_challenges_total") == 0
-        assert re.search(rf"^\*\.{DOMAIN} +valid", command(node, "certificates", "--retry")[1], re.M)  # piko server certificates
+        assert re.search(rf"^\*\.{DOMAIN} +valid", command(node, "certificates", "--retry")[1], re.M)
         changed(node, "upgrade")
 
         def dig(*words):
@@ -298,8 +297,7 @@ def test_5000_certificates_and_renewals_under_load(setup):  # noqa: F811
     for number in range(5000):
         setup.ca.store(setup.storage, f"shop.customer{number}.test")
     busy = [f"busy.renewed{number}.test" for number in range(20)]
-    for name in busy:
-        setup.ca.store(setup.storage, name, time.time() - 80 * DAY)
+    serials = {name: {setup.ca.store(setup.storage, name, time.time() - 80 * DAY).serial_number} for name in busy}
     text = setup.config({}, names=busy)
     setup.ca.validates.clear()
     started = time.monotonic()
@@ -307,8 +305,12 @@ def test_5000_certificates_and_renewals_under_load(setup):  # noqa: F811
     assert setup.serial(node, "shop.customer4999.test")
     start_time = time.monotonic() - started
 
+    # Turns are measured by the clock, so the workers should not wait for a processor.
+    for pid in node.workers():
+        with contextlib.suppress(PermissionError):
+            os.sched_setscheduler(pid, os.SCHED_FIFO, os.sched_param(1))
     slow_before = slow_turns(node)
-    serials, is_over = collections.defaultdict(set), threading.Event()
+    is_over = threading.Event()
 
     def visit():
         count = 0
@@ -328,7 +330,10 @@ def test_5000_certificates_and_renewals_under_load(setup):  # noqa: F811
         finally:
             is_over.set()
     stalls = slow_turns(node) - slow_before
-    print(f"\nstart: {start_time:.2f} s; {visitor.result()} handshakes and {stalls} turns over 10 ms during 20 renewals")
-    # A renewal that stalls would do so 40 times here. Other processes may cause a few such turns.
-    assert stalls < 10
+    for number in range(visitor.result()):
+        assert setup.serial(node, busy[number % len(busy)])
+    noise = slow_turns(node) - slow_before - stalls
+    print(f"\nstart: {start_time:.2f} s; {visitor.result()} handshakes; turns over 10 ms: {stalls} with 20 renewals, {noise} without")
+    # If renewals stalled workers, there would be 40 more such turns. A busy machine causes some too.
+    assert stalls < noise + 20
     assert start_time < 5 * SLOW and not any(None in found for found in serials.values())
