@@ -20,6 +20,7 @@ import Testing
         #expect(
             ManualPage.names == [
                 "piko", "piko-server", "piko-agent", "piko-forward", "piko-token", "piko-bench", "piko-test", "piko-kubernetes",
+                "piko-fleet",
                 "piko-server.yaml", "piko-agent.yaml", "piko-forward.yaml",
             ])
         #expect(ManualPage.make("piko-nothing", date: "", version: "") == nil)
