@@ -32,7 +32,7 @@ import Testing
         #expect(try load("--upstream.bind-addr :8001").upstream.tls.isEnabled)
     }
 
-    @Test(arguments: ["--upstream.auth.hmac-secret-key-file=", "--upstream.auth.hmac-secret-key=", "--domain="])
+    @Test(arguments: ["--upstream.auth.hmac-secret-key-file=", "--upstream.auth.hmac-secret-key="])
     func agentsAlwaysNeedAToken(flag: String) throws { #expect(try load(flag).upstream.auth.isEnabled) }
 
     @Test(arguments: [
@@ -50,6 +50,11 @@ import Testing
         #expect(try load("--acme.accept-terms --acme.names a.test").acme.names == ["a.test", "forward.p.test"])
         #expect(InviteTerms(try load(), folder: "/").unusualForwardURL == nil)
         #expect(InviteTerms(try load("--upstream.bind-addr :8001"), folder: "/").unusualForwardURL == "https://forward.p.test")
+    }
+
+    @Test func anEmptyDomainAdmitsNoAgent() throws {
+        let empty = Invocation(command: .serverRun, flags: [FlagValue(name: "domain", value: "")])
+        #expect(try ServerConfig(empty, file: nil, environment: [:]).upstream.auth.isClosed)
     }
 
     @Test func gossipOnTheNetworkNeedsAKey() {
