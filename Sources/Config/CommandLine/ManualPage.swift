@@ -6,6 +6,7 @@ public enum ManualPage {
     /// Groups of commands with a page of their own; the others are on the page of `piko`.
     private static let groups = [
         Commands.server, Commands.agent, Commands.forward, Commands.token, Commands.bench, Commands.test, Commands.kubernetes,
+        FleetCommands.fleet,
     ]
     private static let files = [ManualFile.server, ManualFile.agent, ManualFile.forward]
 
