@@ -1,4 +1,5 @@
-/* ctls_device: a device's Ed25519 key, made from its 32-byte seed. This needs none of libcrypto's decoders, which take much memory. */
+/* ctls_device: a device's Ed25519 key, made from its 32-byte seed.
+ * This needs none of libcrypto's decoders, which take much memory. */
 #ifndef CTLS_DEVICE_H
 #define CTLS_DEVICE_H
 
