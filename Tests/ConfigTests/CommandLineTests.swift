@@ -104,7 +104,7 @@ private func outcome(_ words: String, of root: CommandSpec = Commands.piko) -> S
         let help = outcome(words)
         #expect(help.hasPrefix("Runs a Piko server. Agents connect"))
         #expect(help.contains("\nUsage:\n  piko server [flags]\n  piko server COMMAND\n"))
-        #expect(help.contains("\n  check       Check a configuration and show what would run.\n"))
+        #expect(help.contains("\n  check         Check a configuration and show what would run.\n"))
         #expect(help.contains("\n  --proxy.bind-addr ADDRESS\n      The address to listen on for clients."))
         #expect(help.contains("(default :8000)\n"))
         #expect(help.contains("\n  --io-backend auto|io_uring|epoll\n"))

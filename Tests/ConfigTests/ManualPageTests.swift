@@ -52,7 +52,8 @@ import Testing
                 let name = "piko-\(path[1])"
                 let page = pages[name] ?? overview
                 if path.count > 2 { #expect(page.contains("\n.SS \(line)\n"), "\(line)") }
-                for flag in spec.flags { #expect(page.contains("\n.TP\n--\(flag.name)\(flag.isTruth ? "" : " " + flag.placeholder)\n"), "\(line): \(flag.name)") }
+                for flag in spec.briefFlags { #expect(page.contains("\n.TP\n\(flag.name)\n"), "\(line): \(flag.name)") }
+                for flag in spec.flags where spec.briefFlags.isEmpty { #expect(page.contains("\n.TP\n--\(flag.name)\(flag.isTruth ? "" : " " + flag.placeholder)\n"), "\(line): \(flag.name)") }
                 for example in spec.examples { #expect(page.contains("\n.EX\n\(example.line)\n.EE\n"), "\(example.line)") }
             }
             for subcommand in spec.subcommands { commands.append((path + [subcommand.name], subcommand)) }
