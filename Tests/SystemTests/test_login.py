@@ -264,12 +264,18 @@ def test_sessions_survive_changes_and_follow_the_current_rules(site, provider, t
     wait_until(lambda: verdict(browser.ask(f"{APP}/", [])) == REQUIRED, 20 * SLOW, every=0.1)
 
 
-def test_a_login_replaces_the_token_unless_the_rule_requires_both(new_node, tunnel, provider):
+def test_a_login_replaces_the_token_unless_the_rule_requires_both(new_node, tunnel, provider, tmp_path):
+    (tmp_path / "key").write_text(KEY + "\n")
+    (tmp_path / "secret").write_text("the secret\n")
+    work = {"id": "work", "issuer": provider.issuer, "client_id": "piko", "client_secret_file": str(tmp_path / "secret")}
+    files = {"keys": [], "key_files": [str(tmp_path / "key")], "providers": [work]}
     rules = [{"match": "app", "login": STAFF}, {"match": "both", "login": STAFF, "token": "required"}]
-    node = new_node(workers=1, config=settings(provider, *rules, proxy={"auth": {"hmac_secret_key": SECRET}}))
+    node = new_node(workers=1, config=settings(provider, *rules, login=files, proxy={"auth": {"hmac_secret_key": SECRET}}))
     for name in ("app", "both", "api"):
         tunnel(node, name=name)
-    logged_in(provider, node)
+    browser = logged_in(provider, node)
+    changed(node, "upgrade")
+    assert verdict(browser.ask(f"{APP}/")) == OK
     assert verdict(request(node.proxy, headers=bearer(token()), host=HOST)) == REQUIRED
     assert verdict(request(node.proxy, headers=bearer(token()), host="both.piko.test")) == REQUIRED
     for name in ("both", "api"):

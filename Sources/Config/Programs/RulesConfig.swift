@@ -116,6 +116,7 @@ public struct RulesConfig: Equatable, Sendable {
             if let problem = Self.checkKey(key) { throw ConfigError("login.key_files: \(path): the key \(problem)") }
             keys.append(key)
         }
+        if keys.count > 8 { throw ConfigError("login.key_files: has more than 8 keys; remove old ones") }
         for (index, provider) in providers.enumerated() where !provider.clientSecretFile.isEmpty {
             let key = "login.providers.\(index).client_secret_file"
             guard provider.clientSecret.isEmpty else { throw ConfigError("\(key): client_secret is set too; remove one of them") }
@@ -126,11 +127,12 @@ public struct RulesConfig: Equatable, Sendable {
 
     static func validate(_ config: ServerConfig) throws(ConfigError) {
         let rules = config.rules
-        if !rules.host.isEmpty || !rules.providers.isEmpty || !rules.keys.isEmpty {
+        if !rules.host.isEmpty || !rules.providers.isEmpty || !rules.keys.isEmpty || !rules.keyFiles.isEmpty {
             if rules.host.isEmpty { throw ConfigError("login.host: is missing; name the host that logs visitors in") }
             if rules.providers.isEmpty { throw ConfigError("login.providers: is missing; add an OpenID Connect provider") }
-            if rules.keys.isEmpty { throw ConfigError("login.key_files: is missing; create a key with piko token key") }
-            if rules.keys.count > 8 { throw ConfigError("login.key_files: has more than 8 keys; remove old ones") }
+            if rules.keys.isEmpty, rules.keyFiles.isEmpty {
+                throw ConfigError("login.key_files: is missing; create a key with piko token key")
+            }
             if rules.hostName == config.upstream.host.lowercased() {
                 throw ConfigError("login.host: is upstream.host; choose another name")
             }
@@ -149,7 +151,7 @@ public struct RulesConfig: Equatable, Sendable {
         "rules need a cluster key, so that nodes can prove their checks; set cluster.gossip.secret_key_files"
 
     private static func lacksClusterKey(_ config: ServerConfig) -> Bool {
-        !config.cluster.join.isEmpty && config.cluster.gossip.keyBytes.isEmpty
+        !config.cluster.join.isEmpty && config.cluster.gossip.secretKeys.isEmpty && config.cluster.gossip.secretKeyFiles.isEmpty
     }
 
     /// A start goes on with these: the node refuses other nodes' requests for protected endpoints.
