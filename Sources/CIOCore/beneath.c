@@ -1,5 +1,5 @@
 /* Opening files without leaving a folder. */
-#include "beneath.h"
+#include "ciocore.h"
 
 #include <errno.h>
 #include <fcntl.h>
