@@ -10,7 +10,7 @@ enum StatusCSV {
             guard case .object? = elements.first else { return "" }
             let rows = elements.map { isFlat($0) ? $0 : JSONValue.object(flattened($0)) }
             let names = columns(rows)
-            return line(names.map(field)) + rows.map { row in line(names.map { cell(row[$0] ?? .null) }) }.joined()
+            return line(names.map(field)) + rows.map { row in line(values(names, of: row).map(cell)) }.joined()
         case .object: return line(["name", "value"]) + flattened(value).map { line([field($0.name), cell($0.value)]) }.joined()
         default: return line([cell(value)])
         }
@@ -37,8 +37,16 @@ enum StatusCSV {
     static func columns(_ rows: [JSONValue]) -> [String] {
         var seen: Set<String> = []
         var names: [String] = []
-        for case .object(let members) in rows { names += members.map(\.name).filter { seen.insert($0).inserted } }
+        for case .object(let members) in rows where !members.elementsEqual(names, by: { $0.name == $1 }) {
+            names += members.map(\.name).filter { seen.insert($0).inserted }
+        }
         return names
+    }
+
+    /// A row's value for each column. Most rows have exactly these members.
+    static func values(_ names: [String], of row: JSONValue) -> [JSONValue] {
+        let members = row.allMembers
+        return members.elementsEqual(names, by: { $0.name == $1 }) ? members.map(\.value) : names.map { row[$0] ?? .null }
     }
 
     private static func isFlat(_ value: JSONValue) -> Bool {

@@ -44,21 +44,27 @@ enum StatusTable {
         guard case .object? = elements.first else { return "nothing\n" }
         let names = StatusCSV.columns(elements)
         return lines(
-            [names.map { $0.uppercased() }] + elements.map { element in names.map { cell(element[$0] ?? .null) } })
+            [names.map { $0.uppercased() }] + elements.map { StatusCSV.values(names, of: $0).map(cell) })
     }
 
     /// Columns as wide as their widest cell.
     private static func lines(_ rows: [[String]]) -> String {
-        let widths = (rows.first ?? []).indices.map { column in rows.map { $0[column].count }.max() ?? 0 }
-        return rows.map { row in
-            var line = ""
-            for (cell, width) in zip(row, widths) {
-                line += cell + String(repeating: " ", count: width - cell.count + 2)
+        let lengths = rows.map { $0.map { isPrintableASCII($0) ? $0.utf8.count : $0.count } }
+        let widths = (rows.first ?? []).indices.map { column in lengths.reduce(0) { max($0, $1[column]) } }
+        var text: [UInt8] = []
+        for (row, lengths) in zip(rows, lengths) {
+            for column in widths.indices {
+                text += row[column].utf8
+                text += repeatElement(UInt8(ascii: " "), count: widths[column] - lengths[column] + 2)
             }
-            while line.last == " " { line.removeLast() }
-            return line + "\n"
-        }.joined()
+            while text.last == UInt8(ascii: " ") { text.removeLast() }
+            text.append(UInt8(ascii: "\n"))
+        }
+        return String(decoding: text, as: UTF8.self)
     }
+
+    /// Such text needs no Unicode rules, which are slow in a table of a whole fleet.
+    private static func isPrintableASCII(_ text: String) -> Bool { text.utf8.allSatisfy { $0 >= 0x20 && $0 < 0x7f } }
 
     /// A cell never has control characters: names come from other machines.
     private static func cell(_ value: JSONValue) -> String {
@@ -67,7 +73,7 @@ enum StatusTable {
         case .bool(let truth): truth ? "yes" : "no"
         case .integer(let number): String(number)
         case .number(let number): rounded(number)
-        case .string(let text): Diagnosis.plain(text)
+        case .string(let text): isPrintableASCII(text) ? text : Diagnosis.plain(text)
         case .array(let elements): "\(elements.count)"
         case .object(let members): "\(members.count)"
         }
