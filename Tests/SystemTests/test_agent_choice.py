@@ -149,7 +149,7 @@ def test_with_tls_expiring_tokens_and_both_transports(new_node, certificates, se
 
     # Written before the first ones are over, however slow the machine is.
     for replica in three:
-        replica.token.write_text(token(endpoints=[endpoint], seconds=600))
+        replica.token.write_text(token(endpoints=[endpoint], seconds=600, jti="next"))      # an equal token would keep its session
     secure(REQUESTS)
     if all(len(replica.agent.logged("^connected$")) == 1 for replica in three):
         assert_shared(three, REQUESTS)
