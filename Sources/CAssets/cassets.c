@@ -10,6 +10,9 @@ static const uint8_t index_html[] = {
 static const uint8_t app_js[] = {
 #embed "page/app.js"
 };
+static const uint8_t lists_js[] = {
+#embed "page/lists.js"
+};
 static const uint8_t health_js[] = {
 #embed "page/health.js"
 };
@@ -51,6 +54,7 @@ static const struct {
     [CASSETS_INDEX_HTML] = {index_html, sizeof index_html},
     [CASSETS_APP_JS] = {app_js, sizeof app_js},
     [CASSETS_TABLES_JS] = {tables_js, sizeof tables_js},
+    [CASSETS_LISTS_JS] = {lists_js, sizeof lists_js},
     [CASSETS_HEALTH_JS] = {health_js, sizeof health_js},
     [CASSETS_STYLE_CSS] = {style_css, sizeof style_css},
     [CASSETS_ICON_SVG] = {icon_svg, sizeof icon_svg},

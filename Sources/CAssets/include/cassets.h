@@ -24,7 +24,8 @@
 #define CASSETS_INSPECTOR_DETAIL_JS 10
 #define CASSETS_INSPECTOR_DECODE_JS 11
 #define CASSETS_INSPECTOR_CONVERT_JS 12
-#define CASSETS_COUNT 13
+#define CASSETS_LISTS_JS 13
+#define CASSETS_COUNT 14
 
 /* The length of a file; 0 when there is none of this number. */
 size_t cassets_length(int file);

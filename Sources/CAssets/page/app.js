@@ -2,6 +2,7 @@
 // nodes up and draws. Read-only: it sends nothing but GET. Each node is read on its own time (`isBusy`), so that one that hangs
 // holds up nobody; and always by its name, for behind a load balancer any node may answer.
 
+import { askDevices, deviceTable, mergeDevices, routeTable } from "./lists.js";
 import { endpointKey, findProblems, judgeEndpoint, mergeFailures, mergeReports, summarize } from "./health.js";
 import { Chart, Table, age, bytes, count, element, latency, number, percent, rate, setText } from "./tables.js";
 
@@ -188,31 +189,15 @@ async function readRoutes() {
   $("certificates").hidden = $("to-certificates").hidden = certificates.length === 0;
 }
 
-/** A node's inventory. A long one comes in pages. */
-async function askDevices(node) {
-  const name = node.isAlone ? null : node.id;
-  const { pages, devices } = await askIfKnown("devices", name, { pages: 0, devices: [] });
-  for (let page = 0; page < pages; page++) for (const device of (await ask(`devices/${page}`, name)).devices) devices.push(device);
-  return devices.map((device) => Object.assign(device, { node: node.id }));
-}
-
-/** Merges the inventories. The section appears once an agent is enrolled or has labels. */
+/** Reads all inventories. The section appears once an agent is enrolled or has labels. */
 async function readDevices() {
   if (performance.now() < devicesDue) return;
   devicesDue = Infinity;
   const asked = [...nodes.values()].filter((node) => node.status !== "unreachable");
-  const all = (await Promise.all(asked.map((node) => askDevices(node).catch(() => [])))).flat();
-  const rows = new Map();
-  all.sort((left, right) => left.online - right.online || left.last_seen - right.last_seen);
-  for (const device of all) {
-    const key = device.tenant ? `${device.tenant}/${device.name}` : device.name;
-    const instances = new Set([...(rows.get(key)?.instances ?? []), ...(device.instances ?? [])]);
-    const labels = Object.entries(device.labels ?? {}).map(([name, value]) => `${name}=${value}`).join(" ");
-    rows.set(key, { ...device, key, instances, labels, status: instances.size > 1 ? "duplicate" : device.online ? "online" : "offline" });
-  }
+  const all = (await Promise.all(asked.map((node) => askDevices(node, askIfKnown, ask).catch(() => [])))).flat();
   // A large fleet is read less often.
   devicesDue = performance.now() + TOLD_EVERY + all.length;
-  tables.devices.set([...rows.values()]);
+  tables.devices.set(mergeDevices(all));
   if (tables.devices.rows.some((row) => row.enrolled || row.labels)) $("devices").hidden = $("to-devices").hidden = false;
 }
 
@@ -358,8 +343,6 @@ const charts = {
 };
 
 const muted = (condition) => condition ? "muted" : "";
-const CLAIM_MARKS = { active: "good", held: "warning", blocked: "bad" };
-const DEVICE_MARKS = { online: "good", offline: "warning", duplicate: "bad" };
 const certificateMark = (row) => row.state === "failed" ? "bad" : row.last_error ? "warning" : row.state === "valid" ? "good" : "";
 const WEIGHTS = { bad: 4, warning: 2, "": 0, good: 0 };
 
@@ -416,24 +399,8 @@ const tables = {
     { name: "From agent", isFigure: true, value: (row) => row.bytes_in, text: (row) => bytes(row.bytes_in) },
     { name: "To agent", isFigure: true, value: (row) => row.bytes_out, text: (row) => bytes(row.bytes_out) },
   ], { searched: (row) => [endpointKey(row), row.node, row.agent_addr, row.agent, row.transport], empty: "No agent has connected." }),
-  devices: new Table($("devices"), "Devices: every agent that the cluster has seen", [
-    { name: "Name", value: (row) => row.key, kind: () => "name", title: (row) => row.endpoints.join(", ") },
-    { name: "Status", value: (row) => row.status, kind: (row) => `badge ${DEVICE_MARKS[row.status]}` },
-    { name: "Offline for", isFigure: true, value: (row) => row.online ? null : Date.now() / 1000 - row.last_seen, text: (row) => age(row.online ? null : Date.now() / 1000 - row.last_seen) },
-    { name: "Labels", value: (row) => row.labels || "–", kind: () => "name", title: (row) => row.labels },
-    { name: "Host", value: (row) => row.host || "–", kind: () => "name" },
-    { name: "Version", value: (row) => row.version || "–", kind: () => "name" },
-    { name: "Address", value: (row) => row.address, kind: () => "name" },
-    { name: "Node", value: (row) => row.node, kind: () => "name" },
-    { name: "Config", value: (row) => row.config || "–", kind: () => "name muted" },
-  ], { searched: (row) => [row.key, row.status, row.labels, row.host ?? "", row.version, row.address, row.config ?? "", ...row.endpoints] }),
-  routes: new Table($("routes"), "Configured routes, and the hosts and ports that agents have claimed", [
-    { name: "Name", value: (row) => row.name, kind: () => "name", title: (row) => row.name },
-    { name: "Type", value: (row) => row.type },
-    { name: "Endpoint", value: (row) => endpointKey(row), kind: () => "name", title: (row) => endpointKey(row) },
-    { name: "State", value: (row) => row.state, kind: (row) => `badge ${CLAIM_MARKS[row.state] ?? ""}`, title: (row) => row.held_until ? `until ${row.held_until}` : "" },
-    { name: "Age", isFigure: true, value: (row) => row.age_seconds, text: (row) => age(row.age_seconds) },
-  ], { searched: (row) => [row.name, endpointKey(row), row.state] }),
+  devices: deviceTable($("devices")),
+  routes: routeTable($("routes")),
   certificates: new Table($("certificates"), "Automatic certificates", [
     { name: "Name", value: (row) => row.name, kind: () => "name", title: (row) => row.name },
     { name: "State", value: (row) => WEIGHTS[certificateMark(row)], text: (row) => row.state, kind: (row) => `badge ${certificateMark(row)}`, isRanked: true },

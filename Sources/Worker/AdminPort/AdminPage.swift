@@ -9,7 +9,7 @@ import PikoMemory
 
 /// A file of the page.
 enum AdminPage: Int32, CaseIterable {
-    case index, app, health, tables, style, icon
+    case index, app, lists, health, tables, style, icon
 
     /// Where the page is; what comes to `folder` without its slash is sent there.
     static let folder = "/ui/"
@@ -18,6 +18,7 @@ enum AdminPage: Int32, CaseIterable {
         switch self {
         case .index: ""
         case .app: "app.js"
+        case .lists: "lists.js"
         case .health: "health.js"
         case .tables: "tables.js"
         case .style: "style.css"
@@ -29,6 +30,7 @@ enum AdminPage: Int32, CaseIterable {
         switch self {
         case .index: CASSETS_INDEX_HTML
         case .app: CASSETS_APP_JS
+        case .lists: CASSETS_LISTS_JS
         case .health: CASSETS_HEALTH_JS
         case .tables: CASSETS_TABLES_JS
         case .style: CASSETS_STYLE_CSS
@@ -45,7 +47,7 @@ enum AdminPage: Int32, CaseIterable {
     var contentType: StaticString {
         switch self {
         case .index: "text/html; charset=utf-8"
-        case .app, .health, .tables: "text/javascript; charset=utf-8"
+        case .app, .lists, .health, .tables: "text/javascript; charset=utf-8"
         case .style: "text/css; charset=utf-8"
         case .icon: "image/svg+xml"
         }
