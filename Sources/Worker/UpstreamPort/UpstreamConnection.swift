@@ -184,7 +184,7 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
         let granted = elements.filter(\.0).map { "\($0.1)" }
         if !granted.isEmpty { answer.append("x-piko-transport: \(granted.joined(separator: ", "))\r\n") }
         if let url = publicURL(of: tunnel.endpoint) { answer.append("x-piko-public-url: \(url)\r\n") }
-        if otherTunnels > 0 { answer.append("x-piko-other-tunnels: \(otherTunnels)\r\n") }
+        if otherTunnels > 0, tunnel.origin.isOurs { answer.append("x-piko-other-tunnels: \(otherTunnels)\r\n") }
         if let offer = tunnel.offer { answer.append(OfferHeader.answer(offer.offer, for: tunnel.endpoint, port.authentications.visitors)) }
         if tunnel.origin.isOurs, withHeadBytes({ bytes in FleetGate.field("x-piko-calls", head, bytes) != nil }) {
             answer.append("x-piko-calls: \(tunnel.secondsLeft)\r\n")
