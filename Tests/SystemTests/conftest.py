@@ -61,6 +61,9 @@ def everyday_variant(item):
     # `direct` has a session beside its data connections, so it covers most of `mux`.
     if is_repeat and values.get("transport") == "mux" and "PIKO_TRANSPORTS" not in os.environ and values == parameters(item):
         values["transport"] = "direct"
+    # These tests are long, and a node with TLS runs all that a plain one runs.
+    if name == "test_cluster_rolling":
+        values["security"] = "tls"
     if name in ON_ONE_TRANSPORT and values.get("transport") == "mux" and "PIKO_TRANSPORTS" not in os.environ and not chooses_transport(item):
         values["transport"] = "direct"
     return values
