@@ -8,7 +8,12 @@ import PikoControl
 enum ReleasedSettings {
     /// Leaves out unknown keys, and default values: some of those have a form that the worker can't read.
     static func server(_ settings: [PikoControl.Setting]) -> [PikoControl.Setting] {
-        settings.filter { serverKeys.contains($0.key) && defaults[$0.key] != $0.value }
+        let known = settings.filter { serverKeys.contains($0.key) && defaults[$0.key] != $0.value }
+        func value(_ key: String) -> String? { known.first { $0.key == key }?.value }
+        // The worker also ends at a shared port, and at client CAs beside automatic certificates. It gets no new connections anyway.
+        let sharesPort = value("upstream.bind_addr") == value("proxy.bind_addr")
+        let hasCertificate = value("proxy.tls.cert") != nil || value("proxy.tls.certs") != nil
+        return known.filter { !(sharesPort && $0.key == "upstream.bind_addr") && (hasCertificate || $0.key != "proxy.tls.client_cas") }
     }
 
     static func tenant(_ settings: [PikoControl.Setting]) -> [PikoControl.Setting] { settings.filter { tenantKeys.contains($0.key) } }
