@@ -282,6 +282,14 @@ def test_a_login_replaces_the_token_unless_the_rule_requires_both(new_node, tunn
         assert verdict(request(node.proxy, headers=PAGE, host=f"{name}.piko.test")) == (401, None)
 
 
+def test_a_login_does_not_open_a_port_that_a_mistake_has_closed(new_node, tunnel, provider):
+    rule = {"match": "app", "login": {**STAFF, "public_paths": ["/open"]}}
+    node = new_node(workers=1, config=settings(provider, rule), arguments=["--proxy.access.allow="])
+    node.expected_errors.append("proxy.access")
+    tunnel(node, name="app")
+    assert request(node.proxy, target="/open", host=HOST).status == 401
+
+
 def test_an_agent_enforces_its_own_rules(clusters, real_agent, service, provider):
     nodes = clusters.start(2, workers=2, arguments=CLUSTER_KEY, config=settings(provider))
     guarded, careless = agents.Recorder(body=b"guarded"), agents.Recorder()

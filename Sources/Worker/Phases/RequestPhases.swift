@@ -213,9 +213,9 @@ struct RequestPhases {
     private mutating func checkToken(
         _ head: borrowing Head, _ bytes: Span<UInt8>, _ port: ProxyPort, for endpoint: Endpoint?
     ) throws(HTTPError) -> TokenPermission? {
-        // A browser can't send a token, so a login takes its place.
+        // A browser can't send a token, so a login takes its place. A port that a mistake has closed stays closed.
         let policy = policy(port)
-        if policy?.waivesToken == true { return nil }
+        if policy?.waivesToken == true, !tokens(port).isClosed { return nil }
         if port.config.visitors.isHTTPPublic, policy?.requiresToken != true, target.tcp == nil, target.tenant == nil { return nil }
         do throws(HTTPError) {
             if policy?.requiresToken == true, let endpoint, !tokens(port).isEnabled {
