@@ -61,7 +61,7 @@ final class FleetDesk {
         sendSoon()
     }
 
-    private func isEnrolled(_ tunnel: Tunnel) -> Bool {
+    func isEnrolled(_ tunnel: Tunnel) -> Bool {
         port.authentications.fleet.hasKey(tunnel.token.marks.key, of: tunnel.endpoint.tenant)
     }
 

@@ -106,7 +106,9 @@ final class TunnelTable {
         let kind = tunnel.agent == nil ? TunnelKind.session : .directSession
         var fields = offerLine(of: tunnel).map { ControlFields(.offers, line: $0) } ?? ControlFields()
         let marks = tunnel.token.marks
-        if !marks.isEmpty { fields.set(.tokenOwner, number: marks.subject != 0 ? marks.subject : marks.id) }
+        // The devices of one enrolment token share their `jti`, and so one allowance of certificates.
+        let hasOwnSubject = marks.subject != 0 && desk?.isEnrolled(tunnel) != true
+        if !marks.isEmpty { fields.set(.tokenOwner, number: hasOwnSubject ? marks.subject : marks.id) }
         supervisor.send(.register(tunnel: tunnel.id, endpoint: tunnel.endpoint.name, kind: kind, quotas: quotas), fields: fields)
     }
 
