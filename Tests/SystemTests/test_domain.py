@@ -273,6 +273,17 @@ def test_revoking_ends_old_invites_and_survives_a_restart(new_site, laptop, cann
     succeeds("server", "reload", *own.control)
 
 
+def test_a_lost_list_of_revocations_is_not_replaced_by_an_empty_one(new_site, tmp_path):
+    (tmp_path / "key").write_text(succeeds("token", "key"))
+    own = new_site(*(f"--{port}.auth.hmac-secret-key-file={tmp_path / 'key'}" for port in ("proxy", "upstream")))
+    own.invite("ada")
+    own.stop()
+    (own.state / "revoked.yaml").unlink()
+    own.start()
+    own.server.expected_errors.append("using the last good list")
+    assert not (own.state / "revoked.yaml").exists()
+
+
 def test_nodes_with_one_cluster_key_accept_the_same_invite(new_site, laptop, canned):
     shared = ["--cluster.gossip.secret-keys", "a key for the test's two nodes 0123456789", "--proxy.tls.client.root-cas",
               certificate() / "cert", "--proxy.tls.client.server-name", ""]

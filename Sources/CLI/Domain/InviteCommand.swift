@@ -96,6 +96,9 @@ struct InviteCommand {
         guard !terms.agents.keyFile.isEmpty else {
             throw CommandFailure("piko: invites need upstream.auth.hmac_secret_key_file and no tenants; use piko token create instead")
         }
+        guard !terms.reserves(name) else {
+            throw CommandFailure("piko: \(name) could serve an endpoint that the server uses for forward_auth; choose another name")
+        }
         var client = NewToken()
         (client.endpoints, client.subject, client.id) = (endpoints, name, id)
         if config.expires > .zero {

@@ -62,11 +62,13 @@ public struct InviteTerms: Equatable, Sendable {
     public var agents = Signing()
     public var clients = Signing()
     public var revocationFile = ""
+    /// The names whose invite would cover a forward auth service, with spaces between them.
+    var reservedNames = ""
 
     private static let fields: [(name: String, property: Property<InviteTerms, String>)] = [
         ("url", \.url), ("public_url", \.publicURL), ("agents.key_file", \.agents.keyFile), ("agents.issuer", \.agents.issuer),
         ("agents.audience", \.agents.audience), ("clients.key_file", \.clients.keyFile), ("clients.issuer", \.clients.issuer),
-        ("clients.audience", \.clients.audience), ("revoked_tokens_file", \.revocationFile),
+        ("clients.audience", \.clients.audience), ("revoked_tokens_file", \.revocationFile), ("reserved", \.reservedNames),
     ]
 
     /// `folder`: the server's working directory.
@@ -82,7 +84,11 @@ public struct InviteTerms: Equatable, Sendable {
         if config.upstream.tenants.isEmpty, config.upstream.tenantsFolder.isEmpty { agents = signing(config.upstream.auth) }
         clients = signing(config.proxy.auth)
         revocationFile = absolute(config.server.revokedTokensFile)
+        let services = config.rules.endpoints.filter(\.hasForwardAuth).map { $0.forwardAuth.endpointID.lowercased().prefix { $0 != "-" } }
+        reservedNames = Set(services).sorted().joined(separator: " ")
     }
+
+    public func reserves(_ name: String) -> Bool { reservedNames.split(separator: " ").contains { $0 == name } }
 
     /// Skips lines that it does not know.
     public init(text: String) {

@@ -38,7 +38,7 @@ public struct InviteConfig: Configuration {
     /// Names that visitors, mail programs or browsers would take for the operator's.
     private static let reserved: Set<String> = [
         DomainDefaults.clientLabel, "www", "admin", "api", "auth", "login", "mail", "smtp", "imap", "ns", "ns1", "ns2", "piko", "status",
-        "autoconfig", "autodiscover", "wpad", "isatap", "localhost", "mta", "xn",
+        "autoconfig", "autodiscover", "wpad", "isatap", "localhost", "mta", "xn", "device",
     ]
 
     /// What is wrong with a user's name, or nil. A name has no dash, so that NAME-* covers nobody else.

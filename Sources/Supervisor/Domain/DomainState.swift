@@ -23,7 +23,8 @@ enum DomainState {
                 """)
         }
         let files = DomainFiles.used(by: config)
-        let isFirstStart = !files.contains { $0.kind != .revocations && !FileAccess.isMissing($0.path) }
+        let keys = files.filter { $0.kind != .revocations }
+        let isFirstStart = !keys.isEmpty && keys.allSatisfy { FileAccess.isMissing($0.path) }
         // If the list goes missing later, an empty one must not bring revoked tokens back.
         let createsList = isFirstStart || FileAccess.isMissing(DomainFiles(folder: folder).invites)
         let missing = files.filter { FileAccess.isMissing($0.path) && ($0.kind != .revocations || createsList) }
