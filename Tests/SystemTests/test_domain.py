@@ -280,7 +280,7 @@ def test_a_lost_list_of_revocations_is_not_replaced_by_an_empty_one(new_site, tm
     own.stop()
     (own.state / "revoked.yaml").unlink()
     own.start()
-    own.server.expected_errors.append("using the last good list")
+    own.server.expected_errors.append("last good")
     assert not (own.state / "revoked.yaml").exists()
 
 
