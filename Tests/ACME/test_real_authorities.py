@@ -300,6 +300,8 @@ def test_5000_certificates_and_renewals_under_load(setup):  # noqa: F811
     serials = {name: {setup.ca.store(setup.storage, name, time.time() - 80 * DAY).serial_number} for name in busy}
     text = setup.config({}, names=busy)
     setup.ca.validates.clear()
+    # A system's OpenSSL settings may make its clients offer P-384, which alone takes 5 ms of each handshake.
+    setup.context.set_ecdh_curve("prime256v1")
     started = time.monotonic()
     node = setup.new_node(config=text, workers=2)
     assert setup.serial(node, "shop.customer4999.test")
@@ -335,5 +337,5 @@ def test_5000_certificates_and_renewals_under_load(setup):  # noqa: F811
     noise = slow_turns(node) - slow_before - stalls
     print(f"\nstart: {start_time:.2f} s; {visitor.result()} handshakes; turns over 10 ms: {stalls} with 20 renewals, {noise} without")
     # If renewals stalled workers, there would be 40 more such turns. A busy machine causes some too.
-    assert stalls < noise + 20
+    assert stalls <= noise + 2
     assert start_time < 5 * SLOW and not any(None in found for found in serials.values())
