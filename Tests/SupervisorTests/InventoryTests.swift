@@ -27,6 +27,23 @@ import Testing
         #expect(["rare", "d128", "d129", "new"].map { page.entries[$0] != nil } == [true, false, true, true])
     }
 
+    @Test func listsOpenEndpointsWhileOnlineAndTheLastOnesAfterwards() {
+        var page = InventoryPage()
+        func endpoints() -> [String]? {
+            var text: [UInt8] = []
+            page.appendReport(to: &text)
+            return JSONValue(document: Array(text.dropLast()))?["endpoints"]?.allStrings
+        }
+        let other = TunnelPlace(worker: 2, tunnel: 1)
+        _ = visit(&page, "pump", jti: "a", at: 1, stays: true)
+        _ = page.note("pump", JSONValue(fields: ["enrolled": .bool(true)]), at: other, endpoint: "f", now: 2)
+        #expect(endpoints() == ["e", "f"])
+        page.leave("pump", at: other, now: 3)
+        #expect(endpoints() == ["e"])
+        page.leave("pump", at: place, now: 4)
+        #expect(endpoints() == ["e", "f"])
+    }
+
     @Test func theStoredFormStaysAndDamageCostsOneLine() {
         var page = InventoryPage()
         _ = visit(&page, "pump", jti: "a", at: 7)

@@ -26,12 +26,24 @@ struct InventoryPage {
         private(set) var tunnels: [TunnelPlace: (endpoint: String, instance: String)] = [:]
         /// The number of tunnels of each process.
         private(set) var instances: [String: Int] = [:]
+        /// Whether `facts` may name a closed tunnel's endpoint. They keep it, so that an offline agent shows what it last served.
+        private(set) var hasLostTunnel = false
 
         var isEnrolled: Bool { enrolment != nil }
+
+        var openEndpoints: JSONMember {
+            JSONMember("endpoints", JSONValue(strings: Set(tunnels.values.prefix(InventoryPage.endpointsMax).map(\.endpoint)).sorted()))
+        }
+
+        var currentFacts: [UInt8] {
+            guard hasLostTunnel, !tunnels.isEmpty else { return facts }
+            return JSONValue(document: facts)?.updating([openEndpoints]).documentBytes ?? facts
+        }
 
         mutating func set(_ place: TunnelPlace, to tunnel: (endpoint: String, instance: String)?) {
             if let old = tunnels[place]?.instance, let count = instances[old] { instances[old] = count > 1 ? count - 1 : nil }
             tunnels[place] = tunnel
+            hasLostTunnel = tunnel == nil
             if let instance = tunnel?.instance, !instance.isEmpty, isEnrolled { instances[instance, default: 0] += 1 }
         }
     }
@@ -63,8 +75,7 @@ struct InventoryPage {
         entry.set(place, to: (endpoint, facts["instance"]?.string ?? ""))
         entry.seen = now
         if let order = facts["order"] { entry.order = order["id"]?.string }
-        let endpoints = Set(entry.tunnels.values.prefix(Self.endpointsMax).map(\.endpoint)).sorted()
-        let news = facts.allMembers.filter { $0.name != "instance" } + [JSONMember("endpoints", JSONValue(strings: endpoints))]
+        let news = facts.allMembers.filter { $0.name != "instance" } + [entry.openEndpoints]
         let before = entry.facts
         entry.facts = (JSONValue(document: before) ?? .null).updating(news).documentBytes
         var dropped = fits(entry) ? 0 : makeRoom(for: entry, key)
@@ -125,7 +136,7 @@ struct InventoryPage {
     /// Appends the entries as JSON objects, each followed by a comma. `order`: only those that have reported this order.
     func appendReport(to text: inout [UInt8], order: String? = nil) {
         for entry in entries.values where order == nil || entry.order == order {
-            text += entry.facts.dropLast()
+            text += entry.currentFacts.dropLast()
             text += ",\"last_seen\":\(entry.seen),\"online\":".utf8
             if entry.tunnels.isEmpty {
                 text += "false".utf8
