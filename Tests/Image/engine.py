@@ -121,22 +121,26 @@ runroot = "{self.folder}/run"
 
     # ---- Images ----
 
+    def debian_archive(self, suite, cache=None):
+        """Returns a tar file of a minimal Debian. The folder `cache` keeps it for the next run."""
+        root, kept = self.folder / "debian", cache and Path(cache) / f"debian-{suite}.tar"
+        if kept and kept.exists():
+            return kept
+        archive = self.folder / "debian.tar"
+        self.run("debootstrap", "--variant=minbase", suite, root, MIRROR)
+        shutil.rmtree(root / "var/cache/apt/archives")
+        self.run("tar", "-C", root, "-cf", archive, ".")
+        shutil.rmtree(root)
+        if kept:
+            kept.parent.mkdir(parents=True, exist_ok=True)
+            partial = kept.with_suffix(f".{os.getpid()}-{time.time_ns()}")
+            shutil.copy(archive, partial)
+            partial.rename(kept)
+        return archive
+
     def make_debian(self, cache=None):
         """The image of Debian, under the name that the Dockerfile has for it."""
-        root, kept = self.folder / "debian", cache and Path(cache) / "debian-bookworm.tar"
-        archive = self.folder / "debian.tar"
-        if kept and kept.exists():
-            archive = kept
-        else:
-            self.run("debootstrap", "--variant=minbase", "bookworm", root, MIRROR)
-            shutil.rmtree(root / "var/cache/apt/archives")
-            self.run("tar", "-C", root, "-cf", archive, ".")
-            shutil.rmtree(root)
-            if kept:
-                kept.parent.mkdir(parents=True, exist_ok=True)
-                partial = kept.with_suffix(f".{os.getpid()}-{time.time_ns()}")
-                shutil.copy(archive, partial)
-                partial.rename(kept)
+        archive = self.debian_archive("bookworm", cache)
         (self.folder / "sources.list").write_text(SOURCES)
         self.build_text(base_images()["DEBIAN_IMAGE"], 'FROM scratch\nADD image.tar /\nCOPY sources.list /etc/apt/\nCMD ["bash"]\n',
                         {"image.tar": archive, "sources.list": self.folder / "sources.list"})
