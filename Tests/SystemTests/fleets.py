@@ -82,11 +82,13 @@ class Fleet:
         lines = [line for node in self.nodes for line in self.ask(node, "/metrics").decode().splitlines()]
         return sum(float(line.split()[-1]) for line in lines if line.startswith(f"{name} "))
 
-    def device(self, state: str, port: int | str, *flags: object, node: int = 0, kind: str = "http", wait: bool = True) -> Any:
+    def device(
+        self, state: str, port: int | str, *flags: object, node: int = 0, kind: str = "http", wait: bool = True, **options: Any
+    ) -> Any:
         """Starts an agent. Its `device` is its name."""
         agent = self.program(
             "agent", kind, "{device}", port, *connect_flags(self.nodes[node].upstream), "--enrol.token-file", self.enrolment,
-            "--state-dir", self.folder / state, "--access-log.disable", *flags)
+            "--state-dir", self.folder / state, "--access-log.disable", *flags, **options)
         agent.device = agent.wait_log("starting listener")["endpoint-id"]
         if wait:
             agent.wait_log("connected")

@@ -1,26 +1,33 @@
 """A fleet of devices: enrolment, renewal, revocation, the inventory and remote configuration."""
 
 import base64
+import contextlib
 import csv
 import hashlib
 import io
 import json
+import os
+import re
 import shutil
 import signal
 import socket
+import subprocess
 import time
+from pathlib import Path
 
 import jwt
 import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from fleets import Fleet, output, piko
+from own_faults import can_mount
 from peer import agent as agents
 from peer import http1
 from peer.http1 import request, wait_until
-from programs import SLOW, metric
+from programs import LIBC, SLOW, metric
 from test_auth import SECRET, bearer, refused_agent, token
 from test_cluster_membership import free_port
+from test_moved_service import CLONE_NEWNS, MS_PRIVATE, MS_REC
 from test_reload import changed, wait_for_generations
 
 CONTROL = ["--control.allow", "listeners,diagnose", "--control.allow-addrs", "127.0.0.1:1024-65535"]
@@ -106,6 +113,28 @@ def test_renewal_rotation_and_an_upgrade_cut_nothing(fleet, web, service, transp
         renew(2)
     assert len(agent.logged("^connected")) == len(echo.logged("^connected")) == 1
     assert {row["status"] for row in fleet.listed().values()} == {"online"}
+
+
+@pytest.mark.parametrize("security", ["tls"])
+def test_enrolment_renewal_and_a_rollout_over_tls(fleet, web, service):
+    """The nodes have four workers each. The order and the requests reach the second device through the first node."""
+    nodes = fleet.start(2, ttl=f"{int(6 * SLOW)}s")
+    devices = [fleet.device(state, web, *CONTROL, node=index) for index, state in enumerate("ab")]
+    assert all(node.tls for node in nodes) and all(one.logged("^enrolled") for one in devices)
+    fleet.wait_reported(2)
+    app = service(agents.Recorder(body=b"app")).port
+    status, rows = fleet.apply([{"endpoint_id": "{device}-app", "addr": app}], "--all", "--steps", "100%")
+    assert status == 0 and [rows[one.device]["result"] for one in devices] == ["applied"] * 2
+    for one in devices:
+        until(lambda one=one: fleet.fetch(f"{one.device}-app") == b"app")
+
+    def renewed():
+        assert [fleet.fetch(one.device + suffix) for one in devices for suffix in ("", "-app")] == [b"hello", b"app"] * 2
+        pages = [fleet.ask(node, "/metrics").decode() for node in nodes]
+        return all(re.search(r"^piko_token_renewals_total [1-9]", page, re.M) for page in pages)
+
+    until(renewed, "a renewal at each node")
+    assert [len(one.logged("^connected", **{"endpoint-id": one.device})) for one in devices] == [1, 1]
 
 
 @pytest.mark.parametrize("transport", ["direct"])
@@ -275,6 +304,69 @@ def test_damaged_files_and_a_bad_disk_leave_a_device_reachable(fleet, web):
     (fleet.folder / "file").touch()
     homeless = fleet.device("file/state", web)
     assert homeless.logged("cannot save the device's identity") and fleet.fetch(homeless.device) == b"hello"
+
+
+MS_RDONLY = 1
+DISK_ERRORS = {"full": "No space left on device", "read-only": "Read-only file system"}
+
+
+def fill(folder):
+    with contextlib.suppress(OSError):
+        (folder / "filler").write_bytes(bytes(1 << 20))
+
+
+def mount_bad_disk(folder, fault):
+    """For `before_exec`: only the program sees a small disk at `folder`, which is full or read-only."""
+    if LIBC.unshare(CLONE_NEWNS) or LIBC.mount(b"none", b"/", None, MS_REC | MS_PRIVATE, None):
+        os._exit(97)
+    if LIBC.mount(b"none", os.fsencode(folder), b"tmpfs", MS_RDONLY if fault == "read-only" else 0, b"size=64k,mode=700"):
+        os._exit(97)
+    fill(folder)
+
+
+@pytest.mark.skipif(not can_mount(), reason="needs a mount namespace")
+@pytest.mark.parametrize("fault", DISK_ERRORS)
+def test_a_full_or_read_only_disk_leaves_a_device_reachable(fleet, web, service, fault):
+    fleet.start(ttl=f"{int(6 * SLOW)}s")
+    folder = fleet.folder / "a"
+    folder.mkdir()
+    agent = fleet.device("a", web, *CONTROL, before_exec=lambda: mount_bad_disk(folder, fault))
+    disk = Path(f"/proc/{agent.pid}/root{folder}")
+
+    def remount(mode):
+        subprocess.run(["nsenter", "-t", str(agent.pid), "-m", "mount", "-o", f"remount,{mode}", folder], check=True)
+
+    def apply(port):
+        status, rows = fleet.apply([{"endpoint_id": "{device}-app", "addr": port}], "--device", agent.device)
+        return status, rows[agent.device]["detail"]
+
+    # The disk is bad at the first start.
+    error = agent.wait_log("cannot save the device's identity")
+    assert DISK_ERRORS[fault] in error["err"] and str(folder) in error["err"] and "state_dir" in error["hint"]
+    assert fleet.fetch(agent.device) == b"hello"
+    fleet.wait_reported(1)
+    assert "the device's identity is not saved" in fleet.command("diagnose", agent.device).stdout
+
+    # After a repair, the device saves its identity without a restart.
+    if fault == "full":
+        (disk / "filler").unlink()
+    else:
+        remount("rw")
+    assert apply(web)[0] == 0
+    until(lambda: (disk / "device.key").exists() and (disk / "device.grant").exists(), "the saved identity")
+    saved = {name: (disk / name).read_bytes() for name in ("device.key", "listeners.yaml")}
+
+    # The disk fails again. The device refuses new listeners, and keeps the previous ones and its files.
+    if fault == "full":
+        fill(disk)
+    else:
+        remount("ro")
+    status, detail = apply(service(agents.Recorder(body=b"new")).port)
+    assert status == 1 and "cannot save the listeners" in detail and DISK_ERRORS[fault] in detail, detail
+    until(lambda: fleet.fetch(f"{agent.device}-app") == b"hello", "the previous listener")
+    assert fleet.fetch(agent.device) == b"hello"
+    assert saved == {name: (disk / name).read_bytes() for name in saved}
+    assert len(agent.logged("^connected", **{"endpoint-id": agent.device})) == 1
 
 
 def test_an_empty_fleet_key_closes_the_upstream_port(new_node, peers):
