@@ -218,7 +218,9 @@ def test_a_hung_storage_does_not_stop_the_server(tmp_path, new_node):
     with pebble(tmp_path) as (context, _):
         node = public_node(new_node, config(tmp_path))
         issued(node, DOMAIN)
-        time.sleep(2)  # for the question about renewal, which follows the order
+        # After the order, the server asks the CA when to renew. It then stores the time of its next check.
+        record = next(tmp_path.glob(f"acme/ca/*/state/{DOMAIN}.json"))
+        wait_until(lambda: json.loads(record.read_text())["check_at"] > time.time(), 60 * SLOW, node.tail, 0.1)
         # A FUSE mount whose program never answers.
         with open("/dev/fuse", "r+b", buffering=0) as device:
             options = f"fd={device.fileno()},rootmode=40000,user_id=0,group_id=0"
@@ -253,11 +255,26 @@ def test_acme2certifier_sets_the_time_to_renew(tmp_path, new_node):
         assert window["start"][:10] <= listed(node)[DOMAIN]["next_attempt"][:10] <= window["end"][:10], window
 
 
+class WatchedBalancer(Balancer):
+    """A balancer that lists its open connections."""
+
+    def __init__(self, peers, targets):
+        self.open = set()
+        super().__init__(peers, targets)
+
+    async def _serve(self, reader, writer):
+        self.open.add(writer)
+        try:
+            await super()._serve(reader, writer)
+        finally:
+            self.open.remove(writer)
+
+
 def test_three_nodes_order_200_domains_once_while_one_is_killed(tmp_path, clusters, peers):
     names = [f"shop.customer{number}.test" for number in range(200)]
     routes = {"routes": [{"host": name, "endpoint_id": "shop"} for name in names]}
     redirects = [(f"127.0.0.{number}", 80) for number in (11, 12, 13)]
-    balancer = Balancer(peers, redirects)
+    balancer = WatchedBalancer(peers, redirects)
     with pebble(tmp_path, http=balancer.address[1]) as (context, log):
         nodes = []
         for host, _ in redirects:
@@ -270,7 +287,8 @@ def test_three_nodes_order_200_domains_once_while_one_is_killed(tmp_path, cluste
         wait_until(lambda: len(nodes[0].logged("certificate issued")) >= 15, 120 * SLOW, nodes[0].tail)
         # The balancer first stops using the node, as after a failed health check. Otherwise the CA's requests would die with it.
         balancer.targets = redirects[1:]
-        time.sleep(0.2)
+        earlier = balancer.open.copy()
+        wait_until(lambda: not earlier & balancer.open, 30 * SLOW, "the end of the CA's open requests")
         nodes[0].kill()
         for node in nodes[1:]:
             wait_until(lambda node=node: metric(node, "piko_acme_certificates", state="valid") == 200, 600 * SLOW, node.tail, 1)
