@@ -115,6 +115,11 @@ def test_agents_get_certificates_and_strangers_do_not(setup):
     for name in f"app.{DOMAIN}", "shop.customer.test":
         issued(node, name)
         assert setup.get(node, name).body == b"app"
+    browser = ssl.create_default_context(cafile=setup.ca.file)
+    browser.set_alpn_protocols(["h2", "http/1.1"])
+    for name in DOMAIN, f"app.{DOMAIN}", "shop.customer.test":
+        with setup.connect(node, name, browser) as client:
+            assert client.socket.selected_alpn_protocol() == "h2", name
     assert [setup.serial(node, name) for name in (f"nobody.{DOMAIN}", f"database.{DOMAIN}", "other.test")] == [None] * 3
     assert setup.ca.ordered() == [f"app.{DOMAIN}", DOMAIN, "shop.customer.test"] and len(setup.ca.accounts) == 1
     assert {order["challenge"] for order in setup.ca.orders} == {"http-01"}

@@ -185,6 +185,11 @@ def test_http_has_the_same_address_next_time_and_sets_no_shared_cookie(site, inv
     assert first.wait_log("public address")["url"] == f"https://{first.endpoint}.localhost:{site.port}"
     response = site.get(first.endpoint)
     assert (response.status, response.body, response.all("set-cookie")) == (200, b"hello", ["own=1"])
+    browser = ssl.create_default_context(cafile=certificate() / "cert")
+    browser.check_hostname = False  # the test certificate has no wildcard
+    browser.set_alpn_protocols(["h2", "http/1.1"])
+    with browser.wrap_socket(socket.create_connection(site.address, DEADLINE), server_hostname=f"{first.endpoint}.localhost") as client:
+        assert client.selected_alpn_protocol() == "h2"
     # Nobody answers under another user's host.
     hosts = ("other", "forward", first.endpoint)
     assert [site.get(host, headers=[("x-piko-endpoint", first.endpoint)]).status for host in hosts] == [400, 200, 200]
