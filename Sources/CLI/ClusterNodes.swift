@@ -54,7 +54,4 @@ enum ClusterNodes {
 extension JSONValue {
     /// "TENANT/ENDPOINT" or "ENDPOINT" of an entry in a status list.
     var endpointName: String { (self["tenant"]?.string.map { "\($0)/" } ?? "") + text("endpoint") }
-
-    /// A member's text; empty if there is none.
-    func text(_ name: String) -> String { self[name]?.string ?? "" }
 }

@@ -25,7 +25,8 @@ public enum JSONValue: Equatable, Sendable {
     /// The member of an object; nil when there is none, or no object.
     public subscript(_ name: String) -> JSONValue? {
         guard case .object(let members) = self else { return nil }
-        return members.first { $0.name == name }?.value
+        for index in members.indices where members[index].name.isSameName(as: name) { return members[index].value }
+        return nil
     }
 
     /// The text of a string.
@@ -108,11 +109,20 @@ public struct JSONError: Error, Equatable {
     }
 }
 
+extension String {
+    /// Names are equal if their bytes are. Most differ in length, which costs nothing to see.
+    fileprivate func isSameName(as other: String) -> Bool {
+        utf8.count == other.utf8.count && self == other && (utf8Span.isKnownASCII || utf8.elementsEqual(other.utf8))
+    }
+}
+
 private struct JSONParser {
     private var offset = 0
     private var depth = 0
     /// The bytes of the string that is being read. Its storage is reused.
     private var result: [UInt8] = []
+    /// The size of the last object at each depth. The objects of a list are usually alike.
+    private var sizes = InlineArray<33, Int>(repeating: 0)
 
     mutating func document(_ bytes: Span<UInt8>) throws(JSONError) -> JSONValue {
         let value = try value(bytes)
@@ -124,7 +134,7 @@ private struct JSONParser {
     private func error(_ reason: StaticString) -> JSONError { JSONError(offset: offset, reason: reason) }
 
     private mutating func skipSpace(_ bytes: Span<UInt8>) {
-        while offset < bytes.count, [0x20, 0x09, 0x0a, 0x0d].contains(bytes[offset]) { offset += 1 }
+        while offset < bytes.count, bytes[offset] <= 0x20, [0x20, 0x09, 0x0a, 0x0d].contains(bytes[offset]) { offset += 1 }
     }
 
     private mutating func value(_ bytes: Span<UInt8>) throws(JSONError) -> JSONValue {
@@ -179,6 +189,7 @@ private struct JSONParser {
         var members: [JSONMember] = []
         var names: Set<ExactName> = []
         if !take(UInt8(ascii: "}"), bytes) {
+            members.reserveCapacity(sizes[depth])
             repeat {
                 skipSpace(bytes)
                 guard offset < bytes.count, bytes[offset] == UInt8(ascii: "\"") else { throw error("a name is missing") }
@@ -187,12 +198,13 @@ private struct JSONParser {
                 if members.count == 24 { names = Set(members.map { ExactName($0.name) }) }
                 let isNew =
                     names.isEmpty
-                    ? !members.contains { $0.name == name && $0.name.utf8.elementsEqual(name.utf8) } : names.insert(ExactName(name)).inserted
+                    ? !members.indices.contains { members[$0].name.isSameName(as: name) } : names.insert(ExactName(name)).inserted
                 guard isNew else { throw error("duplicate name") }
                 guard take(UInt8(ascii: ":"), bytes) else { throw error("a colon is missing") }
                 members.append(JSONMember(name, try value(bytes)))
             } while take(UInt8(ascii: ","), bytes)
             guard take(UInt8(ascii: "}"), bytes) else { throw error("the end of an object is missing") }
+            sizes[depth] = members.count
         }
         depth -= 1
         return .object(members)
@@ -217,8 +229,7 @@ private struct JSONParser {
             guard digits(bytes) > 0 else { throw error("digits are missing") }
         }
         guard offset - start <= 64 else { throw error("number too long") }
-        var text = ""
-        for index in start..<offset { text.unicodeScalars.append(Unicode.Scalar(bytes[index])) }
+        let text = Self.ascii(bytes.extracting(start..<offset))
         if isInteger, let value = Int64(text) { return .integer(value) }
         guard let value = Double(text), value.isFinite else { throw error("number too large") }
         return .number(value)
@@ -230,8 +241,21 @@ private struct JSONParser {
         return offset - start
     }
 
+    private static func ascii(_ bytes: Span<UInt8>) -> String {
+        do { return String(copying: try UTF8Span(validating: bytes)) } catch { preconditionFailure("ASCII is UTF-8") }
+    }
+
     private mutating func string(_ bytes: Span<UInt8>) throws(JSONError) -> String {
         offset += 1
+        // Most strings are ASCII without escapes, and need no copy of their own first.
+        var end = offset
+        while end < bytes.count, (0x20..<0x80).contains(bytes[end]), bytes[end] != UInt8(ascii: "\\") {
+            if bytes[end] == UInt8(ascii: "\"") {
+                defer { offset = end + 1 }
+                return Self.ascii(bytes.extracting(offset..<end))
+            }
+            end += 1
+        }
         result.removeAll(keepingCapacity: true)
         while true {
             guard offset < bytes.count else { throw error("the end of a string is missing") }

@@ -5,7 +5,10 @@ import PikoMemory
 extension JSONValue {
     /// An object with these members in this order. Members without a value are left out.
     public init(fields: KeyValuePairs<String, JSONValue?>) {
-        self = .object(fields.compactMap { name, value in value.map { JSONMember(name, $0) } })
+        var members: [JSONMember] = []
+        members.reserveCapacity(fields.count)
+        for case (let name, let value?) in fields { members.append(JSONMember(name, value)) }
+        self = .object(members)
     }
 
     /// Returns nil unless the bytes are a JSON object.
@@ -29,6 +32,12 @@ extension JSONValue {
 
     /// An object's members. Other values have none.
     public var allMembers: [JSONMember] { if case .object(let members) = self { members } else { [] } }
+
+    /// A member's text; empty if it has none.
+    public func text(_ name: String) -> String { self[name]?.string ?? "" }
+
+    /// A member's number, limited so that sums of such numbers can't overflow; 0 if it has none.
+    public func number(_ name: String) -> Int64 { min(max(self[name]?.integer ?? 0, 0), 1 << 40) }
 
     /// The strings in an array.
     public var allStrings: [String] { array?.compactMap(\.string) ?? [] }

@@ -69,7 +69,7 @@ import Testing
             ("serverInternal", 503, nil, .unreachable, "detail"), ("invalidContact", 400, nil, .other, "acme.email"),
         ]
         for (type, status, challenge, fault, advice) in cases {
-            let document = JSONValue(record: ["type": .string("urn:ietf:params:acme:error:\(type)"), "detail": .string("detail")])
+            let document = JSONValue(fields: ["type": .string("urn:ietf:params:acme:error:\(type)"), "detail": .string("detail")])
             let problem = ACMEProblem(document, status: status, name: "a.test", challenge: challenge)
             #expect(problem.fault == fault && problem.text.contains(advice), "\(problem)")
         }

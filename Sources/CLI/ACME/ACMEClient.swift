@@ -64,15 +64,15 @@ final class ACMEClient {
     /// Fetches the directory.
     init(_ job: JSONValue) throws(ACMEProblem) {
         self.job = job
-        account = job.text(of: "account")
-        let pem = Array(job.text(of: "account_key").utf8)
+        account = job.text("account")
+        let pem = Array(job.text("account_key").utf8)
         guard let key = try? SigningKey(pem: pem), key.algorithm == .es256, let point = ACMECrypto.point(of: pem) else {
             throw ACMEProblem("account.json in acme.storage is unreadable or damaged; restore it, or remove it to get a new account")
         }
         self.key = key
         let (x, y) = (Self.encoded(Array(point[..<32])), Self.encoded(Array(point[32...])))
-        publicKey = JSONValue(record: ["crv": .string("P-256"), "kty": .string("EC"), "x": .string(x), "y": .string(y)])
-        let answer = try get(job.text(of: "directory"))
+        publicKey = JSONValue(fields: ["crv": .string("P-256"), "kty": .string("EC"), "x": .string(x), "y": .string(y)])
+        let answer = try get(job.text("directory"))
         directory = answer.json
         guard directory["newOrder"]?.string != nil else { throw .nonsense("the directory has no newOrder") }
         skew = answer.date.map { $0 - ACMEClient.now } ?? 0
@@ -82,21 +82,21 @@ final class ACMEClient {
     }
 
     func authorization(for token: String) -> String {
-        "\(token).\(Self.encoded(ACMECrypto.digest(String(decoding: publicKey.line, as: UTF8.self))))"
+        "\(token).\(Self.encoded(ACMECrypto.digest(publicKey.documentText)))"
     }
 
     /// Creates the account, or finds the one that has our key.
     func register() throws(ACMEProblem) {
-        let url = directory.text(of: "newAccount")
+        let url = directory.text("newAccount")
         var members = [JSONMember("termsOfServiceAgreed", .bool(true))]
-        let (email, id) = (job.text(of: "email"), job.text(of: "eab_id"))
+        let (email, id) = (job.text("email"), job.text("eab_id"))
         if !email.isEmpty { members.append(JSONMember("contact", .array([.string("mailto:\(email)")]))) }
         if !id.isEmpty {
-            let text = Array(job.text(of: "eab_key").utf8)
+            let text = Array(job.text("eab_key").utf8)
             guard let secret = Base64.url.decode(text.span), let signer = try? SigningKey(secret: secret) else {
                 throw ACMEProblem("acme.eab.hmac_key is not Base64; copy it as the CA shows it")
             }
-            let header = JSONValue(record: ["alg": .string("HS256"), "kid": .string(id), "url": .string(url)])
+            let header = JSONValue(fields: ["alg": .string("HS256"), "kid": .string(id), "url": .string(url)])
             members.append(JSONMember("externalAccountBinding", Self.signed(header, publicKey, by: signer)))
         } else if directory["meta"]?["externalAccountRequired"] == .bool(true) {
             throw ACMEProblem("the CA requires an external account binding; set acme.eab.key_id and acme.eab.hmac_key")
@@ -115,13 +115,13 @@ final class ACMEClient {
     func post(_ url: String, _ payload: JSONValue? = nil) throws(ACMEProblem) -> ACMEAnswer {
         var attempts = 0
         while true {
-            if nonce == nil { _ = try checked(try send(.head, directory.text(of: "newNonce"))) }
+            if nonce == nil { _ = try checked(try send(.head, directory.text("newNonce"))) }
             guard let nonce = nonce.take() else { throw .nonsense("it has no nonce") }
             let who = account.isEmpty ? JSONMember("jwk", publicKey) : JSONMember("kid", .string(account))
             let header = [JSONMember("alg", .string("ES256")), who, JSONMember("nonce", .string(nonce)), JSONMember("url", .string(url))]
             attempts += 1
             do throws(ACMEProblem) {
-                return try checked(try send(.post, url, body: Self.signed(.object(header), payload, by: key).line))
+                return try checked(try send(.post, url, body: Self.signed(.object(header), payload, by: key).documentBytes))
             } catch {
                 guard error.type == "badNonce", attempts < Self.noncesMax else { throw error }
             }
@@ -129,22 +129,22 @@ final class ACMEClient {
     }
 
     private static func signed(_ header: JSONValue, _ payload: JSONValue?, by key: SigningKey) -> JSONValue {
-        let (protected, content) = (encoded(header.line), encoded(payload?.line ?? []))
+        let (protected, content) = (encoded(header.documentBytes), encoded(payload?.documentBytes ?? []))
         let message = Array("\(protected).\(content)".utf8)
         let signature = encoded(key.signature(of: message.span))
-        return JSONValue(record: ["protected": .string(protected), "payload": .string(content), "signature": .string(signature)])
+        return JSONValue(fields: ["protected": .string(protected), "payload": .string(content), "signature": .string(signature)])
     }
 
     private func checked(_ answer: ACMEAnswer) throws(ACMEProblem) -> ACMEAnswer {
         if (200..<300).contains(answer.status) { return answer }
-        var problem = ACMEProblem(answer.json, status: answer.status, name: job.text(of: "name"))
+        var problem = ACMEProblem(answer.json, status: answer.status, name: job.text("name"))
         if problem.type.isEmpty, problem.fault == .other { problem.text += "; check acme.directory" }
         problem.retryAfter = answer.retryAfter
         throw problem
     }
 
     private func trust() throws(ACMEProblem) -> TLSContext {
-        let roots = Array(job.text(of: "roots").utf8)
+        let roots = Array(job.text("roots").utf8)
         do {
             return try TLSClientMaterial(trust: roots.isEmpty ? .system : .authorities(roots)).context()
         } catch {
@@ -153,7 +153,7 @@ final class ACMEClient {
     }
 
     private func send(_ method: Method, _ text: String, body: [UInt8]? = nil) throws(ACMEProblem) -> ACMEAnswer {
-        guard let url = FetchURL(text), url.server.isSecure || job.text(of: "directory").hasPrefix("http://") else {
+        guard let url = FetchURL(text), url.server.isSecure || job.text("directory").hasPrefix("http://") else {
             throw .nonsense("\"\(ACMEProblem.quoted(text))\" is not an https URL")
         }
         if url.server.isSecure, secure == nil { secure = try trust() }

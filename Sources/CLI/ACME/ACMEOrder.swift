@@ -28,7 +28,7 @@ final class ACMEOrder {
             order = made
             result = job["check"] == .bool(true) ? try made.renewalWindow() : try made.obtain()
         } catch {
-            result = JSONValue(record: [
+            result = JSONValue(fields: [
                 "error": .string(error.text), "fault": .string(error.fault.rawValue), "retry_after": .integer(error.retryAfter),
                 "ends_order": .bool(error.endsOrder), "issued": .bool(order?.isIssued ?? false), "reached": .bool(order != nil),
             ])
@@ -40,52 +40,52 @@ final class ACMEOrder {
     private init(_ supervisor: HelperLine, _ job: JSONValue) throws(ACMEProblem) {
         self.supervisor = supervisor
         self.job = job
-        name = job.text(of: "name")
+        name = job.text("name")
         client = try ACMEClient(job)
     }
 
     /// Asks when the certificate should be renewed (RFC 9773). The window is empty if the CA does not say.
     private func renewalWindow() throws(ACMEProblem) -> JSONValue {
-        guard let base = client.directory["renewalInfo"]?.string else { return JSONValue(record: ["start": .integer(0)]) }
-        let answer = try client.get("\(base)\(base.hasSuffix("/") ? "" : "/")\(job.text(of: "current"))")
-        guard let window = answer.json["suggestedWindow"], let start = InternetTime.seconds(window.text(of: "start")),
-            let end = InternetTime.seconds(window.text(of: "end")), start < end
+        guard let base = client.directory["renewalInfo"]?.string else { return JSONValue(fields: ["start": .integer(0)]) }
+        let answer = try client.get("\(base)\(base.hasSuffix("/") ? "" : "/")\(job.text("current"))")
+        guard let window = answer.json["suggestedWindow"], let start = InternetTime.seconds(window.text("start")),
+            let end = InternetTime.seconds(window.text("end")), start < end
         else { throw .nonsense("it has no renewal window") }
-        return JSONValue(record: ["start": .integer(max(start, 1)), "end": .integer(end), "retry_after": .integer(answer.retryAfter)])
+        return JSONValue(fields: ["start": .integer(max(start, 1)), "end": .integer(end), "retry_after": .integer(answer.retryAfter)])
     }
 
     private func obtain() throws(ACMEProblem) -> JSONValue {
         if client.account.isEmpty {
             try client.register()
-            supervisor.tell(JSONValue(record: ["account": .string(client.account)]))
+            supervisor.tell(JSONValue(fields: ["account": .string(client.account)]))
         }
-        var url = job.text(of: "order")
+        var url = job.text("order")
         var order: JSONValue
         if url.isEmpty {
             let answer = try place()
             (url, order) = (try client.location(of: answer), answer.json)
-            supervisor.tell(JSONValue(record: ["order": .string(url)]))
+            supervisor.tell(JSONValue(fields: ["order": .string(url)]))
         } else {
             order = try resume(url)
         }
         // The authorization of an invalid order says why it has failed.
-        if ["pending", "invalid"].contains(order.text(of: "status")) {
+        if ["pending", "invalid"].contains(order.text("status")) {
             guard let list = order["authorizations"]?.array, list.count <= 2 else { throw ending(.nonsense("it has no authorization")) }
             for entry in list { try authorize(entry.string ?? "") }
             order = try poll(url, while: ["pending"], first: .zero)
         }
-        if order.text(of: "status") == "ready" {
-            guard let request = ACMECrypto.request(for: name, key: Array(job.text(of: "key").utf8)) else {
+        if order.text("status") == "ready" {
+            guard let request = ACMECrypto.request(for: name, key: Array(job.text("key").utf8)) else {
                 throw ending(ACMEProblem("the order's key in acme.storage is damaged"))
             }
-            order = try client.post(order.text(of: "finalize"), JSONValue(record: ["csr": .string(ACMEClient.encoded(request))])).json
+            order = try client.post(order.text("finalize"), JSONValue(fields: ["csr": .string(ACMEClient.encoded(request))])).json
         }
         // Some CAs name the certificate before the order is valid, and others only when they are asked again.
-        let isDone = order.text(of: "status") == "valid" ? order["certificate"] != nil : order.text(of: "status") == "invalid"
+        let isDone = order.text("status") == "valid" ? order["certificate"] != nil : order.text("status") == "invalid"
         if !isDone { order = try poll(url, while: ["processing", "ready"]) }
-        guard order.text(of: "status") == "valid" else { throw ending(ACMEProblem(order["error"] ?? .null, name: name)) }
+        guard order.text("status") == "valid" else { throw ending(ACMEProblem(order["error"] ?? .null, name: name)) }
         isIssued = true
-        return try accepted(try client.post(order.text(of: "certificate")).body)
+        return try accepted(try client.post(order.text("certificate")).body)
     }
 
     private func ending(_ problem: ACMEProblem) -> ACMEProblem {
@@ -95,9 +95,9 @@ final class ACMEOrder {
     }
 
     private func place() throws(ACMEProblem) -> ACMEAnswer {
-        let url = client.directory.text(of: "newOrder")
-        let identifiers = JSONMember("identifiers", .array([JSONValue(record: ["type": .string("dns"), "value": .string(name)])]))
-        let current = job.text(of: "current")
+        let url = client.directory.text("newOrder")
+        let identifiers = JSONMember("identifiers", .array([JSONValue(fields: ["type": .string("dns"), "value": .string(name)])]))
+        let current = job.text("current")
         if !current.isEmpty, client.directory["renewalInfo"] != nil {
             do throws(ACMEProblem) {
                 return try client.post(url, .object([identifiers, JSONMember("replaces", .string(current))]))
@@ -120,27 +120,27 @@ final class ACMEOrder {
     private func authorize(_ url: String) throws(ACMEProblem) {
         var authorization = try client.post(url).json
         var used: ChallengeKind?
-        if authorization.text(of: "status") == "pending" {
+        if authorization.text("status") == "pending" {
             let (kind, challenge) = try choose(authorization["challenges"]?.array ?? [])
-            let token = challenge.text(of: "token")
+            let token = challenge.text("token")
             let isPlain = token.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || $0 == "-" || $0 == "_") }
             guard isPlain, (1...256).contains(token.utf8.count) else { throw ending(.nonsense("the challenge has no token")) }
             used = kind
-            supervisor.tell(JSONValue(record: ["challenge": .string(kind.rawValue), "answer": .string(client.authorization(for: token))]))
-            if challenge.text(of: "status") != "processing" { _ = try client.post(challenge.text(of: "url"), .object([])) }
+            supervisor.tell(JSONValue(fields: ["challenge": .string(kind.rawValue), "answer": .string(client.authorization(for: token))]))
+            if challenge.text("status") != "processing" { _ = try client.post(challenge.text("url"), .object([])) }
             authorization = try poll(url, while: ["pending", "processing"])
         }
-        if authorization.text(of: "status") == "valid" { return }
+        if authorization.text("status") == "valid" { return }
         let failed = authorization["challenges"]?.array?.first { $0["error"] != nil }
-        let kind = used ?? failed.flatMap { ChallengeKind(rawValue: $0.text(of: "type")) }
+        let kind = used ?? failed.flatMap { ChallengeKind(rawValue: $0.text("type")) }
         throw ending(ACMEProblem(failed?["error"] ?? .null, name: name, challenge: kind, hasHook: job["hook"] == .bool(true)))
     }
 
     /// The challenge that the CA is validating already, or else the first one that the supervisor listed.
     private func choose(_ offered: [JSONValue]) throws(ACMEProblem) -> (ChallengeKind, JSONValue) {
         let kinds = (job["challenges"]?.array ?? []).compactMap { $0.string.flatMap(ChallengeKind.init) }
-        let usable = kinds.compactMap { kind in offered.first { $0.text(of: "type") == kind.rawValue }.map { (kind, $0) } }
-        if let choice = usable.first(where: { $0.1.text(of: "status") == "processing" }) ?? usable.first { return choice }
+        let usable = kinds.compactMap { kind in offered.first { $0.text("type") == kind.rawValue }.map { (kind, $0) } }
+        if let choice = usable.first(where: { $0.1.text("status") == "processing" }) ?? usable.first { return choice }
         let ours = kinds.map(\.rawValue).joined(separator: ", ")
         throw ending(ACMEProblem("the CA offers none of the challenges \(ours); add a redirect port or set acme.dns"))
     }
@@ -166,7 +166,7 @@ final class ACMEOrder {
     private func accepted(_ chain: [UInt8]) throws(ACMEProblem) -> JSONValue {
         guard chain.count <= 65_536, let leaf = CertificateFacts.read(chain).first else { throw .nonsense("it has no certificate") }
         guard leaf.names.lowercased().split(separator: ", ").contains(name[...]) else { throw .nonsense("the certificate has other names") }
-        var pem = Array(job.text(of: "key").utf8) + chain
+        var pem = Array(job.text("key").utf8) + chain
         do {
             _ = try ACMECrypto.context(SecretBytes(taking: &pem), name: "check")
         } catch {
@@ -177,7 +177,7 @@ final class ACMEOrder {
             throw ACMEProblem("the new certificate is not valid at \(Timestamp.text(unixSeconds: UInt64(now))); check this machine's clock")
         }
         let id = ACMECrypto.identity(of: chain).map { "\(ACMEClient.encoded($0.issuer)).\(ACMEClient.encoded($0.serial))" }
-        return JSONValue(record: [
+        return JSONValue(fields: [
             "chain": .string(String(decoding: chain, as: UTF8.self)), "not_before": .integer(leaf.notBefore),
             "not_after": .integer(leaf.notAfter), "id": .string(id ?? ""),
         ])

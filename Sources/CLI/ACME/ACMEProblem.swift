@@ -28,9 +28,9 @@ struct ACMEProblem: Error, Equatable {
     /// From a problem document (RFC 8555 section 6.7). `challenge`: the one that failed, if any.
     init(_ document: JSONValue, status: Int = 0, name: String, challenge: ChallengeKind? = nil, hasHook: Bool = false) {
         let cause = document["subproblems"]?.array?.first ?? document
-        let type = String(cause.text(of: "type").split(separator: ":").last ?? "")
+        let type = String(cause.text("type").split(separator: ":").last ?? "")
         (self.type, self.status) = (type, status)
-        let detail = cause.text(of: "detail")
+        let detail = cause.text("detail")
         let said = Self.quoted(!detail.isEmpty ? detail : !type.isEmpty ? type : status > 0 ? "status \(status)" : "no reason given")
         let host = name.hasPrefix("*.") ? String(name.dropFirst(2)) : name
         let advice = Self.advice(type, isOfAccount: challenge == nil) ?? challenge.map { Self.advice(type, host, $0, hasHook: hasHook) }

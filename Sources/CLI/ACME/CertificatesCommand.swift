@@ -14,14 +14,14 @@ enum CertificatesCommand {
         }
         let config = try ConfigurationFile.load(ServerConfig.self, invocation, environment: ProgramEnvironment.variables)
         let answer = try ControlCommand.answer("certificates", config, [JSONMember("retry", .bool(invocation.retriesOrders))])
-        if isJSON { return String(decoding: answer.line, as: UTF8.self) + "\n" }
+        if isJSON { return answer.documentText + "\n" }
         guard answer["enabled"] == .bool(true) else { return "automatic certificates are off; acme.accept_terms turns them on\n" }
         let rows = answer["certificates"]?.array ?? []
         if rows.isEmpty { return "no names need a certificate; set proxy.public_url or acme.names\n" }
         let table = rows.map { row in
             JSONValue.object(["name", "state", "days_left", "next_attempt", "last_error"].map { JSONMember($0, row[$0] ?? .null) })
         }
-        let hidden = answer.number(of: "total") - Int64(rows.count)
+        let hidden = answer.number("total") - Int64(rows.count)
         return StatusTable.write(.array(table), keys: "name") + (hidden > 0 ? "and \(hidden) more\n" : "")
     }
 
@@ -36,12 +36,12 @@ enum CertificatesCommand {
         // The server lists the worst first.
         let rows = answer["certificates"]?.array ?? []
         for row in rows.prefix(10) {
-            let (state, error) = (row.text(of: "state"), row.text(of: "last_error"))
+            let (state, error) = (row.text("state"), row.text("last_error"))
             let verdict: Diagnosis.Verdict = state == "failed" ? .fail : !error.isEmpty ? .warn : state == "ordering" ? .note : .ok
             let days = row["days_left"]?.integer.map { ", \($0) days left" } ?? ""
             let next = row["next_attempt"]?.string.map { ", next attempt at \($0)" } ?? ""
-            report.add("certificate", verdict, "\(row.text(of: "name")): \(state)\(days)\(next)", hint: error)
+            report.add("certificate", verdict, "\(row.text("name")): \(state)\(days)\(next)", hint: error)
         }
-        if rows.count > 10 { report.add("certificates", .note, "piko server certificates lists all \(answer.number(of: "total"))") }
+        if rows.count > 10 { report.add("certificates", .note, "piko server certificates lists all \(answer.number("total"))") }
     }
 }

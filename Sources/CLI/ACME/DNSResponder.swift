@@ -26,7 +26,7 @@ final class DNSResponder: ListenerDelegate {
             if case .object(let domains)? = message["domains"] {
                 for domain in domains { values[domain.name] = domain.value.array?.compactMap(\.string) }
             }
-            responder.zones = ChallengeZones(values, server: message.text(of: "server"))
+            responder.zones = ChallengeZones(values, server: message.text("server"))
             supervisor.send(.object([]))
         }
         socket.close()

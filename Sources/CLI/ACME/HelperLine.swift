@@ -44,7 +44,7 @@ final class HelperLine {
         return message == .null ? nil : message
     }
 
-    func send(_ message: JSONValue) { lines.send(message.line) }
+    func send(_ message: JSONValue) { lines.send(message.documentBytes) }
 
     /// Sends a line, and waits until the supervisor has acted on it.
     func tell(_ message: JSONValue) {

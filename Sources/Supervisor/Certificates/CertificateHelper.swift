@@ -36,7 +36,7 @@ final class CertificateHelper {
         }
     }
 
-    func send(_ message: JSONValue) { lines.send(message.line) }
+    func send(_ message: JSONValue) { lines.send(message.documentBytes) }
 
     func stop() {
         lines.close()

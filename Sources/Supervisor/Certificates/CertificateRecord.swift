@@ -19,12 +19,12 @@ struct CertificateLife: Equatable {
 
 extension CertificateLife {
     init(_ json: JSONValue) {
-        self.init(notBefore: json.number(of: "not_before"), notAfter: json.number(of: "not_after"))
-        (id, directory) = (json.text(of: "id"), json.text(of: "directory"))
+        self.init(notBefore: json.number("not_before"), notAfter: json.number("not_after"))
+        (id, directory) = (json.text("id"), json.text("directory"))
     }
 
     var json: JSONValue {
-        JSONValue(record: [
+        JSONValue(fields: [
             "format": .integer(1), "not_before": .integer(notBefore), "not_after": .integer(notAfter), "id": .string(id),
             "directory": .string(directory),
         ])
@@ -150,8 +150,8 @@ extension CertificateRecord {
 
     init(_ json: JSONValue) {
         self.init()
-        for (name, path) in Self.numbers { self[keyPath: path] = json.number(of: name) }
-        for (name, path) in Self.texts { self[keyPath: path] = json.text(of: name) }
+        for (name, path) in Self.numbers { self[keyPath: path] = json.number(name) }
+        for (name, path) in Self.texts { self[keyPath: path] = json.text(name) }
     }
 
     var json: JSONValue {

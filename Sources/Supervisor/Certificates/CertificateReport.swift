@@ -54,13 +54,13 @@ struct CertificateReport {
 
     var json: JSONValue {
         let list = sorted.prefix(Self.rowsMax).map { row in
-            JSONValue(record: [
+            JSONValue(fields: [
                 "name": .string(row.name), "state": .string(row.state.word),
                 "days_left": row.notAfter.map { .integer(max($0 - now, 0) / 86_400) } ?? .null, "expires": Self.time(row.notAfter),
                 "next_attempt": Self.time(row.nextAttempt), "last_error": .string(row.error),
             ])
         }
-        return JSONValue(record: [
+        return JSONValue(fields: [
             "enabled": .bool(keeper.table != nil), "total": .integer(Int64(rows.count)), "certificates": .array(list),
         ])
     }

@@ -14,13 +14,13 @@ struct StoredCertificate {
     let file: SecretBytes
 
     init(_ life: CertificateLife, key: String, chain: String) {
-        var bytes = life.json.line + Array("\n\(key)\(chain)".utf8)
+        var bytes = life.json.documentBytes + Array("\n\(key)\(chain)".utf8)
         (self.life, file) = (life, SecretBytes(taking: &bytes))
     }
 
     init?(file bytes: inout [UInt8]) {
         let line = Array(bytes.prefix { $0 != 0x0A })
-        guard let json = try? JSONValue.parse(line.span), json.number(of: "not_after") > 0 else { return nil }
+        guard let json = try? JSONValue.parse(line.span), json.number("not_after") > 0 else { return nil }
         (life, file) = (CertificateLife(json), SecretBytes(taking: &bytes))
     }
 
@@ -116,7 +116,7 @@ final class CertificateStorage {
     func record(_ name: String) -> CertificateRecord? { json(path("state", name, ".json")).map { CertificateRecord($0) } }
 
     func save(_ record: CertificateRecord, of name: String) throws(SystemError) {
-        try FileContents.replace(path("state", name, ".json"), with: record.json.line)
+        try FileContents.replace(path("state", name, ".json"), with: record.json.documentBytes)
     }
 
     func remove(_ name: String) {
@@ -128,14 +128,14 @@ final class CertificateStorage {
     // MARK: The account
 
     /// The URL is empty until the CA has registered the key.
-    var account: (key: String, url: String)? { json("\(authority)/account.json").map { ($0.text(of: "key"), $0.text(of: "url")) } }
+    var account: (key: String, url: String)? { json("\(authority)/account.json").map { ($0.text("key"), $0.text("url")) } }
 
     var hasAccountFile: Bool { FileStamp(of: "\(authority)/account.json") != nil }
 
     func lockAccount() throws(SystemError) -> FileLock? { try FileLock("\(authority)/account.lock") }
 
     func saveAccount(key: String, url: String) throws(SystemError) {
-        try FileContents.replace("\(authority)/account.json", with: JSONValue(record: ["key": .string(key), "url": .string(url)]).line)
+        try FileContents.replace("\(authority)/account.json", with: JSONValue(fields: ["key": .string(key), "url": .string(url)]).documentBytes)
     }
 
     // MARK: The ledger

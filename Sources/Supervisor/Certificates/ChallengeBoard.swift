@@ -35,10 +35,10 @@ struct Challenge {
     }
 
     init?(_ json: JSONValue, host: String) {
-        guard let kind = ChallengeKind(rawValue: json.text(of: "challenge")), (1...512).contains(json.text(of: "answer").utf8.count),
+        guard let kind = ChallengeKind(rawValue: json.text("challenge")), (1...512).contains(json.text("answer").utf8.count),
             host.utf8.count <= DomainName.bytesMax
         else { return nil }
-        (self.kind, self.host, answer) = (kind, host, json.text(of: "answer"))
+        (self.kind, self.host, answer) = (kind, host, json.text("answer"))
     }
 }
 
@@ -100,17 +100,17 @@ final class ChallengeBoard {
     private func write(_ note: JSONValue) -> String {
         let id = "\(UInt64(OrderDesk.clock))-\(String(Random.number(), radix: 16))"
         seen.insert(id)
-        try? FileContents.replace("\(folder)/\(id)", with: note.line, isDurable: false)
+        try? FileContents.replace("\(folder)/\(id)", with: note.documentBytes, isDurable: false)
         return id
     }
 
     func announce(_ news: News, _ name: String) {
-        write(JSONValue(record: ["news": .string(news.rawValue), "name": .string(name)]))
+        write(JSONValue(fields: ["news": .string(news.rawValue), "name": .string(name)]))
     }
 
     /// Returns the challenge's ID.
     func post(_ challenge: Challenge) -> String {
-        let note = JSONValue(record: [
+        let note = JSONValue(fields: [
             "challenge": .string(challenge.kind.rawValue), "name": .string(challenge.host), "answer": .string(challenge.answer),
         ])
         let id = write(note)
@@ -147,10 +147,10 @@ final class ChallengeBoard {
         for id in listing {
             if now - (appeared[id] ?? now) > Self.noteLife { FileContents.remove("\(folder)/\(id)") }
             guard !id.contains("."), !seen.contains(id), let bytes = try? FileContents.readFile("\(folder)/\(id)", bytesMax: 4_096),
-                let note = try? JSONValue.parse(bytes.span), let name = ACMEConfig.certificateName(note.text(of: "name"))
+                let note = try? JSONValue.parse(bytes.span), let name = ACMEConfig.certificateName(note.text("name"))
             else { continue }
             seen.insert(id)
-            if let kind = News(rawValue: note.text(of: "news")) { news.append((kind, name)) }
+            if let kind = News(rawValue: note.text("news")) { news.append((kind, name)) }
             guard let challenge = Challenge(note, host: name) else { continue }
             open[id] = (challenge, challenge.item)
             hasChanged = true

@@ -41,7 +41,7 @@ final class ChallengeDNS {
 
     func serve(_ values: [String: [String]], server: String) {
         let domains = values.sorted { $0.key < $1.key }.map { JSONMember($0.key, .array($0.value.map(JSONValue.string))) }
-        let fresh = JSONValue(record: ["server": .string(server), "domains": .object(domains)])
+        let fresh = JSONValue(fields: ["server": .string(server), "domains": .object(domains)])
         guard fresh != message else { return }
         message = fresh
         unconfirmed += 1

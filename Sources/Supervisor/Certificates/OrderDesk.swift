@@ -194,8 +194,8 @@ final class OrderDesk {
     /// Without an answer, the time to renew stays as it was.
     private func checked(_ name: String, _ result: Result<JSONValue, OrderFailure>) {
         let answer = (try? result.get()) ?? .null
-        let (start, end) = (answer.number(of: "start"), answer.number(of: "end"))
-        var retryAfter = answer.number(of: "retry_after")
+        let (start, end) = (answer.number("start"), answer.number("end"))
+        var retryAfter = answer.number("retry_after")
         if case .failure(let failure) = result {
             retryAfter = max(failure.retryAfter, 3_600)
             pause(after: failure, owner: OrderLedger.operatorName)
@@ -213,7 +213,7 @@ final class OrderDesk {
     private func issued(_ name: String, _ answer: JSONValue, _ order: OrderLedger.Entry) -> Bool {
         var life = CertificateLife(answer)
         life.directory = storage.directory
-        let certificate = StoredCertificate(life, key: table[name].record.key, chain: answer.text(of: "chain"))
+        let certificate = StoredCertificate(life, key: table[name].record.key, chain: answer.text("chain"))
         guard life.notAfter > now, certificate.isUsable else {
             failed(name, OrderFailure(text: "the CA's certificate can't be used", isIssued: true), order)
             return false

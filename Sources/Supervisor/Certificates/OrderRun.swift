@@ -84,8 +84,8 @@ final class OrderRun {
     private func heard(_ message: JSONValue?) {
         guard let message else { return fail("the process for the order ended without a result") }
         if let text = message["error"]?.string {
-            var failure = OrderFailure(text: text, fault: OrderFault(rawValue: message.text(of: "fault")) ?? .other)
-            failure.retryAfter = min(message.number(of: "retry_after"), OrderLedger.week)
+            var failure = OrderFailure(text: text, fault: OrderFault(rawValue: message.text("fault")) ?? .other)
+            failure.retryAfter = min(message.number("retry_after"), OrderLedger.week)
             (failure.endsOrder, failure.isIssued) = (message["ends_order"] == .bool(true), message["issued"] == .bool(true))
             failure.hasReachedCA = message["reached"] == .bool(true)
             end(.failure(failure))
