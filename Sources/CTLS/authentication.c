@@ -13,5 +13,8 @@ bool ctls_hmac_sha256(const uint8_t *key, size_t key_length, const uint8_t *byte
 }
 
 bool ctls_equal(const uint8_t *left, const uint8_t *right, size_t length) {
-    return CRYPTO_memcmp(left, right, length) == 0;
+    /* libcrypto compares 16 bytes at once, and any other length byte by byte. */
+    int difference = 0;
+    for (; length > 16; left += 16, right += 16, length -= 16) difference |= CRYPTO_memcmp(left, right, 16);
+    return (difference | CRYPTO_memcmp(left, right, length)) == 0;
 }

@@ -78,7 +78,7 @@ final class Disconnector {
         if order.agent.isEmpty {
             count.clients = endClients(Self.disconnected) { connection in
                 connection.request.target.endpoint.map(isMeant) ?? false
-                    && isMeant(connection.request.permission?.identity.marks ?? TokenMarks())
+                    && isMeant(connection.request.identity?.marks ?? TokenMarks())
             }
         }
         count.agents = endAgents(.disconnected) { endpoint, agent, token in

@@ -87,6 +87,9 @@ struct RequestPhases {
         return Admitted(endpoint, origin, isUnknown: false)
     }
 
+    /// Whom the request's token or session stands for. Nil if another process has checked it.
+    var identity: TokenIdentity? { permission?.identity ?? (origin.needsAdmission ? visit?.visitor?.identity : nil) }
+
     /// The endpoint whose traffic this is. The node that sent a request counts it.
     var countedEndpoint: Endpoint? { origin.isNode ? nil : target.endpoint }
 
@@ -153,9 +156,7 @@ struct RequestPhases {
             return .unroutable(.noAgent)
         case .rules:
             guard let policy = policy(port) else { break }
-            let outcome = try RuleCheck(port, origin, target).run(policy, client, head, bytes, visit: &visit)
-            if permission == nil, origin.needsAdmission { permission = visit?.visitor?.permission }
-            return outcome
+            return try RuleCheck(port, origin, target).run(policy, client, head, bytes, visit: &visit)
         case .forwardAuth:
             guard let visit, visit.policy.pinsClient, !origin.isOurs, !origin.isCheck else { break }
             if try ForwardCheck.startNext(visit, client, head, bytes, origin, target) { return .awaitAnswer }

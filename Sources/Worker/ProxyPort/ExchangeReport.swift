@@ -94,7 +94,7 @@ struct ExchangeReport: ~Copyable {
             summary.reason = "several tenants have the endpoint, and the request names none"
         }
         return AccessEntry(
-            client: client.clientAddress, endpoint: client.request.target.endpoint, token: client.request.permission?.identity,
+            client: client.clientAddress, endpoint: client.request.target.endpoint, token: client.request.identity,
             way: client.router.route.way, trace: client.trace, summary: summary, duration: client.context.loop.now - summary.started,
             number: client.trace.isKnown ? client.trace.low : client.context.traceNumbers.next(), isHTTP2: client.http2 != nil,
             grpcStatus: client.http2?.stream.grpcStatus)

@@ -89,6 +89,7 @@ final class EndpointPolicy {
     /// Whether a login or forward auth takes the place of the port's token.
     let waivesToken: Bool
     let requiresToken: Bool
+    let restrictsAddresses: Bool
     /// Whether a rule can only be enforced on HTTP requests.
     let needsHTTP: Bool
     /// Whether the next worker would repeat something that must happen once.
@@ -100,6 +101,8 @@ final class EndpointPolicy {
     let addedLines: [UInt8]
     let droppedResponseNames: [[UInt8]]
     let addedResponseLines: [UInt8]
+    /// Whether a response may lose or gain fields.
+    let changesResponses: Bool
     /// The name of the endpoint's session cookie. Endpoints that share a host each have their own.
     let cookieName: [UInt8]
     /// The `VisitorRules.version` that it was made from.
@@ -113,6 +116,7 @@ final class EndpointPolicy {
         provider = configs.first(where: \.hasLogin)?.login.provider
         groupsDigest = Self.digest(configs.flatMap(\.login.groups))
         requiresToken = configs.contains(where: \.requiresToken)
+        restrictsAddresses = rules.contains { !$0.access.isOpen }
         waivesToken = !requiresToken && configs.contains { $0.hasLogin || $0.hasForwardAuth }
         needsHTTP = configs.contains {
             $0.hasLogin || $0.hasForwardAuth || $0.bodyBytesMax > 0 || !$0.requestHeaders.isEmpty || !$0.responseHeaders.isEmpty
@@ -124,6 +128,7 @@ final class EndpointPolicy {
         addedLines = Self.lines(rules.map(\.request))
         droppedResponseNames = rules.flatMap(\.response.dropped)
         addedResponseLines = Self.lines(rules.map(\.response))
+        changesResponses = configs.contains { $0.hasForwardAuth || !$0.responseHeaders.isEmpty }
         cookieName = Array(LoginCookie.sessionName(endpoint).utf8)
     }
 

@@ -24,7 +24,7 @@ enum LoginCookie {
     static func isOurs(_ bytes: Span<UInt8>, _ range: Range<Int>) -> Bool {
         var rest = range
         while let first = rest.first, bytes[first] == UInt8(ascii: "=") || bytes[first] <= 0x20 { rest = rest.dropFirst() }
-        return equalsIgnoringCase(bytes, rest.prefix(12), "__host-piko-")
+        return rest.count >= 12 && bytes[rest.lowerBound] == UInt8(ascii: "_") && equalsIgnoringCase(bytes, rest.prefix(12), "__host-piko-")
     }
 
     /// Calls `body` with each `name=value` of a Cookie field.
@@ -35,6 +35,22 @@ enum LoginCookie {
             while start < end, bytes[start] <= 0x20 { start += 1 }
             if start < end { body(start..<end) }
             start = end + 1
+        }
+    }
+
+    /// Appends a Cookie field line with those cookies of `field` that are not ours.
+    static func appendOthers(in field: Range<Int>, _ bytes: Span<UInt8>, to lines: inout [UInt8]) {
+        var isFirst = true
+        // At worst, every second byte is a separator and gains a space.
+        lines.append(addingCapacity: field.count + field.count / 2 + 10) { line in
+            forEach(in: field, bytes) { pair in
+                if isOurs(bytes, pair) { return }
+                for byte in (isFirst ? "Cookie: " : "; ").utf8 { line.append(byte) }
+                for index in pair { line.append(bytes[index]) }
+                isFirst = false
+            }
+            line.append(0x0d)
+            line.append(0x0a)
         }
     }
 

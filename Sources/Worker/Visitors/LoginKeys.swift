@@ -30,7 +30,19 @@ final class LoginKeys {
     private let boxes: [Purpose: SealedBox]
     private let lifetime: UInt64
     /// A browser sends the same cookie with every request. The key is the start of its random salt.
-    private var sessions: [UInt64: (cookie: [UInt8], session: Session, expiry: UInt64)] = [:]
+    private var sessions: [UInt64: OpenedCookie] = [:]
+
+    private final class OpenedCookie {
+        let text: [UInt8]
+        let session: Session
+        let expiry: UInt64
+
+        init(_ text: [UInt8], _ session: Session, expiry: UInt64) {
+            self.text = text
+            self.session = session
+            self.expiry = expiry
+        }
+    }
 
     private static let sessionsMax = 4_096
     static let sealedBytesMax = 8_192
@@ -86,12 +98,12 @@ final class LoginKeys {
         guard (8...Self.sealedBytesMax).contains(text.count) else { return nil }
         var key: UInt64 = 0
         for index in 0..<8 { key = key << 8 | UInt64(text[index]) }
-        if let known = sessions[key], SealedBox.isSame(known.cookie, text) { return now < known.expiry ? known.session : nil }
+        if let known = sessions[key], SealedBox.isSame(known.text, text) { return now < known.expiry ? known.session : nil }
         let cookie = [UInt8](copying: text)
         guard let (fields, expiry) = open(.session, cookie, now: now), let session = Session(fields: fields) else { return nil }
         if sessions.count >= Self.sessionsMax { sessions.removeAll(keepingCapacity: true) }
         let end = min(expiry, session.began + lifetime)
-        sessions[key] = (cookie, session, end)
+        sessions[key] = OpenedCookie(cookie, session, expiry: end)
         return now < end ? session : nil
     }
 

@@ -29,9 +29,6 @@ struct RuleCheck {
     private static let twoProviders = HTTPError(
         status: 503, reason: "the endpoint's rules name two providers", cause: .loginUnavailable,
         hint: "name the operator's provider in the tenant's rule")
-    private static let cookieStart = Array("Cookie: ".utf8)
-    private static let cookieSeparator = Array("; ".utf8)
-    private static let lineEnd = Array("\r\n".utf8)
     private static let identityNames = ["x-piko-user", "x-piko-email"].map(FieldEdits.name)
 
     init(_ port: ProxyPort, _ origin: Origin, _ target: EndpointResolver) {
@@ -57,13 +54,14 @@ struct RuleCheck {
             guard let proof, origin.isRelayed ? proof.digest != "-" : proof.digest == policy.digest else { throw Self.unproven }
         }
         guard !policy.rules.isEmpty || !edits.dropped.isEmpty || proof != nil else { return nil }
-        let visit = Visit(policy, address: proof?.address ?? origin.client(head, bytes, port.entrances).ip)
-        made = visit
-        visit.visitor = proof?.visitor
         if isClient, !policy.addedLines.isEmpty { edits.added += policy.addedLines }
-        visit.edits = edits
+        let visit = Visit(policy, address: proof?.address ?? origin.client(head, bytes, port.entrances).ip, edits: edits)
+        made = visit
+        if let proof { visit.visitor = proof.visitor }
         guard isClient else { return nil }
-        for rule in policy.rules where !rule.access.admits(visit.address) { throw TenantTable.notAllowed }
+        if policy.restrictsAddresses {
+            for rule in policy.rules where !rule.access.admits(visit.address) { throw TenantTable.notAllowed }
+        }
         let session = cookie.flatMap { self.session(in: $0, policy, head, bytes) }
         if let outcome = try checkLogin(visit, session, head, bytes) { return outcome }
         if let bytesMax = policy.bodyBytesMax {
@@ -95,11 +93,10 @@ struct RuleCheck {
     )
         -> Range<Int>?
     {
-        let isReserving = login != nil
+        let (isReserving, hasNames) = (login != nil, !names.isEmpty)
         var session: Range<Int>?
         for field in head.fields {
-            let isDropped =
-                FieldEdits.isNamed(field, bytes, anyOf: names) || isReserving && FieldEdits.isNamed(field, bytes, anyOf: Self.identityNames)
+            let isDropped = hasNames && FieldEdits.isNamed(field, bytes, anyOf: names) || isReserving && Self.isIdentity(field, bytes)
             var (hasOurs, hasOthers) = (false, false)
             if isReserving, field.known == .cookie {
                 LoginCookie.forEach(in: field.value, bytes) { pair in
@@ -110,16 +107,13 @@ struct RuleCheck {
             }
             if isDropped || hasOurs { edits.dropped.append(field.name.lowerBound) }
             guard hasOurs, hasOthers, !isDropped, !field.isConnectionNamed else { continue }
-            var separator = Self.cookieStart
-            edits.added.reserveCapacity(edits.added.count + field.value.count)
-            LoginCookie.forEach(in: field.value, bytes) { pair in
-                if LoginCookie.isOurs(bytes, pair) { return }
-                edits.added += exchange(&separator, with: Self.cookieSeparator)
-                for index in pair { edits.added.append(bytes[index]) }
-            }
-            edits.added += Self.lineEnd
+            LoginCookie.appendOthers(in: field.value, bytes, to: &edits.added)
         }
         return session
+    }
+
+    private static func isIdentity(_ field: HeaderField, _ bytes: Span<UInt8>) -> Bool {
+        bytes[field.name.lowerBound] | 0x20 == UInt8(ascii: "x") && FieldEdits.isNamed(field, bytes, anyOf: identityNames)
     }
 
     // MARK: Login
@@ -127,18 +121,29 @@ struct RuleCheck {
     /// The cookie's session, if it was made for this provider, host and endpoint.
     private func session(in cookie: Range<Int>, _ policy: EndpointPolicy, _ head: borrowing Head, _ bytes: Span<UInt8>) -> Session? {
         guard let login, let session = login.session(in: bytes.extracting(cookie), now: SystemClock.unixSeconds),
-            session.provider == login.mark(ofProvider: policy.provider), session.endpoint == target.endpoint?.bytes,
             BrowserRequest.hasHost(session.host, head, bytes)
         else { return nil }
+        // Each endpoint has a policy of its own, and gets a new one with each configuration.
+        if session.admittingPolicy === policy { return session }
+        guard session.provider == login.mark(ofProvider: policy.provider), session.endpoint == target.endpoint?.bytes else { return nil }
+        let isAdmitted = policy.rules.allSatisfy {
+            !$0.hasLogin || $0.config.login.provider == policy.provider && $0.admits(session.visitor)
+        }
+        if isAdmitted { session.admittingPolicy = policy }
         return session
     }
 
     private func checkLogin(_ visit: Visit, _ session: Session?, _ head: borrowing Head, _ bytes: Span<UInt8>) throws(HTTPError)
         -> RequestPhases.Outcome?
     {
-        visit.isForgeable = session != nil && BrowserRequest.isForgeable(head, bytes)
+        let isForgeable = session != nil && BrowserRequest.isForgeable(head, bytes)
+        if isForgeable { visit.isForgeable = true }
         let isRevoked = session?.visitor.isRevoked(port.authentications.revoked, tenant: target.endpoint?.tenant ?? []) ?? false
-        var isKnown = !visit.isForgeable && !isRevoked
+        var isKnown = !isForgeable && !isRevoked
+        if isKnown, let session, session.admittingPolicy === visit.policy {
+            visit.visitor = session.visitor
+            return nil
+        }
         for rule in visit.policy.rules where rule.hasLogin {
             guard rule.config.login.provider == visit.policy.provider else { throw Self.twoProviders }
             if isKnown, let session, rule.admits(session.visitor) { continue }

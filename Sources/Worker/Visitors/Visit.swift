@@ -14,13 +14,14 @@ final class Visit {
     var visitor: Visitor?
     /// The request had a session, but another origin's page may have sent it.
     var isForgeable = false
-    var edits = FieldEdits()
+    var edits: FieldEdits
     /// How many of the policy's rules have had their forward auth.
     var checkedRules = 0
     /// The Set-Cookie lines of forward auth, for the response.
     var cookieLines: [UInt8] = []
 
-    init(_ policy: EndpointPolicy, address: IPAddress?) {
+    init(_ policy: EndpointPolicy, address: IPAddress?, edits: FieldEdits = FieldEdits()) {
+        self.edits = edits
         self.policy = policy
         self.address = address
     }
@@ -78,7 +79,7 @@ final class Visit {
     /// Applies `response_headers`, and keeps the service from setting our cookies. The worker that has the client does both.
     static func editResponse(_ client: ProxyConnection, _ head: borrowing Head, _ bytes: Span<UInt8>) {
         let guardsCookies = head.contains(.setCookie) && client.port.authentications.visitors.login != nil
-        guard guardsCookies || client.request.visit != nil, client.request.origin.needsAdmission else { return }
+        guard guardsCookies || client.request.visit?.policy.changesResponses == true, client.request.origin.needsAdmission else { return }
         let policy = client.request.visit?.policy
         let names = policy?.droppedResponseNames ?? []
         if guardsCookies || !names.isEmpty {

@@ -24,11 +24,7 @@ final class Visitor {
     var name: String { email.isEmpty ? subject : email }
 
     /// For the access log and `disconnect`, as if the visitor had a token with this `sub`.
-    private(set) lazy var permission: TokenPermission = {
-        var permission = TokenPermission(expiry: nil, endpoints: .any)
-        permission.identity = TokenIdentity(marks: marks[0], subject: String(name.prefix(TokenIdentity.textBytesMax)))
-        return permission
-    }()
+    private(set) lazy var identity = TokenIdentity(marks: marks[0], subject: String(name.prefix(TokenIdentity.textBytesMax)))
 
     private lazy var marks: [TokenMarks] = [name, name.lowercased(), subject].map {
         TokenMarks(subject: TokenDigest.subject(Array($0.utf8)))
@@ -41,7 +37,7 @@ final class Visitor {
 }
 
 /// The contents of a session cookie. It holds none of the provider's tokens.
-struct Session {
+final class Session {
     /// `LoginKeys.Provider.mark`.
     let provider: String
     /// In lower case, without a port.
@@ -52,15 +48,24 @@ struct Session {
     let began: UInt64
     let groupsDigest: String
     let visitor: Visitor
+    /// A policy that this session was made for, and whose rules all admit the visitor. Further requests need not ask again.
+    var admittingPolicy: EndpointPolicy?
+
+    init(provider: String, host: [UInt8], endpoint: [UInt8], began: UInt64, groupsDigest: String, visitor: Visitor) {
+        self.provider = provider
+        self.host = host
+        self.endpoint = endpoint
+        self.began = began
+        self.groupsDigest = groupsDigest
+        self.visitor = visitor
+    }
 
     var fields: [String] {
         let place = [provider, String(decoding: host, as: UTF8.self), String(decoding: endpoint, as: UTF8.self), "\(began)", groupsDigest]
         return place + [visitor.subject, visitor.email, visitor.domain] + visitor.groups
     }
-}
 
-extension Session {
-    init?(fields: some Collection<String>) {
+    convenience init?(fields: some Collection<String>) {
         let fields = Array(fields)
         guard fields.count >= 8, let began = UInt64(fields[3]) else { return nil }
         self.init(
