@@ -2,7 +2,6 @@
 internal import PikoBase
 internal import PikoConfig
 internal import PikoCrypto
-internal import PikoMemory
 internal import PikoReactor
 internal import PikoTelemetry
 internal import PikoWire
@@ -80,12 +79,7 @@ enum StatusCommand {
         case .original:
             let isOfNodes = answer.array?.allSatisfy { $0["id"] != nil } ?? false
             return text(of: isOfNodes ? .object([JSONMember("nodes", answer)]) : answer, .yaml)
-        case .json:
-            var text = ByteBuffer()
-            answer.write(into: &text)
-            var bytes: [UInt8] = []
-            for index in text.span.indices { bytes.append(text.span[index]) }
-            return String(decoding: bytes, as: UTF8.self) + "\n"
+        case .json: return answer.documentText + "\n"
         case .csv: return StatusCSV.write(command.flatMap { StatusCSV.rows(of: answer, $0) } ?? answer)
         case .table where command == .serverStatusProblems && answer == .array([]): return "no problems\n"
         case .table: return StatusTable.write(answer, keys: "endpoint")

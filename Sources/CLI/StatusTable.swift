@@ -1,5 +1,6 @@
 // Answers of the admin port as tables for people. A list of objects is a table with a column for each member; of an object the
 // plain members are lines, and each list or object in it a table below them.
+internal import PikoMemory
 internal import PikoTelemetry
 
 enum StatusTable {
@@ -49,22 +50,27 @@ enum StatusTable {
 
     /// Columns as wide as their widest cell.
     private static func lines(_ rows: [[String]]) -> String {
-        let lengths = rows.map { $0.map { isPrintableASCII($0) ? $0.utf8.count : $0.count } }
-        let widths = (rows.first ?? []).indices.map { column in lengths.reduce(0) { max($0, $1[column]) } }
-        var text: [UInt8] = []
-        for (row, lengths) in zip(rows, lengths) {
+        var widths = [Int](repeating: 0, count: rows.first?.count ?? 0)
+        for row in rows {
+            for column in widths.indices { widths[column] = max(widths[column], width(row[column])) }
+        }
+        let spaces = [UInt8](repeating: UInt8(ascii: " "), count: (widths.max() ?? 0) + 2)
+        var text = ByteBuffer()
+        for row in rows {
             for column in widths.indices {
-                text += row[column].utf8
-                text += repeatElement(UInt8(ascii: " "), count: widths[column] - lengths[column] + 2)
+                text.append(row[column])
+                text.append(spaces.span.extracting(first: widths[column] - width(row[column]) + 2))
             }
-            while text.last == UInt8(ascii: " ") { text.removeLast() }
+            var end = text.count
+            while end > 0, text.span[end - 1] == UInt8(ascii: " ") { end -= 1 }
+            text.truncate(to: end)
             text.append(UInt8(ascii: "\n"))
         }
-        return String(decoding: text, as: UTF8.self)
+        return String(decoding: [UInt8](copying: text.span), as: UTF8.self)
     }
 
-    /// Such text needs no Unicode rules, which are slow in a table of a whole fleet.
-    private static func isPrintableASCII(_ text: String) -> Bool { text.utf8.allSatisfy { $0 >= 0x20 && $0 < 0x7f } }
+    /// ASCII needs no Unicode rules, which are slow in a table of a whole fleet.
+    private static func width(_ text: String) -> Int { text.utf8Span.isKnownASCII ? text.utf8.count : text.count }
 
     /// A cell never has control characters: names come from other machines.
     private static func cell(_ value: JSONValue) -> String {
@@ -73,7 +79,7 @@ enum StatusTable {
         case .bool(let truth): truth ? "yes" : "no"
         case .integer(let number): String(number)
         case .number(let number): rounded(number)
-        case .string(let text): isPrintableASCII(text) ? text : Diagnosis.plain(text)
+        case .string(let text): text.isPrintableASCII ? text : Diagnosis.plain(text)
         case .array(let elements): "\(elements.count)"
         case .object(let members): "\(members.count)"
         }
@@ -82,5 +88,14 @@ enum StatusTable {
     /// At most three places behind the point.
     private static func rounded(_ number: Double) -> String {
         abs(number) < 1e12 ? "\((number * 1_000).rounded() / 1_000)" : "\(number)"
+    }
+}
+
+extension String {
+    var isPrintableASCII: Bool {
+        let bytes = utf8Span.span
+        var others = 0
+        for index in bytes.indices where bytes[index] &- 0x20 >= 0x5f { others &+= 1 }
+        return others == 0
     }
 }

@@ -82,7 +82,7 @@ extension JSONValue {
     /// The row with control characters written out, because CSV may go to a terminal.
     var visible: JSONValue {
         let members = allMembers
-        guard members.contains(where: { $0.value.string?.utf8.contains { $0 < 0x20 || $0 > 0x7e } == true }) else { return self }
+        guard members.contains(where: { $0.value.string?.isPrintableASCII == false }) else { return self }
         return .object(members.map { JSONMember($0.name, $0.value.string.map { .string(VisibleText.escaping($0)) } ?? $0.value) })
     }
 }
