@@ -20,9 +20,11 @@ from test_tls import SecureConnection, certificates, client_context, port_tls  #
 
 # A build that can be upgraded, and whose formats this one must still take over. A new one is added with each version.
 EARLIER = ["1215afe8f9bfbd86050cc6d6479b12387685bae7", "21491d6e01c735d135744802f19a265aefe32035"]
+# Both of those report 0.1.0. This one has the formats of the second.
+VERSION_0_2_0 = "82c78f47060cc8859f3156ed6781d629ecb0382e"
 
 
-@pytest.fixture(scope="session", params=EARLIER)
+@pytest.fixture(scope="session", params=[*EARLIER, VERSION_0_2_0])
 def earlier(request):
     return built(request.param)
 
@@ -37,7 +39,7 @@ def built(commit):
         if archive.returncode != 0:
             pytest.skip(f"the history does not reach back to {commit}")
         subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)
-        subprocess.run(["swift", "build", "--package-path", folder], check=True, stdout=subprocess.DEVNULL)
+        subprocess.run(["swift", "build", "--package-path", folder, "-debug-info-format", "none", "--disable-index-store"], check=True, stdout=subprocess.DEVNULL)
     return found
 
 
@@ -58,7 +60,7 @@ def test_upgrade_from_an_earlier_commit(new_node, real_agent, service, demo, end
     assert status == 0, said
     assert Path(os.readlink(f"/proc/{node.pid}/exe")).parent == BIN.resolve()
     assert kept.request(host=host).status == 200
-    assert {worker["version"] == "0.1.0" for worker in clusters.status(node, "workers")["workers"]} == {True, False}
+    assert {worker["version"] in ("0.1.0", "0.2.0") for worker in clusters.status(node, "workers")["workers"]} == {True, False}
     if node.tls:
         kept = http1.Connection(node.proxy)     # that response was its last
     # And back: the earlier one takes what this one hands over, as long as the format is its own.
