@@ -6,6 +6,7 @@ node's descriptors are back where they were, its log holds no unexpected error.
 """
 
 import asyncio
+import gc
 import inspect
 import itertools
 import os
@@ -86,6 +87,11 @@ def pytest_collection_modifyitems(config, items):
         chosen = chosen[number - 1::count]
     config.hook.pytest_deselected(items=list(set(items) - set(chosen)))
     items[:] = chosen
+
+
+def pytest_collection_finish():
+    """Spares the garbage collector the thousands of collected tests, which live to the end anyway."""
+    gc.freeze()
 
 
 @pytest.hookimpl(hookwrapper=True)
