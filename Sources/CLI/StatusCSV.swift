@@ -85,7 +85,7 @@ enum StatusCSV {
     private static func field(_ text: String) -> String {
         let isFormula = text.utf8.first.map { "=+-@\t\r".utf8.contains($0) } ?? false
         let shown = isFormula ? "'" + text : text
-        guard shown.utf8.contains(where: { ",\"\r\n".utf8.contains($0) }) else { return shown }
+        guard shown.utf8.contains(where: { $0 <= UInt8(ascii: ",") && ",\"\r\n".utf8.contains($0) }) else { return shown }
         return "\"" + shown.replacing("\"", with: "\"\"") + "\""
     }
 }

@@ -45,7 +45,7 @@ enum StatusTable {
         guard case .object? = elements.first else { return "nothing\n" }
         let names = StatusCSV.columns(elements)
         return lines(
-            [names.map { $0.uppercased() }] + elements.map { StatusCSV.values(names, of: $0).map(cell) })
+            [names.map { Diagnosis.plain($0).uppercased() }] + elements.map { StatusCSV.values(names, of: $0).map(cell) })
     }
 
     /// Columns as wide as their widest cell.

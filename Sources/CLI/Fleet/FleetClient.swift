@@ -21,19 +21,34 @@ final class FleetClient {
 
     /// The devices by key. `pages`: only those pages are needed.
     func devices(onPages pages: Set<Int>? = nil) throws(CommandFailure) -> [String: FleetDevice] {
-        var devices: [String: FleetDevice] = [:]
+        Dictionary(uniqueKeysWithValues: try list(onPages: pages).map { ($0.key, $0) })
+    }
+
+    /// The same in the order of arrival. That is also their order in memory, which makes a large fleet much faster to go through.
+    func list(onPages pages: Set<Int>? = nil) throws(CommandFailure) -> [FleetDevice] {
+        var devices: [FleetDevice] = []
+        var places: [String: Int] = [:]
         var failure: CommandFailure?
         (nodes, missing) = ([], [])
-        for (node, isReachable) in config.controlSocket.isEmpty ? try ClusterNodes.list(config.status) : [("local", true)] {
+        let asked = config.controlSocket.isEmpty ? try ClusterNodes.list(config.status) : [("local", true)]
+        for (node, isReachable) in asked {
             do throws(CommandFailure) {
                 guard isReachable else { throw CommandFailure("unreachable") }
                 var wanted: [Int?] = pages.flatMap { $0.count == 1 ? $0.map { $0 } : nil } ?? [nil]
                 while let page = wanted.popLast() {
                     let answer = try get(page.map { "\($0)" }, from: node)
                     if page == nil, answer["pages"] != .integer(0) { wanted = (pages ?? Set(0..<InventoryPages.count)).map { $0 } }
-                    for facts in answer["devices"]?.array ?? [] {
+                    let found = answer["devices"]?.array ?? []
+                    // The other pages and nodes have about as many.
+                    if devices.isEmpty { places.reserveCapacity(min(found.count * (wanted.count + 1) * asked.count, 1 << 17)) }
+                    for facts in found {
                         let device = FleetDevice(facts, node: node)
-                        if devices[device.key]?.merge(device) == nil { devices[device.key] = device }
+                        if let place = places[device.key] {
+                            devices[place].merge(device)
+                        } else {
+                            places[device.key] = devices.count
+                            devices.append(device)
+                        }
                     }
                 }
                 nodes.append(node)

@@ -58,13 +58,21 @@ enum FleetCommand {
             }
             return ("", client.missing.isEmpty)
         default:
-            let now = now
-            let all = try client.devices()
-            let keys = all.values.filter { $0.matches(config, now: now) }.map(\.key).sorted()
-            let hasTenants = keys.contains { $0.utf8.contains(UInt8(ascii: "/")) }
-            let rows = keys.compactMap { all[$0]?.row(isFlat: format == .table || format == .csv, hasTenants: hasTenants) }
+            let rows = try list(client, config)
             return (rows.isEmpty && format == .table ? "no devices\n" : StatusCommand.text(of: .array(rows), format), true)
         }
+    }
+
+    /// A row for each device that matches, sorted by key.
+    private static func list(_ client: FleetClient, _ config: FleetToolConfig) throws(CommandFailure) -> [JSONValue] {
+        let (now, isFlat) = (now, config.status.output == .table || config.status.output == .csv)
+        var devices = try client.list()
+        devices.removeAll { !$0.matches(config, now: now) }
+        let hasTenants = devices.contains { $0.key.utf8.contains(UInt8(ascii: "/")) }
+        let rows = devices.map { $0.row(isFlat: isFlat, hasTenants: hasTenants) }
+        // Fresh copies lie close together, so sorting them rarely waits for memory.
+        let keys = devices.map { Array($0.key.utf8) }
+        return keys.indices.sorted { keys[$0].lexicographicallyPrecedes(keys[$1]) }.map { rows[$0] }
     }
 
     /// The device that the command's argument names.

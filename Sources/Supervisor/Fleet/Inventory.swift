@@ -136,7 +136,8 @@ struct InventoryPage {
     /// Appends the entries as JSON objects, each followed by a comma. `order`: only those that have reported this order.
     func appendReport(to text: inout [UInt8], order: String? = nil) {
         for entry in entries.values where order == nil || entry.order == order {
-            text += entry.currentFacts.dropLast()
+            text += entry.currentFacts
+            text.removeLast()
             text += ",\"last_seen\":\(entry.seen),\"online\":".utf8
             if entry.tunnels.isEmpty {
                 text += "false".utf8
