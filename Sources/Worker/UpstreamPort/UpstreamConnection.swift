@@ -48,7 +48,7 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
                 do throws(HTTPError) {
                     try beginSession(endpoint)
                 } catch {
-                    if error.status != 400 || !isLoginCheck { rejected(error, endpoint) }
+                    if error.status != 426 || !isLoginCheck { rejected(error, endpoint) }
                     throw error
                 }
             case .data(let endpoint): try acceptData(endpoint)
@@ -64,7 +64,7 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
         respond(status: status, contentType: "application/json", fields: "Cache-Control: no-store\r\n", body: body.span)
     }
 
-    /// `piko login` tests its token with a request that can't be upgraded. The 400 is then no failure.
+    /// `piko login` tests its token with a request that can't be upgraded. The 426 is then no failure.
     private var isLoginCheck: Bool {
         withHeadBytes { bytes in head.firstValue(of: .userAgent).map { equalsIgnoringCase(bytes, $0, "piko-login") } ?? false }
     }
