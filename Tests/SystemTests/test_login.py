@@ -17,6 +17,7 @@ from peer.http1 import Connection, request, wait_until
 from programs import BIN, SLOW, metric
 from test_auth import SECRET, bearer, token
 from test_reload import changed, configure
+from test_tenant_files import folder  # noqa: F401 (a fixture)
 from test_tenants import KEYS, agent  # noqa: F401 (agent is a fixture)
 
 pytestmark = pytest.mark.parametrize("transport", ["direct"])
@@ -262,6 +263,31 @@ def test_sessions_survive_changes_and_follow_the_current_rules(site, provider, t
     revoked.write_text("[]")
     reload(["dev"], keys=[OTHER_KEY], login={"session_lifetime": "1s"})
     wait_until(lambda: verdict(browser.ask(f"{APP}/", [])) == REQUIRED, 20 * SLOW, every=0.1)
+
+
+def test_a_used_session_follows_its_tenants_file(new_node, agent, provider, folder):  # noqa: F811
+    """Such a change needs no reload, so the worker still remembers the session."""
+    def write(login):
+        folder.write("acme", f"domains: [acme.test]\nendpoints: {json.dumps([{'match': 'app', 'login': login}])}\n")
+    write(STAFF)
+    node = new_node(workers=1, config=settings(provider, upstream={"tenants_dir": str(folder.path)}))
+    service, url = agent(node, "acme", name="app"), "https://app.acme.test/"
+    browser = logged_in(provider, node, url=url)
+    assert verdict(browser.ask(url)) == OK
+    write({"provider": "work", "emails": ["bob@example.com"]})
+    wait_until(lambda: verdict(browser.ask(url)) == DENIED, 20 * SLOW, every=0.1)
+    service.requests.clear()
+    assert verdict(browser.ask(url)) == DENIED and not service.requests
+    write(STAFF)
+    wait_until(lambda: verdict(browser.ask(url)) == OK, 20 * SLOW, every=0.1)
+
+
+def test_a_used_session_expires(site, provider):
+    node, _ = site(login=STAFF)
+    configure(node, settings(provider, {"match": "app", "login": STAFF}, login={"session_lifetime": "5s"}))
+    changed(node, "reload")
+    browser = logged_in(provider, node)
+    wait_until(lambda: verdict(browser.ask(f"{APP}/", [])) == REQUIRED, 20 * SLOW, every=0.2)
 
 
 def test_a_login_replaces_the_token_unless_the_rule_requires_both(new_node, tunnel, provider, tmp_path):
