@@ -135,7 +135,8 @@ final class CertificateStorage {
     func lockAccount() throws(SystemError) -> FileLock? { try FileLock("\(authority)/account.lock") }
 
     func saveAccount(key: String, url: String) throws(SystemError) {
-        try FileContents.replace("\(authority)/account.json", with: JSONValue(fields: ["key": .string(key), "url": .string(url)]).documentBytes)
+        let account = JSONValue(fields: ["key": .string(key), "url": .string(url)])
+        try FileContents.replace("\(authority)/account.json", with: account.documentBytes)
     }
 
     // MARK: The ledger
