@@ -171,8 +171,18 @@ def test_a_port_survives_new_workers_and_an_upgrade(new_node, setup):
 
     assert agent.stop() == 0
     setup.agent(node, "tcp", "db")
-    assert served(address) is None
+    wait_served(address, None)      # what agents claimed before an upgrade counts for a few more seconds
     assert port_of(setup.agent(node, "tls", "db", "--port", "any")) == port
+
+
+def test_a_port_closes_at_once_for_an_agent_that_returns_without_its_claim(new_node, setup):
+    node = new_node(config=setup.config())
+    agent = setup.agent(node, "tcp", "db", "--port", "any")
+    address = ("127.0.0.1", port_of(agent))
+    assert served(address) == "db" and agent.stop() == 0
+    wait_until(lambda: not status(node, "upstream/endpoints"), 20 * SLOW)
+    setup.agent(node, "tcp", "db")
+    assert served(address) is None
 
 
 def test_after_a_partition_the_older_claim_wins(clusters, setup):
