@@ -117,8 +117,6 @@ def backend(request):
 @pytest.fixture(scope="session")
 def shared_node(backend):
     node = Node(backend, workers=2, arguments=["--log.level", "debug"])
-    # Whole: the workers' sockets to each other come a moment after "server ready", and are none that a test left.
-    wait_until(lambda: len({len(programs.descriptors(pid)) for pid in node.workers()}) == 1, 10 * programs.SLOW, node.tail)
     yield node
     assert node.stop() == 0
     node.check_log()

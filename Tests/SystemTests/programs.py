@@ -13,6 +13,7 @@ import os
 import re
 import shutil
 import signal
+import socket
 import subprocess
 import tempfile
 import threading
@@ -351,15 +352,18 @@ class Node(Program):
         return [self.pid] + self.workers()
 
     def descriptor_counts(self):
-        """Without the links between workers, which stay once a request was relayed. Two workers have at most two."""
+        """Without the sockets that join the node's processes, because a test does not control when they appear.
+
+        A worker has a message socket to the supervisor and to each sibling. The latter arrive a moment after "server ready".
+        It also has up to two links to each sibling, which stay once a request was relayed."""
         workers = self.workers()
-        rows = (line.split() for line in Path(f"/proc/{self.pid}/net/unix").read_text().splitlines()[1:])
-        pairs = {f"socket:[{row[6]}]" for row in rows if row[4] == "0001" and len(row) == 7}
-        counts = {self.pid: len(descriptors(self.pid))}
-        for pid in workers:
-            own = descriptors(pid)
-            links = sum(number > 2 and what in pairs for number, what in own.items())
-            counts[pid] = len(own) - min(links, 2 * (len(workers) - 1))
+        owned = {pid: descriptors(pid) for pid in workers}
+        rows = [line.split() for line in Path(f"/proc/{self.pid}/net/unix").read_text().splitlines()[1:]]
+        counts = {self.pid: len(descriptors(self.pid)), **{pid: len(own) for pid, own in owned.items()}}
+        for kind, most in ((socket.SOCK_SEQPACKET, len(workers)), (socket.SOCK_STREAM, 2 * (len(workers) - 1))):
+            pairs = {f"socket:[{row[6]}]" for row in rows if int(row[4], 16) == kind and len(row) == 7}
+            for pid, own in owned.items():
+                counts[pid] -= min(most, sum(number > 2 and what in pairs for number, what in own.items()))
         return counts
 
     def assert_descriptors_return_to(self, before, timeout=15, more=0):
