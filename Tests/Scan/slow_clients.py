@@ -6,6 +6,9 @@ Each attack runs N times, each time behind some seconds of the same load without
 before, and the median of the rounds counts. The load is well-behaved HTTP clients on the proxy port that pause between requests, so
 that what is measured is what waits for the node. Attacks are slowhttptest's, and TLS handshakes that stall. Bounds are the node's own:
 see the table in `ATTACKS` and the constants below it.
+
+In production, the attackers and the services they reach run on other machines. Here they run at the lowest priority, and so does the
+observer. Otherwise the p99 would show how they compete for the processors. Clients of the attacked download must not fail either.
 """
 
 import argparse
@@ -22,6 +25,7 @@ import sys
 import tempfile
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -47,7 +51,7 @@ HELD_HANDSHAKE = 64 << 10   # a session of OpenSSL and its buffers
 # The client's socket and, where a request runs, a data connection to the agent (or none, in a session) and a pipe of the pump.
 DESCRIPTORS_EACH = 4
 OWN_DESCRIPTORS = 100     # by which the load's connections, and those to the agent for them, come and go
-OWN_CONNECTIONS = 8       # the load's that are opened for a request each
+OWN_CONNECTIONS = 9       # the load's that are opened for a request each
 BASE_BYTES = 16 << 20     # the allocator's own, and the load
 
 
@@ -68,7 +72,7 @@ ATTACKS = [
     Attack("slow heads (-H)", "proxy", ["-H", "-i", "1", "-x", "8"], 13, TIMEOUT),
     Attack("slow bodies (-B)", "proxy", ["-B", "-i", "1", "-s", "100000", "-x", "8"], 18, 2 * TIMEOUT, endpoint="slow"),
     # It takes something every 8 s.
-    Attack("slow reading (-X)", "proxy", ["-X", "-n", "8", "-w", "1", "-y", "4", "-z", "1"], 22, 8 + TIMEOUT, HELD_READER, "/bytes/4000000"),
+    Attack("slow reading (-X)", "proxy", ["-X", "-n", "8", "-w", "1", "-y", "4", "-z", "1"], 22, 8 + TIMEOUT, HELD_READER, "/bytes/4000000", "download"),
     Attack("ranges (-R)", "proxy", ["-R", "-t", "HEAD", "-a", "10", "-b", "3000"], 8),
     Attack("slow heads (-H)", "upstream", ["-H", "-i", "1", "-x", "8"], 20, PORT_TIMEOUT),
     Attack("slow bodies (-B)", "upstream", ["-B", "-i", "1", "-s", "100000", "-x", "8"], 8),
@@ -118,10 +122,10 @@ class QuietServer(http.server.ThreadingHTTPServer):
 
 def slowhttptest(attack, node, folder, count):
     """The process; what it says goes to files. It takes the node for its HTTP proxy, so that it can name an endpoint. It turns without
-    pause where it leaves sockets unread, and an attacker has a machine of his own: it gets the processor's time that nobody else wants."""
+    pause where it leaves sockets unread."""
     host, port = getattr(node, attack.port)
     prefix = folder / "slow"
-    command = ["nice", "-n", "19", "slowhttptest", *attack.arguments, "-c", count, "-r", RATE, "-l", attack.seconds, "-p", "5", "-g", "-o", prefix, "-v", "1",
+    command = ["slowhttptest", *attack.arguments, "-c", count, "-r", RATE, "-l", attack.seconds, "-p", "5", "-g", "-o", prefix, "-v", "1",
                "-d", f"{host}:{port}", "-u", f"http://{attack.endpoint}.example.com{attack.path}"]
     log = open(folder / "slowhttptest.log", "wb")
     return subprocess.Popen(list(map(str, command)), stdin=subprocess.DEVNULL, stdout=log, stderr=log)
@@ -144,6 +148,8 @@ class StalledHandshakes:
         self.address, self.count, self.began = address, count, time.monotonic()
         incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         context = ssl.create_default_context()
+        # As browsers do. The default depends on the system, and a P-384 key share costs the node several times as much.
+        context.set_ecdh_curve("X25519")
         try:
             context.wrap_bio(incoming, outgoing, server_hostname="localhost").do_handshake()
         except ssl.SSLWantReadError:
@@ -170,11 +176,8 @@ class StalledHandshakes:
         self.last_end = time.monotonic() - self.began
 
     def step(self):
-        """A tenth of a second of it."""
-        until = time.monotonic() + 0.1
-        due = min(self.count, int((time.monotonic() - self.began) * RATE) + 1)
-        while self.opened < due:
-            self.connect()
+        """A fifth of a second of it. Connections come evenly, as those of slowhttptest do."""
+        until = time.monotonic() + 0.2
         for one, (kind, at) in list(self.open.items()):
             if kind == 1 and self.sent[one] < 100 + int(time.monotonic() - at):
                 try:
@@ -183,7 +186,9 @@ class StalledHandshakes:
                 except OSError:
                     self.drop(one)
         while (left := until - time.monotonic()) > 0:
-            for key, _ in self.selector.select(left):
+            if self.opened < min(self.count, (time.monotonic() - self.began) * RATE):
+                self.connect()
+            for key, _ in self.selector.select(min(left, 0.5 / RATE)):
                 try:
                     if not key.fileobj.recv(65536):
                         self.drop(key.fileobj)
@@ -243,26 +248,41 @@ def run(attack, node, load, folder, count, number):
     return opened, last_end, bytes_most - bytes_before, descriptors_most - descriptors_before
 
 
+def start_tunnel(endpoint, arguments, target=None):
+    """An agent, and a demo service for it unless it has another target."""
+    programs = []
+    if target is None:
+        demo = Program([BIN / "piko-demo-service", "--listen", "127.0.0.1:0"], name="demo service")
+        target = wait_until(lambda: re.findall(r"127\.0\.0\.1:\d+", demo.output), what="the demo service's port")[0]
+        programs.append(demo)
+    agent = Program([BIN / "piko", "agent", "http", endpoint, target, "--connect.url", *arguments, "--access-log.disable"], name="agent")
+    agent.wait_log("connected")
+    return [agent, *programs]
+
+
 def measure(attacks, node, arguments, folder, options):
     """[(attack, its outcomes)]."""
     if not attacks:
         return []
-    demo = Program([BIN / "piko-demo-service", "--listen", "127.0.0.1:0"], name="demo service")
-    address = wait_until(lambda: re.findall(r"127\.0\.0\.1:\d+", demo.output), what="the demo service's port")[0]
     service = QuietServer(("127.0.0.1", 0), Service)
     threading.Thread(target=service.serve_forever, daemon=True).start()
-    agents = [Program([BIN / "piko", "agent", "http", endpoint, target, "--connect.url", *arguments, "--access-log.disable"], name="agent")
-              for endpoint, target in (("e", address), ("slow", str(service.server_address[1])))]
-    for agent in agents:
-        agent.wait_log("connected")
-    load = Load(node, "e", kept=24, fresh=8, pause=0.1, bodies="0,0,100,3000")
-    time.sleep(1)
+    programs = start_tunnel("e", arguments) + start_tunnel("slow", arguments, service.server_address[1])
     runs = {}
-    for number in range(options.rounds):
-        for index, attack in enumerate(attacks):
-            print(f"round {number + 1}: {attack.port}: {attack.name}", file=sys.stderr, flush=True)
-            runs[number, index] = run(attack, node, load, folder, options.connections, f"{number}-{index}")
-    report = load.stop()
+    # On Linux a thread has its own priority, and the programs that it starts inherit it.
+    with ThreadPoolExecutor(1, initializer=os.nice, initargs=[19]) as elsewhere:
+        download = elsewhere.submit(start_tunnel, "download", arguments).result()
+        bystanders = elsewhere.submit(Load, node, "download", kept=2, fresh=1, pause=0.1, bodies="0,100").result()
+        load = Load(node, "e", kept=24, fresh=8, pause=0.1, bodies="0,0,100,3000")
+        time.sleep(1)
+        for number in range(options.rounds):
+            for index, attack in enumerate(attacks):
+                print(f"round {number + 1}: {attack.port}: {attack.name}", file=sys.stderr, flush=True)
+                runs[number, index] = elsewhere.submit(run, attack, node, load, folder, options.connections, f"{number}-{index}").result()
+        report = load.stop()
+        failures = bystanders.stop()["first"]
+        assert not failures, f"clients of the attacked download failed: {failures}"
+        for program in download:
+            program.stop()
     for failure in report["first"]:
         print(f"a well-behaved client failed: {failure}")
     outcomes = {}
@@ -272,7 +292,7 @@ def measure(attacks, node, arguments, folder, options):
         outcomes.setdefault(index, []).append(Outcome(before["p99_ms"], during["p99_ms"], before["failures"] + during["failures"],
                                                       opened, last_end, grown, more))
     assert not node.logged("worker ended"), node.tail()
-    for program in [*agents, demo]:
+    for program in programs:
         program.stop()
     service.shutdown()
     return [(attack, outcomes[index]) for index, attack in enumerate(attacks)]
