@@ -8,7 +8,8 @@ that what is measured is what waits for the node. Attacks are slowhttptest's, an
 see the table in `ATTACKS` and the constants below it.
 
 In production, the attackers and the services they reach run on other machines. Here they run at the lowest priority, and so does the
-observer. Otherwise the p99 would show how they compete for the processors. Clients of the attacked download must not fail either.
+observer. Otherwise the p99 would show how they compete for the processors. Clients of the attacked download wait for
+its busy service, so they have a fixed bound instead of a ratio.
 """
 
 import argparse
@@ -44,6 +45,7 @@ SLACK = 2.5               # how much later than its time a connection may be gon
 RATE = 100                # connections a second of an attack: twice what slowhttptest does by itself
 QUIET_SECONDS = 4         # of load without an attack, in front of each
 SLOWER_MAX = 2.0          # p99 during an attack, against the p99 before it
+BYSTANDER_MS_MAX = 1000   # the slowest request of another client to the attacked download
 # What a connection may hold. One that does not read: what waits for it at most (Transport: high mark of 256 KiB and one read of
 # 64 KiB more) in the worker; everyone else a head's beginning and the connection itself.
 HELD_READER, HELD_OTHER = 384 << 10, 24 << 10
@@ -66,6 +68,10 @@ class Attack:
     held: int = HELD_OTHER
     path: str = "/"
     endpoint: str = "e"
+    # The key share of a ClientHello. The default would depend on the system.
+    curve: str = "prime256v1"
+    # A bound for the p99 in place of SLOWER_MAX.
+    p99_ms_max: float = None
 
 
 ATTACKS = [
@@ -79,6 +85,8 @@ ATTACKS = [
     Attack("slow reading (-X)", "upstream", ["-X", "-n", "8", "-w", "1", "-y", "4", "-z", "1"], 8),
     Attack("ranges (-R)", "upstream", ["-R", "-t", "HEAD", "-a", "10", "-b", "3000"], 8),
     Attack("stalled TLS handshakes", "TLS", [], 20, PORT_TIMEOUT, HELD_HANDSHAKE),
+    # One such handshake takes longer than an undisturbed request, and a worker can't interrupt it.
+    Attack("the same with P-384", "TLS", [], 20, PORT_TIMEOUT, HELD_HANDSHAKE, curve="secp384r1", p99_ms_max=25),
 ]
 
 
@@ -144,12 +152,11 @@ def slowhttptest_result(folder):
 class StalledHandshakes:
     """Connections to a port with TLS that say nothing, half of a ClientHello with a byte more each second, or a whole one."""
 
-    def __init__(self, address, count):
+    def __init__(self, address, count, curve):
         self.address, self.count, self.began = address, count, time.monotonic()
         incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         context = ssl.create_default_context()
-        # As browsers do. The default depends on the system, and a P-384 key share costs the node several times as much.
-        context.set_ecdh_curve("X25519")
+        context.set_ecdh_curve(curve)
         try:
             context.wrap_bio(incoming, outgoing, server_hostname="localhost").do_handshake()
         except ssl.SSLWantReadError:
@@ -223,7 +230,7 @@ def run(attack, node, load, folder, count, number):
     connections_before = connections_at(node.proxy)
     load.phase(f"{number}-during")
     bytes_most, descriptors_most = bytes_before, descriptors_before
-    stalled = StalledHandshakes(node.upstream, count) if attack.port == "TLS" else None
+    stalled = StalledHandshakes(node.upstream, count, attack.curve) if attack.port == "TLS" else None
     process = None if stalled else slowhttptest(attack, node, folder, count)
     began, gone = time.monotonic(), None
     end, deadline = began + attack.seconds, began + attack.seconds + 20
@@ -279,8 +286,9 @@ def measure(attacks, node, arguments, folder, options):
                 print(f"round {number + 1}: {attack.port}: {attack.name}", file=sys.stderr, flush=True)
                 runs[number, index] = elsewhere.submit(run, attack, node, load, folder, options.connections, f"{number}-{index}").result()
         report = load.stop()
-        failures = bystanders.stop()["first"]
-        assert not failures, f"clients of the attacked download failed: {failures}"
+        beside = bystanders.stop()
+        slowest = max(phase["max_ms"] for phase in beside["phases"].values())
+        assert not beside["failures"] and 0 < slowest <= BYSTANDER_MS_MAX, f"clients of the attacked download: {beside}"
         for program in download:
             program.stop()
     for failure in report["first"]:
@@ -303,7 +311,7 @@ def measure(attacks, node, arguments, folder, options):
 def misses(attack, outcomes, count):
     """What did not hold, in words."""
     found = []
-    if statistics.median(one.during / one.before for one in outcomes) > SLOWER_MAX:
+    if statistics.median(one.during / (attack.p99_ms_max or SLOWER_MAX * one.before) for one in outcomes) > 1:
         found.append("others slower")
     if any(one.failures for one in outcomes):
         found.append("others failed")
