@@ -129,14 +129,14 @@ def test_supervisor_without_descriptors_after_a_restart(new_node):
     wait_until(lambda: node.workers() not in ([], [victim]), 20 * SLOW, lambda: node.tail())
     mark = node.mark()
     commands = []
-    while not node.logged("cannot accept connections", after=mark):      # whatever is left goes to these
-        assert len(commands) < 40, node.tail()
+    while len(commands) < 40 and not node.logged("cannot accept connections", after=mark):      # whatever is left goes to these
         if len(commands) < 16:
             command = socket.socket(socket.AF_UNIX)
             command.connect(str(node.control_socket))
             commands.append(command)
         commands += connect(node.proxy, 1)
         time.sleep(0.05)
+    node.wait_log("cannot accept connections", after=mark)
     clients = connect(node.proxy, 10)
     for client in clients:
         client.sendall(b"GET / HTTP/1.1\r\nHost: nobody.example.com\r\nConnection: close\r\n\r\n")

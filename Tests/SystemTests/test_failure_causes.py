@@ -52,10 +52,8 @@ def test_no_agent(node, endpoint, host):
     assert (found["method"], found["path"], found["status"]) == ("GET", "/cart", 502) and "secret" not in json.dumps(found)
 
 
-def test_service_down(node, peers, real_agent, service, endpoint, host):
-    target = service()
-    peers.call(target.stop())
-    agent = real_agent(node.upstream, "http", endpoint, target.port)
+def test_service_down(node, real_agent, endpoint, host):
+    agent = real_agent(node.upstream, "http", endpoint, 1)
     before = count(node, "service_unreachable")
     answer = request(node.proxy, host=host)
     assert answer.status == 502 and answer.get("x-piko-cause") == "service_unreachable"

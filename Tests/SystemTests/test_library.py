@@ -1,5 +1,6 @@
 """The Swift library against real nodes, through the application in Tests/LibraryDriver."""
 
+import contextlib
 import os
 import random
 import re
@@ -184,7 +185,9 @@ def test_handler_mistakes_and_concurrent_writes(node, app, dial):
 
 def test_connections_beyond_the_limit_are_declined(node, app, dial):
     server = app("never-accept", node.upstream_url, max_connections=2)
-    clients = [dial() for _ in range(3)]
+    clients = [dial() for _ in range(2)]
+    with contextlib.suppress(ConnectionResetError):  # the reset may come before connect(2) has returned
+        clients.append(dial())
     server.wait_log("overloaded")
     server.cancel("CancellationError()")
     assert all(client.ends() for client in clients)

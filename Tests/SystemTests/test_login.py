@@ -236,7 +236,12 @@ def test_other_origins_cannot_use_a_session_and_logout_ends_it(site, provider):
 
 def test_sessions_survive_changes_and_follow_the_current_rules(site, provider, tmp_path):
     revoked = tmp_path / "revoked.yaml"
-    revoked.write_text("[]")
+
+    def revoke(text):
+        """In one step: the node logs an error if it finds the file empty."""
+        revoked.with_suffix(".new").write_text(text)
+        revoked.with_suffix(".new").replace(revoked)
+    revoke("[]")
     server = {"revoked_tokens_file": str(revoked)}
     provider.claims = {**ADA, "groups": ["ops", "dev"]}
     node, _ = site({"provider": "work", "groups": ["ops"]}, agents.demo, server=server)
@@ -257,10 +262,10 @@ def test_sessions_survive_changes_and_follow_the_current_rules(site, provider, t
         old, browser = browser, logged_in(provider, node)
         reload(["ops", "dev"], keys=[OTHER_KEY])
         assert verdict(old.ask(f"{APP}/", [])) == REQUIRED and verdict(browser.ask(f"{APP}/")) == OK
-        revoked.write_text("[{sub: ada@example.com}]")
+        revoke("[{sub: ada@example.com}]")
         assert socket.ends()
     wait_until(lambda: verdict(browser.ask(f"{APP}/")) == DENIED, 20 * SLOW)
-    revoked.write_text("[]")
+    revoke("[]")
     reload(["dev"], keys=[OTHER_KEY], login={"session_lifetime": "1s"})
     wait_until(lambda: verdict(browser.ask(f"{APP}/", [])) == REQUIRED, 20 * SLOW, every=0.1)
 

@@ -97,6 +97,7 @@ def test_connections_follow(node, moving, agent, host):
     assert ask() == b"127.0.0.2"
     with http1.Connection(node.proxy, timeout=30 * SLOW) as slow:
         slow.send(f"GET /slow HTTP/1.1\r\nHost: {host}\r\n\r\n")
+        wait_until(lambda: len(moving.recorders["127.0.0.2"].requests) == 2, 10 * SLOW, "the slow request at the old address")
         moving.lead_to("127.0.0.3")
         wait_until(lambda: ask() == b"127.0.0.3", 10 * SLOW, "the new address", every=0.05)
         moving.hold.set()

@@ -4,6 +4,7 @@ import itertools
 
 import pytest
 
+from clusters import status
 from peer import agent as agents
 from peer.http1 import Connection, request, wait_until
 from programs import SLOW
@@ -62,6 +63,8 @@ def test_exactly_the_name_comes_first(new_node, tunnel, peers, endpoint, transpo
             peers.call(open_agents.pop(name).close())
             if open_agents:
                 wait_until(lambda: every(node, name, count=4) == {max(open_agents)}, 10 * SLOW, "another one answers")  # noqa: B023
+        # Until the node has noticed the last one's end, that name may win over those of the next round.
+        wait_until(lambda: status(node, "upstream/endpoints") == {}, 10 * SLOW, "no endpoint left")
 
 
 @once
