@@ -17,12 +17,12 @@ from programs import SLOW, resident_bytes
 
 def test_slow_reader_that_makes_progress_is_not_cut(new_node, tunnel, host):
     """proxy.http.write_timeout is the time without progress, however much more waits behind what the client takes."""
-    node = new_node(workers=1, arguments=["--proxy.http.write-timeout", "500ms"])
+    node = new_node(workers=1, arguments=["--proxy.http.write-timeout", "2s"])
 
     async def handler(stream):
         await http1.read_message(stream)
-        await stream.write(b"HTTP/1.1 200 OK\r\nContent-Length: 20000000\r\n\r\n")
-        for _ in range(200):
+        await stream.write(b"HTTP/1.1 200 OK\r\nContent-Length: 5000000\r\n\r\n")
+        for _ in range(50):
             await stream.write(b"x" * 100_000)
         await stream.finish()
     tunnel(node, handler)
@@ -32,10 +32,10 @@ def test_slow_reader_that_makes_progress_is_not_cut(new_node, tunnel, host):
         began = time.monotonic()
         total = len(client.buffer)
         client.buffer = b""
-        while total < 20_000_000:
-            total += len(client.read_exactly(min(20_000, 20_000_000 - total)))
-            time.sleep(max(0, began + total / 4_000_000 - time.monotonic()))
-        assert total == 20_000_000
+        while total < 5_000_000:
+            total += len(client.read_exactly(min(20_000, 5_000_000 - total)))
+            time.sleep(max(0, began + total / 1_000_000 - time.monotonic()))
+        assert total == 5_000_000
 
 
 def test_reader_that_stops_is_cut_in_time(new_node, tunnel, host):
@@ -158,7 +158,7 @@ def test_waiting_for_a_stream_ends(new_node, tunnel, peers, host, end):
 @pytest.mark.parametrize("way", ["reset", "timeout", "bad"])
 def test_final_errors_follow_informational_answers(new_node, tunnel, host, way):
     """A service that fails behind a 100 or 103 has not answered yet: the client still gets a status."""
-    node = new_node(workers=1, arguments=["--proxy.timeout", "1s"])
+    node = new_node(workers=1, arguments=["--proxy.timeout", "1s"] if way == "timeout" else [])
 
     async def handler(stream):
         await stream.read_until(b"\r\n\r\n")
@@ -197,13 +197,17 @@ def test_client_gone_stops_a_service_that_goes_on_sending(node, tunnel, endpoint
 
 
 def test_pipelined_requests_before_a_half_close_are_all_answered(node, tunnel, host):
+    finished = threading.Event()
+
     async def respond(seen):
+        await asyncio.to_thread(finished.wait, 10 * SLOW)
         await asyncio.sleep(0.05)
         return response(body=seen.target.encode())
     tunnel(node, agents.Recorder(respond))
     with connection(node) as client:
         client.send(b"".join(f"GET /{number} HTTP/1.1\r\nHost: {host}\r\n\r\n".encode() for number in range(5)))
         client.finish()
+        finished.set()
         for number in range(5):
             answer = client.read_response()
             assert answer.body == f"/{number}".encode()

@@ -13,6 +13,7 @@ from peer import agent as agents
 from peer import http1, websocket
 from peer.http1 import request, wait_until
 from programs import SLOW
+from test_reload import free_port
 
 
 class TcpTunnel:
@@ -117,15 +118,17 @@ def test_client_close_is_the_end_of_its_half(node, tunnel, endpoint):
     ("large control", websocket.encode_frame(websocket.PING, b"x" * 126, mask=b"abcd"), 1002),
 ])
 def test_row_18_on_the_tcp_path(node, tunnel, endpoint, name, wire, code):
-    ended = threading.Event()
+    began, ended = threading.Event(), threading.Event()
 
     async def handler(stream):
+        began.set()
         try:
             await stream.read_to_end()
         finally:
             ended.set()
     tunnel(node, handler)
     client = TcpTunnel(node, endpoint)
+    assert began.wait(10 * SLOW)
     client.connection.send(wire)
     client.read_to_close()
     assert client.close_code == code
@@ -133,15 +136,18 @@ def test_row_18_on_the_tcp_path(node, tunnel, endpoint, name, wire, code):
 
 
 def test_dead_client_frees_the_stream(node, tunnel, endpoint):
-    ended = threading.Event()
+    began, ended = threading.Event(), threading.Event()
 
     async def handler(stream):
+        began.set()
         try:
             await stream.read_to_end()
         finally:
             ended.set()
     agent = tunnel(node, handler)
     client = TcpTunnel(node, endpoint)
+    # A reset that comes with the preamble would keep the stream from the handler.
+    assert began.wait(10 * SLOW)
     client.connection.reset()
     assert ended.wait(10)
 
@@ -206,9 +212,9 @@ def test_forward_without_upstream(node, real_forward, endpoint):
 
 
 def test_forward_survives_the_server(new_node, tunnel, real_forward, endpoint):
-    node = new_node()
+    port = free_port()
+    node = new_node(ports=(port, 0, 0))
     forward = real_forward(node.proxy, endpoint)
-    port = node.proxy[1]
     node.kill()
     assert http1.connection_ends(forward.address, 10 * SLOW)
     again = new_node(ports=(port, 0, 0))

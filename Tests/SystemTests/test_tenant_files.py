@@ -16,6 +16,14 @@ from test_tenants import KEYS, agent, of, served_by  # noqa: F401 (agent is a fi
 pytestmark = pytest.mark.parametrize("transport", ["direct"])
 
 
+def replace(path, text):
+    """The server never sees the file empty, as it could during `write_text`."""
+    fresh = path.with_name(f"{path.name}.new")
+    fresh.write_text(text)
+    fresh.chmod(path.stat().st_mode)
+    fresh.rename(path)
+
+
 class Folder:
     def __init__(self, path):
         self.path = path
@@ -73,7 +81,7 @@ def test_an_error_only_affects_its_own_tenant(new_node, agent, folder, endpoint,
     assert served_by(node, of("acme"), host=host) == "acme"
     # Its last good version stays, also over a reload.
     mark = node.mark()
-    (folder.path / "acme.yaml").write_text("auth: {hmac_secret_key: other}\nlimits: {max_streams: many}\n")
+    replace(folder.path / "acme.yaml", "auth: {hmac_secret_key: other}\nlimits: {max_streams: many}\n")
     line = node.wait_log("^tenant's file rejected", after=mark)
     assert line["tenant-id"] == "acme" and "limits.max_streams" in line["err"]
     changed(node, "reload")
@@ -218,7 +226,7 @@ def test_a_new_key_counts_through_changes_of_others(new_node, folder, endpoint, 
     node = new_node(config=f"upstream: {{tenants_dir: {folder.path}}}\n")
     old, new = (of("acme") + bearer(token(secret)) for secret in (KEYS["acme"], KEYS["beta"]))
     assert connect(node, peers, endpoint, old) is None
-    key.write_text(KEYS["beta"])
+    replace(key, KEYS["beta"])
     wait_until(lambda: connect(node, peers, endpoint, new) is None, 10 * SLOW, "the new key")
     for change in ("beta's file", "reload", "new workers"):
         mark = node.mark()

@@ -79,8 +79,10 @@ def test_row_27_one_name_in_two_tenants(new_node, agent, endpoint, host):
             assert served_by(node, host=host) == 502, "a tenant's endpoint is nobody's without the tenant"
     # The service is not told: the name means something to the gateway only.
     assert not any(seen.has("x-piko-tenant-id") for seen in recorder.requests)
-    lines = [one for one in node.logged("request") if one.get("tenant-id")]
-    assert {(one["tenant-id"], one["endpoint-id"]) for one in lines} == {("acme", endpoint), ("beta", endpoint)}
+
+    def logged():
+        return {(one["tenant-id"], one["endpoint-id"]) for one in node.logged("request") if one.get("tenant-id")}
+    wait_until(lambda: logged() == {("acme", endpoint), ("beta", endpoint)}, 10 * SLOW, logged)
 
 
 def test_row_27_agents_of_no_tenant_or_another(new_node, peers, endpoint, host):
@@ -244,7 +246,7 @@ def test_tenants_through_changes(new_node, agent, endpoint, host, change):
         assert served_by(node, mine, host=host) == "acme"
         refused(node.proxy, "missing authorization", of("acme"), host=host)
         assert served_by(node, of("gamma"), host=host) == 502
-    assert status(node, "upstream/endpoints") == {f"acme/{endpoint}": 1}
+    wait_until(lambda: status(node, "upstream/endpoints") == {f"acme/{endpoint}": 1}, 10 * SLOW, "one tunnel, once it has moved")
     agent(node, "gamma", key=KEYS["beta"])
     wait_until(lambda: served_by(node, of("gamma"), host=host) == "gamma", 10 * SLOW, "the new tenant")
 
@@ -324,7 +326,7 @@ def test_data_connections_end_with_a_session_that_needed_a_token(new_node, peers
     wait_until(lambda: metric(node, "piko_direct_connections") == 6, 10 * SLOW, "the data connections")
     peers.call(one.abort())
     wait_until(lambda: metric(node, "piko_direct_connections") == 0, 10 * SLOW, "their end")
-    assert status(node, "upstream/endpoints") == {}
+    wait_until(lambda: status(node, "upstream/endpoints") == {}, 10 * SLOW, "the end of the endpoint")
 
     async def again():
         await direct.open_data(node.upstream, endpoint, held[-1][2])

@@ -432,13 +432,15 @@ def test_idle_connections_take_little(new_node, certificates):
         connections = [SecureConnection(node.proxy, context) for _ in range(count)]
         for connection in connections:
             assert connection.request(host="nobody.example.com").status == 502
-        time.sleep(1.5)     # buffers of requests are given back after a moment
         return connections
     before = opened(20)
+    time.sleep(1.5)     # buffers of requests are given back after a moment
     base = resident_bytes(worker)
     more = opened(300)
-    each = (resident_bytes(worker) - base) / 300
-    assert each < 48 * 1024, each
+
+    def each():
+        return (resident_bytes(worker) - base) / 300
+    wait_until(lambda: each() < 48 * 1024, 10 * SLOW, each)
     for connection in before + more:
         connection.close()
 

@@ -93,7 +93,9 @@ def test_tls_behind_a_load_balancers_header(new_node, certificates, tunnel, host
     done = metric(node, "piko_tls_handshakes_total")
     with pytest.raises((ssl.SSLError, ConnectionError)):
         AnnouncedConnection(node.proxy, LINE.replace(b"203.0.113.7", b"192.0.2.66"), context, together)
-    assert refusals(node, "access") == 1 and metric(node, "piko_tls_handshakes_total") == done
+    # The worker closes the connection before it counts the refusal.
+    wait_until(lambda: refusals(node, "access") == 1, 10 * SLOW, "one refusal")
+    assert metric(node, "piko_tls_handshakes_total") == done
     wait_until(lambda: metric(node, "piko_connections_open", port="proxy") == 0, 10 * SLOW, "no connection is left")
 
 
@@ -148,7 +150,7 @@ def test_lists_and_limits_come_before_tls(new_node, certificates, tunnel, host):
     for source in ("127.0.0.9", "127.0.0.5"):
         with pytest.raises((ssl.SSLError, ConnectionError)):
             connect(source)
-    assert refusals(node, "access") == 1 and refusals(node, "address") == 1
+    wait_until(lambda: refusals(node, "access") == 1 and refusals(node, "address") == 1, 10 * SLOW, "one refusal of each kind")
     assert metric(node, "piko_tls_handshakes_total") == done
     with connect("127.0.0.6") as client:
         assert client.request(host=host).status == 200
@@ -239,7 +241,7 @@ def test_row_22_key_sets_over_https(new_node, certificates, host, authority):
             assert request(node.proxy, headers=good, host=host).status == 502
         else:
             assert request(node.proxy, headers=good, host=host).status == 401
-            assert "certificate" in node.logged("a key set can't be fetched")[0]["err"]
+            assert "certificate" in node.wait_log("a key set can't be fetched")["err"]
     finally:
         trusted.close()
         publisher.close()

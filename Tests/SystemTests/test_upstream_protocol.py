@@ -339,11 +339,13 @@ def test_hostile_yamux_frames_end_the_session(node, tunnel, peers, host, name):
 
 def test_row_30_data_over_the_window(node, tunnel, peers, host):
     """More than the window on an open stream is a breach of the session."""
-    attacked = threading.Event()
+    has_head, attacked = threading.Event(), threading.Event()
 
     async def handler(stream):
         await stream.read_until(b"\r\n\r\n")
         await stream.write(b"HTTP/1.1 200 OK\r\nContent-Length: 100000000\r\n\r\n")
+        # A worker that reads the head and the breach in one turn may cut the client before it has sent the head.
+        await asyncio.to_thread(has_head.wait, 10 * SLOW)
         stream.send_window = 1 << 30
         await stream.write(b"x" * 5_000_000)
         attacked.set()
@@ -351,6 +353,7 @@ def test_row_30_data_over_the_window(node, tunnel, peers, host):
     with http1.Connection(node.proxy, receive_buffer=8192) as client:
         client.send(f"GET / HTTP/1.1\r\nHost: {host}\r\n\r\n")
         client.read_until(b"\r\n\r\n")
+        has_head.set()
 
         async def ended():
             await asyncio.wait_for(agent.session.end_event.wait(), 10 * SLOW)

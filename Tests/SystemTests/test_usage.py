@@ -46,7 +46,7 @@ def test_totals_equal_what_clients_sent_and_got(new_node, agent, endpoint, host,
         wait_until(lambda: [of_acme(node)[name] for name in ("requests", "bytes_in", "bytes_out")] == expected, 10 * SLOW,
                    lambda: f"{expected}: {of_acme(node)}")
     assert request(node.proxy, headers=of("beta"), host=host).status == 200
-    assert usage(node)["beta"]["requests"] == 1
+    wait_until(lambda: usage(node).get("beta", {}).get("requests") == 1, 10 * SLOW, lambda: usage(node))
     assert metric(node, 'piko_tenant_requests_total{tenant="acme",class="2xx"}') == expected[0]
     # Time goes by for whoever has a tunnel. An idle kept connection costs nothing more.
     with http1.Connection(node.proxy) as client:
