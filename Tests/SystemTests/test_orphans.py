@@ -12,8 +12,9 @@ from peer.http1 import request, wait_until
 from programs import LIBC, descendants
 
 PR_SET_CHILD_SUBREAPER = 36
-# Three orphans, then the server in the shell's own place.
-SCRIPT = 'sh -c "sleep 0.1 & sleep 0.5 & sleep 1 & exit" </dev/null >/dev/null 2>&1; exec "$@"'
+# Three orphans, then the server in the shell's own place. They outlive both shells, which would reap them.
+ORPHANS = "for time in 0 0.5 1; do (while grep -qx sh /proc/$PPID/comm; do sleep 0.05; done; sleep $time) & done"
+SCRIPT = f"sh -c '{ORPHANS}' </dev/null >/dev/null 2>&1; exec \"$@\""
 
 
 def zombies(parent):
@@ -62,7 +63,8 @@ def test_pid_1(new_node, tunnel, host, name):
     server = descendants(node.pid)[0]
     wait_until(lambda: len(node.logged("reaped an orphan")) == 3, 10, lambda: node.tail())
     # One more, from outside: a process that enters and leaves a child behind.
-    subprocess.run(["nsenter", "-t", str(server), "-p", "sh", "-c", "sleep 0.2 & exit"], check=True, stdout=subprocess.DEVNULL,
+    leave = "while kill -0 $$; do sleep 0.05; done & exit"
+    subprocess.run(["nsenter", "-t", str(server), "-p", "sh", "-c", leave], check=True, stdout=subprocess.DEVNULL,
                    stderr=subprocess.DEVNULL)
     wait_until(lambda: len(node.logged("reaped an orphan")) == 4, 10, lambda: node.tail())
     assert zombies(server) == []

@@ -9,6 +9,7 @@ from clusters import Balancer, status, wait_all_active
 from peer import agent as agents
 from peer.http1 import Connection, request, wait_until
 from programs import SLOW
+from test_reload import free_port
 
 
 @pytest.fixture
@@ -33,8 +34,8 @@ def serves(node, host):
 
 
 def test_restart_of_the_node(new_node, public_agent, endpoint, host):
-    node = new_node(workers=1)
-    ports = [address[1] for address in (node.proxy, node.upstream, node.admin)]
+    ports = [free_port() for _ in range(3)]
+    node = new_node(workers=1, ports=ports)
     agent = public_agent(node.upstream, endpoint)
     wait_until(lambda: serves(node, host), 10 * SLOW, "the agent")
     assert node.stop() == 0

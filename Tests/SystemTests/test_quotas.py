@@ -177,7 +177,8 @@ def test_quota_lets_the_next_token_in(new_node, peers, endpoint):
     """Whose token is about to end comes back with another before the tunnel ends."""
     node = new_node(arguments=UPSTREAM)
     limits = {"limits": {"max_tunnels": 1}}
-    old = peers.call(agents.Agent.connect(node.upstream, endpoint, headers=bearer(token(sub="joe", iss="tests", seconds=22, piko=limits))))
+    # More than 20 whole seconds must be left when the worker sees the token, or it gives no room early.
+    old = peers.call(agents.Agent.connect(node.upstream, endpoint, headers=bearer(token(sub="joe", iss="tests", seconds=23, piko=limits))))
     joe = limited("joe", max_tunnels=1)
     agent_refused(peers, node, endpoint, joe, "too many tunnels")
     new = connect_when_free(peers, node, endpoint, joe, timeout=21)

@@ -7,7 +7,7 @@ import pytest
 
 from clusters import counter
 from peer import agent as agents
-from peer.http1 import Connection, request
+from peer.http1 import Connection, request, wait_until
 from programs import SLOW
 from test_auth import SECRET, bearer, token
 from test_reload import changed, configure
@@ -78,8 +78,9 @@ def test_a_limit_of_bytes_holds_for_running_workers(new_node, agent, endpoint, h
 def test_requests_without_a_token_of_an_address(new_node, tunnel, host):
     node = new_node(arguments=["--proxy.auth.hmac-secret-key", SECRET, "--proxy.limits.max-request-rate-per-ip", "5"])
     tunnel(node)
-    answers = [request(node.proxy, host=host).status for _ in range(20)]
-    assert answers[:5] == [401] * 5 and answers.count(429) >= 10 and set(answers) == {401, 429}
+    answers = []
+    took = seconds(lambda: answers.extend(request(node.proxy, host=host).status for _ in range(20)))
+    assert answers[:5] == [401] * 5 and answers.count(401) <= 5 + 5 * took + 1 and set(answers) == {401, 429}
     assert {request(node.proxy, headers=bearer(token()), host=host).status for _ in range(20)} == {200}
 
 
@@ -92,9 +93,10 @@ def test_who_floods_waits(new_node, tunnel, host):
         def refused(count):
             for _ in range(count):
                 assert client.request(host=host).status == 401
-        refused(100)
-        assert seconds(lambda: refused(100)) > 1
-        assert counter(node, "piko_delayed_total", reason="refusals") > 0
+        # The budget grows back during the first hundred too, so all are timed together.
+        assert seconds(lambda: refused(200)) > 1.9
+        # A client that was slower than the limit has not waited yet.
+        wait_until(lambda: counter(node, "piko_delayed_total", reason="refusals") or refused(50), 20 * SLOW, "a delayed refusal")
         assert seconds(lambda: client.request(headers=bearer(token()), host=host)) < 0.5 * SLOW
         assert seconds(lambda: request(node.proxy, host=host)) < 0.5 * SLOW
 

@@ -5,6 +5,7 @@ import os
 import signal
 import threading
 import time
+from pathlib import Path
 
 import pytest
 
@@ -12,10 +13,16 @@ from peer import agent as agents
 from peer import http1
 from peer.http1 import request, response, wait_until
 from programs import SLOW, descriptors, scaled
+from test_reload import free_port
 
 
 def endpoints(node):
     return json.loads(request(node.admin, target="/status/upstream/endpoints", host="admin").body)
+
+
+def started_at(pid):
+    """When the process began, by CLOCK_BOOTTIME."""
+    return int(Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()[19]) / os.sysconf("SC_CLK_TCK")
 
 
 # Data connections that are of no more use go soon; one for each endpoint waits for a while.
@@ -48,10 +55,11 @@ def test_one_worker_of_four_under_load(new_node, real_agent, service, endpoint):
         thread.start()
     wait_until(lambda: len(results) > 200, 30 * SLOW, "load")
     victim = node.workers()[1]
-    killed = time.monotonic()
+    killed, killed_since_boot = time.monotonic(), time.clock_gettime(time.CLOCK_BOOTTIME)
     os.kill(victim, signal.SIGKILL)
-    wait_until(lambda: victim not in node.workers() and len(node.workers()) == 4, 5 * SLOW, "four workers again")
-    assert time.monotonic() - killed < 1.0 * max(1, SLOW) + 0.5
+    wait_until(lambda: victim not in node.workers() and len(node.workers()) == 4, 20 * SLOW, "four workers again")
+    # The kernel's time, because this thread competes with the load and sees the new worker late.
+    assert max(map(started_at, node.workers())) - killed_since_boot < 1.0 * max(1, SLOW) + 0.5
     wait_until(lambda: len(endpoints(node)) == 8 and min(endpoints(node).values()) == 1, 20 * SLOW, lambda: f"all agents back: {endpoints(node)}")
     back = time.monotonic()
     wait_until(lambda: len([row for row in results if row[0] > back + 0.5]) > 200, 30 * SLOW, "load afterwards")
@@ -89,8 +97,8 @@ def test_every_worker_in_turn(new_node, real_agent, service, endpoint, host):
 
 
 def test_service_killed_and_back(node, real_agent, service, peers, endpoint, host):
-    target = service()
-    port = target.port
+    port = free_port()
+    target = service(port=port)
     real_agent(node.upstream, "http", endpoint, port)
     for _ in range(3):
         assert request(node.proxy, host=host).status == 200
@@ -128,11 +136,11 @@ def test_requests_wait_for_a_reconnecting_agent(new_node, tunnel, peers, host):
 
 def test_supervisor_killed(new_node, real_agent, service, endpoint, host):
     """Workers die with the supervisor; a server started again on the same ports has its agents back at once."""
-    node = new_node(workers=3)
+    ports = [free_port() for _ in range(3)]
+    node = new_node(workers=3, ports=ports)
     agent = real_agent(node.upstream, "http", endpoint, service().port)
     workers = node.workers()
     assert len(workers) == 3
-    ports = (node.proxy[1], node.upstream[1], node.admin[1])
     node.kill()                        # checks that no process of it is left
     again = new_node(ports=ports)
 
@@ -196,15 +204,19 @@ def test_signal_to_the_whole_group(new_node, tunnel, host, number):
 
 def test_second_sigterm_ends_at_once(new_node, tunnel, host):
     import asyncio
+    arrived = threading.Event()
 
     async def never(stream):
+        await http1.read_message(stream)
+        arrived.set()
         await asyncio.sleep(600)
     node = new_node()
     tunnel(node, never, judged=False)
     client = http1.Connection(node.proxy)
     client.send(f"GET / HTTP/1.1\r\nHost: {host}\r\n\r\n")
-    time.sleep(0.2)
+    assert arrived.wait(10 * SLOW)
     node.send_signal(signal.SIGTERM)
+    node.wait_log("^draining$")      # two pending signals would count as one
     time.sleep(0.3)
     assert node.process.poll() is None, "it waits for the running request"
     began = time.monotonic()
@@ -216,14 +228,17 @@ def test_second_sigterm_ends_at_once(new_node, tunnel, host):
 
 def test_grace_period_bounds_the_drain(new_node, tunnel, host):
     import asyncio
+    arrived = threading.Event()
 
     async def never(stream):
+        await http1.read_message(stream)
+        arrived.set()
         await asyncio.sleep(600)
     node = new_node(arguments=["--grace-period", "1s"])
     tunnel(node, never, judged=False)
     client = http1.Connection(node.proxy)
     client.send(f"GET / HTTP/1.1\r\nHost: {host}\r\n\r\n")
-    time.sleep(0.2)
+    assert arrived.wait(10 * SLOW)
     began = time.monotonic()
     node.send_signal(signal.SIGTERM)
     node.wait(15)

@@ -1,5 +1,6 @@
 """Reload and upgrade: the configuration and the program change under load, and no client and no agent notices."""
 
+import contextlib
 import json
 import os
 import random
@@ -202,7 +203,8 @@ def test_killed_workers_take_only_their_own(new_node, real_agent, demo, endpoint
         workers = node.workers()
         if workers:
             last = time.monotonic()
-            os.kill(random.choice(workers), signal.SIGKILL)
+            with contextlib.suppress(ProcessLookupError):      # the previous victim may have been dying still
+                os.kill(random.choice(workers), signal.SIGKILL)
         time.sleep(0.2)      # the pace of the kills, not a wait for anything
     def answers():
         try:
@@ -214,12 +216,15 @@ def test_killed_workers_take_only_their_own(new_node, real_agent, demo, endpoint
     else:
         # How long that takes is judged in script/soak, on a machine that does nothing else.
         wait_until(answers, 30 * SLOW, what="answers again")
+        # A delayed load would notice a connection that died with a worker only in the next phase.
+        kills = load.stop()
+        load = Load(node, endpoint, kept=4, fresh=4)
     load.phase("after")
     wait_until(lambda: len(node.workers()) == 2 and "ready: true" in command(node, "info")[1], what="both workers again")
     wait_until(answers, 20 * SLOW, what="answers")
     report = load.stop()
     assert report["phases"]["after"]["failures"] == 0, report["first"]
-    assert report["phases"]["kills"]["requests"] > 0
+    assert (report if SOAK else kills)["phases"]["kills"]["requests"] > 0
     print(report["phases"])
     node.assert_descriptors_return_to(before, more=8 + int(metric(node, "piko_direct_connections")))
 
@@ -445,9 +450,10 @@ def test_a_worker_that_is_replaced_has_the_new_configuration(new_node, tunnel, h
     tunnel(node, agents.Recorder())
     configure(node, "proxy: {http: {max_headers: 16}}\n")
     changed(node, "reload")
-    for pid in list(of_workers(node)):
+    killed = list(of_workers(node))
+    for pid in killed:
         os.kill(pid, signal.SIGKILL)
-    wait_until(lambda: len(node.workers()) == 2 and {state for _, state in of_workers(node).values()} == {"ready"}, 20 * SLOW, "new workers")
+    wait_until(lambda: [state for pid, (_, state) in of_workers(node).items() if pid not in killed] == ["ready"] * 2, 20 * SLOW, "new workers")
     many = [(f"X-{number}", "1") for number in range(40)]
     assert all(request(node.proxy, host=host, headers=many).status == 431 for _ in range(8))
     # They move as before: the replaced ones are of the generation of the others.
@@ -680,7 +686,7 @@ def test_drain_and_back(new_node, real_agent, service, endpoint, host):
 
 
 def test_shutdown_delay(new_node, real_agent, service, endpoint, host):
-    node = new_node(arguments=["--shutdown-delay", "1s", "--grace-period", "10s"])
+    node = new_node(arguments=["--shutdown-delay", f"{2 * SLOW:g}s", "--grace-period", "10s"])
     real_agent(node.upstream, "http", endpoint, service().port)
     node.send_signal(signal.SIGTERM)
     wait_until(lambda: request(node.admin, target="/ready", host="x").status == 503, what="not ready")

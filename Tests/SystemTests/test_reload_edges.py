@@ -312,6 +312,7 @@ def test_uploads_after_the_end_of_the_service(new_node, tunnel, endpoint, host, 
         there = queues(node.proxy)
         return {size: pending(client.socket, termios.TIOCOUTQ) + there.get(client.socket.getsockname()[1], (0, 0))[1]
                 for size, client in clients.items()}
+    wait_until(lambda: 0 in left().values(), 20 * SLOW, lambda: f"an upload that the worker has read: {left()}")
     before = settled(left)
     # Whoever else is there would keep the worker, too.
     for size in [size for size in clients if before[size]]:
