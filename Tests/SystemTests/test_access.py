@@ -40,6 +40,11 @@ def refusals(node, reason):
     return sum(int(line.split()[1]) for line in text.splitlines() if line.startswith(f'piko_connections_refused_total{{reason="{reason}"}}'))
 
 
+def wait_refusals(node, reason, count):
+    """A worker closes the connection before it counts the refusal."""
+    wait_until(lambda: refusals(node, reason) == count, 10 * SLOW, lambda: f"{count} refusals, not {refusals(node, reason)}")
+
+
 # ---- Access lists ----
 
 def test_access_lists_of_each_port(new_node, tunnel, host):
@@ -52,7 +57,7 @@ def test_access_lists_of_each_port(new_node, tunnel, host):
     assert not refused(node.admin, "127.0.0.7", b"GET /health HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n")
     assert len(recorder.requests) == 2
     assert refusals(node, "access") == 3
-    line = node.logged("connection refused")[0]
+    line = node.wait_log("connection refused")
     assert line["port"] == "proxy" and line["client_addr"].startswith("127.0.0.9:") and line["level"] == "warn"
 
 
@@ -63,6 +68,7 @@ def test_access_refusals_are_logged_at_most_once_a_second(new_node):
         assert refused(node.proxy, "127.0.0.9")
     seconds = time.monotonic() - started
     assert refusals(node, "access") == 200
+    node.wait_log("connection refused")
     assert 1 <= len(node.logged("connection refused")) <= 1 + seconds
 
 
@@ -212,7 +218,7 @@ def test_proxy_protocol_must_be_right(new_node, tunnel, host, header):
     recorder = recording(tunnel, node)
     assert refused(node.proxy, "127.0.0.8", header + b"GET /bad HTTP/1.1\r\nHost: %s\r\n\r\n" % host.encode())
     assert recorder.requests == []
-    assert refusals(node, "proxy_protocol") == 1
+    wait_refusals(node, "proxy_protocol", 1)
     assert announced(node.proxy, b"PROXY TCP4 203.0.113.7 127.0.0.1 4711 80\r\n", host=host).status == 200
 
 
@@ -224,18 +230,19 @@ def test_proxy_protocol_has_a_time(new_node):
         started = time.monotonic()
         assert client.ends(10 * SLOW)
         assert time.monotonic() - started < 5 * SLOW
-    assert refusals(node, "proxy_protocol") == 1
+    wait_refusals(node, "proxy_protocol", 1)
     with http1.Connection(node.proxy, timeout=10 * SLOW, source="127.0.0.8"):
         pass
     node.assert_descriptors_return_to(before)
-    assert metric(node, "piko_connections_open") == 1
+    wait_until(lambda: metric(node, "piko_connections_open") == 1, 10 * SLOW, "only the connection that asks")
 
 
 def test_proxy_protocol_clients_are_judged_by_the_lists(new_node, tunnel, host):
     node = new_node(config=PROXIED)
     recorder = recording(tunnel, node)
     assert refused(node.proxy, "127.0.0.8", b"PROXY TCP4 192.0.2.66 127.0.0.1 4711 80\r\nGET / HTTP/1.1\r\nHost: %s\r\n\r\n" % host.encode())
-    assert recorder.requests == [] and refusals(node, "access") == 1
+    wait_refusals(node, "access", 1)
+    assert recorder.requests == []
 
 
 def test_proxy_protocol_on_the_other_ports(new_node, tunnel, host):

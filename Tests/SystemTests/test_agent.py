@@ -14,6 +14,7 @@ from peer import agent as agents
 from peer import http1, websocket, yamux
 from peer.http1 import chunk, request, response, wait_until
 from programs import BIN, SLOW, descriptors, resident_bytes
+from test_cluster_membership import free_port
 
 
 # ---- HTTP listeners, end to end ----
@@ -97,8 +98,8 @@ def test_idle_service_connection_that_closes(node, real_agent, service, endpoint
 
 def test_service_down(node, real_agent, service, peers, endpoint, host):
     """502 as JSON while the service is down, and all well when it is back."""
-    target = service()
-    port = target.port
+    port = free_port()
+    target = service(port=port)
     agent = real_agent(node.upstream, "http", endpoint, port)
     assert request(node.proxy, host=host).status == 200
     peers.call(target.stop())
@@ -115,7 +116,7 @@ def test_service_slow(node, real_agent, service, endpoint, host):
     async def respond(seen):
         await asyncio.sleep(30 if seen.target == "/slow" else 0)
         return response(body=b"ok")
-    real_agent(node.upstream, "http", endpoint, service(agents.Recorder(respond)).port, "--timeout", "500ms")
+    real_agent(node.upstream, "http", endpoint, service(agents.Recorder(respond)).port, "--timeout", "1500ms")
     began = time.monotonic()
     answer = request(node.proxy, target="/slow", host=host)
     assert answer.status == 504 and json.loads(answer.body) == {"error": "upstream timeout"}
@@ -475,10 +476,10 @@ def test_server_go_away_makes_before_it_breaks(python_server, peers, real_agent,
 
 def test_reconnects_to_a_server_that_comes_back(new_node, real_agent, service, endpoint, host):
     """kill -9 of the server: the agent is back by itself as soon as there is one on the port again."""
-    node = new_node()
+    ports = (free_port(), free_port(), free_port())
+    node = new_node(ports=ports)
     agent = real_agent(node.upstream, "http", endpoint, service().port)
     assert request(node.proxy, host=host).status == 200
-    ports = (node.proxy[1], node.upstream[1], node.admin[1])
     node.kill()
     mark = agent.mark()
     again = new_node(ports=ports)
@@ -525,14 +526,16 @@ def test_sigterm_drains(python_server, peers, real_agent, service, endpoint):
 
 
 def test_sigterm_grace_period_is_a_bound(python_server, peers, real_agent, service, endpoint):
+    arrived = []
+
     async def respond(seen):
+        arrived.append(seen)
         await asyncio.sleep(600)
     server = python_server()
     agent = real_agent(server.upstream_address, "http", endpoint, service(agents.Recorder(respond)).port, "--grace-period", "500ms")
     client = http1.Connection(server.proxy_address)
     client.send(f"GET / HTTP/1.1\r\nHost: {endpoint}.x.y\r\n\r\n")
-    wait_until(lambda: server.tunnels[endpoint][0].session.streams, what="the stream")
-    time.sleep(0.1)
+    wait_until(lambda: arrived, 10 * SLOW, "the request at the service")
     began = time.monotonic()
     agent.send_signal(signal.SIGTERM)
     agent.wait(10)

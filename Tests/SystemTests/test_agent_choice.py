@@ -14,6 +14,7 @@ from peer import http1
 from peer.http1 import Connection, request, response, wait_until
 from programs import SLOW
 from test_auth import SECRET, token
+from test_cluster_membership import free_port
 from test_diagnose import closed_port
 from test_tls import certificates, client_context, port_tls, secure_request  # noqa: F401
 
@@ -26,14 +27,13 @@ class Replica:
     def __init__(self, service, peers, name, delay=0.0):
         self.make, self.peers = service, peers
         self.name, self.served, self.running, self.most = name, 0, 0, 0
-        self.delay, self.lengths, self.port = delay, [], 0
+        self.delay, self.lengths, self.port = delay, [], free_port()
         self.idle, self.health, self.check_delay = set(), 200, 0.0
         self.start()
 
     def start(self):
         self.is_leaving = False
         self.service = self.make(self.serve, self.port)
-        self.port = self.service.port
 
     def stop(self):
         """Its port is closed, and all of its connections."""
@@ -231,8 +231,9 @@ def test_a_service_goes_and_comes_back_under_load(new_node, replicas, endpoint, 
                 before = sum(counts.values())
                 wait_until(lambda: sum(counts.values()) > before + 150, 30 * SLOW, "requests")
                 steady.clear()
-                before = sum(counts.values())
-                wait_until(lambda: sum(counts.values()) > before + 50, 30 * SLOW, "the last of them")
+                # Each client must finish what it has begun, which may be a POST at an agent that is held up.
+                begun = counts.copy()
+                wait_until(lambda: all(counts[number] > begun[number] for number in range(clients)), 30 * SLOW, "the last of them")
                 change()
         done.set()
         for one in running:
@@ -246,7 +247,7 @@ def test_tcp_connections_go_to_another_agent(new_node, service, real_agent, real
         while data := await stream.read():
             await stream.write(data)
     node = new_node(workers=2)
-    services = [service(echo) for _ in range(2)]
+    services = [service(echo, free_port()) for _ in range(2)]
     for one in services:
         real_agent(node.upstream, "tcp", endpoint, f"127.0.0.1:{one.port}", "--access-log.disable")
     forward = real_forward(node.proxy, endpoint)
@@ -263,7 +264,7 @@ def test_tcp_connections_go_to_another_agent(new_node, service, real_agent, real
     for _ in range(10):
         echoed()
     assert services[1].connections == 15
-    assert node.logged("an agent does not reach its service")
+    node.wait_log("an agent does not reach its service")
 
 
 # ---- Clients that belong to an agent ----
@@ -363,7 +364,7 @@ def test_refused_agents_do_not_count(new_node, replicas, real_agent, endpoint):
 def test_health_without_a_path(new_node, peers, service, real_agent, endpoint):
     """A connection will do."""
     node = new_node(workers=1)
-    one = service()
+    one = service(port=free_port())
     agent = real_agent(node.upstream, "tcp", endpoint, f"127.0.0.1:{one.port}", "--health.enabled", "--health.interval", "100ms", "--health.fall", "1",
                        "--health.rise", "1")
     wait_until(lambda: one.connections > 3, 10 * SLOW, "checks")
@@ -384,7 +385,7 @@ def test_servers_that_do_not_know_of_health(python_server, real_agent, endpoint)
 @pytest.mark.parametrize("flags", [[], ["--health.enabled"]], ids=["unreachable", "unhealthy"])
 def test_an_agent_that_comes_later_at_another_node_takes_over(clusters, peers, real_agent, service, endpoint, host, flags):
     near, far = clusters.start(2)
-    down, up = service(), service()
+    down, up = service(port=free_port()), service()
     peers.call(down.stop())
     real_agent(near.upstream, "http", endpoint, down.port, *flags)
     with http1.Connection(near.proxy) as client:

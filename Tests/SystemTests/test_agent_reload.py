@@ -11,6 +11,7 @@ import threading
 import pytest
 
 from agent_life import Load, agent_file, listeners, mirror  # noqa: F401
+from clusters import status
 from peer import agent as agents
 from peer import http1
 from peer.http1 import request, response, wait_until
@@ -71,6 +72,8 @@ def test_only_what_changed_is_touched(node, agent_file, service, peers, endpoint
     assert (line["listeners_kept"], line["listeners_changed"], line["listeners_added"], line["listeners_removed"]) == (1, 0, 1, 1)
     agent.wait_log("^connected$", **{"endpoint-id": come})
     assert request(node.proxy, host=f"{come}.x.y").status == 200
+    # A request that still got through would be held.
+    wait_until(lambda: leave not in status(node, "upstream/endpoints"), 20 * SLOW, "the server knows that it leaves")
     wait_until(lambda: request(node.proxy, host=f"{leave}.x.y").status == 502, 20 * SLOW, "no route to what was removed")
     assert not agent.logged("^listener ended$", **{"endpoint-id": leave}), "it has a request to finish"
     held.release(peers)
@@ -95,6 +98,7 @@ def test_changed_makes_before_it_breaks(python_server, peers, agent_file, servic
     """The old session hears go-away only when the new one is there, though that is refused at first."""
     server = python_server()
     agent = agent_file(server.upstream_address, listeners((endpoint, service().port)))
+    agent.wait_log("^connected$")      # the server has the tunnel first, and a listener that is not connected leaves at once
     first = peers.call(server.tunnel(endpoint))
     server.refusals = [(503, "No", b"{}")] * 3
     agent.reload(listeners((endpoint, service(agents.Recorder(body=b"second")).port)))
@@ -107,10 +111,11 @@ def test_changed_makes_before_it_breaks(python_server, peers, agent_file, servic
 
 def test_wait_for_the_changed_one_is_bounded(python_server, peers, agent_file, service, endpoint):
     server = python_server()
-    agent = agent_file(server.upstream_address, listeners((endpoint, service().port)), "--connect.timeout", "700ms")
+    agent = agent_file(server.upstream_address, listeners((endpoint, service().port)))
+    agent.wait_log("^connected$")
     first = peers.call(server.tunnel(endpoint))
     server.refusals = [(503, "No", b"{}")] * 1000
-    agent.reload(listeners((endpoint, service().port)))
+    agent.reload(listeners((endpoint, service().port), connect="{timeout: 700ms}"))
     wait_until(lambda: len(server.refusals) < 999, 20 * SLOW, "attempts")
     peers.call(asyncio.wait_for(first.session.go_away_event.wait(), 20 * SLOW))
     agent.wait_line("not connected yet")

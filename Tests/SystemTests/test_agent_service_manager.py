@@ -2,11 +2,14 @@
 
 import os
 import signal
+import socket
 import time
+from pathlib import Path
 
 import pytest
 
 from agent_life import Notifications, agent_file, listeners  # noqa: F401
+from peer.http1 import wait_until
 from programs import SLOW
 
 
@@ -66,8 +69,11 @@ def test_watchdog(node, agent_file, service, manager, endpoint, pid, wanted):  #
         assert time.monotonic() - began < 2 * SLOW
         # A loop that stands still says nothing.
         os.kill(agent.pid, signal.SIGSTOP)
-        time.sleep(0.1)
-        count = len(manager.heard)
+        wait_until(lambda: "(stopped)" in Path(f"/proc/{agent.pid}/status").read_text(), 10 * SLOW, "the agent stands still")
+        # All that it said before is heard ahead of this mark.
+        with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as own:
+            own.sendto(b"MARK=1", manager.socket.getsockname())
+        count = manager.wait(MARK="1") + 1
         time.sleep(0.5)
         assert len(manager.heard) == count
         os.kill(agent.pid, signal.SIGCONT)
@@ -103,8 +109,7 @@ def test_failed_upgrade_is_told(node, agent_file, service, manager, endpoint):  
     agent.write("listeners: []\n")
     agent.signal(signal.SIGUSR2)
     line = agent.wait_line("upgrade failed")
-    wanted = [message for _, message in manager.heard if line["err"] in message.get("STATUS", "")]
-    assert wanted or manager.wait(STATUS=None, after=len(manager.heard))
+    wait_until(lambda: any(line["err"] in message.get("STATUS", "") for _, message in manager.heard), 30 * SLOW, lambda: manager.heard)
     assert not any("MAINPID" in message for _, message in manager.heard)
     assert {pid for pid, _ in manager.heard} == {agent.pid}
 

@@ -176,8 +176,9 @@ def test_reload_during_an_upgrade_reaches_the_new_process(python_server, peers, 
     port = service().port
     more = {"server": '{enabled: true, bind_addr: "127.0.0.1:0"}'}
     agent = agent_file(server.upstream_address, listeners((endpoint, port), **more))
+    agent.wait_log("^connected$")
     first = peers.call(server.tunnel(endpoint))
-    server.refusals = [(503, "No", b"{}")] * 4
+    server.refusals = [(503, "No", b"{}")] * 1000
     mark = agent.mark()
     agent.signal(signal.SIGUSR2)
     agent.wait_line("new process started", after=mark)
@@ -185,6 +186,7 @@ def test_reload_during_an_upgrade_reaches_the_new_process(python_server, peers, 
     agent.signal(signal.SIGHUP)
     agent.signal(signal.SIGUSR2)
     assert "under way" in agent.wait_line("no effect", after=mark)["reason"]
+    server.refusals.clear()
     peers.call(server.tunnel(f"{endpoint}-late"), 30 * SLOW)
     agent.pid = agent.wait_line("^handing over$", after=mark)["pid"]
     agent.pids.append(agent.pid)
@@ -197,6 +199,7 @@ def test_reload_during_an_upgrade_reaches_the_new_process(python_server, peers, 
 def test_sigterm_during_an_upgrade_ends_both(python_server, peers, agent_file, service, endpoint):  # noqa: F811
     server = python_server()
     agent = agent_file(server.upstream_address, listeners((endpoint, service().port)))
+    agent.wait_log("^connected$")      # before that, a new process need not connect to take over
     peers.call(server.tunnel(endpoint))
     server.refusals = [(503, "No", b"{}")] * 1000
     agent.signal(signal.SIGUSR2)
@@ -271,7 +274,11 @@ def test_wrong_configuration_of_the_new_process(node, agent_file, service, endpo
 def test_new_process_that_can_not_connect(python_server, peers, agent_file, service, endpoint):  # noqa: F811
     """It has the time of one attempt and some seconds; then the old one, which is connected, stays."""
     server = python_server()
-    agent = agent_file(server.upstream_address, listeners((endpoint, service().port)), "--connect.timeout", "300ms")
+    row = (endpoint, service().port)
+    agent = agent_file(server.upstream_address, listeners(row))
+    agent.wait_log("^connected$")
+    # The first connection might not have made it in so short a time.
+    assert agent.reload(listeners(row, connect="{timeout: 300ms}"))["listeners_kept"] == 1
     tunnel = peers.call(server.tunnel(endpoint))
     server.refusals = [(401, "No", b"{}")] * 1000
     agent.signal(signal.SIGUSR2)
@@ -287,6 +294,7 @@ def test_crash_of_the_old_process_frees_its_place(python_server, peers, agent_fi
     """kill -9 of the old one while the new one is not ready: the new one carries on."""
     server = python_server()
     agent = agent_file(server.upstream_address, listeners((endpoint, service().port)))
+    agent.wait_log("^connected$")
     first = peers.call(server.tunnel(endpoint))
     server.refusals = [(503, "No", b"{}")] * 4
     agent.signal(signal.SIGUSR2)

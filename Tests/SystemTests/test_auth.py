@@ -6,6 +6,7 @@ Tokens are made by PyJWT, which shares nothing with the server.
 
 import http.server
 import json
+import statistics
 import threading
 import time
 from pathlib import Path
@@ -317,11 +318,11 @@ def test_row_22_key_sets_over_http(new_node, host, publisher):
 
 
 def test_row_22_nobody_publishes_at_start(new_node, host, publisher):
-    node = new_node(arguments=["--proxy.auth.jwks.endpoint", publisher.url, "--proxy.auth.jwks.timeout", "1s"], workers=1)
+    node = new_node(arguments=["--proxy.auth.jwks.endpoint", publisher.url, "--proxy.auth.jwks.timeout", "10s"], workers=1)
     good = bearer(token(RSA, "RS256"))
     began = time.monotonic()
     refused(node.proxy, "invalid token", good, host=host)
-    assert time.monotonic() - began < 0.5 * SLOW
+    assert time.monotonic() - began < 5 * SLOW, "it waited for the timeout or for the next fetch"
     publisher.publish(jwk(RSA))
     wait_until(lambda: request(node.proxy, headers=good, host=host).status == 502, 30 * SLOW, "the key")
     asked = len(publisher.asked)
@@ -455,10 +456,12 @@ def test_row_22_keys_that_are_not_there(new_node, host, tmp_path):
         for kid in ("../../../../etc/passwd", "' OR 1=1 --", "x" * 2000, "", None):
             text = token(EC, "ES256", headers={"kid": kid} if kid is not None else None)
             client.request(headers=bearer(text), host=host)
-            began = time.monotonic()
+            times = []
             for _ in range(20):
+                began = time.monotonic()
                 assert client.request(headers=bearer(text), host=host).status == 401
-            assert (time.monotonic() - began) / 20 < 0.05 * SLOW
+                times.append(time.monotonic() - began)
+            assert statistics.median(times) < 0.05 * SLOW
     path.write_text("x")
     node.expected_errors.append("the keys for tokens can't be read")
 

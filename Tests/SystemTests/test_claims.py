@@ -196,7 +196,7 @@ def test_after_a_partition_the_older_claim_wins(clusters, setup):
     configure(second, setup.config(2, proxy="refuse_http_to_tcp: true") + f'cluster: {{join: ["127.0.0.1:{first.gossip[1]}"]}}\n')
     changed(second, "reload")
     assert "another endpoint claimed it first" in loser.wait_log("^connect failed$")["err"]
-    assert second.logged("^claim lost", owner="older") and counter(second, "piko_claims_lost_total") == 1
+    assert second.wait_log("^claim lost", owner="older") and counter(second, "piko_claims_lost_total") == 1
     for node in (first, second):
         wait_claims(node, {SHOP: ("older", "active"), str(port): ("db", "active")})
     wait_served(second.proxy, "older")

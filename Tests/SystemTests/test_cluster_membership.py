@@ -92,7 +92,7 @@ def test_leaving(clusters):
     assert nodes[2].stop() == 0
     wait_seen(nodes[:2], {"n1": "active", "n2": "active", "n3": "left"}, 5)
     for node in nodes[:2]:
-        assert node.logged("a node is draining", other_node="n3") and node.logged("a node left", other_node="n3")
+        assert node.wait_log("a node is draining", other_node="n3") and node.wait_log("a node left", other_node="n3")
         assert not node.logged("a node is unreachable")
         known = next(one for one in status(node, "gossip/nodes") if one["id"] == "n3")
         assert known["left"] is True and known["unreachable"] is False and not known["expiry"].startswith("0001")
@@ -172,9 +172,10 @@ def test_a_join_that_fails_ends_the_server(clusters):
 
 def test_a_join_that_fails_may_be_no_matter(clusters):
     port = free_port()
+    begin = time.monotonic()
     node = clusters.node(join=[f"127.0.0.1:{port}"], arguments=["--cluster.join-timeout", "1s", "--cluster.abort-if-join-fails=false"])
     node.expected_errors.append("no node of cluster.join")
-    assert get(node, "/ready").status == 503
+    assert get(node, "/ready").status == 503 or time.monotonic() - begin > 1, "ready before the join timed out"
     wait_until(lambda: get(node, "/ready").status == 200, 10 * SLOW)
     node.wait_log("running alone")
     # And when there is somebody at last, it is found.
@@ -200,11 +201,14 @@ def test_a_name_that_means_nobody_yet(clusters):
     port = free_port()
     node = clusters.node(gossip=f"127.0.0.1:{port}", join=[f"127.0.0.1:{port}"])
     wait_until(lambda: get(node, "/ready").status == 200, 3 * SLOW)
-    assert node.logged("joined")
+    node.wait_log("joined")
 
 
 def test_draining_is_known_before_it_begins(clusters, tunnel, endpoint, host):
-    nodes = clusters.start(2)
+    # A node announces its end for ten intervals, and the checks below must fit into them.
+    nodes = [clusters.node(arguments=["--cluster.gossip.interval", "250ms"])]
+    nodes.append(clusters.node(join=nodes))
+    wait_all_active(nodes)
     agent = tunnel(nodes[0])
     wait_until(lambda: endpoints(nodes[1], "n1") == {endpoint: 1}, 5 * SLOW)
     os.kill(nodes[0].pid, signal.SIGTERM)
@@ -214,8 +218,8 @@ def test_draining_is_known_before_it_begins(clusters, tunnel, endpoint, host):
     assert get(nodes[0], "/ready").status == 503
     assert status(nodes[0], "upstream/endpoints") == {endpoint: 1}
     assert nodes[0].wait() == 0
-    draining = nodes[1].logged("a node is draining", other_node="n1")[0]
-    left = nodes[1].logged("a node left", other_node="n1")[0]
+    draining = nodes[1].wait_log("a node is draining", other_node="n1")
+    left = nodes[1].wait_log("a node left", other_node="n1")
     assert draining["ts"] < left["ts"]
     assert agent is not None
 
@@ -407,7 +411,7 @@ def test_metrics(clusters, tunnel, endpoint):
     assert counter(nodes[1], "piko_gossip_entries", node_id="n1", deleted="false", internal="false") == 4
     for name in ("packet_bytes_inbound", "packet_bytes_outbound", "delta_entries_inbound", "delta_entries_outbound", "connections_outbound",
                  "stream_bytes_inbound", "stream_bytes_outbound"):
-        assert counter(nodes[1], f"piko_gossip_{name}_total") > 0, name
+        wait_until(lambda: counter(nodes[1], f"piko_gossip_{name}_total") > 0, 10 * SLOW, name)
     nodes[2].kill()
     wait_until(lambda: counter(nodes[1], "piko_cluster_nodes", status="unreachable") == 1, 10 * SLOW)
     assert counter(nodes[1], "piko_cluster_nodes", status="active") == 2
@@ -476,6 +480,8 @@ def test_a_cluster_to_play_with(program, real_agent, service, endpoint, host):
     # One is killed: the others go on.
     victim = next(pid for pid in cluster.children() if b"node-2" in open(f"/proc/{pid}/cmdline", "rb").read())
     os.kill(victim, signal.SIGKILL)
-    wait_until(lambda: victim not in cluster.children(), 10 * SLOW)    # until then, its ports still take connections
+    wait_until(lambda: victim not in cluster.children(), 10 * SLOW)
+    # Its ports take connections until the kernel has taken its io_uring apart, a moment after its end.
+    cluster.wait_log("a node is unreachable", other_node="node-2")
     wait_until(lambda: seen(front).get("node-2") == "unreachable", 10 * SLOW)
     wait_until(served, 10 * SLOW)
