@@ -229,8 +229,11 @@ def test_defect_23_a_node_whose_proxy_port_answers_nothing(silent):
         # Its line may come late.
         wait_until(lambda: any(seconds(line["ttfb"]) > 4 for line in silent.node.logged("^request$")), 10 * SLOW, "the line of that request")
         mark, avoided = silent.node.mark(), time.monotonic() + 0.5
-        while time.monotonic() < avoided:
+        count = 0
+        while count < 5 or time.monotonic() < avoided:
             silent.took(client)
+            count += 1
+        wait_until(lambda: len(silent.node.logged("^request$", after=mark)) >= count, 10 * SLOW, "the lines of the later requests")
         later = silent.routing_times(mark)
         assert len(later) >= 5 and max(later) < 0.5 * SLOW, later
     assert silent.failed_dials() == 1

@@ -8,7 +8,7 @@ import time
 
 import pytest
 
-from clusters import Balancer, get, wait_all_active
+from clusters import Balancer, endpoints, get, wait_all_active
 from peer import http1
 from peer.http1 import request, wait_until
 from programs import SLOW, scaled
@@ -100,6 +100,9 @@ def field(clusters, peers, real_agent, service, endpoint):
     names = [f"{endpoint}-a", f"{endpoint}-b"]
     for name in names:
         real_agent(health.upstream.address, "http", name, f"127.0.0.1:{one.port}", "--access-log.disable")
+    # A node answers 502 until gossip has told it of the endpoint.
+    wait_until(lambda: all({name for id in nodes for name in endpoints(node, id) or ()} == set(names) for node in nodes.values()),
+               15 * SLOW, "both endpoints at every node")
     clients = Clients(health.proxy.address, [f"{name}.example.com" for name in names])
     wait_until(lambda: clients.done > 50, 20 * SLOW)
 

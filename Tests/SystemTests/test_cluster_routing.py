@@ -536,7 +536,7 @@ def test_one_agent_behind_a_balancer_serves_both_nodes(clusters, real_agent, ser
     balancer = Balancer(peers, [a.upstream, b.upstream])
     try:
         real_agent(balancer.address, "http", endpoint, f"127.0.0.1:{service().port}")
-        wait_until(lambda: (endpoints(a, "n1") or {}).get(endpoint) or (endpoints(a, "n2") or {}).get(endpoint), 15 * SLOW)
+        wait_until(lambda: all(any((endpoints(node, id) or {}).get(endpoint) for id in ("n1", "n2")) for node in (a, b)), 15 * SLOW)
         loads = [Load(node, host) for node in (a, b)]
         try:
             for load in loads:

@@ -129,25 +129,24 @@ def test_noise_and_cut_packets(pair):
     before = [knowledge(node) for node in pair]
     dice = random.Random(42)
     count = dropped(pair[0], *REASONS)
+    noise = [dice.randbytes(length) for length in [0, 1, 2, 10, 29, 30, 31, 46, 100, 1400, 1500, 9000, 60000]]
+    if os.geteuid() == 0:
+        tap = Tap()
+        for _, packet in tap.packets(pair[0].gossip[1], 5):
+            noise += [packet[:cut] for cut in range(0, len(packet), 3)]
+            for place in range(0, len(packet), 5):
+                changed = bytearray(packet)
+                changed[place] ^= 1 << dice.randrange(8)
+                if pair[0].has_keys:
+                    noise.append(bytes(changed))
+        tap.close()
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as stranger:
-        for length in [0, 1, 2, 10, 29, 30, 31, 46, 100, 1400, 1500, 9000, 60000]:
-            stranger.sendto(dice.randbytes(length), pair[0].gossip)
-        sent = 13
-        if os.geteuid() == 0:
-            tap = Tap()
-            for _, packet in tap.packets(pair[0].gossip[1], 5):
-                for cut in range(0, len(packet), 3):
-                    stranger.sendto(packet[:cut], pair[0].gossip)
-                    sent += 1
-                for place in range(0, len(packet), 5):
-                    changed = bytearray(packet)
-                    changed[place] ^= 1 << dice.randrange(8)
-                    if pair[0].has_keys:
-                        stranger.sendto(bytes(changed), pair[0].gossip)
-                        sent += 1
-            tap.close()
-    wait_until(lambda: dropped(pair[0], *REASONS) >= count + sent * 0.9, 10 * SLOW,
-               lambda: f"{dropped(pair[0], *REASONS) - count} of {sent} counted")
+        for sent, packet in enumerate(noise, 1):
+            stranger.sendto(packet, pair[0].gossip)
+            # The kernel keeps only about 250 small packets for a node that is not running, and drops the rest uncounted.
+            if sent % 50 == 0 or sent == len(noise):
+                wait_until(lambda: dropped(pair[0], *REASONS) >= count + sent * 0.9, 10 * SLOW,
+                           lambda: f"{dropped(pair[0], *REASONS) - count} of {sent} counted")
     unchanged(pair, before)
 
 

@@ -8,7 +8,7 @@ import pytest
 import namespaces
 from agent_life import agent_file, listeners  # noqa: F401
 from peer.http1 import Connection, request, wait_until
-from programs import Node
+from programs import SLOW, Node
 
 ALLOWED = Path("/proc/sys/net/ipv4/tcp_allowed_congestion_control").read_text().split()
 AVAILABLE = Path("/proc/sys/net/ipv4/tcp_available_congestion_control").read_text().strip()
@@ -50,7 +50,9 @@ def test_an_agent_that_reloads(node, agent_file, service, endpoint):  # noqa: F8
         mark = agent.mark()
         agent.reload(agent_text(node, name, service, endpoint))
         agent.wait_line("^listener ended$", after=mark)
-        assert all((name or DEFAULT) in words for words in connections(node.upstream[1], "dport"))
+        # The old listener's socket may close after that line.
+        wait_until(lambda name=name: all((name or DEFAULT) in words for words in connections(node.upstream[1], "dport")), 10 * SLOW,
+                   lambda: connections(node.upstream[1], "dport"))
 
 
 @pytest.mark.skipif(namespaces.missing() is not None, reason=str(namespaces.missing()))

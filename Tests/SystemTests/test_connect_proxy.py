@@ -17,6 +17,7 @@ from peer import http1
 from peer.connect_proxy import ConnectProxy
 from peer.http1 import request, wait_until
 from programs import SLOW, command_of
+from test_reload import free_port
 from test_tls import certificates, port_tls, secure_request, client_context  # noqa: F401
 
 # Only the proxy knows it: a program that looked it up itself would find nothing.
@@ -156,9 +157,12 @@ def test_keep_alive(node, connect_proxy, real_agent, service, endpoint):
     """The connection to the proxy is probed, as one to the server is."""
     proxy = connect_proxy()
     agent = real_agent(url(node.upstream), "http", endpoint, service().port, "--connect.proxy-url", proxy.url())
-    rows = [line.split() for line in Path(f"/proc/{agent.pid}/net/tcp").read_text().splitlines()[1:]]
-    timers = [row[5].split(":")[0] for row in rows if int(row[2].split(":")[1], 16) == proxy.port and row[3] == "01"]
-    assert timers and set(timers) <= {"01", "02"} and "02" in timers, timers
+
+    def timers():
+        rows = [line.split() for line in Path(f"/proc/{agent.pid}/net/tcp").read_text().splitlines()[1:]]
+        return {row[5].split(":")[0] for row in rows if int(row[2].split(":")[1], 16) == proxy.port and row[3] == "01"}
+    # The retransmission timer (01) hides the keep-alive timer (02) until all bytes are acknowledged.
+    wait_until(lambda: timers() in ({"02"}, {"01", "02"}), 10 * SLOW, timers)
 
 
 # ---- Credentials ----
@@ -219,19 +223,18 @@ def test_failures_are_tried_again(node, connect_proxy, real_agent, service, endp
     assert_hidden(agent)
 
 
-def test_nobody_listens(node, program, connect_proxy, peers, backend, tunnel, endpoint):
+def test_nobody_listens(node, program, backend, tunnel, endpoint):
     """Forward tells its client by a reset, and the log why."""
     tunnel(node, agents.echo)
-    proxy = connect_proxy()
-    peers.call(proxy.stop())
+    port = free_port()
     forward = program("forward", "tcp", "127.0.0.1:0", endpoint, "--io-backend", backend, "--connect.url", url(node.proxy),
-                      "--connect.proxy-url", proxy.url(URL_CREDENTIALS))
+                      "--connect.proxy-url", f"http://{URL_CREDENTIALS}@127.0.0.1:{port}")
     address = forward.wait_log("^listening$")["addr"].rpartition(":")
     # Connecting may end with the reset already.
     with pytest.raises(ConnectionResetError), socket.create_connection((address[0], int(address[2])), timeout=20 * SLOW) as client:
         client.recv(1)
     line = forward.wait_log("^connect failed$")
-    assert line["err"] == f"proxy 127.0.0.1:{proxy.port} (connect.proxy_url): connect: Connection refused", line
+    assert line["err"] == f"proxy 127.0.0.1:{port} (connect.proxy_url): connect: Connection refused", line
     assert_hidden(forward)
 
 

@@ -71,12 +71,12 @@ def test_twenty_clients_leave_an_event_stream(node, real_agent, service, endpoin
 
 
 def test_a_client_that_ends_its_side_gets_its_answer(node, real_agent, service, endpoint, host):
-    """As `printf … | nc -N` does: the answer takes 700 ms, and each of several pipelined requests has that time."""
-    real_agent(node.upstream, "http", endpoint, service(late(0.7)).port)
+    """As `printf … | nc -N` does: each of several pipelined requests has its own second, though together they take longer."""
+    real_agent(node.upstream, "http", endpoint, service(late(0.25)).port)
     with connection(node) as client:
-        client.send("".join(f"GET /{number} HTTP/1.1\r\nHost: {host}\r\n\r\n" for number in range(3)))
+        client.send("".join(f"GET /{number} HTTP/1.1\r\nHost: {host}\r\n\r\n" for number in range(8)))
         client.finish()
-        assert [client.read_response().body for _ in range(3)] == [b"/0", b"/1", b"/2"]
+        assert [client.read_response().body for _ in range(8)] == [b"/%d" % number for number in range(8)]
         assert client.ends()
 
 

@@ -3,6 +3,7 @@ server. That everything else works over it as well is seen by the other tests, w
 
 import asyncio
 import base64
+import contextlib
 import json
 import os
 import random
@@ -514,6 +515,7 @@ def test_agent_keeps_to_the_limits(python_server, peers, real_agent, service, en
             streams.append(await session.open())
             await streams[-1].write(b"x")
             await streams[-1].read_exactly(1)
+        await asyncio.to_thread(wait_until, lambda: len(server.waiting.get(endpoint, [])) >= 3, 10 * SLOW, "three data connections")
         await asyncio.sleep(0.7)
         assert len(server.waiting[endpoint]) == 3
         taken = []
@@ -637,14 +639,11 @@ def test_forward_falls_back_and_insists(python_server, peers, program, backend, 
                           "--io-backend", backend, "--connect.transport", choice)
         port = int(forward.wait_log("listening")["addr"].rpartition(":")[2])
         forward.expected_errors = ["connect failed"]
-        with socket.create_connection(("127.0.0.1", port)) as client:
-            client.settimeout(10)
+        # The reset may come as early as while connecting or sending.
+        outcome = contextlib.nullcontext() if works else pytest.raises(ConnectionError)
+        with outcome, socket.create_connection(("127.0.0.1", port), timeout=10 * SLOW) as client:
             client.sendall(b"hello")
-            if works:
-                assert client.recv(5) == b"hello"
-            else:
-                with pytest.raises(ConnectionError):
-                    assert client.recv(5) == b"never"
+            assert client.recv(5) == (b"hello" if works else b"never")
     peers.call(agent.close())
 
 

@@ -24,7 +24,7 @@ def transport():
 def test_cut_in_the_middle_of_an_exchange(node, tunnel, host):
     """The data connection is reset before the answer, in its head, in its body: a request that may be repeated is repeated as
     long as nothing was answered; what was begun is never completed wrongly."""
-    plan = []
+    plan, answered = [], threading.Event()
 
     async def handler(stream):
         while True:
@@ -40,16 +40,19 @@ def test_cut_in_the_middle_of_an_exchange(node, tunnel, host):
                 return
             if step == "in the body":
                 await stream.write(b"HTTP/1.1 200 OK\r\nContent-Length: 1000000\r\n\r\n" + b"b" * 300_000)
-                await asyncio.sleep(0.05)
+                # A reset that overtakes the head makes the request an unanswered one, which is repeated.
+                await asyncio.to_thread(answered.wait, 10 * SLOW)
                 await stream.reset()
                 return
             await stream.write(response(body=b"fine"))
     tunnel(node, handler, judged=False)
     for method, step, wanted in (("GET", "unanswered", 200), ("GET", "in the head", 200), ("POST", "unanswered", 502), ("GET", "in the body", "cut")):
         plan[:] = [step]
+        answered.clear()
         with http1.Connection(node.proxy, timeout=10 * SLOW) as client:
             try:
-                answer = client.request(method, host=host, body=b"x" if method == "POST" else b"")
+                client.send(f"{method} / HTTP/1.1\r\nHost: {host}\r\n" + ("Content-Length: 1\r\n\r\nx" if method == "POST" else "\r\n"))
+                answer = client.read_response(method, on_head=lambda _: answered.set())
                 outcome = answer.status
                 assert answer.status != 200 or answer.body == b"fine"
             except (OSError, EOFError):
@@ -136,7 +139,7 @@ def test_random_faults_never_deliver_a_wrong_byte(node, tunnel, peers, endpoint,
             chance.choice(list(agent.pool.writers)).transport.abort()
         await agent.pool.fill()
     end = time.monotonic() + scaled(60, 4)
-    while time.monotonic() < end:
+    while time.monotonic() < end + (0 if counts["whole"] > 20 else 30 * SLOW):
         time.sleep(0.05)
         peers.call(cut_one())
     stop.set()

@@ -42,6 +42,7 @@ def test_two_servers_at_once(python_server, peers, agent_file, service, endpoint
     """Each listener has a tunnel at both; when one server is gone the other's stays, and the lost one comes back."""
     one, other = python_server(), python_server()
     agent = agent_file(None, connect(one.upstream_address, other.upstream_address, redundancy=2) + listeners((endpoint, service().port)))
+    wait_until(lambda: len(agent.logged("^connected$")) == 2, 20 * SLOW, agent.tail)
     kept, lost = (peers.call(server.tunnel(endpoint)) for server in (one, other))
     peers.loop.call_soon_threadsafe(lost.socket.abort)
     agent.wait_line("connection to server lost")
@@ -103,7 +104,7 @@ def test_a_node_that_vanishes_without_a_word(new_node, agent_file, service, endp
         os.kill(pid, signal.SIGSTOP)
     try:
         wait_until(lambda: answers(other), 12 * SLOW, agent.tail)
-        assert agent.logged("^no answer from the server; reconnecting$")
+        agent.wait_line("^no answer from the server; reconnecting$")
     finally:
         for pid in vanishing.processes():
             os.kill(pid, signal.SIGCONT)
@@ -125,7 +126,7 @@ def test_what_runs_outlives_a_pause_of_the_node(new_node, agent_file, endpoint):
         service = pool.submit(serve)
         agent = agent_file(None, connect(node.upstream) + listeners((endpoint, listener.getsockname()[1])))
         agent.wait_line("connected")
-        asked = pool.submit(request, node.proxy, host=f"{endpoint}.x.y", headers=[("Connection", "close")])
+        asked = pool.submit(request, node.proxy, host=f"{endpoint}.x.y", headers=[("Connection", "close")], timeout=60 * SLOW)
         try:
             assert begun.wait(10 * SLOW)
             for pid in node.processes():
@@ -208,8 +209,10 @@ def test_goes_back_when_a_reload_leads_nowhere(python_server, peers, agent_file,
     port = service().port
 
     def text(address, name):
-        return f"connect:\n  url: {url(address)}\n  timeout: 500ms\n" + listeners((name, port), reload="\n  revert_after: 1s")
+        return f"connect:\n  url: {url(address)}\n  timeout: 1s\n" + listeners((name, port), reload="\n  revert_after: 1s")
     agent = agent_file(None, text(server.upstream_address, endpoint))
+    # The server has the tunnel before the agent knows. The agent goes back only to what it has seen connect.
+    agent.wait_line("^connected$")
     first = peers.call(server.tunnel(endpoint))
     agent.reload(text(("127.0.0.1", 1), endpoint))
     agent.wait_line("restoring the previous configuration", reason="no listener connected with the new configuration")
@@ -220,7 +223,7 @@ def test_goes_back_when_a_reload_leads_nowhere(python_server, peers, agent_file,
     agent.reload(text(server.upstream_address, f"{endpoint}-2"))
     peers.call(server.tunnel(f"{endpoint}-2"))
     agent.wait_line("listener ended", after=mark)
-    assert not agent.logged("going back", after=mark)
+    assert not agent.logged("restoring the previous configuration", after=mark)
 
 
 SECRET = "0123456789abcdef" * 4

@@ -208,7 +208,8 @@ def test_a_waiting_request_ends_with_its_token(new_node, peers, endpoint, host, 
     peers.call(agent.abort())
     with Connection(node.proxy, timeout=20 * SLOW) as client:
         client.send(f"GET / HTTP/1.1\r\nHost: {host}\r\nAuthorization: Bearer {token(jti='x')}\r\n\r\n")
-        wait_until(lambda: counter(node, "piko_proxy_reconnect_waits_total") == 1, 10 * SLOW, "the request waits")
+        # A request that is woken in vain waits again, and is counted again.
+        wait_until(lambda: counter(node, "piko_proxy_reconnect_waits_total") >= 1, 10 * SLOW, "the request waits")
         write(path, "- jti: x\n")
         assert client.read_response().status == 401
 
