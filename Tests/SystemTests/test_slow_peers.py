@@ -17,12 +17,12 @@ from programs import SLOW, resident_bytes
 
 def test_slow_reader_that_makes_progress_is_not_cut(new_node, tunnel, host):
     """proxy.http.write_timeout is the time without progress, however much more waits behind what the client takes."""
-    node = new_node(workers=1, arguments=["--proxy.http.write-timeout", "2s"])
+    node = new_node(workers=1, arguments=["--proxy.http.write-timeout", "500ms"])
 
     async def handler(stream):
         await http1.read_message(stream)
-        await stream.write(b"HTTP/1.1 200 OK\r\nContent-Length: 5000000\r\n\r\n")
-        for _ in range(50):
+        await stream.write(b"HTTP/1.1 200 OK\r\nContent-Length: 20000000\r\n\r\n")
+        for _ in range(200):
             await stream.write(b"x" * 100_000)
         await stream.finish()
     tunnel(node, handler)
@@ -32,10 +32,10 @@ def test_slow_reader_that_makes_progress_is_not_cut(new_node, tunnel, host):
         began = time.monotonic()
         total = len(client.buffer)
         client.buffer = b""
-        while total < 5_000_000:
-            total += len(client.read_exactly(min(20_000, 5_000_000 - total)))
-            time.sleep(max(0, began + total / 1_000_000 - time.monotonic()))
-        assert total == 5_000_000
+        while total < 20_000_000:
+            total += len(client.read_exactly(min(20_000, 20_000_000 - total)))
+            time.sleep(max(0, began + total / 4_000_000 - time.monotonic()))
+        assert total == 20_000_000
 
 
 def test_reader_that_stops_is_cut_in_time(new_node, tunnel, host):
