@@ -45,13 +45,14 @@ enum ControlFuzz {
             ?? (rewritten(bytes, from: parties[sender]) == bytes ? nil : "written, it is another")
     }
 
-    /// Each type has one sender, but for the greeting.
+    /// Each type has one sender. The exceptions are the greeting, and `login` between the supervisor and a worker.
     private static func failureOfOthers(_ message: ControlMessage, _ bytes: [UInt8], from sender: Int) -> String? {
         var isGreeting = false
         if case .hello = message { isGreeting = true }
         for other in parties.indices where other != sender {
             let result = decoded(bytes, from: parties[other])
-            let wanted: Result<ControlMessage, ControlError> = isGreeting ? .success(message) : .failure(.unexpectedType(UInt16(bytes[0])))
+            let isAllowed = isGreeting || (message == .login && parties[other] != .sibling)
+            let wanted: Result<ControlMessage, ControlError> = isAllowed ? .success(message) : .failure(.unexpectedType(UInt16(bytes[0])))
             if result != wanted { return "from another it is \(result)" }
         }
         return nil
