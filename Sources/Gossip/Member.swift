@@ -97,11 +97,8 @@ struct MemberTable {
     var count: Int { byLife.count }
 
     subscript(_ place: Int) -> Member {
-        // Unless this is inlined, Swift 6.3 reads the member from the accessor's frame after freeing it. Release builds inline it anyway.
-        #if DEBUG
-            @_transparent
-        #endif
-        _read { yield members[place] }
+        // Unless this is inlined, Swift 6.3's debug builds read the member from the accessor's frame after they have freed it.
+        @_transparent _read { yield members[place] }
         _modify {
             let before = members[place].entries.slots.count
             yield &members[place]
