@@ -96,15 +96,26 @@ struct MemberTable {
     /// Known lives, this node's own included.
     var count: Int { byLife.count }
 
-    subscript(_ place: Int) -> Member {
-        // Unless this is inlined, Swift 6.3's debug builds read the member from the accessor's frame after they have freed it.
-        @_transparent _read { yield members[place] }
-        _modify {
-            let before = members[place].entries.slots.count
-            yield &members[place]
-            slots += members[place].entries.slots.count - before
+    // Where `_read` is not inlined, Swift 6.3 reads the member from the accessor's frame after freeing it. So debug builds copy it.
+    #if DEBUG
+        subscript(_ place: Int) -> Member {
+            get { members[place] }
+            _modify {
+                let before = members[place].entries.slots.count
+                yield &members[place]
+                slots += members[place].entries.slots.count - before
+            }
         }
-    }
+    #else
+        subscript(_ place: Int) -> Member {
+            _read { yield members[place] }
+            _modify {
+                let before = members[place].entries.slots.count
+                yield &members[place]
+                slots += members[place].entries.slots.count - before
+            }
+        }
+    #endif
 
     func place(of life: UInt64) -> Int? { byLife[life] }
 
