@@ -19,6 +19,7 @@ sys.path.insert(0, str(ROOT / "Tests" / "SystemTests"))
 
 import programs  # noqa: E402
 from peer import http1  # noqa: E402
+from test_reload import free_port  # noqa: E402
 
 HAPROXY = shutil.which("haproxy", path=os.environ.get("PATH", "") + ":/usr/sbin")
 NGINX = shutil.which("nginx", path=os.environ.get("PATH", "") + ":/usr/sbin")
@@ -116,11 +117,6 @@ class Source:
                 wish = machine.send(data)
         except StopIteration as stop:
             return stop.value
-
-
-def free_port():
-    with socket.create_server(("127.0.0.1", 0)) as one:
-        return one.getsockname()[1]
 
 
 def wait_for_port(port):

@@ -6,13 +6,14 @@ import threading
 import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 
 import pytest
 
 from clusters import status
 from peer import http1
 from peer.http1 import Connection, request, response, wait_until
-from programs import SLOW
+from programs import SLOW, scaled
 from test_auth import SECRET, token
 from test_cluster_membership import free_port
 from test_diagnose import closed_port
@@ -206,15 +207,17 @@ def test_all_services_are_down_and_one_comes_back(new_node, replicas, endpoint):
     wait_until(lambda: node.logged("an agent reaches its service again"), 5 * SLOW, node.tail)
 
 
+@pytest.mark.timeout(scaled(900, 240))
 @pytest.mark.parametrize("clients, size", [(16, 200_000), pytest.param(64, 10_000_000, marks=pytest.mark.soak)])
 def test_a_service_goes_and_comes_back_under_load(new_node, replicas, endpoint, clients, size):
     node = new_node(workers=2)
     three = replicas(node.upstream)
     done, steady = threading.Event(), threading.Event()
     failures, counts = [], Counter()
+    patience = scaled(120, 30) * SLOW      # one Python thread reads the bodies of all clients
 
     def client(number):
-        with Connection(node.proxy, timeout=20 * SLOW) as kept:
+        with Connection(node.proxy, timeout=patience) as kept:
             while not done.is_set():
                 # What lies in the queue of a listener that is closed has been taken, and by nobody: only a GET may be sent again.
                 choices = [("GET", b""), ("POST", b"x" * 10_000), ("POST", b"y" * size)]
@@ -223,17 +226,18 @@ def test_a_service_goes_and_comes_back_under_load(new_node, replicas, endpoint, 
                 if answer.status != 200:
                     failures.append((method, len(body), answer.status, answer.body))
                 counts[number] += 1
-    with ThreadPoolExecutor(clients) as pool:
+    with ThreadPoolExecutor(clients) as pool, ExitStack() as stack:
+        stack.callback(done.set)      # or a failed wait would hang
         running = [pool.submit(client, number) for number in range(clients)]
         for _ in range(3):
             for change in (three[0].leave, three[0].start):
                 steady.set()
                 before = sum(counts.values())
-                wait_until(lambda: sum(counts.values()) > before + 150, 30 * SLOW, "requests")
+                wait_until(lambda: sum(counts.values()) > before + 150, patience, "requests")
                 steady.clear()
                 # Each client must finish what it has begun, which may be a POST at an agent that is held up.
                 begun = counts.copy()
-                wait_until(lambda: all(counts[number] > begun[number] for number in range(clients)), 30 * SLOW, "the last of them")
+                wait_until(lambda: all(counts[number] > begun[number] for number in range(clients)), patience, "the last of them")
                 change()
         done.set()
         for one in running:

@@ -189,6 +189,7 @@ class Load:
                 continue
             total, offset = self.options.stream_bytes, random.randrange(251)
             rotated = PATTERN[offset:] + PATTERN[:offset]
+            double = rotated + rotated
 
             async def send():
                 sent = 0
@@ -197,6 +198,8 @@ class Load:
                     writer.write(piece)
                     await writer.drain()
                     sent += len(piece)
+                    # drain() returns at once while there is room. The other clients would starve until the node times them out.
+                    await asyncio.sleep(0)
                 if writer.can_write_eof():      # asyncio has no half-close over TLS
                     writer.write_eof()
 
@@ -208,7 +211,6 @@ class Load:
                     if not data:
                         break
                     start = got % len(rotated)
-                    double = rotated + rotated
                     checked = 0
                     while checked < len(data):
                         step = min(len(data) - checked, len(rotated))
