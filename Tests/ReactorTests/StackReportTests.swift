@@ -3,12 +3,16 @@ import PikoBase
 import Foundation
 import Glibc
 import PikoReactor
+import Synchronization
 import Testing
+
+private let isHanging = Atomic(false)
 
 /// Goes on for ever; its name is to be found in the stack.
 @inline(never) @_optimize(none)
 func hangForEver(_ start: Int) -> Int {
     var sum = start
+    isHanging.store(true, ordering: .relaxed)
     while true {
         sum &+= 1
         if sum == 0x7fff_ffff_ffff_ffff { return sum }
@@ -19,16 +23,23 @@ func hangForEver(_ start: Int) -> Int {
 @inline(never) @_optimize(none)
 func recurseForEver(_ depth: Int) -> Int { depth < 0 ? 0 : recurseForEver(depth + 1) &+ depth }
 
-/// Has the calling thread interrupted by the signal, `times` times, and the process ended after that. The pauses are the pace of the
-/// signals, of which two at once would be one; nothing is waited for with them.
+/// Once the calling thread hangs, interrupts it `times` times with the signal and then ends the process. The reports pass through a
+/// pipe, so that each can be awaited: two pending signals would count as one.
 private func interruptMyself(times: Int, with number: Int32) {
     let target = pthread_self()
+    var ends: [Int32] = [0, 0]
+    let original = dup(STDERR_FILENO)
+    guard pipe(&ends) == 0, dup2(ends[1], STDERR_FILENO) >= 0 else { _exit(1) }
+    let reports = ends[0]
+    alarm(60)
     Thread.detachNewThread {
+        while !isHanging.load(ordering: .relaxed) { usleep(1000) }
+        var line = [UInt8](repeating: 0, count: 4096)
         for _ in 0..<times {
-            usleep(50_000)
             pthread_kill(target, number)
+            let count = read(reports, &line, line.count)
+            guard count > 0, write(original, line, count) == count else { _exit(1) }
         }
-        usleep(50_000)
         _exit(42)
     }
 }
