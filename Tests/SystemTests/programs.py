@@ -261,8 +261,10 @@ class Program:
         """Every line is one JSON object with the fixed fields, and no error that was not expected."""
         with self.condition:
             lines = list(self.lines)
-        for parsed, text in lines:
-            assert isinstance(parsed, dict), f"{self.name}: not a JSON line: {text!r}\n{self.tail()}"
+        for place, (parsed, text) in enumerate(lines):
+            # A crash writes such a line. Its cause comes before it, and its stack after it.
+            assert isinstance(parsed, dict), f"{self.name}: not a JSON line: {text!r}\n" + "\n".join(
+                near for _, near in lines[max(0, place - 10):place + 20])
             assert {"level", "ts", "subsystem", "msg"} <= parsed.keys(), f"{self.name}: {text}"
             if parsed["level"] == "error":
                 assert any(re.search(pattern, text) for pattern in self.expected_errors), f"{self.name} logged an error: {text}"
