@@ -37,6 +37,7 @@ class Load:
         self.failures = []
         self.failed_at = []
         self.stopping = asyncio.Event()
+        self.handshakes = asyncio.Semaphore(16)
         self.connected = 0
         self.bytes = 0
         self.streams_done = 0
@@ -59,7 +60,11 @@ class Load:
             self.failures.append(f"{time.monotonic() - self.phases[0]['since']:.3f} {kind}: {type(error).__name__}: {error}")
 
     async def open(self):
-        return await asyncio.open_connection(*self.address, limit=1 << 20, ssl=self.options.authority)
+        if not self.options.authority:
+            return await asyncio.open_connection(*self.address, limit=1 << 20)
+        # Hundreds of handshakes at once would all finish late in this one thread, and the node would time them out.
+        async with self.handshakes:
+            return await asyncio.open_connection(*self.address, limit=1 << 20, ssl=self.options.authority)
 
     # ---- HTTP ----
 
