@@ -169,8 +169,10 @@ final class DataPool {
         (group.expiry, group.token) = (limit, token)
         group.limit = limit.map { limit in
             ExpiryTimer(table.loop, at: limit) { [unowned self, unowned group] in
-                group.hasExpired = true
-                retire { $0 === group }
+                // Closing its last connection would free the group while `retire` still asks for it.
+                let expired = group
+                expired.hasExpired = true
+                retire { $0 === expired }
             }
         }
     }
