@@ -144,6 +144,7 @@ final class HTTPService: TunnelService, ChecksVisitors {
     override func use(_ tls: TLSTarget?) { self.tls = tls }
 
     override func close() {
+        trial.take()?.cancel()
         pool.close()
         http2.close()
         routes?.close()

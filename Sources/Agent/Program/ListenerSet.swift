@@ -275,7 +275,8 @@ final class ListenerSet {
         entry.watch.isConnected = { [weak entry] in entry?.isConnected == true }
         group.finished = { [unowned self, unowned entry] in self.ended(entry) }
         group.observe { [unowned self, weak entry] event in if let entry { self.note(event, of: entry) } }
-        entry.service.reachabilityChanged = { [weak self, unowned entry] in self?.noteReachability(of: entry) }
+        // A replay can keep the service alive after its listener has ended.
+        entry.service.reachabilityChanged = { [weak self, weak entry] in if let entry { self?.noteReachability(of: entry) } }
         if listener.health.isEnabled { entry.health = makeHealthCheck(listener, context.target(secure, host: listener.address.host), entry) }
         context.logger.info(.main, "starting listener") {
             $0.field("endpoint-id", listener.endpointID)
