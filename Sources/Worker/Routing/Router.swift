@@ -341,7 +341,11 @@ final class Router {
 
     /// The agent that had the request does not get it again.
     private func giveUpAgent() {
-        if let place = route.servedBy?.place ?? route.chosen?.place, route.nodes.current == nil { route.tried.append(place) }
+        // If the chosen agent has no stream, a tried one may stand in. Then the chosen one counts as tried, or the retries would never end.
+        let places = [route.servedBy?.place, route.chosen?.place].compactMap { $0 }
+        if route.nodes.current == nil, let place = places.first(where: { !route.tried.contains($0) }) ?? places.first {
+            route.tried.append(place)
+        }
         endService()
     }
 
