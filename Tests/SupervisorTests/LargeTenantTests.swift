@@ -37,6 +37,23 @@ import Testing
         #expect(throws: ConfigError.self) { try ServerConfig().check(tenant, "f") }
     }
 
+    /// The commas between list items count, too.
+    @Test(arguments: [(21_000, true), (21_800, false)]) func manyShortItemsFitOrAreRefused(count: Int, fits: Bool) throws {
+        var tenant = TenantConfig()
+        (tenant.id, tenant.isPublic, tenant.auth.hmacSecretKey) = ("a", true, "k")
+        tenant.claims.ports = (0..<count).map { "\(20_000 + $0)" }
+        guard fits else {
+            let error = ConfigError("f: a: has too many list items; use port ranges and wildcard hosts in its claims")
+            #expect(throws: error) { try ServerConfig().check(tenant, "f") }
+            return
+        }
+        try ServerConfig().check(tenant, "f")
+        var bytes = ByteBuffer()
+        tenant.message(protocolVersion: ControlLimits.protocolVersion).encode(into: &bytes)
+        let size = bytes.count
+        #expect(size > 126_000)
+    }
+
     @Test func aValueTooLongForAMessageIsRefused() {
         var tenant = TenantConfig()
         tenant.id = "a"

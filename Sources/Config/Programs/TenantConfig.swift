@@ -168,6 +168,7 @@ public struct TenantConfig: Equatable, Sendable {
         if text.reduce(0, { $0 + $1.1.utf8.count }) > Self.textBytesMax {
             throw ConfigError("\(path): is too large: the limit is \(Self.textBytesMax) bytes, including key files")
         }
+        if !fitsOneMessage { throw ConfigError("\(path): has too many list items; use port ranges and wildcard hosts in its claims") }
     }
 
     /// Rules that concern several tenants.

@@ -39,9 +39,12 @@ extension TenantConfig {
     /// Whether released builds would refuse the tenant. They allow 1,000 values, and count the keys towards the size limit.
     public var isLarge: Bool { Self.isLarge(flattened) }
 
-    private static func isLarge(_ pairs: [(String, String)]) -> Bool {
-        pairs.count > 1_000 || pairs.reduce(0, { $0 + $1.0.utf8.count + $1.1.utf8.count + 6 }) > textBytesMax
-    }
+    /// A message to a worker has at most 128 KiB, including its header and the tenant's name.
+    var fitsOneMessage: Bool { Self.encodedBytes(packed) <= 130_900 }
+
+    private static func isLarge(_ pairs: [(String, String)]) -> Bool { pairs.count > 1_000 || encodedBytes(pairs) > textBytesMax }
+
+    private static func encodedBytes(_ pairs: [(String, String)]) -> Int { pairs.reduce(0) { $0 + $1.0.utf8.count + $1.1.utf8.count + 6 } }
 
     /// Like `flattened`, but fits into one message to a worker: a large tenant's list items are joined with commas, which no item contains.
     public var packed: [(String, String)] {
