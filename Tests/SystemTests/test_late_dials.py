@@ -31,7 +31,8 @@ def fail_the_dial(connection):
     """Returns once the agent has closed its side."""
     with connection, contextlib.suppress(ConnectionResetError):
         connection.settimeout(20 * SLOW)
-        connection.shutdown(socket.SHUT_WR)
+        with contextlib.suppress(OSError):  # the agent may have cancelled the dial
+            connection.shutdown(socket.SHUT_WR)
         while connection.recv(4096):
             pass
 
