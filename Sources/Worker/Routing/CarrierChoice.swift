@@ -38,14 +38,18 @@ struct CarrierChoice {
     let origin: Origin
     let client: PeerAddress
 
-    /// Tries the chosen agent first. Nil if no agent takes a stream now.
-    func take(preferring chosen: ChosenAgent?) -> Carrier? {
+    /// Tries the chosen agent first. Nil if no agent takes a stream now. `refusers`: the agents that have turned the request down.
+    func take(preferring chosen: ChosenAgent?, refusers: [AgentPlace]) -> Carrier? {
         // A relayed request uses the session, which tells the agent to open more data connections. A retry avoids kept connections.
         let prefersData = needs.isTCP || !needs.isRetry && !origin.isRelayed
         if let place = chosen?.place {
             if prefersData, let carrier = data(of: place.agent) { return carrier }
             if let carrier = stream(of: endpoint.tunnels.filter { $0.place == place }) { return carrier }
             if let carrier = data(of: place.agent, isLastResort: true) { return carrier }
+            // It is better to wait for a full agent than to be turned down again.
+            if !refusers.isEmpty, endpoint.tunnels.contains(where: { $0.place == place && $0.isFull }) {
+                return stream(of: endpoint.tunnels.filter { $0.place.map(refusers.contains) != true })
+            }
         }
         let choosesData = prefersData && endpoint.choosesData(workers: port.routes.workerCount)
         if choosesData, let carrier = data() { return carrier }

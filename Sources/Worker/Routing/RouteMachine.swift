@@ -187,7 +187,7 @@ struct RouteMachine: Sendable {
     private var patience: Instant?
     private var areNodesExhausted = false
     /// Whether an agent could not reach its service: who asks next is told so, and waits for nobody.
-    private var wasUnreached = false
+    private(set) var wasUnreached = false
     /// Whether a node declined that has an agent, as this node thought: the agent is on its way elsewhere, most likely.
     private var wasDeclinedByNode = false
 

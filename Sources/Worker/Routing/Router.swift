@@ -182,7 +182,9 @@ final class Router {
         if endpoint.route == nil, !hasServed && origin.moves == 0 || !port.nodes.isEmpty { port.ask(endpoint, for: nil) }
         hasServed = true
         relays.closePairs()
-        guard let carrier = choice.take(preferring: route.chosen) else { return advance(.noStream(mayOpen: choice.mayOpenLater)) }
+        guard let carrier = choice.take(preferring: route.chosen, refusers: route.machine.wasUnreached ? route.tried : []) else {
+            return advance(.noStream(mayOpen: choice.mayOpenLater))
+        }
         beginService(by: carrier.agent, carrier.way)
         switch carrier.kind {
         case .exchange(let upstream):
