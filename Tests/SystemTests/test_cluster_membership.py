@@ -255,7 +255,8 @@ def test_the_gossip_port_in_use(new_node):
 # ---- Reload and upgrade ----
 
 def test_an_upgrade_is_seen_by_nobody(clusters, tunnel, endpoint):
-    nodes = clusters.start(3)
+    # The default interval, unless the programs are slow to start, as with sanitizers.
+    nodes = clusters.start(3, arguments=["--cluster.gossip.interval", f"{100 * SLOW:g}ms"])
     tunnel(nodes[0])
     wait_until(lambda: endpoints(nodes[1], "n1") == {endpoint: 1}, 5 * SLOW)
     lives = [status(node, "gossip/nodes/n1")["version"] for node in nodes]
