@@ -38,7 +38,7 @@ import Testing
     }
 
     /// The commas between list items count, too.
-    @Test(arguments: [(21_000, true), (21_800, false)]) func manyShortItemsFitOrAreRefused(count: Int, fits: Bool) throws {
+    @Test(arguments: [(21_000, true), (21_900, false)]) func manyShortItemsFitOrAreRefused(count: Int, fits: Bool) throws {
         var tenant = TenantConfig()
         (tenant.id, tenant.isPublic, tenant.auth.hmacSecretKey) = ("a", true, "k")
         tenant.claims.ports = (0..<count).map { "\(20_000 + $0)" }

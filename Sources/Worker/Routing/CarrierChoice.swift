@@ -48,6 +48,9 @@ struct CarrierChoice {
             if let carrier = data(of: place.agent, isLastResort: true) { return carrier }
             // It is better to wait for a full agent than to be turned down again.
             if !refusers.isEmpty, endpoint.tunnels.contains(where: { $0.place == place && $0.isFull }) {
+                for other in port.agents.agents(of: endpoint) where !refusers.contains(other) {
+                    if let carrier = data(of: other.agent, isLastResort: true) { return carrier }
+                }
                 return stream(of: endpoint.tunnels.filter { $0.place.map(refusers.contains) != true })
             }
         }

@@ -343,9 +343,9 @@ final class Router {
 
     /// The agent that had the request does not get it again.
     private func giveUpAgent() {
-        // If the chosen agent has no stream, a tried one may stand in. Then the chosen one counts as tried, or the retries would never end.
-        let places = [route.servedBy?.place, route.chosen?.place].compactMap { $0 }
-        if route.nodes.current == nil, let place = places.first(where: { !route.tried.contains($0) }) ?? places.first {
+        if var place = route.servedBy?.place ?? route.chosen?.place, route.nodes.current == nil {
+            // An agent that has refused before stood in for the chosen one. Unless that one counts as tried now, the retries never end.
+            if route.machine.wasUnreached, route.tried.contains(place), let chosen = route.chosen { place = chosen.place }
             route.tried.append(place)
         }
         endService()
