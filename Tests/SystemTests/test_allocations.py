@@ -48,8 +48,11 @@ def test_kept_connection_allocates_nothing(new_node, real_agent, service, counti
     with http1.Connection(node.proxy) as client:
         for _ in range(300):
             assert client.request(method, host=host, body=body).status == 200
-        before = read(worker)
-        for _ in range(1_000):
-            assert client.request(method, host=host, body=body).status == 200
-        # Timers of the loop and of the session are not the request's; they take a few in seconds.
-        assert read(worker) - before < 20, f"{(read(worker) - before) / 1000} allocations a request"
+        counts = []
+        for _ in range(10):
+            before = read(worker)
+            for _ in range(100):
+                assert client.request(method, host=host, body=body).status == 200
+            counts.append(read(worker) - before)
+        # Timers allocate too, the more often the slower the machine is. What requests allocate shows in every batch.
+        assert min(counts) < 2, f"allocations per 100 requests: {counts}"
