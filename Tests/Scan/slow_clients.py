@@ -78,7 +78,7 @@ ATTACKS = [
     Attack("slow heads (-H)", "proxy", ["-H", "-i", "1", "-x", "8"], 13, TIMEOUT),
     Attack("slow bodies (-B)", "proxy", ["-B", "-i", "1", "-s", "100000", "-x", "8"], 18, 2 * TIMEOUT, endpoint="slow"),
     # It takes something every 8 s.
-    Attack("slow reading (-X)", "proxy", ["-X", "-n", "8", "-w", "1", "-y", "4", "-z", "1"], 22, 8 + TIMEOUT, HELD_READER, "/bytes/4000000", "download"),
+    Attack("slow reading (-X)", "proxy", ["-X", "-n", "8", "-w", "1", "-y", "4", "-z", "1"], 22, 8 + TIMEOUT, HELD_READER, "/file", "download"),
     Attack("ranges (-R)", "proxy", ["-R", "-t", "HEAD", "-a", "10", "-b", "3000"], 8),
     Attack("slow heads (-H)", "upstream", ["-H", "-i", "1", "-x", "8"], 20, PORT_TIMEOUT),
     Attack("slow bodies (-B)", "upstream", ["-B", "-i", "1", "-s", "100000", "-x", "8"], 8),
@@ -116,6 +116,22 @@ class Service(http.server.BaseHTTPRequestHandler):
 
     def log_message(self, *_):
         pass
+
+
+class Download(Service):
+    """A large file for the slow readers, and an echo for the other clients."""
+    content = bytes(4_000_000)
+
+    def do_GET(self):
+        # With the default, one write makes the kernel clear megabytes. No priority keeps that from stopping a processor.
+        self.connection.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 65536)
+        body = self.content if self.path.endswith("/file") else self.rfile.read(int(self.headers.get("content-length", 0)))
+        self.send_response(200)
+        self.send_header("Content-Length", str(len(body)))
+        self.end_headers()
+        self.wfile.write(body)
+
+    do_POST = do_GET
 
 
 class QuietServer(http.server.ThreadingHTTPServer):
@@ -255,6 +271,12 @@ def run(attack, node, load, folder, count, number):
     return opened, last_end, bytes_most - bytes_before, descriptors_most - descriptors_before
 
 
+def serve(handler):
+    service = QuietServer(("127.0.0.1", 0), handler)
+    threading.Thread(target=service.serve_forever, daemon=True).start()
+    return service
+
+
 def start_tunnel(endpoint, arguments, target=None):
     """An agent, and a demo service for it unless it has another target."""
     programs = []
@@ -271,13 +293,13 @@ def measure(attacks, node, arguments, folder, options):
     """[(attack, its outcomes)]."""
     if not attacks:
         return []
-    service = QuietServer(("127.0.0.1", 0), Service)
-    threading.Thread(target=service.serve_forever, daemon=True).start()
+    service = serve(Service)
     programs = start_tunnel("e", arguments) + start_tunnel("slow", arguments, service.server_address[1])
     runs = {}
     # On Linux a thread has its own priority, and the programs that it starts inherit it.
     with ThreadPoolExecutor(1, initializer=os.nice, initargs=[19]) as elsewhere:
-        download = elsewhere.submit(start_tunnel, "download", arguments).result()
+        files = elsewhere.submit(serve, Download).result()
+        download = elsewhere.submit(start_tunnel, "download", arguments, files.server_address[1]).result()
         bystanders = elsewhere.submit(Load, node, "download", kept=2, fresh=1, pause=0.1, bodies="0,100").result()
         load = Load(node, "e", kept=24, fresh=8, pause=0.1, bodies="0,0,100,3000")
         time.sleep(1)
@@ -291,6 +313,7 @@ def measure(attacks, node, arguments, folder, options):
         assert not beside["failures"] and 0 < slowest <= BYSTANDER_MS_MAX, f"clients of the attacked download: {beside}"
         for program in download:
             program.stop()
+        files.shutdown()
     for failure in report["first"]:
         print(f"a well-behaved client failed: {failure}")
     outcomes = {}
