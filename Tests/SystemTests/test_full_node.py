@@ -1,9 +1,10 @@
 """A node whose workers have no room for more connections: nothing dies, the admin port answers, and it goes on afterwards."""
 
 import socket
+import subprocess
 
-from peer import http1
 from peer.http1 import request, wait_until
+from programs import SLOW, metric
 
 
 def test_full_workers(new_node, tunnel, host):
@@ -22,8 +23,11 @@ def test_full_workers(new_node, tunnel, host):
     assert node.workers() == workers
     for client in clients:
         client.close()
-    client = http1.Connection(node.proxy)
-    assert client.request(host=host).status == 200
-    client.close()
+
+    # Closed clients in the kernel's queue fill the node again, and it may refuse what comes with them.
+    def queued():
+        return int(subprocess.check_output(["ss", "-tnlH", f"sport = :{node.proxy[1]}"]).split()[1])
+    wait_until(lambda: queued() == 0 and metric(node, "piko_connections_open", port="proxy") == 0, 10 * SLOW, "room in the node")
+    assert request(node.proxy, host=host).status == 200
     wait_until(lambda: request(node.admin, target="/ready", host="x").status == 200, what="ready")
     assert node.workers() == workers
