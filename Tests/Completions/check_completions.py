@@ -118,6 +118,9 @@ class Shells:
         pathlib.Path(home, "bashrc").write_text(bash + "bind 'set enable-bracketed-paste off'; bind 'set page-completions off'\ncd ~/work; PS1='> '\necho started\n")
         pathlib.Path(home, ".zshrc").write_text(zsh + "unset zle_bracketed_paste; cd ~/work; PS1='> '; LISTMAX=0\necho started\n")
         pathlib.Path(home, ".config/fish").mkdir(parents=True, exist_ok=True)
+        # Without these folders (fish 3 and 4), fish starts a job that reads all manual pages and outlives it.
+        for parent in (".local/share", ".cache"):
+            pathlib.Path(home, parent, "fish/generated_completions").mkdir(parents=True, exist_ok=True)
         pathlib.Path(home, ".config/fish/config.fish").write_text("set -g fish_greeting\nset -g fish_autosuggestion_enabled 0\ncd ~/work\nfunction fish_prompt; echo -n '> '; end\nstatus is-interactive; and echo started\n")
 
     def environment(self):
