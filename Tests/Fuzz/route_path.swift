@@ -22,20 +22,22 @@ enum RoutePathFuzz {
         static let dropsParameters = Reading(rawValue: 8)
         static let resolvesDots = Reading(rawValue: 16)
         static let resolvesEncodedDots = Reading(rawValue: 32)
+        static let dropsParametersBeforeDecoding = Reading(rawValue: 64)
     }
 
     /// What went wrong with this input; nil when nothing did.
     static func failure(of input: [UInt8]) -> String? {
         let path = [0x2F] + input
         guard case .route(let route, let pathBytes) = tree.match(host: Array("h".utf8).span, path: path.span) else { return nil }
-        for bits in 0..<64 where self.route(input, Reading(rawValue: bits)) != route { return "reading \(bits) takes another route" }
+        for bits in 0..<128 where self.route(input, Reading(rawValue: bits)) != route { return "reading \(bits) takes another route" }
         if decoded(path[..<pathBytes]) != Array(paths[route].utf8) { return "the stripped part is not the route's path" }
         return nil
     }
 
     private static func route(_ input: [UInt8], _ reading: Reading) -> Int {
         var stack: [[UInt8]] = []
-        for raw in input.split(separator: 0x2F, omittingEmptySubsequences: false) {
+        for segment in input.split(separator: 0x2F, omittingEmptySubsequences: false) {
+            let raw = reading.contains(.dropsParametersBeforeDecoding) ? segment.prefix { $0 != 0x3B } : segment
             let whole = decoded(raw)
             let parts = whole.split(omittingEmptySubsequences: false) {
                 $0 == 0x2F && reading.contains(.splitsEncodedSlashes) || $0 == 0x5C && reading.contains(.splitsBackslashes)

@@ -30,7 +30,8 @@ import Testing
         let table: [(String, Int, Int)] = [
             ("", 0, 0), ("*", 0, 0), ("/apiary", 0, 0), ("/API", 0, 0), ("/x/api", 0, 0), ("/api", 1, 4), ("/api/", 1, 4), ("/api/v", 1, 4),
             ("/api/v2/x", 2, 7), ("/%61pi/v%32", 2, 11), ("/api/a%2Fb", 1, 4), ("/api/a/../b", 1, 4), ("/api//x", 1, 4), ("/a;b", 0, 0),
-            ("/.well-known/x", 0, 0), ("/api/100%", 1, 4), ("/api/a/%2e%2e/b", 1, 4),
+            ("/.well-known/x", 0, 0), ("/api/100%", 1, 4), ("/api/a/%2e%2e/b", 1, 4), ("/a;b=c%2Fd/api", 0, 0),
+            ("/api/v2/;b=c%2Fd", 2, 7),
         ]
         for (path, route, bytes) in table { #expect(match("shop.test", path) == .route(route, pathBytes: bytes), "\(path)") }
         #expect(match("part.test", "/caf%C3%A9/x") == .route(4, pathBytes: 10))
@@ -40,6 +41,7 @@ import Testing
         let paths = [
             "/api/..", "/x/../api", "/api/%2e%2e/x", "/api/%2E./x", "/api%2fv2", "/api\\v2", "/api%5cv2", "//api", "/api//v2", "/./api",
             "/api;v=1", "/api/..;/x", "/api%00", "/api#x", "/api/../api/x", "/api/a%2fb/../../x", "/api/a//../b",
+            "/;%2fx/api", "/;\\x/api", "/.;%5cx/api", "/api/;%2fx/v2",
         ]
         for path in paths { #expect(match("shop.test", path) == .ambiguous, "\(path)") }
     }
@@ -50,6 +52,16 @@ import Testing
             for second in segments {
                 for third in segments {
                     let path = "\(first)/\(second)/\(third)/b"
+                    #expect(RoutePathFuzz.failure(of: Array(path.utf8)) == nil, "\(path)")
+                }
+            }
+        }
+    }
+
+    @Test func parametersHideNoSegments() {
+        for name in ["", ".", "..", "a", "b", "x", "%2f", "b%2f"] {
+            for parameter in [";%2fx", ";\\x", "%3b%2fx", ";%2f.."] {
+                for path in ["c", "a", "b/a"].flatMap({ ["\(name)\(parameter)/\($0)", "a/\(name)\(parameter)/\($0)"] }) {
                     #expect(RoutePathFuzz.failure(of: Array(path.utf8)) == nil, "\(path)")
                 }
             }

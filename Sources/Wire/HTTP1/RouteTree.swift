@@ -182,6 +182,9 @@ public struct RouteTree: Sendable {
                     place = above.popLast() ?? root
                     guard agrees(), !isDepthUnclear || climbs == 1 && !isSplit && !hasUnclearDepth(path, before: end) else { return nil }
                 }
+                // A reader that drops parameters may drop the remaining parts with them, and go on from here with the next segment.
+                let hidesParts = name.count < part.count && part.endIndex < segment.endIndex
+                if hidesParts, let node = place.node, nodes[node].hasChildren { return nil }
             }
         }
         return agrees() ? place : nil
