@@ -70,6 +70,8 @@ def check_routes(node, headers=()):
         ("shop.customer.com", "/api/admin/users", "admin /api/admin/users"),
         ("shop.customer.com", "/api/x/../admin", 400),
         ("shop.customer.com", "/api%2fadmin", 400),
+        ("shop.customer.com", "/;%2fx/api", 400),
+        ("shop.customer.com", "//x/api", 400),
         ("shop.customer.com", "//api/admin", 400),
         ("shop.customer.com", "/api/_piko/v1/tcp/shop", 404),
         ("shop.customer.com", "/_piko/v1/tcp/shop", 404),

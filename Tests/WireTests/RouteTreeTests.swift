@@ -31,7 +31,7 @@ import Testing
             ("", 0, 0), ("*", 0, 0), ("/apiary", 0, 0), ("/API", 0, 0), ("/x/api", 0, 0), ("/api", 1, 4), ("/api/", 1, 4), ("/api/v", 1, 4),
             ("/api/v2/x", 2, 7), ("/%61pi/v%32", 2, 11), ("/api/a%2Fb", 1, 4), ("/api/a/../b", 1, 4), ("/api//x", 1, 4), ("/a;b", 0, 0),
             ("/.well-known/x", 0, 0), ("/api/100%", 1, 4), ("/api/a/%2e%2e/b", 1, 4), ("/a;b=c%2Fd/api", 0, 0),
-            ("/api/v2/;b=c%2Fd", 2, 7),
+            ("/api/v2/;b=c%2Fd", 2, 7), ("//", 0, 0), ("//favicon.ico", 0, 0), ("//static/app.js", 0, 0),
         ]
         for (path, route, bytes) in table { #expect(match("shop.test", path) == .route(route, pathBytes: bytes), "\(path)") }
         #expect(match("part.test", "/caf%C3%A9/x") == .route(4, pathBytes: 10))
@@ -41,7 +41,8 @@ import Testing
         let paths = [
             "/api/..", "/x/../api", "/api/%2e%2e/x", "/api/%2E./x", "/api%2fv2", "/api\\v2", "/api%5cv2", "//api", "/api//v2", "/./api",
             "/api;v=1", "/api/..;/x", "/api%00", "/api#x", "/api/../api/x", "/api/a%2fb/../../x", "/api/a//../b",
-            "/;%2fx/api", "/;\\x/api", "/.;%5cx/api", "/api/;%2fx/v2",
+            "/;%2fx/api", "/;\\x/api", "/.;%5cx/api", "/api/;%2fx/v2", "/;%2fx\\api",
+            "//x/api", "///x/api", "/\\x/api", "//x\\api", "//x\\y/../api",
         ]
         for path in paths { #expect(match("shop.test", path) == .ambiguous, "\(path)") }
     }

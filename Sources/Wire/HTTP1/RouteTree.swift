@@ -70,6 +70,9 @@ public struct RouteTree: Sendable {
                 }
             } else {
                 guard let agreed = walkCarefully(from: place, path) else { return .ambiguous }
+                if let rest = Self.afterAuthority(path) {
+                    guard let other = walkCarefully(from: place, rest.span), other.route == agreed.route else { return .ambiguous }
+                }
                 place = agreed
             }
         }
@@ -188,6 +191,14 @@ public struct RouteTree: Sendable {
             }
         }
         return agrees() ? place : nil
+    }
+
+    /// URL parsers read "//name/rest" as a host and "/rest", with any run of slashes and backslashes. Nil for other paths.
+    private static func afterAuthority(_ path: Span<UInt8>) -> [UInt8]? {
+        func isSeparator(_ byte: UInt8) -> Bool { byte == slash || byte == UInt8(ascii: "\\") }
+        guard path.count > 1, isSeparator(path[1]) else { return nil }
+        let bytes = path.indices.map { path[$0] }
+        return [slash] + bytes.drop(while: isSeparator).drop { !isSeparator($0) }.dropFirst()
     }
 
     /// Whether a segment before the one that ends at `end` is odd.
