@@ -31,9 +31,10 @@ enum RoutePathFuzz {
         guard case .route(let route, let pathBytes) = tree.match(host: Array("h".utf8).span, path: path.span) else { return nil }
         for bits in 0..<128 where self.route(input, Reading(rawValue: bits)) != route { return "reading \(bits) takes another route" }
         let separators: [UInt8] = [0x2F, 0x5C]
-        if input.first.map(separators.contains) == true {
-            let rest = Array(input.drop(while: separators.contains).drop { !separators.contains($0) }.dropFirst())
-            for bits in 0..<128 where self.route(rest, Reading(rawValue: bits)) != route { return "a URL parser takes another route" }
+        if input.dropFirst(pathBytes).first.map(separators.contains) == true {
+            let rest = input[pathBytes...].drop(while: separators.contains).drop { !separators.contains($0) }
+            let shorter = Array(input[..<pathBytes] + rest.dropFirst())
+            for bits in 0..<128 where self.route(shorter, Reading(rawValue: bits)) != route { return "a URL parser takes another route" }
         }
         if decoded(path[..<pathBytes]) != Array(paths[route].utf8) { return "the stripped part is not the route's path" }
         return nil

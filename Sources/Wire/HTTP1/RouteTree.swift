@@ -70,16 +70,14 @@ public struct RouteTree: Sendable {
                 }
             } else {
                 guard let agreed = walkCarefully(from: place, path) else { return .ambiguous }
-                if let rest = Self.afterAuthority(path) {
-                    guard let other = walkCarefully(from: place, rest.span), other.route == agreed.route else { return .ambiguous }
+                if let shorter = Self.withoutAuthority(path, at: Self.prefixEnd(path, segments: agreed.routeDepth)) {
+                    guard let other = walkCarefully(from: place, shorter.span), other.route == agreed.route else { return .ambiguous }
                 }
                 place = agreed
             }
         }
         guard let route = place.route else { return .otherPath }
-        var end = 0
-        for _ in 0..<place.routeDepth { end = Self.segmentEnd(path, from: end + 1) }
-        return .route(route, pathBytes: end)
+        return .route(route, pathBytes: Self.prefixEnd(path, segments: place.routeDepth))
     }
 
     /// For a connection whose paths nobody sees. A host with routes for parts of it gets `otherPath`.
@@ -193,12 +191,14 @@ public struct RouteTree: Sendable {
         return agrees() ? place : nil
     }
 
-    /// URL parsers read "//name/rest" as a host and "/rest", with any run of slashes and backslashes. Nil for other paths.
-    private static func afterAuthority(_ path: Span<UInt8>) -> [UInt8]? {
+    /// URL parsers read "//name/rest" as a host and "/rest", with any run of slashes and backslashes. A service's path begins at
+    /// `start` if the route's part is stripped. Nil if no such name is there.
+    private static func withoutAuthority(_ path: Span<UInt8>, at start: Int) -> [UInt8]? {
         func isSeparator(_ byte: UInt8) -> Bool { byte == slash || byte == UInt8(ascii: "\\") }
-        guard path.count > 1, isSeparator(path[1]) else { return nil }
+        guard start + 1 < path.count, isSeparator(path[start + 1]) else { return nil }
         let bytes = path.indices.map { path[$0] }
-        return [slash] + bytes.drop(while: isSeparator).drop { !isSeparator($0) }.dropFirst()
+        let rest = bytes[start...].drop(while: isSeparator).drop { !isSeparator($0) }
+        return Array(bytes[...start] + rest.dropFirst())
     }
 
     /// Whether a segment before the one that ends at `end` is odd.
@@ -227,6 +227,12 @@ public struct RouteTree: Sendable {
 
     /// Some services ignore the rest of a segment after a parameter, a fragment or a null byte.
     private static func endsName(_ byte: UInt8) -> Bool { byte == UInt8(ascii: ";") || byte == UInt8(ascii: "#") || byte == 0 }
+
+    private static func prefixEnd(_ path: Span<UInt8>, segments: Int) -> Int {
+        var end = 0
+        for _ in 0..<segments { end = segmentEnd(path, from: end + 1) }
+        return end
+    }
 
     private static func segmentEnd(_ path: Span<UInt8>, from start: Int) -> Int {
         var end = start
