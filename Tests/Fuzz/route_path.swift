@@ -30,11 +30,13 @@ enum RoutePathFuzz {
         let path = [0x2F] + input
         guard case .route(let route, let pathBytes) = tree.match(host: Array("h".utf8).span, path: path.span) else { return nil }
         for bits in 0..<128 where self.route(input, Reading(rawValue: bits)) != route { return "reading \(bits) takes another route" }
+        // A URL parser takes what follows "//" for a host. Let that host end at any separator.
         let separators: [UInt8] = [0x2F, 0x5C]
-        if input.dropFirst(pathBytes).first.map(separators.contains) == true {
-            let rest = input[pathBytes...].drop(while: separators.contains).drop { !separators.contains($0) }
-            let shorter = Array(input[..<pathBytes] + rest.dropFirst())
-            for bits in 0..<128 where self.route(shorter, Reading(rawValue: bits)) != route { return "a URL parser takes another route" }
+        if decoded(input.dropFirst(pathBytes)).first.map(separators.contains) == true {
+            for end in pathBytes..<input.count where separators.contains(input[end]) {
+                let shorter = Array(input[..<pathBytes] + input[(end + 1)...])
+                for bits in [0, 63, 127] where self.route(shorter, Reading(rawValue: bits)) != route { return "a host hides another route" }
+            }
         }
         if decoded(path[..<pathBytes]) != Array(paths[route].utf8) { return "the stripped part is not the route's path" }
         return nil

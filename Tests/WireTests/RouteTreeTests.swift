@@ -42,7 +42,8 @@ import Testing
             "/api/..", "/x/../api", "/api/%2e%2e/x", "/api/%2E./x", "/api%2fv2", "/api\\v2", "/api%5cv2", "//api", "/api//v2", "/./api",
             "/api;v=1", "/api/..;/x", "/api%00", "/api#x", "/api/../api/x", "/api/a%2fb/../../x", "/api/a//../b",
             "/;%2fx/api", "/;\\x/api", "/.;%5cx/api", "/api/;%2fx/v2", "/;%2fx\\api",
-            "//x/api", "///x/api", "/\\x/api", "//x\\api", "//x\\y/../api", "/api//x/v2",
+            "//x/api", "///x/api", "/\\x/api", "//x\\api", "//x\\y/../api", "/api//x/v2", "//x\\y/api", "/api//x\\y/v2",
+            "/%2fx/api", "/%5cx/api", "/.//x/api", "/a/..//x/api", "//x//y/api",
         ]
         for path in paths { #expect(match("shop.test", path) == .ambiguous, "\(path)") }
     }

@@ -70,14 +70,13 @@ public struct RouteTree: Sendable {
                 }
             } else {
                 guard let agreed = walkCarefully(from: place, path) else { return .ambiguous }
-                if let shorter = Self.withoutAuthority(path, at: Self.prefixEnd(path, segments: agreed.routeDepth)) {
-                    guard let other = walkCarefully(from: place, shorter.span), other.route == agreed.route else { return .ambiguous }
-                }
                 place = agreed
             }
         }
         guard let route = place.route else { return .otherPath }
-        return .route(route, pathBytes: Self.prefixEnd(path, segments: place.routeDepth))
+        var end = 0
+        for _ in 0..<place.routeDepth { end = Self.segmentEnd(path, from: end + 1) }
+        return .route(route, pathBytes: end)
     }
 
     /// For a connection whose paths nobody sees. A host with routes for parts of it gets `otherPath`.
@@ -157,6 +156,9 @@ public struct RouteTree: Sendable {
         var agreed: Int??
         var (climbs, isDepthUnclear) = (0, false)
         var segment: [UInt8] = []
+        // URL parsers read "//name/rest" as a host and "/rest", and differ on where the name ends. So if a service's path can begin
+        // with "//" at this node, no later name may lead on from it.
+        var beforeAuthority: Int?
         func agrees() -> Bool {
             if agreed == nil { agreed = .some(place.route) }
             return agreed == .some(place.route)
@@ -173,8 +175,10 @@ public struct RouteTree: Sendable {
                 // Readers differ on how many segments this is, and so on where a later ".." leads.
                 if isSplit || isEncoded || segment.isEmpty { isDepthUnclear = true }
             }
+            if segment.first ?? Self.slash == Self.slash, place.depth == place.routeDepth { beforeAuthority = place.node }
             for part in segment.split(separator: Self.slash) {
                 let name = part.prefix { !Self.endsName($0) }
+                if let node = beforeAuthority, find(name.span, below: node) != nil { return nil }
                 if name.count > 2 || name.contains(where: { $0 != Self.dot }) {
                     above.append(place)
                     place = step(place, name.span)
@@ -189,16 +193,6 @@ public struct RouteTree: Sendable {
             }
         }
         return agrees() ? place : nil
-    }
-
-    /// URL parsers read "//name/rest" as a host and "/rest", with any run of slashes and backslashes. A service's path begins at
-    /// `start` if the route's part is stripped. Nil if no such name is there.
-    private static func withoutAuthority(_ path: Span<UInt8>, at start: Int) -> [UInt8]? {
-        func isSeparator(_ byte: UInt8) -> Bool { byte == slash || byte == UInt8(ascii: "\\") }
-        guard start + 1 < path.count, isSeparator(path[start + 1]) else { return nil }
-        let bytes = path.indices.map { path[$0] }
-        let rest = bytes[start...].drop(while: isSeparator).drop { !isSeparator($0) }
-        return Array(bytes[...start] + rest.dropFirst())
     }
 
     /// Whether a segment before the one that ends at `end` is odd.
@@ -227,12 +221,6 @@ public struct RouteTree: Sendable {
 
     /// Some services ignore the rest of a segment after a parameter, a fragment or a null byte.
     private static func endsName(_ byte: UInt8) -> Bool { byte == UInt8(ascii: ";") || byte == UInt8(ascii: "#") || byte == 0 }
-
-    private static func prefixEnd(_ path: Span<UInt8>, segments: Int) -> Int {
-        var end = 0
-        for _ in 0..<segments { end = segmentEnd(path, from: end + 1) }
-        return end
-    }
 
     private static func segmentEnd(_ path: Span<UInt8>, from start: Int) -> Int {
         var end = start
