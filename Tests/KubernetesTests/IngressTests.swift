@@ -76,6 +76,53 @@ import Testing
         #expect(ask(routes(["Prefix / a"]), "/x/../y") == "a")
     }
 
+    @Test func aPathThatSomeServicesCutShortIsRefused() {
+        let table = routes(["Prefix / a", "Prefix /admin b", "Prefix /admin/public a", "Exact /one c", "Exact /two/ c"])
+        let refused = [
+            "//x/admin", #"/\x/admin"#, "/%2fx/admin", "///x/y/admin/z", "//x/one", "/.//x/admin", "/;%2fx/admin", #"/;\x/admin"#,
+            "/admin%00", "/admin#x", "/one%00/x", "/one%23/x", "/two/%00x/y", "/two/;%2fx", "/admin;x/%2fpublic", "/admin%2fpublic;x",
+            "/" + String(repeating: "/x", count: RequestPath.segmentsAfterAuthorityMax + 1),
+        ]
+        for target in refused { #expect(ask(table, target) == "400", "\(target)") }
+        let rows = [
+            ("//favicon.ico", "a"), ("/x//admin", "a"), ("/login;next=%2Fadmin", "a"), ("/;jsessionid=AB.n1", "a"), ("/%23tag", "a"),
+            ("/@scope%2fadmin", "a"), ("/admin/public/a%2Fb", "a"), ("/admin/x;y=%2F", "b"), ("/%6fne", "c"), ("/%74wo/", "c"),
+            ("/x/" + String(repeating: "a%2F", count: 1_000), "a"), ("/x" + String(repeating: "/", count: 4_000), "a"),
+        ]
+        for (target, expected) in rows { #expect(ask(table, target) == expected, "\(target)") }
+        #expect(ask(routes(["Prefix / a", "Exact / b"]), "//x") == "400")
+    }
+
+    /// Every path of up to four pieces that gets a backend gets the same one as each service reads it.
+    @Test func noServiceReadsARoutedPathAsAnotherBackends() {
+        let table = routes(["Prefix / a", "Prefix /p b", "Prefix /p/q a", "Exact /q c", "Exact /x/ c"])
+        let pieces = ["/", "/p", "/q", "/x", "/.", ";", "%2f", "%2fp", "%2fq", #"\"#, "%00"]
+        func clean(_ path: String) -> String { "/" + path.split(separator: "/").filter { $0 != "." }.joined(separator: "/") }
+        let steps: [(String) -> String] = [
+            { $0.replacing("%2f", with: "/") },
+            { $0.replacing(#"\"#, with: "/") },
+            { $0.split(separator: "/", omittingEmptySubsequences: false).map { $0.prefix { $0 != ";" } }.joined(separator: "/") },
+            { String($0.replacing("%00", with: "0").prefix { $0 != "0" }) },
+            { $0.hasPrefix("//") ? "/" + $0.drop { $0 == "/" }.drop { $0 != "/" }.dropFirst() : $0 },
+            { clean($0) + (clean($0) != "/" && ($0.hasSuffix("/") || $0.hasSuffix("/.")) ? "/" : "") },
+        ]
+        func backend(_ path: String) -> String {
+            if path == "/q" || path == "/x/" { return "c" }
+            return (path + "/").hasPrefix("/p/") && !(path + "/").hasPrefix("/p/q/") ? "b" : "a"
+        }
+        var paths = pieces.filter { $0.hasPrefix("/") }
+        for length in 1...4 {
+            if length > 1 { paths = paths.flatMap { path in pieces.map { path + $0 } } }
+            for path in paths {
+                let chosen = ask(table, path)
+                guard chosen != "400" else { continue }
+                var (seen, unread) = (Set([path]), [path])
+                while let reading = unread.popLast() { unread += steps.map { $0(reading) }.filter { seen.insert($0).inserted } }
+                #expect(seen.filter { backend($0) != chosen } == [], "\(path) goes to \(chosen)")
+            }
+        }
+    }
+
     @Test func aBadRuleHarmsNoOther() {
         let rules = [
             "Prefix / a", "Prefix /gone missing", "Prefix / b", #"Prefix /a\nb b"#, "ImplementationSpecific /(.*) b", "Prefix /a/../b b",

@@ -217,7 +217,8 @@ def test_an_ingress_claims_its_host_and_routes_each_request(cluster):
     with Connection(cluster.node.proxy) as connection:
         answers = [connection.request(target=path, host="www.shop.test") for path in ("/api/x", "/apix", "/api", "/", "/gone")]
     assert [one.body if one.status == 200 else one.status for one in answers] == [b"api", b"site", b"api", b"site", 503]
-    assert cluster.ask("www.shop.test", "/x/../api") == 400
+    unclear = ("/x/../api", "//x/api", "/;%2fx/api", "/api%00")
+    assert [cluster.ask("www.shop.test", path) for path in unclear] == [400] * len(unclear)
     assert len(controller.logged("connected", **{"endpoint-id": "ingress.www.shop.test"})) == 1
     wait_until(lambda: cluster.api.events("denied") == ["NotConnected"], 20 * SLOW, controller.tail)
     assert cluster.api.events("site") == ["ServiceNotFound"] and cluster.api.events("wild") == ["HostNotClaimed"]

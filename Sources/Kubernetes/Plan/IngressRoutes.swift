@@ -102,10 +102,24 @@ struct IngressRoutes: Equatable, RequestRouter {
         let written = path.isEmpty ? [RequestPath.slash] : [UInt8](copying: path)
         let strict = RequestPath.decoded(written, keepingSlashes: true)
         let index = match(strict.span)
-        guard let loose = RequestPath.loose(written), match(loose.span).map({ backends[$0] }) == index.map({ backends[$0] }) else {
+        let backend = index.map { backends[$0] }
+        guard let loose = RequestPath.loose(written), leads(RequestPath.Reading(path: loose), to: backend),
+            let others = RequestPath.partial(written, reach: rules.reduce(0) { max($0, $1.path.count) }),
+            others.allSatisfy({ leads($0, to: backend) })
+        else {
             return .failure(Self.ambiguous)
         }
         return result(index)
+    }
+
+    private func leads(_ reading: RequestPath.Reading, to backend: [ServiceAddress]?) -> Bool {
+        let path = reading.path
+        guard match(path.span).map({ backends[$0] }) == backend else { return false }
+        guard reading.isOpen else { return true }
+        let below = path + [RequestPath.slash]
+        // The path may have an Exact rule, and what is below it another.
+        return match(below.span).map { backends[$0] } == backend
+            && rules.allSatisfy { !$0.path.starts(with: below) || $0.addresses == backend }
     }
 
     private func result(_ index: Int?) -> Result<Int, HTTPError> { index.map { .success($0) } ?? .failure(Self.notFound) }
