@@ -122,7 +122,11 @@ def test_http2_takes_routes(new_node, serve):
     with http2.Peer(node.proxy) as peer:
         stream = peer.streams[peer.begin(http2.head("shop.customer.com", "/api/two"))]
         peer.until(lambda: stream.get(":status"))
+        unclear = ["/api/x/../admin", "/api%2fadmin", "/;%2fx/api", "//x/api"]
+        refused = [peer.streams[peer.begin(http2.head("shop.customer.com", path))] for path in unclear]
+        peer.until(lambda: all(each.get(":status") for each in refused))
     assert (stream.status, recorder.requests[0].target, recorder.requests[0].get("host")) == (200, "/two", "shop.customer.com")
+    assert [each.status for each in refused] == [400] * len(unclear) and len(recorder.requests) == 1
 
 
 @pytest.mark.parametrize("security", ["tls"])
