@@ -80,8 +80,8 @@ import Testing
         let table = routes(["Prefix / a", "Prefix /admin b", "Prefix /admin/public a", "Exact /one c", "Exact /two/ c"])
         let refused = [
             "//x/admin", #"/\x/admin"#, "/%2fx/admin", "///x/y/admin/z", "//x/one", "/.//x/admin", "/;%2fx/admin", #"/;\x/admin"#,
-            "/admin%00", "/admin#x", "/one%00/x", "/one%23/x", "/two/%00x/y", "/two/;%2fx", "/admin;x/%2fpublic", "/admin%2fpublic;x",
-            "/" + String(repeating: "/x", count: RequestPath.segmentsAfterAuthorityMax + 1),
+            "/admin%00", "/one%00/x", "/two/%00x/y", "/two/;%2fx", "/admin;x/%2fpublic", "/admin%2fpublic;x",
+            "/" + String(repeating: "/x", count: RequestPath.readingsMax),
         ]
         for target in refused { #expect(ask(table, target) == "400", "\(target)") }
         let rows = [
@@ -91,6 +91,9 @@ import Testing
         ]
         for (target, expected) in rows { #expect(ask(table, target) == expected, "\(target)") }
         #expect(ask(routes(["Prefix / a", "Exact / b"]), "//x") == "400")
+        #expect(["/c%23/intro", "/c/%23"].map { ask(routes(["Prefix / a", "Prefix /c%23 b", "Prefix /c c"]), $0) } == ["b", "c"])
+        let deep = routes(["Prefix / a", "Prefix \(String(repeating: "/b", count: 500)) b"])
+        #expect([10, 500].map { ask(deep, String(repeating: "/a;", count: $0)) } == ["a", "400"])
     }
 
     /// Every path of up to four pieces that gets a backend gets the same one as each service reads it.

@@ -9,8 +9,8 @@ enum RequestPath {
         var isOpen = false
     }
 
-    /// How many segments a path that begins with "//" may have.
-    static let segmentsAfterAuthorityMax = 32
+    /// Each reading costs a scan of the rules.
+    static let readingsMax = 64
 
     static let slash = UInt8(ascii: "/")
     private static let dot = UInt8(ascii: ".")
@@ -63,7 +63,7 @@ enum RequestPath {
     /// which they match as the loose reading does. Nil if there are too many.
     static func partial(_ path: [UInt8], reach: Int) -> [Reading]? {
         var (readings, walked) = ([Reading](), [UInt8]())
-        var namesAfterAuthority: Int?
+        var isAfterAuthority = false
         func add(_ tail: [UInt8], isOpen: Bool = false) {
             guard walked.count <= reach else { return }
             let reading = Reading(path: walked + tail, isOpen: isOpen)
@@ -80,29 +80,25 @@ enum RequestPath {
                 if parts.count > 1 || isVoid || name.count < part.count { add([slash, semicolon]) }
                 // URL parsers read "//name/rest" as a host and "/rest", and differ on where the name ends.
                 if walked.isEmpty, name.isEmpty {
-                    namesAfterAuthority = 0
+                    isAfterAuthority = true
                     add([slash])
                 }
                 if !isVoid {
                     walked += [slash] + name
-                    if let count = namesAfterAuthority {
-                        guard count < segmentsAfterAuthorityMax else { return nil }
-                        namesAfterAuthority = count + 1
-                        readings.append(Reading(path: [slash] + name, isOpen: true))
-                    }
+                    if isAfterAuthority { readings.append(Reading(path: [slash] + name, isOpen: true)) }
                 }
                 guard name.count < part.count else { continue }
-                // A fragment or a null byte can end the whole path.
-                if part.contains(where: { $0 != semicolon && endsName($0) }) { add(isVoid ? [slash] : []) }
+                // A null byte can end the whole path.
+                if part.contains(0) { add(isVoid ? [slash] : []) }
                 // A service that drops parameters may drop the remaining parts with them, and go on with the next segment.
                 if part.endIndex < bytes.endIndex { add([], isOpen: true) }
             }
         }
-        return readings
+        return readings.count <= readingsMax ? readings : nil
     }
 
-    /// Some services ignore what follows a parameter, a fragment or a null byte.
-    private static func endsName(_ byte: UInt8) -> Bool { byte == semicolon || byte == UInt8(ascii: "#") || byte == 0 }
+    /// Some services ignore what follows a parameter or a null byte. The HTTP parser has refused "#" already.
+    private static func endsName(_ byte: UInt8) -> Bool { byte == semicolon || byte == 0 }
 
     private static func digit(_ byte: UInt8) -> UInt8? { Character(UnicodeScalar(byte)).hexDigitValue.map { UInt8($0) } }
 }
