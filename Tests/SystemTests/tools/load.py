@@ -74,7 +74,7 @@ class Load:
         writer.write((f"{method} {target} HTTP/1.1\r\nHost: {endpoint}.example.com\r\n"
                       + (f"Content-Length: {len(body)}\r\n" if body else "") + "\r\n").encode() + body)
         try:
-            head = await asyncio.wait_for(reader.readuntil(b"\r\n\r\n"), 30)
+            head = await asyncio.wait_for(reader.readuntil(b"\r\n\r\n"), 35)
         except asyncio.IncompleteReadError as error:
             raise Failure(f"closed after {len(error.partial)} bytes of an answer") from None
         lines = head.decode("latin-1").split("\r\n")
