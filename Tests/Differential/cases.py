@@ -26,6 +26,9 @@ def listed():
     add("sound", head("GET /{id}-1 HTTP/1.1"), head("POST /{id}-1 HTTP/1.1", "Content-Length: 5") + "hello",
         head("POST /{id}-1 HTTP/1.1", "Transfer-Encoding: chunked") + "5\r\nhello\r\n0\r\n\r\n", smuggled + head("GET /{id}-3 HTTP/1.1"),
         "\r\n" + head("GET /{id}-1 HTTP/1.1"), head("POST /{id}-1 HTTP/1.1", "Transfer-Encoding: Chunked") + "5;a=b\r\nhello\r\n0\r\nX: y\r\n\r\n")
+    # haproxy passes only the first request, and Piko only the second.
+    add("each-its-own", head("GET /{id}-1 HTTP/1.1", "Content-Length: 3", host="") + "one"
+        + head("GET /{id}-2 HTTP/1.0", "Content-Length: 3") + "two")
     add("cl-te", head("POST /{id}-1 HTTP/1.1", "Content-Length: 6", "Transfer-Encoding: chunked") + "0\r\n\r\nG" + smuggled,
         head("POST /{id}-1 HTTP/1.1", "Transfer-Encoding: chunked", "Content-Length: 6") + "0\r\n\r\nG" + smuggled,
         head("POST /{id}-1 HTTP/1.1", "Transfer-Encoding: chunked", "Content-Length: 0") + "0\r\n\r\n")

@@ -86,6 +86,11 @@ def run(all_proxies, name, text, patience=0.7):
     return outcomes
 
 
+def identity(entry):
+    """The method and the target's last segment, which numbers the request. Proxies may rewrite the rest of the target."""
+    return entry[1], entry[2].rsplit("/", 1)[-1]
+
+
 def judge(outcomes, text):
     """What is wrong, or None."""
     ours = outcomes["piko"]
@@ -102,7 +107,7 @@ def judge(outcomes, text):
         if not readable or len(whole) != theirs.count or ours.bodies == theirs.bodies:
             continue
         # As many, but others: each of the two let through what the other refused.
-        are_others = [entry[1] for entry in whole] != [entry[1] for entry in theirs.reached]
+        are_others = list(map(identity, whole)) != list(map(identity, theirs.reached))
         if not are_others or not exceptions.explains(name, text):
             return f"the bodies differ from those through {name}"
     return None
