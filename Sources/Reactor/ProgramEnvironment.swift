@@ -167,20 +167,25 @@ public enum FileContents {
     }
 
     /// Puts a file with these bytes in the place of what is there: whoever reads the path, also after the power failed, finds the one or
-    /// the other, whole. Only this user may read it.
-    public static func replace(_ path: String, with bytes: [UInt8], isDurable: Bool = true) throws(SystemError) {
+    /// the other, whole. Only this user may read it. Throws ESTALE if `isExpected`, which runs just before the rename, returns false.
+    public static func replace(
+        _ path: String, with bytes: [UInt8], isDurable: Bool = true, if isExpected: () -> Bool = { true }
+    ) throws(SystemError) {
         // What a link leads to is replaced, and not the link.
         let path = ProgramEnvironment.realPath(path) ?? path
         let fresh = path + ".new"
         do throws(SystemError) {
-            try write(bytes, to: fresh, thenRename: path, isDurable: isDurable)
+            try write(bytes, to: fresh, isDurable: isDurable)
+            guard isExpected() else { throw SystemError(code: ESTALE, call: "replace \(path)") }
+            if unsafe rename(fresh, path) != 0 { throw SystemError(code: errno, call: "rename \(fresh)") }
+            if isDurable { try syncFolder(of: path) }
         } catch {
             _ = unsafe unlink(fresh)
             throw error
         }
     }
 
-    private static func write(_ bytes: [UInt8], to fresh: String, thenRename path: String, isDurable: Bool) throws(SystemError) {
+    private static func write(_ bytes: [UInt8], to fresh: String, isDurable: Bool) throws(SystemError) {
         _ = unsafe unlink(fresh)
         let opened = unsafe Glibc.open(fresh, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
         if opened < 0 { throw SystemError(code: errno, call: "create \(fresh)") }
@@ -193,11 +198,13 @@ public enum FileContents {
             written += count
         }
         if isDurable, fsync(file.raw) != 0 { throw SystemError(code: errno, call: "write \(fresh)") }
-        if unsafe rename(fresh, path) != 0 { throw SystemError(code: errno, call: "rename \(fresh)") }
-        guard isDurable else { return }
-        // That the new name is there after a loss of power as well.
+    }
+
+    /// Makes a new name survive a loss of power. Some file systems can't sync a folder, so only a failing disk is an error.
+    private static func syncFolder(of path: String) throws(SystemError) {
         let folder = path.lastIndex(of: "/").map { $0 == path.startIndex ? "/" : String(path[..<$0]) } ?? "."
-        if let directory = try? open(folder) { _ = fsync(directory.raw) }
+        guard let directory = try? open(folder), fsync(directory.raw) != 0, case let code = errno else { return }
+        if [EIO, ENOSPC, EDQUOT].contains(code) { throw SystemError(code: code, call: "write \(folder)") }
     }
 
     /// Renames a file, if it can.
@@ -231,7 +238,7 @@ public enum FileContents {
     /// Makes a directory that only its owner may enter; parents must exist. One that exists must be a real directory that
     /// belongs to this user or root and that nobody else may write into: in /tmp anybody could have made it before.
     public static func makePrivateDirectory(_ path: String) throws(SystemError) {
-        if unsafe mkdir(path, 0o700) == 0 { return }
+        if unsafe mkdir(path, 0o700) == 0 { return try syncFolder(of: path) }
         if errno != EEXIST { throw SystemError(code: errno, call: "mkdir \(path)") }
         var facts = stat()
         if unsafe lstat(path, &facts) != 0 { throw SystemError(code: errno, call: "stat \(path)") }
