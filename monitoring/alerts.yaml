@@ -132,6 +132,15 @@ groups:
           description: "A restart may lose usage totals and other state."
           action: "Free some space in `server.state_dir`, or fix its permissions."
           document: "docs/troubleshooting.md#problems"
+      - alert: PikoConfigurationMistake
+        expr: max by (job, instance) (piko_problems{problem="configuration"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} started despite a mistake in its configuration"
+          description: "A port or tenant may be closed, and the next reload will be refused."
+          action: "`piko server status problems` names the setting. Fix it and reload."
+          document: "docs/troubleshooting.md#problems"
       - alert: PikoServerFailsRequests
         expr: sum by (job, instance, cause) (rate(piko_failures_total{cause=~"node_unreachable|worker_failed|descriptor_limit"}[5m])) > 0.1
         for: 5m

@@ -6,6 +6,8 @@ public struct Problem: Equatable, Sendable {
     public enum Kind: String, CaseIterable, Sendable {
         case certificate
         case stateFolder = "state_dir"
+        case stateLost = "state_lost"
+        case configuration
         case descriptorLimit = "descriptor_limit"
         case workerStalled = "worker_stalled"
         case workerFailed = "worker_failed"

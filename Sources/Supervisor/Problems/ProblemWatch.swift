@@ -22,15 +22,17 @@ final class ProblemWatch {
     private var droppedLines = Episode(endingAfter: .seconds(60))
     private var failedStarts = Episode(endingAfter: .seconds(60))
     private var diskSince: UInt64?
+    private let started = SystemClock.unixNanoseconds / 1_000_000_000
     /// The problems that are in the log already.
     private var logged: [[String]: Problem.Kind] = [:]
 
     /// How long a lost worker or node stays in the list.
     static let lossMemory = Duration.seconds(900)
+    private static let mistakesMax = 100
     /// Other problems get a log line where they happen.
     private static let loggedKinds: Set<Problem.Kind> = [.certificate, .stateFolder, .descriptorLimit, .workerStalled]
     /// Only workers know the other kinds.
-    private static let ownKinds = loggedKinds.union([.workerFailed, .logDropped, .nodeLost, .oldNode])
+    private static let ownKinds = loggedKinds.union([.workerFailed, .logDropped, .nodeLost, .oldNode, .configuration])
 
     init(
         _ parts: NodeParts, lifecycle: Lifecycle, memory: NodeMemory, registry: Registry, pool: WorkerPool, oldNodes: OldNodes,
@@ -49,6 +51,7 @@ final class ProblemWatch {
     @discardableResult
     func check() -> [Problem] {
         let problems = certificateProblems() + diskProblems() + counterProblems() + workerProblems() + lostNodes() + oldNodes.problems
+            + configurationProblems()
         var current: [[String]: Problem.Kind] = [:]
         for problem in problems where Self.loggedKinds.contains(problem.kind) {
             // A text may hold a time, so it does not identify its problem.
@@ -103,6 +106,16 @@ final class ProblemWatch {
         let time = Int64(unixSeconds(now))
         return certificates.compactMap { dates in dates.problem(at: time).flatMap { seen.insert(dates.file).inserted ? $0 : nil } }
             + CertificateReport(automatic, isBrief: true).problems
+    }
+
+    /// The mistakes that the start went on with. Those that deny access come first.
+    private func configurationProblems() -> [Problem] {
+        let all = lifecycle.setup.config.tolerated.map { mistake in
+            let effect =
+                !mistake.tenant.isEmpty ? "tenant \(mistake.tenant) is disabled: " : mistake.closesPort ? "access is denied: " : ""
+            return Problem(.configuration, effect.isEmpty ? .warning : .critical, since: started, effect + mistake.message)
+        }
+        return Array((all.filter { $0.severity == .critical } + all.filter { $0.severity == .warning }).prefix(Self.mistakesMax))
     }
 
     private func diskProblems() -> [Problem] {
