@@ -20,9 +20,8 @@ public enum GoDuration {
         let limit = UInt64(1) << 63
         var total: UInt64 = 0
         while !rest.isEmpty {
-            guard let part = parsePart(&rest, limit: limit) else { return nil }
+            guard let part = parsePart(&rest, limit: limit), part <= limit - total else { return nil }
             total += part
-            if total > limit { return nil }
         }
         if isNegative { return .nanoseconds(total == limit ? Int64.min : -Int64(total)) }
         return total == limit ? nil : .nanoseconds(Int64(total))

@@ -366,7 +366,8 @@ extension ControlMessage {
     }
 
     private static func encode(_ entries: [RouteEntry], into buffer: inout ByteBuffer) {
-        precondition(entries.count <= ControlLimits.routesMax)
+        // Several generations of the most workers are more than an answer holds. Any of them can serve.
+        let entries = entries.prefix(ControlLimits.routesMax)
         buffer.append(UInt16(entries.count))
         for entry in entries {
             buffer.append(entry.worker)

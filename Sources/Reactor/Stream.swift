@@ -282,9 +282,9 @@ public final class Stream: Channel {
 /// See `Channel.setKeepAlive`.
 func setSocketKeepAlive(_ descriptor: Int32, idle: Duration, interval: Duration, count: Int, userTimeout: Duration) {
     let milliseconds = userTimeout.components.seconds * 1_000 + userTimeout.components.attoseconds / 1_000_000_000_000_000
-    _ = cio_socket_keepalive(
-        descriptor, Int32(max(1, idle.components.seconds)), Int32(max(1, interval.components.seconds)), Int32(count),
-        UInt32(clamping: milliseconds))
+    // The kernel refuses longer times.
+    func seconds(_ time: Duration) -> Int32 { Int32(min(max(1, time.components.seconds), 32_767)) }
+    _ = cio_socket_keepalive(descriptor, seconds(idle), seconds(interval), Int32(count), UInt32(clamping: milliseconds))
 }
 
 /// Fails a stream at the end of the turn.

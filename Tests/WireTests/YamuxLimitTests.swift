@@ -38,6 +38,15 @@ import Testing
         #expect(harness.names[8]!.slot < 3)
     }
 
+    @Test func aLimitOfZeroPermitsNoStream() {
+        var limits = YamuxLimits()
+        limits.streamsMax = 0
+        let harness = YamuxHarness(.client, limits: limits)
+        #expect(!harness.mayOpen)
+        harness.feed(yamuxFrame(1, yamuxSYN, 2, 0))
+        #expect(harness.takeOutput() == yamuxFrame(1, yamuxRST, 2, 0))
+    }
+
     @Test func goAwayEitherWayStopsOpens() {
         let local = YamuxHarness(.server)
         local.session.goAway(.normal)

@@ -8,7 +8,7 @@ public struct YamuxLimits: Sendable {
     /// The window each stream starts with in either direction, which the protocol fixes.
     public static let initialWindowBytes = 262_144
 
-    /// Streams that live at once, whoever opened them. Further opens are refused.
+    /// Streams that live at once, whoever opened them. Further opens are refused. A token can make this 0.
     public var streamsMax = 16_384
     /// Whether a server accepts streams that its client opens.
     public var acceptsCalls = false
@@ -62,7 +62,7 @@ public struct YamuxLimits: Sendable {
 
     /// Relations that must hold, checked once when a session is made.
     var areConsistent: Bool {
-        streamsMax > 0 && streamsMax <= 1 << 24
+        streamsMax >= 0 && streamsMax <= 1 << 24
             && unacknowledgedStreamsMax > 0
             && windowBytesMax >= YamuxLimits.initialWindowBytes && windowBytesMax <= 1 << 30
             && answerTimeMax > .zero && keepAliveInterval > answerTimeMax && patience > .zero && silenceMax ?? patience > .zero
