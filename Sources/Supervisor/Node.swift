@@ -40,7 +40,8 @@ final class Node {
     private lazy var domain = DomainWatch(loop, log: log)
     private lazy var portUpdater = PortUpdater(log: log, lifecycle: lifecycle, listeners: ports)
     private lazy var configurator = WorkerConfigurator(
-        lifecycle: lifecycle, identity: identity, memory: memory, registry: registry, tls: tls, keySets: keySets, revocations: revocations)
+        lifecycle: lifecycle, identity: identity, memory: memory, registry: registry, tls: tls, keySets: keySets, revocations: revocations,
+        log: parts.log)
     private(set) lazy var leases = LeaseKeeper(parts, lifecycle: lifecycle, registry: registry, counters: counters, cluster: currentCluster)
     private lazy var certificates = CertificateKeeper(parts, lifecycle: lifecycle, registry: registry, leases: leases, counters: counters)
     private(set) lazy var tenants = TenantStore(

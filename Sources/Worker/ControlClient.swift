@@ -181,11 +181,14 @@ final class ControlClient: MessageDelegate {
             switch message {
             case .settings(let setup):
                 // After an upgrade, the supervisor may know more keys.
-                worker.prepare(setup, try ServerConfig(flattened: ServerConfig.understood(setup.settings.map { ($0.key, $0.value) })))
+                let config = try ServerConfig(flattened: ServerConfig.understood(setup.settings.map { ($0.key, $0.value) }))
+                worker.prepare(setup, config)
+                noteRead("server", config.flattened, worker)
             case .tenant(let id, let settings):
-                let tenant = settings.isEmpty ? nil : try TenantConfig(flattened: TenantConfig.understood(settings.map { ($0.key, $0.value) }))
-                worker.authentications.prepare(tenant: id, tenant)
-            case .hostRoutes(let routes): worker.authentications.tenants.hosts.add(page: routes)
+                worker.authentications.prepare(tenant: id, settings.isEmpty ? nil : readTenant(id, settings, worker))
+            case .hostRoutes(let texts):
+                let routes = worker.authentications.tenants.hosts.add(page: texts)
+                noteRead("routes", routes.map { ("routes", $0.settingText) }, worker)
             case .apply(let generation):
                 if fields.bytes(.hostRoutes) != nil { worker.authentications.tenants.hosts.finishPages() }
                 worker.apply(generation)
@@ -194,6 +197,30 @@ final class ControlClient: MessageDelegate {
             }
         } catch {
             end("configuration: \(error)")
+        }
+    }
+
+    /// A tenant that can't be read is closed, and the others go on.
+    private func readTenant(_ id: String, _ settings: [PikoControl.Setting], _ worker: Worker) -> TenantConfig {
+        let pairs = TenantConfig.understood(TenantConfig.unpacked(settings.map { ($0.key, $0.value) }))
+        do throws(ConfigError) {
+            let tenant = try TenantConfig(flattened: pairs)
+            noteRead("tenant \(id)", tenant.flattened, worker)
+            return tenant
+        } catch {
+            worker.telemetry.log.error(.server, "this worker can't read a tenant and suspends it; correct the tenant's settings") {
+                $0.field("tenant", id)
+                $0.field("err", error.description)
+            }
+            return TenantConfig(unreadable: id, pairs)
+        }
+    }
+
+    /// The supervisor logs the same digest for what it has sent.
+    private func noteRead(_ part: String, _ pairs: @autoclosure () -> [(String, String)], _ worker: Worker) {
+        worker.telemetry.log.debug(.server, "settings read") {
+            $0.field("part", part)
+            $0.field("digest", SettingsDigest(nodeKey: worker.setup.directKey).text(of: pairs()))
         }
     }
 
@@ -260,6 +287,7 @@ final class ControlClient: MessageDelegate {
             let worker = Worker(
                 loop, setup: setup, config: config, telemetry: telemetry, quotas: account, agents: table, supervisor: supervisor)
             self.worker = worker
+            noteRead("server", config.flattened, worker)
             if !credentials.isEmpty { try useCredentials(worker) }
             supervisor.send(.workerReady)
         } catch {

@@ -31,7 +31,7 @@ import Testing
         guard case .tenant(_, let settings) = try ControlMessage.decode(bytes.span, from: .supervisor) else {
             throw ConfigError("no tenant")
         }
-        #expect(try TenantConfig(flattened: settings.map { ($0.key, $0.value) }) == tenant)
+        #expect(try TenantConfig(flattened: TenantConfig.unpacked(settings.map { ($0.key, $0.value) })) == tenant)
         #expect(tenant.message(protocolVersion: 7) == .tenant(id: "large", settings: []))
         tenant.auth.hmacSecretKey += "k"
         #expect(throws: ConfigError.self) { try ServerConfig().check(tenant, "f") }

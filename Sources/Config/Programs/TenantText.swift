@@ -39,20 +39,28 @@ extension TenantConfig {
     /// Whether released builds would refuse the tenant. They allow 1,000 values, and count the keys towards the size limit.
     public var isLarge: Bool { Self.isLarge(flattened) }
 
-    /// A message to a worker has at most 128 KiB, including its header and the tenant's name.
-    var fitsOneMessage: Bool { Self.encodedBytes(packed) <= 130_900 }
+    /// A message to a worker has at most 2,048 values and 128 KiB, including its header and the tenant's name.
+    var fitsOneMessage: Bool {
+        let pairs = packed
+        return pairs.count <= 2_048 && Self.encodedBytes(pairs) <= 130_900
+    }
 
     private static func isLarge(_ pairs: [(String, String)]) -> Bool { pairs.count > 1_000 || encodedBytes(pairs) > textBytesMax }
 
     private static func encodedBytes(_ pairs: [(String, String)]) -> Int { pairs.reduce(0) { $0 + $1.0.utf8.count + $1.1.utf8.count + 6 } }
 
-    /// Like `flattened`, but fits into one message to a worker: a large tenant's list items are joined with commas, which no item contains.
+    /// Marks the key of a list item that is never joined or split. Version 0.3.0 skips such a key, and would misread the item.
+    private static let wholeMark = ".item"
+
+    /// Like `flattened`, but fits into one message to a worker: a large tenant's list items are joined with commas.
     public var packed: [(String, String)] {
         let pairs = flattened
-        guard Self.isLarge(pairs) else { return pairs }
+        let joins = Self.isLarge(pairs)
         var packed: [(String, String)] = []
         for (path, text) in pairs {
-            if packed.last?.0 == path, packed[packed.count - 1].1.utf8.count + text.utf8.count < Self.valueBytesMax {
+            if Self.isList(path), text.utf8.contains(Self.comma) || trimmed(text) != text {
+                packed.append((path + Self.wholeMark, text))
+            } else if joins, packed.last?.0 == path, packed[packed.count - 1].1.utf8.count + text.utf8.count < Self.valueBytesMax {
                 packed[packed.count - 1].1 += ",\(text)"
             } else {
                 packed.append((path, text))
@@ -61,20 +69,46 @@ extension TenantConfig {
         return packed
     }
 
+    /// Turns what `packed` returned, possibly in another version, into what `flattened` returned.
+    public static func unpacked(_ pairs: [(String, String)]) -> [(String, String)] {
+        func items(splitting: Bool) -> [(String, String)] {
+            pairs.flatMap { path, text -> [(String, String)] in
+                if path.hasSuffix(wholeMark) { return [(String(path.dropLast(wholeMark.count)), text)] }
+                guard splitting, isList(path) else { return [(path, text)] }
+                return text.utf8.split(separator: comma).map { (path, String(decoding: $0, as: UTF8.self)) }
+            }
+        }
+        // Version 0.3.0 marks no items, but it joins only those of a large tenant. A later version's keys hide the size.
+        let split = items(splitting: true)
+        return isLarge(split) || split.contains { byPath[$0.0] == nil } ? split : items(splitting: false)
+    }
+
+    private static let comma = UInt8(ascii: ",")
+
+    private static func isList(_ path: String) -> Bool { byPath[path]?.form == .list }
+
     /// Leaves out the keys of later versions.
     public static func understood(_ pairs: [(String, String)]) -> [(String, String)] { pairs.filter { byPath[$0.0] != nil } }
 
-    /// Reads what `flattened` or `packed` returned.
+    /// Reads what `flattened` returned.
     public init(flattened pairs: [(String, String)]) throws(ConfigError) {
         self.init()
         for (path, text) in pairs {
             guard let setting = Self.byPath[path] else { throw ConfigError("unknown key \"\(path)\" of a tenant") }
             do throws(SettingError) {
-                for item in setting.form == .list ? text.split(separator: ",").map(String.init) : [text] { try setting.assign(&self, item) }
+                try setting.restore(&self, text)
             } catch {
                 throw ConfigError("\(path): \(setting.shown(text)) \(error.message)")
             }
         }
+    }
+
+    /// Stands in for a tenant that can't be read. It is suspended, not removed: it keeps its hosts, and without its last tenant a
+    /// server would admit agents of none.
+    public init(unreadable id: String, _ pairs: [(String, String)]) {
+        self.init()
+        for (path, text) in pairs { try? Self.byPath[path]?.restore(&self, text) }
+        (self.id, isSuspended) = (id, true)
     }
 }
 

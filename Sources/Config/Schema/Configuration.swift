@@ -195,7 +195,7 @@ extension Configuration {
             }
             guard let setting = settings[path] else { throw ConfigError("unknown key \"\(path)\"") }
             do throws(SettingError) {
-                try setting.assign(&self, text)
+                try setting.restore(&self, text)
             } catch {
                 throw ConfigError("\(path): \(setting.shown(text)) \(error.message)")
             }

@@ -50,6 +50,8 @@ public struct Setting<Root>: Sendable {
     let texts: @Sendable (Root) -> [String]
     /// Set if a file may write the list's items as maps.
     private(set) var itemForm: ItemForm?
+    /// Adds an item to a list of secrets as it is. One from a file has never passed `assign`, which might trim or refuse it.
+    private var addSecret: (@Sendable (inout Root, String) -> Void)?
 
     /// A key with one value. `check` says what is wrong with a value that its type allows, or nil.
     init<Value: SettingValue>(
@@ -102,6 +104,7 @@ public struct Setting<Root>: Sendable {
         }
         clear = { $0[keyPath: property].removeAll() }
         texts = { $0[keyPath: property] }
+        if isSecret { addSecret = { $0[keyPath: property].append($1) } }
     }
 
     /// A key with a list of items that have several keys.
@@ -144,6 +147,13 @@ public struct Setting<Root>: Sendable {
             }
         }
         texts = { setting.texts(read($0)) }
+        guard let add = setting.addSecret else { return }
+        addSecret = { root, text in try? change(&root) { (part: inout Part) throws(SettingError) in add(&part, text) } }
+    }
+
+    /// Like `assign`, for one of the `texts` of a value that was checked before.
+    func restore(_ root: inout Root, _ text: String) throws(SettingError) {
+        if let addSecret { addSecret(&root, text) } else { try assign(&root, text) }
     }
 
     /// Leaves nothing of a key that guards something, whose value is a text or a list of texts.

@@ -59,11 +59,12 @@ extension ServerConfig {
     /// The settings that are not the default. A program that lacks a key understands the others, as long as the key is not used.
     var differing: [(String, String)] {
         let defaults = Dictionary(ServerConfig().flattened) { first, _ in first }
-        // A released build would drop the whole configuration for one large tenant. It ignores keys that it doesn't know.
+        // A released build would drop the whole configuration for one large tenant, or for two files that permit the same port. It
+        // ignores keys that it doesn't know, and checks nothing under this prefix.
         var plain = withoutTenants
         var large: [(String, String)] = []
         for tenant in upstream.tenants {
-            if tenant.isLarge {
+            if tenant.isLarge || tenant.isFromFile && !tenant.claims.ports.isEmpty {
                 large += tenant.packed.map { (Self.largePrefix + $0.0, $0.1) }
             } else {
                 plain.upstream.tenants.append(tenant)
@@ -72,19 +73,29 @@ extension ServerConfig {
         return plain.flattened.filter { defaults[$0.0] != $0.1 } + large
     }
 
+    private static let tenantPrefix = "upstream.tenants."
     private static let largePrefix = "large_tenant."
 
     /// Reads what `differing` returned, possibly in another version.
     init(differing pairs: [(String, String)]) throws(ConfigError) {
-        try self.init(flattened: Self.understood(pairs))
-        var large: [[(String, String)]] = []
-        for (key, value) in pairs where key.hasPrefix(Self.largePrefix) {
-            let path = String(key.dropFirst(Self.largePrefix.count))
-            if path == "id" || large.isEmpty { large.append([]) }
-            large[large.count - 1].append((path, value))
+        try self.init(flattened: Self.understood(pairs.filter { !$0.0.hasPrefix(Self.tenantPrefix) }))
+        let numbered = Self.tenants(in: pairs, prefix: Self.tenantPrefix) { $0.drop { $0 != "." }.dropFirst() }
+        let large = Self.tenants(in: pairs, prefix: Self.largePrefix) { $0 }.map(TenantConfig.unpacked)
+        // The tenants were checked against each other before. One that can't be read is closed until it is read from its file again.
+        upstream.tenants = (numbered + large).map { pairs in
+            (try? TenantConfig(flattened: TenantConfig.understood(pairs))) ?? TenantConfig(unreadable: pairs[0].1, pairs)
         }
-        // A tenant with a key of a later version is left out here, and read from its file again.
-        upstream.tenants += large.compactMap { try? TenantConfig(flattened: $0) }
+    }
+
+    /// The settings of each tenant whose keys have the prefix. Its name comes first. `path` finds the tenant's key in what follows.
+    private static func tenants(in pairs: [(String, String)], prefix: String, path: (Substring) -> Substring) -> [[(String, String)]] {
+        var tenants: [[(String, String)]] = []
+        for (key, value) in pairs where key.hasPrefix(prefix) {
+            let path = String(path(key.dropFirst(prefix.count)))
+            if path == "id" { tenants.append([]) }
+            if !tenants.isEmpty { tenants[tenants.count - 1].append((path, value)) }
+        }
+        return tenants
     }
 }
 

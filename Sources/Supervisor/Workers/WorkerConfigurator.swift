@@ -2,7 +2,9 @@
 
 import PikoConfig
 import PikoControl
+import PikoCrypto
 import PikoReactor
+import PikoTelemetry
 
 /// What a worker needs to know to get from one configuration to another.
 private struct SettingsDifference {
@@ -31,12 +33,13 @@ final class WorkerConfigurator {
     private let tls: NodeTLS
     private let keySets: KeySets
     private let revocations: RevocationWatcher
+    private let log: Logger
     /// Called when another configuration has come into effect.
     var changed: () -> Void = {}
 
     init(
         lifecycle: Lifecycle, identity: NodeIdentity, memory: NodeMemory, registry: Registry, tls: NodeTLS, keySets: KeySets,
-        revocations: RevocationWatcher
+        revocations: RevocationWatcher, log: Logger
     ) {
         self.lifecycle = lifecycle
         self.identity = identity
@@ -45,6 +48,7 @@ final class WorkerConfigurator {
         self.tls = tls
         self.keySets = keySets
         self.revocations = revocations
+        self.log = log
     }
 
     /// Configures a worker that has just sent its greeting.
@@ -54,10 +58,25 @@ final class WorkerConfigurator {
         link.send(
             .configure(message(setup, for: process)),
             lending: [memory.counters.descriptor, memory.quotas.descriptor, memory.agents.descriptor, memory.usage.descriptor])
-        for tenant in setup.config.upstream.tenants { link.send(tenant.message(protocolVersion: link.protocolVersion)) }
+        noteSent("server", setup.config.workerSettings, to: process)
+        for tenant in setup.config.upstream.tenants { send(tenant, to: process) }
         for message in setup.tokenKeys.messages(keySets) { link.send(message) }
         for message in revocations.list.messages(for: setup.config) { link.send(message) }
         apply(process, routes: setup.config.proxy.routes)
+    }
+
+    private func send(_ tenant: TenantConfig, to process: WorkerProcess) {
+        process.link.send(tenant.message(protocolVersion: process.link.protocolVersion, skipsUnknownKeys: process.knowsRoutes))
+        noteSent("tenant \(tenant.id)", tenant.flattened, to: process)
+    }
+
+    /// The worker logs the same digest for what it has read.
+    private func noteSent(_ part: String, _ pairs: @autoclosure () -> [(String, String)], to process: WorkerProcess) {
+        log.debug(.server, "settings sent") {
+            $0.field("to_worker", UInt64(process.worker))
+            $0.field("part", part)
+            $0.field("digest", SettingsDigest(nodeKey: identity.directKey).text(of: pairs()))
+        }
     }
 
     /// Ends a configuration's messages. `routes`: nil if the operator's routes stay.
@@ -65,7 +84,9 @@ final class WorkerConfigurator {
         var fields = ControlFields()
         if let routes, process.knowsRoutes {
             for start in stride(from: 0, to: routes.count, by: ControlLimits.hostRoutesMax) {
-                process.link.send(.hostRoutes(routes[start...].prefix(ControlLimits.hostRoutesMax).map(\.settingText)))
+                let page = routes[start...].prefix(ControlLimits.hostRoutesMax).map(\.settingText)
+                process.link.send(.hostRoutes(page))
+                noteSent("routes", page.map { ("routes", $0) }, to: process)
             }
             fields.set(.hostRoutes, bytes: [])
         }
@@ -84,10 +105,11 @@ final class WorkerConfigurator {
     private func tell(_ process: WorkerProcess, _ new: GenerationSetup, _ difference: SettingsDifference) {
         let link = process.link
         if difference.hasOtherCredentials { tls.give(new, to: link) }
-        if difference.hasOtherSettings { link.send(.settings(message(new, for: process))) }
-        for tenant in difference.tenants.changed {
-            link.send(tenant.message(protocolVersion: link.protocolVersion, skipsUnknownKeys: process.knowsRoutes))
+        if difference.hasOtherSettings {
+            link.send(.settings(message(new, for: process)))
+            noteSent("server", new.config.workerSettings, to: process)
         }
+        for tenant in difference.tenants.changed { send(tenant, to: process) }
         for id in difference.tenants.gone { link.send(.tenant(id: id, settings: [])) }
         let changed = Set(difference.tenants.changed.map(\.id))
         let keys = new.tokenKeys.messages(keySets) {

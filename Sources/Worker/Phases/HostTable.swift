@@ -31,7 +31,13 @@ final class HostTable {
     private var pages: [HostRoute] = []
     private var next: [String: [HostRoute]] = [:]
 
-    func add(page texts: [String]) { pages += texts.compactMap { try? HostRoute(settingText: $0) } }
+    /// Returns the routes of the page.
+    @discardableResult
+    func add(page texts: [String]) -> [HostRoute] {
+        let routes = texts.compactMap { try? HostRoute(settingText: $0) }
+        pages += routes
+        return routes
+    }
 
     /// The pages so far replace the operator's routes at `apply`.
     func finishPages() { next[""] = exchange(&pages, with: []) }
