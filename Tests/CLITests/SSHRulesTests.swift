@@ -26,6 +26,21 @@ import Testing
         #expect(line.hasPrefix("restrict,") && SSHRules.name(of: line) == "ada" && SSHRules.port(of: line) == 61_001)
     }
 
+    @Test func aLineGetsOneExpiry() {
+        let command = ["agent", "--connect.token-file", "/keys/ada.token", "--until-hangup"]
+        let line = SSHRules.line(key: Self.key, name: "ada", port: 61_001, command: command)
+        let expiring = SSHRules.line(line) { "20300102030405Z" }
+        #expect(expiring == "restrict,expiry-time=\"20300102030405Z\"," + line.dropFirst("restrict,".count))
+        #expect(SSHRules.line(expiring) { "20400101" } == expiring && SSHRules.line(line) { nil } == line)
+        #expect(SSHRules.tokenFile(of: expiring) == "/keys/ada.token" && SSHRules.port(of: expiring) == 61_001)
+    }
+
+    @Test(arguments: [
+        ("unknown option -- V\nOpenSSH_8.9p1 Ubuntu-3", false), ("OpenSSH_9.0p1", false), ("OpenSSH_9.1p1", true),
+        ("OpenSSH_9.2, OpenSSL 3.0.11", true), ("OpenSSH_10.0p2 Debian-7", true), ("", false),
+    ])
+    func onlyNewerVersionsReadUTC(version: String, reads: Bool) { #expect(SSHRules.readsUTC(version: version) == reads) }
+
     @Test func everySettingIsNeeded() {
         func missing(_ lines: [String]) -> [String] {
             SSHRules.missing(in: SSHRules.settings(in: lines.joined(separator: "\n")), keysFile: "/keys")

@@ -1,6 +1,7 @@
 // `piko server invite --ssh-key`. The system's sshd forwards one loopback port to the user's machine, and runs our agent for that port
 // as the key's forced command. Root owns all files here, so a session can't change them.
 
+internal import PikoAuthentication
 internal import PikoConfig
 internal import PikoReactor
 
@@ -106,12 +107,32 @@ struct SSHAccess {
                 agent, "agent", "http", name, "127.0.0.1:\(port)", "--connect.url", url, "--connect.token-file", Self.tokenFile(id),
                 "--until-hangup", "--grace-period", "1s", "--log.format", "live",
             ]
-            let line = SSHRules.line(key: key, name: name, port: port, command: command)
             try Self.write([token], to: Self.tokenFile(id), group: group)
-            try Self.write(lines.filter { !$0.contains(" \(key) ") } + [line], to: Self.keysFile, group: group)
+            let line = Self.expiring(SSHRules.line(key: key, name: name, port: port, command: command))
+            try Self.write(lines.filter { !$0.contains(" \(key) ") }.map(Self.expiring) + [line], to: Self.keysFile, group: group)
             let options = "-o ExitOnForwardFailure=yes" + (sshPort == "22" ? "" : " -p \(sshPort)")
             return (line, "ssh \(options) -R \(port):localhost:3000 \(SSHRules.user)@\(server.host)")
         }
+    }
+
+    /// Lets a line's key end with its token. This also mends the lines of version 0.3.0, which have no end.
+    private static func expiring(_ line: String) -> String {
+        SSHRules.line(line) {
+            guard let file = SSHRules.tokenFile(of: line), let token = try? SecretFile.read(file, "", FileContents.readFile),
+                let expiry = try? TokenClaims.unproven(of: Array(token.utf8).span).expiry
+            else { return nil }
+            return expiryTime(expiry)
+        }
+    }
+
+    private static let readsUTC = SSHRules.readsUTC(version: Subprocess.run(["/usr/sbin/sshd", "-V"]).output)
+
+    /// The time as sshd reads it. Without an environment, `date` uses the machine's time zone, as sshd does.
+    private static func expiryTime(_ unixSeconds: UInt64) -> String {
+        let form = readsUTC ? ["-u", "+%Y%m%d%H%M%SZ"] : ["+%Y%m%d%H%M%S"]
+        let (succeeded, output) = Subprocess.run(["/usr/bin/env", "-i", "date", "-d", "@\(unixSeconds)"] + form)
+        // Without a time the key is refused, rather than valid for ever.
+        return succeeded ? String(output.prefix { !$0.isNewline }) : "19700102"
     }
 
     private func takePort(_ lines: [String]) throws(CommandFailure) -> UInt16 {
@@ -133,7 +154,8 @@ struct SSHAccess {
         guard let group = FileAccess.group(ofUser: SSHRules.user), !FileAccess.isMissing(keysFile) else { return }
         try FileAccess.locking(folder) { () throws(CommandFailure) in
             let files = ids.filter { !$0.contains("/") }.map(tokenFile)
-            try write(try lines().filter { line in !files.contains { line.contains(" \($0) ") } }, to: keysFile, group: group)
+            let kept = try lines().filter { line in !files.contains { line.contains(" \($0) ") } }
+            try write(kept.map(expiring), to: keysFile, group: group)
             for file in files { FileContents.remove(file) }
         }
     }

@@ -26,6 +26,25 @@ enum SSHRules {
         return "\(options),command=\"exec \(command.joined(separator: " "))\" \(key) \(name)"
     }
 
+    /// The file with the token of a line's agent.
+    static func tokenFile(of line: String) -> String? {
+        line.split(separator: " ").drop { $0 != "--connect.token-file" }.dropFirst().first.map(String.init)
+    }
+
+    /// The line with the time at which sshd stops taking its key. A line that has such a time keeps it.
+    static func line(_ line: String, expiringAt time: () -> String?) -> String {
+        let start = "restrict,"
+        guard line.hasPrefix(start), line.firstRange(of: "expiry-time=") == nil, let time = time() else { return line }
+        return "\(start)expiry-time=\"\(time)\",\(line.dropFirst(start.count))"
+    }
+
+    /// Whether sshd reads an `expiry-time` in UTC. Before OpenSSH 9.1, such a time makes the whole line invalid.
+    static func readsUTC(version output: String) -> Bool {
+        guard let name = output.firstRange(of: "OpenSSH_") else { return false }
+        let numbers = output[name.upperBound...].prefix { $0.isNumber || $0 == "." }.split(separator: ".").compactMap { Int($0) }
+        return !numbers.lexicographicallyPrecedes([9, 1])
+    }
+
     /// Whether a word is safe in a shell command.
     static func needsNoQuoting(_ word: String) -> Bool {
         word.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || "/:._-".contains($0)) }
