@@ -58,9 +58,23 @@ import Testing
         #expect(["oauth2", "oauth", "proxy", "app"].filter(terms.reserves) == ["oauth2"])
     }
 
-    @Test func anEmptyDomainAdmitsNoAgent() throws {
+    @Test func anEmptyDomainOpensNothing() throws {
         let empty = Invocation(command: .serverRun, flags: [FlagValue(name: "domain", value: "")])
-        #expect(try ServerConfig(empty, file: nil, environment: [:]).upstream.auth.isClosed)
+        let config = try ServerConfig(empty, file: nil, environment: [:])
+        #expect(config.upstream.auth.isClosed && config.proxy.auth.isClosed && config.admin.auth.isClosed && config.openPorts.isEmpty)
+        #expect(!config.cluster.gossip.keyBytes.isEmpty && config.trustedProxies.texts == ["none"])
+    }
+
+    @Test func noProxyIsTrustedUnlessListed() throws {
+        #expect(try load().trustedProxies.texts == ["none"])
+        #expect(try load("--trusted-proxies 10.0.0.0/8").trustedProxies.blocks == ["10.0.0.0/8"])
+    }
+
+    @Test func portZeroIsAMistake() throws {
+        #expect(throws: ConfigError.self) { try load("--proxy.bind-addr :0") }
+        // Version 0.3.0 started with these.
+        #expect(try load("--proxy.bind-addr :0 --proxy.public-url https://*.p.test").tolerated.first?.key == "proxy.bind_addr")
+        #expect(try load("--upstream.bind-addr :0").tolerated.map(\.key) == ["upstream.bind_addr"])
     }
 
     @Test func gossipOnTheNetworkNeedsAKey() {

@@ -299,6 +299,30 @@ def test_nodes_with_one_cluster_key_accept_the_same_invite(new_site, laptop, can
     wait_until(lambda: first.get("ada").status == 200, DEADLINE, "a request through the other node")
 
 
+@pytest.mark.parametrize("change", [None, "reload", "upgrade"])
+def test_nobody_joins_a_server_without_a_cluster_key(new_site, new_node, change):
+    own = new_site()
+    if change:
+        succeeds("server", change, *own.control)
+    admin = programs.address_of(own.ready["admin_addr"])
+    local = new_node(workers=1, wait=False, arguments=["--cluster.join", own.ready["gossip_addr"]])
+
+    def is_refused():
+        lines = request(admin, target="/metrics", host="localhost").body.decode().splitlines()
+        return any(line.startswith("piko_gossip_dropped_total") and "signature" in line and not line.endswith(" 0") for line in lines)
+    wait_until(is_refused, DEADLINE, local.tail)
+    assert len(json.loads(request(admin, target="/status/cluster/nodes", host="localhost").body)) == 1
+
+
+def test_a_visitor_cannot_forge_forwarding_headers(site, invited, user, canned):
+    port, received = canned(page())
+    invited.share("http", user, port)
+    names = ["X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "Forwarded", "X-Real-IP"]
+    assert site.get(user, headers=[(name, "203.0.113.9") for name in names]).status == 200
+    seen = b"".join(received).lower()
+    assert b"203.0.113.9" not in seen and b"x-forwarded-proto: https" in seen
+
+
 def test_a_stored_token_goes_only_to_its_server(site, invited, canned, tmp_path):
     port, received = canned(http1.response(404, "Not Found"))
     other = f"http://127.0.0.1:{port}"
@@ -329,6 +353,7 @@ def test_mistakes_say_what_to_do(site, laptop, canned, tmp_path):
         (["server", "check", "--domain", "localhost"], 1, "--acme.accept-terms"),
         (["server", "check", "--domain", "https://localhost"], 1, "without https://"),
         (["server", "check", "--domain", "localhost", *own_certificate(), "--cluster.join", "127.0.0.1"], 1, "secret_key_files"),
+        (["server", "--domain", "localhost", *own_certificate(), "--proxy.bind-addr", "127.0.0.1:0"], 1, "needs a fixed port"),
         (["server", "--domain", "localhost", *own_certificate(), "--server.state-dir", "/dev/null/x"], 1, "--server.state-dir"),
         (["server", "invite", "ada", "--server.state-dir", tmp_path], 1, "piko server --domain"),
         ([*invite, "ada-b"], 2, "lower-case letters"), ([*invite, "forward"], 2, "reserved"),

@@ -21,16 +21,21 @@ extension ServerConfig {
         if !fleet.isEnabled { upstream.auth.close("fleet", false, isEmpty) }
         admin.auth.close("admin.auth", isForNobody("admin", admin.tls), isEmpty)
         for index in proxy.ports.indices { proxy.ports[index].closeIfUnguarded("proxy.ports.\(index)", isEmpty) }
-        let lacksAgentKeys = isEmpty("upstream.tenants") && upstream.tenants.isEmpty || isEmpty("server.domain")
+        // A domain would have guarded every port.
+        let lacksDomain = isEmpty("server.domain")
+        if lacksDomain, !proxy.auth.isEnabled { (proxy.auth, proxy.passesTLSThrough) = (.closed, false) }
+        if lacksDomain, !admin.auth.isEnabled, !admin.bindAddress.isLoopback { admin.auth = .closed }
+        let lacksTenants = isEmpty("upstream.tenants") || isEmpty("upstream.tenants_dir") && upstream.tenantsFolder.isEmpty
+        let lacksAgentKeys = lacksTenants && upstream.tenants.isEmpty || lacksDomain
         if lacksAgentKeys, !upstream.auth.isEnabled { upstream.auth = .closed }
         for index in upstream.tenants.indices {
             let path = "upstream.tenants.\(index)"
             upstream.tenants[index].auth.close("\(path).auth", isUpstreamClosed || isEmpty("\(path).access"), isEmpty)
             upstream.tenants[index].proxyAuth.close("\(path).proxy_auth", isProxyClosed || isEmpty("\(path).proxy_access"), isEmpty)
         }
-        if trustedProxies.texts.isEmpty, isEmpty("trusted_proxies") { trustedProxies = .trustingNobody }
+        if trustedProxies.texts.isEmpty, isEmpty("trusted_proxies") || lacksDomain { trustedProxies = .trustingNobody }
         let gossip = cluster.gossip
-        if isEmpty("cluster.gossip.secret_keys") || isEmpty("cluster.gossip.secret_key_files"), gossip.secretKeys.isEmpty,
+        if isEmpty("cluster.gossip.secret_keys") || isEmpty("cluster.gossip.secret_key_files") || lacksDomain, gossip.secretKeys.isEmpty,
             gossip.secretKeyFiles.isEmpty
         {
             // Nobody is believed, and the node serves alone.
@@ -50,7 +55,7 @@ extension ServerConfig {
         if proxy.ports != before.proxy.ports { closed.append("proxy.ports") }
         for index in tolerated.indices where tolerated[index].isEmptyGuard {
             let error = tolerated[index]
-            tolerated[index].closesPort = closed.contains { error.concerns($0) }
+            tolerated[index].closesPort = closed.contains { error.concerns($0) || error.concerns("server.domain") }
         }
     }
 

@@ -29,6 +29,15 @@ public struct DomainDefaults {
 
     public static let systemStateFolder = "/var/lib/piko"
 
+    /// A start goes on with these, unless the public URL would have port 0.
+    static func mistakes(_ config: ServerConfig) -> [ToleratedError] {
+        guard !config.server.domain.isEmpty else { return [] }
+        let ports = [("proxy.bind_addr", config.proxy.bindAddress), ("upstream.bind_addr", config.upstream.bindAddress)]
+        return ports.filter { $1.port == 0 }.map { key, _ in
+            ToleratedError(key, "\(key): server.domain needs a fixed port, because invites and public URLs name it; write one such as :443")
+        }
+    }
+
     func apply(to config: inout ServerConfig) throws(ConfigError) {
         guard !config.server.domain.isEmpty else { return }
         config.server.domain = config.server.domain.lowercased()
@@ -40,6 +49,9 @@ public struct DomainDefaults {
                 """)
         }
         if config.server.stateFolder.isEmpty { config.server.stateFolder = Self.stateFolder(environment: given.environment) }
+        if config.proxy.publicURL.isEmpty, let mistake = Self.mistakes(config).first, mistake.key == "proxy.bind_addr" {
+            throw ConfigError(mistake.message)
+        }
         applyPorts(to: &config)
         try applyCluster(to: &config)
         applyAccess(to: &config)
@@ -95,8 +107,14 @@ public struct DomainDefaults {
             let hasTenants = !config.upstream.tenants.isEmpty || !config.upstream.tenantsFolder.isEmpty
             config.proxy.passesTLSThrough = config.proxy.visitors.isHTTPPublic && !given.has("proxy.tls.client_cas") && !hasTenants
         }
+        if !given.has("trusted_proxies") { config.trustedProxies = .trustingNobody }
         if !given.has("proxy.refuse_http_to_tcp") { config.proxy.visitors.refusesOtherKinds = true }
         if !given.has("proxy.drop_shared_cookies") { config.proxy.visitors.dropsSharedCookies = true }
         if !given.has(RevocationFile.key) { config.server.revokedTokensFile = files.revocations }
     }
+}
+
+extension ServerConfig {
+    /// Whether the server has a domain and no cluster key. Nobody may join it, not even a local user.
+    public var isAlone: Bool { !server.domain.isEmpty && cluster.gossip.secretKeys.isEmpty && cluster.gossip.secretKeyFiles.isEmpty }
 }

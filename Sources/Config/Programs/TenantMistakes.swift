@@ -9,6 +9,7 @@ extension ServerConfig {
 
     public var mistakes: [ToleratedError] {
         upstream.tenants.enumerated().flatMap { mistakes(of: $1, "upstream.tenants.\($0)") } + RulesConfig.mistakes(self)
+            + DomainDefaults.mistakes(self)
     }
 
     /// The mistakes of one tenant.

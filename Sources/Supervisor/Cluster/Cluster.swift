@@ -70,14 +70,14 @@ final class Cluster {
         port = try GossipPort(node.loop, sockets, owner: relay)
         portRelay = relay
         book = AddressBook(node.loop)
-        keys = config.cluster.gossip.keyBytes
+        keys = Self.keys(config)
         advertised = AdvertisedAddresses(config, gossip: port.address, ports: node.ports)
         let local = LocalNode(
             id: Self.nodeID(config.cluster), incarnation: SystemClock.unixNanoseconds / 1_000_000,
             address: GossipAddress(advertised.gossip),
             attributes: [.proxyAddress: advertised.proxy, .adminAddress: advertised.admin, .version: Self.version])
         machine = GossipMachine(
-            configuration: Self.configuration(config.cluster), node: local, seed: Random.number(), now: node.loop.now)
+            configuration: Self.configuration(config), node: local, seed: Random.number(), now: node.loop.now)
         join = Self.makeJoin(node, config, port, advertised, hasJoined: false, hasServed: false)
         connect(config)
     }
@@ -95,7 +95,7 @@ final class Cluster {
         port = try GossipPort(node.loop, sockets, owner: relay)
         portRelay = relay
         book = AddressBook(node.loop)
-        let configuration = Self.configuration(config.cluster)
+        let configuration = Self.configuration(config)
         keys = configuration.keys
         var hasJoined = taken.hasJoined
         do throws(GossipSnapshotError) {
@@ -165,12 +165,16 @@ final class Cluster {
         return config.nodeIDPrefix + String((0..<7).map { _ in letters[Int(Random.number() % UInt64(letters.count))] })
     }
 
-    static func configuration(_ config: ServerConfig.Cluster) -> GossipConfiguration {
+    private static let keyOfNobody = Random.bytes(ControlLimits.keyBytes)
+
+    private static func keys(_ config: ServerConfig) -> [[UInt8]] { config.isAlone ? [keyOfNobody] : config.cluster.gossip.keyBytes }
+
+    static func configuration(_ config: ServerConfig) -> GossipConfiguration {
         var configuration = GossipConfiguration()
-        configuration.clusterID = config.id
-        configuration.keys = config.gossip.keyBytes
-        configuration.interval = config.gossip.interval
-        configuration.packetBytesMax = config.gossip.packetBytesMax
+        configuration.clusterID = config.cluster.id
+        configuration.keys = keys(config)
+        configuration.interval = config.cluster.gossip.interval
+        configuration.packetBytesMax = config.cluster.gossip.packetBytesMax
         return configuration
     }
 
@@ -229,8 +233,8 @@ final class Cluster {
 
     /// Another configuration is in force.
     func reconfigure(_ config: ServerConfig) {
-        if config.cluster.gossip.keyBytes != keys {
-            keys = config.cluster.gossip.keyBytes
+        if Self.keys(config) != keys {
+            keys = Self.keys(config)
             handle(.setKeys(keys))
             log.info(.gossip, "the cluster's keys have changed") { $0.field("keys", keys.count) }
         }

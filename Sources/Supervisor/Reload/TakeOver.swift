@@ -101,7 +101,7 @@ private final class Rehearsal: WorkerLinkOwner {
         _ = RoutingTable(taking: state.tunnels, version: state.routesVersion)
         if state.cluster != nil {
             _ = try GossipMachine(
-                snapshot: try TakeOver.clusterSnapshot(TakeOverMode.rehearsalSnapshot), configuration: Cluster.configuration(config.cluster),
+                snapshot: try TakeOver.clusterSnapshot(TakeOverMode.rehearsalSnapshot), configuration: Cluster.configuration(config),
                 seed: 1, now: SystemClock.now)
         }
         let loop = try NodeStart.makeLoop(config)
