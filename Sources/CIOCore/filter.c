@@ -184,6 +184,8 @@ static const uint32_t calls_free[] = {
     __NR_recvmsg, __NR_sendto, __NR_sendmsg, __NR_read, __NR_write, __NR_readv, __NR_writev, __NR_splice, __NR_close,
     __NR_shutdown, __NR_getpeername, __NR_getsockname, __NR_getsockopt, __NR_ppoll, __NR_pipe2, __NR_eventfd2,
     __NR_timerfd_create, __NR_timerfd_settime, __NR_timerfd_gettime,
+    /* For the name server of ACME challenges. A worker has no listening socket, and can't make one. */
+    __NR_accept4, __NR_recvmmsg,
     /* State in memory files, for siblings and for the next generation. */
     __NR_memfd_create, __NR_ftruncate, __NR_fstat, __NR_pread64, __NR_pwrite64, __NR_lseek, __NR_dup,
     /* Memory, time, randomness; what libc and the Swift runtime need of themselves. */

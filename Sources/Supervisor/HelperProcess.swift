@@ -55,7 +55,7 @@ final class HelperProcess: ChannelDelegate {
         var description = ProcessDescription(
             path: program.path,
             arguments: ["piko"] + job.arguments + ["\(job.timeout.clampedNanoseconds / 1_000_000)", program.user?.text ?? "-"],
-            environment: ProgramEnvironment.strings + job.environment)
+            environment: ChildEnvironment.strings + job.environment)
         description.descriptors = [theirs.raw]
         description.diesWithParent = true
         do throws(SystemError) {

@@ -32,7 +32,7 @@ def counting(tmp_path_factory):
     def read(pid):
         return struct.unpack("<Q", (folder / str(pid)).read_bytes())[0]
     # A release build has its runtime inside, which can't find the program that prints a backtrace, and says so.
-    return {"LD_PRELOAD": str(library), "PIKO_ALLOCATIONS": str(folder), "SWIFT_BACKTRACE": "enable=no"}, read
+    return {"LD_PRELOAD": str(library), "PIKO_CHILD_ALLOCATIONS": str(folder), "SWIFT_BACKTRACE": "enable=no"}, read
 
 
 @pytest.mark.parametrize("method, body", [("GET", b""), ("POST", b"x" * 100)])

@@ -16,7 +16,7 @@ def test_a_preloaded_library_and_a_clock_step(new_node, real_agent, service, end
     library, hours = tmp_path / "preloaded.so", tmp_path / "hours"
     subprocess.run(["clang", "-shared", "-fPIC", "-o", library, Path(__file__).parent / "tools/preloaded.c"], check=True)
     hours.write_text("0")
-    environment = {"LD_PRELOAD": str(library), "HOURS": str(hours)}
+    environment = {"LD_PRELOAD": str(library), "PIKO_CHILD_HOURS": str(hours)}
     node = new_node(arguments=["--upstream.auth.hmac-secret-key", SECRET], environment=environment)
     real_agent(node.upstream, "http", endpoint, service().port, "--connect.token", token(seconds=3000),
                environment=environment)

@@ -2,6 +2,7 @@
 // replaces all zones, and gets a line back.
 
 internal import PikoBase
+internal import PikoConfig
 internal import PikoMemory
 internal import PikoReactor
 internal import PikoTelemetry
@@ -21,6 +22,7 @@ final class DNSResponder: ListenerDelegate {
         let socket = try DatagramSocket(supervisor.loop, adopting: OwnedDescriptor(4), bytesMax: queryBytesMax)
         socket.delegate = DNSDatagrams(responder)
         let listener = try Listener(supervisor.loop, adopting: OwnedDescriptor(5), delegate: responder)
+        if ProgramEnvironment.variables[ACMEHelper.unfilteredVariable] == nil { _ = try Confinement.filterSystemCalls() }
         while let message = supervisor.next() {
             var values: [String: [String]] = [:]
             if case .object(let domains)? = message["domains"] {

@@ -25,6 +25,8 @@ public enum ACMEHelper {
     public static let orderWord = "acme-order"
     /// Answers DNS queries on descriptors 4 (UDP) and 5 (TCP).
     public static let dnsWord = "acme-dns"
+    /// Set for the name server if `server.seccomp` is off.
+    public static let unfilteredVariable = "PIKO_UNFILTERED"
     public static let rootsBytesMax = 1 << 20
     public static let lineBytesMax = 4 << 20
     /// The time for one order.

@@ -11,16 +11,14 @@ final class CertificateHelper {
 
     /// `received` gets each message, and nil if the helper has ended by itself.
     init(
-        _ loop: Loop, _ program: HelperProcess.Program, _ word: String, lending descriptors: [Int32] = [],
+        _ loop: Loop, _ program: HelperProcess.Program, _ word: String, lending descriptors: [Int32] = [], environment: [String] = [],
         received: @escaping (JSONValue?) -> Void
     ) throws(SystemError) {
         var pair = try Sockets.pair(.stream)
         let theirs = pair.takeSecond()
         lines = try LineStream(loop, adopting: pair.takeFirst(), bytesMax: JSONValue.bytesMax)
-        // The rest of the environment may hold the credentials of a DNS hook.
-        let environment = ProgramEnvironment.strings.filter { entry in ["SSL_", "OPENSSL_", "LD_"].contains(where: entry.hasPrefix) }
         var description = ProcessDescription(
-            path: program.path, arguments: ["piko", word, program.user?.text ?? "-"], environment: environment)
+            path: program.path, arguments: ["piko", word, program.user?.text ?? "-"], environment: ChildEnvironment.strings + environment)
         description.descriptors = [theirs.raw] + descriptors
         description.diesWithParent = true
         do throws(SystemError) {

@@ -90,7 +90,7 @@ final class CertificateKeeper {
         let root = config.acme.isEnabled ? config.certificateFolder : nil
         let isNew = root != table?.storage.root || config.acme.directory != table?.storage.directory
         if isNew { open(root) }
-        board.dns.listen(at: config.acme.dnsAddress)
+        board.dns.listen(at: config.acme.dnsAddress, isFiltered: config.server.isFiltered)
         board.configure(zones: names.zones, server: CertificateNames.host(of: names.main))
         guard let table else { return }
         for name in former.configured.keys where !isWanted(name) { table.release(name) }

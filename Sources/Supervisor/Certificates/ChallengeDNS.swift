@@ -13,6 +13,7 @@ final class ChallengeDNS {
     private let log: Logger
     private let program: () -> HelperProcess.Program
     private var address = ""
+    private var isFiltered = true
     private var helper: CertificateHelper?
     private var message = JSONValue.object([])
     private var unconfirmed = 0
@@ -30,9 +31,9 @@ final class ChallengeDNS {
     var isCurrent: Bool { address.isEmpty || helper != nil && unconfirmed == 0 }
 
     /// An empty address stops the name server.
-    func listen(at address: String) {
-        guard address != self.address else { return }
-        self.address = address
+    func listen(at address: String, isFiltered: Bool = true) {
+        guard address != self.address || isFiltered != self.isFiltered else { return }
+        (self.address, self.isFiltered) = (address, isFiltered)
         helper.take()?.stop()
         restarter.cancel()
         failure = nil
@@ -72,9 +73,10 @@ final class ChallengeDNS {
             do throws(SystemError) {
                 let datagrams = try DatagramSocket.bind(candidate)
                 let streams = try Listener.bind(candidate)
-                helper = try CertificateHelper(loop, program(), ACMEHelper.dnsWord, lending: [datagrams.raw, streams.raw]) {
-                    [unowned self] in heard($0)
-                }
+                helper = try CertificateHelper(
+                    loop, program(), ACMEHelper.dnsWord, lending: [datagrams.raw, streams.raw],
+                    environment: isFiltered ? [] : ["\(ACMEHelper.unfilteredVariable)=true"]
+                ) { [unowned self] in heard($0) }
                 unconfirmed = 1
                 helper?.send(message)
                 return

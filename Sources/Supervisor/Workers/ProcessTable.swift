@@ -161,7 +161,7 @@ final class ProcessTable {
         let theirs = pair.takeSecond()
         let link = try WorkerLink(loop, worker: worker, adopting: pair.takeFirst(), owner: owner)
         let words = ["piko-worker", "--io-backend", backend] + confinement.words
-        var description = ProcessDescription(path: program.path, arguments: words, environment: ProgramEnvironment.strings)
+        var description = ProcessDescription(path: program.path, arguments: words, environment: ChildEnvironment.strings)
         description.executable = program.descriptor.raw
         description.descriptors = [theirs.raw]
         description.diesWithParent = true

@@ -1,7 +1,7 @@
 /* Counts allocations of a process: preloaded, it adds up every call of the malloc family in a file that a test maps.
  *
  *   clang -O2 -shared -fPIC -o count.so count_allocations.c
- *   LD_PRELOAD=count.so PIKO_ALLOCATIONS=FOLDER program …      FOLDER/PID holds one little-endian u64
+ *   LD_PRELOAD=count.so PIKO_CHILD_ALLOCATIONS=FOLDER program …      FOLDER/PID holds one little-endian u64
  */
 #define _GNU_SOURCE
 #include <errno.h>
@@ -22,7 +22,7 @@ static uint64_t before;
 static uint64_t *count = &before;
 
 __attribute__((constructor)) static void begin(void) {
-    const char *folder = getenv("PIKO_ALLOCATIONS");
+    const char *folder = getenv("PIKO_CHILD_ALLOCATIONS");
     char path[512];
     if (folder == NULL || snprintf(path, sizeof path, "%s/%d", folder, getpid()) >= (int)sizeof path) return;
     int file = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0600);

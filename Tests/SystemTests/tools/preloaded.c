@@ -1,5 +1,5 @@
 /* Behaves like a preloaded library or a newer C library: changes the environment before main, makes system calls that no
- * worker expects, and moves the wall clock forward by the hours in the file $HOURS. */
+ * worker expects, and moves the wall clock forward by the hours in the file $PIKO_CHILD_HOURS. */
 #include <fcntl.h>
 #include <stdlib.h>
 #include <sys/ioctl.h>
@@ -14,7 +14,7 @@ __attribute__((constructor)) static void start(void) {
     char name[] = "PRELOADED_A";
     while (getenv(name) != NULL) name[sizeof name - 2]++;
     setenv(name, "1", 1);
-    int file = open(getenv("HOURS"), O_RDONLY);
+    int file = open(getenv("PIKO_CHILD_HOURS"), O_RDONLY);
     hours = mmap(NULL, 1, PROT_READ, MAP_SHARED, file, 0);
     close(file);
 }
