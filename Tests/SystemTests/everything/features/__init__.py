@@ -1,0 +1,15 @@
+"""The features that every run has, in the order in which they start."""
+
+from .certificates import Certificates
+from .claims import Claims
+from .fleet import Devices
+from .login import ForwardAuth, Login
+from .ports import Ports
+from .protocols import Protocols
+from .routes import Routes
+from .rules import Rules
+from .tenants import Tenants
+from .tokens import Tokens
+from .usage import Usage
+
+FEATURES = [Certificates, Tenants, Protocols, Routes, Tokens, Usage, Rules, Login, ForwardAuth, Ports, Claims, Devices]

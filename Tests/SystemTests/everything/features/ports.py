@@ -1,0 +1,59 @@
+"""TCP streams: a port of their own, the protocol of `piko forward`, and TLS that passes through."""
+
+import functools
+
+from peer.http1 import Connection
+from test_reload import free_port
+
+from ..checks import PATIENCE, Check, require
+from ..feature import Feature, Probe
+from ..visits import STRANGER, NamedAddress, Visit, describe, echo_stream, paced, refused_stream
+from .tenants import TENANTS
+
+
+class Ports(Feature):
+    def __init__(self, site):
+        super().__init__(site)
+        self.fixed, self.sni = free_port(), free_port()
+        self.own = {
+            tenant: [
+                {"endpoint_id": "db", "protocol": "tcp", "addr": site.services.tcp(f"{tenant}/db")},
+                {"endpoint_id": "vault", "protocol": "tls", "addr": site.services.tcp(f"{tenant}/vault", f"vault.{tenant}.test")},
+            ]
+            for tenant in TENANTS
+        }
+
+    def node_settings(self, address):
+        fixed = {"bind_addr": f"{address}:{self.fixed}", "endpoint_id": "acme/db", "access": {"deny": [STRANGER]}}
+        return {"proxy": {"ports": [fixed, {"bind_addr": f"{address}:{self.sni}", "route": "sni"}], "tls": {"passthrough": True}}}
+
+    def listeners(self):
+        return self.own
+
+    def probes(self):
+        return [
+            Probe("TCP port", self.fixed_port, is_lasting=True),
+            Probe("TCP port's access list", lambda address: refused_stream((address, self.fixed), STRANGER)),
+            Probe("forwarded stream", self.forwarded),
+            Probe("SNI port", functools.partial(self.passed_through, "acme", self.sni, lambda: [1])),
+            Probe("pass-through", functools.partial(self.passed_through, "beta", self.site.ports.proxy, paced), is_lasting=True),
+        ]
+
+    def fixed_port(self, address):
+        with Connection((address, self.fixed), PATIENCE) as connection:
+            echo_stream(connection, "acme/db", paced())
+
+    def forwarded(self, address):
+        headers = [("x-piko-tenant-id", "beta"), ("Connection", "Upgrade"), ("Upgrade", "piko-raw/1")]
+        visit = Visit(self.site, "beta/db", "forward.piko.test", "/_piko/v1/tcp/db", headers)
+        with visit.connect(address) as connection:
+            answer = visit.send(connection, visit.owner)
+            require(answer.status == 101, Check.LOSS, describe(answer))
+            echo_stream(connection, visit.owner)
+
+    def passed_through(self, tenant, port, turns, address):
+        name = f"vault.{tenant}.test"
+        with Connection(NamedAddress((address, port), self.site.context, name), PATIENCE) as connection:
+            names = connection.socket.getpeercert()["subjectAltName"]
+            require(names == (("DNS", name),), Check.LOSS, f"the node ended TLS itself, as {names}")
+            echo_stream(connection, f"{tenant}/vault", turns())
