@@ -1,4 +1,4 @@
-"""A TLS cluster of late 0.1.0 with tenants and stored usage upgrades node by node under load. It loses no request and no usage."""
+"""A TLS cluster of an earlier release with tenants and stored usage upgrades node by node under load. It loses no request and no usage."""
 
 import asyncio
 import contextlib
@@ -25,10 +25,9 @@ from test_cluster_rolling import Health
 from test_reload import command
 from test_tenant_files import Folder
 from test_tenants import KEYS, of
-from test_upgrade_versions import built
+from test_upgrade_versions import EARLIER, VERSION_0_3_0, built
 from test_usage import usage
 
-EARLIER = "21491d6e01c735d135744802f19a265aefe32035"
 NODES = ("n1", "n2", "n3")
 # Both tenants use this name, so a response shows whether the request stayed with its tenant.
 ENDPOINT = "web"
@@ -186,8 +185,9 @@ def drain_and_replace(site, node):
 @pytest.mark.timeout(1_200)
 @pytest.mark.parametrize("security", ["tls"])
 @pytest.mark.parametrize("upgrade", [upgrade_in_place, drain_and_replace])
-def test_a_cluster_upgrades_without_losing_requests_or_usage(tmp_path, clusters, peers, real_agent, service, monkeypatch, upgrade):
-    earlier = built(EARLIER)
+@pytest.mark.parametrize("commit", [EARLIER[1], VERSION_0_3_0])
+def test_a_cluster_upgrades_without_losing_requests_or_usage(tmp_path, clusters, peers, real_agent, service, monkeypatch, upgrade, commit):
+    earlier = built(commit)
     site = Site(tmp_path, clusters, peers, real_agent, service, monkeypatch)
     site.restart(earlier)
     with site.under_load(earlier):

@@ -1,6 +1,7 @@
 """An upgrade from the build of an earlier commit to this one: what is handed over and what processes say to each other is versioned."""
 
 import os
+import re
 import subprocess
 import threading
 from pathlib import Path
@@ -22,6 +23,9 @@ from test_tls import SecureConnection, certificates, client_context, port_tls  #
 EARLIER = ["1215afe8f9bfbd86050cc6d6479b12387685bae7", "21491d6e01c735d135744802f19a265aefe32035"]
 # Both of those report 0.1.0. This one has the formats of the second.
 VERSION_0_2_0 = "82c78f47060cc8859f3156ed6781d629ecb0382e"
+VERSION_0_3_0 = "b27b4958c1c8773036ba343eb53aa96a164664b0"
+# The fixture `earlier` alone gives the builds that know no ports, claims or rules.
+every_release = pytest.mark.parametrize("earlier", [*EARLIER, VERSION_0_2_0, VERSION_0_3_0], indirect=True)
 
 
 @pytest.fixture(scope="session", params=[*EARLIER, VERSION_0_2_0])
@@ -43,9 +47,14 @@ def built(commit):
     return found
 
 
+def version_of(build):
+    return re.search(r"\d+\.\d+\.\d+", subprocess.check_output([build / "piko", "--version"], text=True))[0]
+
+
 @pytest.mark.soak
 @pytest.mark.timeout(1_200)
 @pytest.mark.also_tls
+@every_release
 def test_upgrade_from_an_earlier_commit(new_node, real_agent, service, demo, endpoint, host, earlier, monkeypatch):
     monkeypatch.setattr(programs, "BIN", earlier)
     node = new_node(arguments=["--proxy.access-log.disable"])
@@ -60,7 +69,7 @@ def test_upgrade_from_an_earlier_commit(new_node, real_agent, service, demo, end
     assert status == 0, said
     assert Path(os.readlink(f"/proc/{node.pid}/exe")).parent == BIN.resolve()
     assert kept.request(host=host).status == 200
-    assert {worker["version"] in ("0.1.0", "0.2.0") for worker in clusters.status(node, "workers")["workers"]} == {True, False}
+    assert {worker["version"] for worker in clusters.status(node, "workers")["workers"]} == {version_of(earlier), version_of(BIN)}
     if node.tls:
         kept = http1.Connection(node.proxy)     # that response was its last
     # And back: the earlier one takes what this one hands over, as long as the format is its own.
@@ -78,6 +87,7 @@ def test_upgrade_from_an_earlier_commit(new_node, real_agent, service, demo, end
 
 @pytest.mark.soak
 @pytest.mark.timeout(1_200)
+@every_release
 def test_a_reload_with_new_keys_leaves_old_workers_alive(new_node, real_agent, service, endpoint, earlier, monkeypatch):
     monkeypatch.setattr(programs, "BIN", earlier)
     node = new_node(config="")
@@ -97,6 +107,7 @@ def test_a_reload_with_new_keys_leaves_old_workers_alive(new_node, real_agent, s
 
 @pytest.mark.soak
 @pytest.mark.timeout(1_200)
+@every_release
 def test_clients_with_tls_and_agents_of_both(new_node, real_agent, service, endpoint, certificates, earlier, monkeypatch):  # noqa: F811
     """A client with TLS can't move: while workers of both builds live, each relays to the other's agents."""
     monkeypatch.setattr(programs, "BIN", earlier)
@@ -189,7 +200,7 @@ def test_failures_are_counted_in_the_earlier_memory(new_node, real_agent, endpoi
 @pytest.mark.parametrize("security", ["tls"])
 def test_a_cluster_of_all_builds(new_node, real_agent, demo, monkeypatch):
     """Each node has an agent of another build, and gets requests for all of them. Then each earlier node upgrades, and goes back."""
-    builds = [*map(built, EARLIER), BIN]
+    builds = [*map(built, [*EARLIER, VERSION_0_3_0]), BIN]
     cluster, nodes = clusters.Clusters(new_node), []
     for folder in builds:
         monkeypatch.setattr(programs, "BIN", folder)

@@ -1,0 +1,106 @@
+"""Installations of 0.3.0 upgrade to this build and back under load. They lose no request, and nothing that they have stored."""
+
+from types import SimpleNamespace
+
+import pytest
+
+import test_domain
+from clusters import Load
+from everything.run import Run
+from peer.http1 import wait_until
+from programs import BIN, SLOW
+from test_domain import Laptop, Site, succeeds
+from test_upgrade_cluster import build_of
+from test_upgrade_versions import VERSION_0_3_0, built
+
+pytestmark = [pytest.mark.soak, pytest.mark.timeout(1_800 * SLOW)]
+
+
+def switch_cluster(run, build):
+    """Node by node. The features act while the cluster is mixed, so that both builds write and read each other's state."""
+    site = run.site
+    actions = [action for feature in site.features for action in feature.actions()]
+    with run.traffic.running():
+        for number, node in enumerate(site.nodes.values()):
+            run.say(f"switch {node.name} to {build}")
+            succeeds("server", "upgrade", "--binary", build / "piko", "--server.control-socket", node.control_socket)
+            assert build_of(node) == build.resolve()
+            run.traffic.progress()
+            for action in actions[number :: len(site.nodes)]:
+                run.act(action)
+        site.build = build
+        for agent in site.agents.values():
+            agent.replace()
+        run.traffic.progress()
+    run.inspect()
+
+
+def test_a_cluster_with_all_features(tmp_path):
+    earlier = built(VERSION_0_3_0)
+
+    def scenario(run):
+        run.interrupt_with([run.operations.reload])
+        # 0.3.0 drops a login that waits for the provider while the node upgrades. Sessions and unfinished logins are still tested.
+        probes, run.traffic.probes = run.traffic.probes, [probe for probe in run.traffic.probes if probe.name != "new login"]
+        switch_cluster(run, BIN)
+        run.restart_all()
+        run.traffic.probes = probes
+        switch_cluster(run, earlier)
+        run.restart_all()
+        # The same without a handover: each build starts from the files that the other one left.
+        for build in (BIN, earlier):
+            run.site.build = build
+            run.restart_all()
+
+    findings = Run(tmp_path, seed=1, build=earlier).play(scenario)
+    assert not findings, findings.report()
+
+
+def test_a_server_with_a_domain(tmp_path, program, service, monkeypatch, request):
+    earlier = built(VERSION_0_3_0)
+    monkeypatch.setattr(test_domain, "BIN", earlier)
+    site, laptop = Site(tmp_path), Laptop(tmp_path / "home", program)
+    request.addfinalizer(site.stop)
+    valid, revoked = [site.invite("ada")], []
+    keys = {path: path.read_bytes() for path in (site.state / "agents.key", site.state / "clients.key")}
+
+    def invite_and_revoke():
+        name = f"user{len(valid)}"
+        valid.append(site.invite(name))
+        revoked.append(site.invite(f"former{name}"))
+        succeeds("server", "invite", "--revoke", f"former{name}", "--server.state-dir", site.state)
+        wait_until(lambda: log_in(revoked[-1]) != 0, 20 * SLOW, "the revocation", every=0.2)
+
+    def log_in(token):
+        return laptop.log_in(site, token, "--profile", "other").returncode
+
+    def assert_nothing_is_lost():
+        assert {path: path.read_bytes() for path in keys} == keys
+        assert [log_in(token) for token in valid + revoked] == [0] * len(valid) + [1] * len(revoked)
+        wait_until(lambda: site.get("ada").status == 200, 60 * SLOW, "the agent")
+
+    assert laptop.log_in(site, valid[0]).returncode == 0
+    laptop.share("http", "ada", service().port)
+    invite_and_revoke()
+    load = Load(SimpleNamespace(proxy=site.address), f"ada.localhost:{site.port}", "POST", b"x" * 1_000, count=2)
+    try:
+        for build in (BIN, earlier, BIN):
+            load.more(50)
+            succeeds("server", "upgrade", "--binary", build / "piko", *site.control)
+            assert build_of(site.server) == build.resolve()
+            monkeypatch.setattr(test_domain, "BIN", build)
+            invite_and_revoke()
+            assert_nothing_is_lost()
+        load.more(50)
+    finally:
+        load.stop()
+    assert load.failures == []
+    for build in (earlier, BIN):
+        site.stop()
+        monkeypatch.setattr(test_domain, "BIN", build)
+        site.start()
+        assert_nothing_is_lost()
+    # Revoking by name needs the records of the invites, whichever build wrote them.
+    for number in range(1, len(valid)):
+        succeeds("server", "invite", "--revoke", f"user{number}", "--server.state-dir", site.state)
+    wait_until(lambda: all(log_in(token) != 0 for token in valid[1:]), 20 * SLOW, "the revocations", every=0.2)
