@@ -1,5 +1,6 @@
 // Which endpoints a token opens: the list of the claim `piko.endpoints`. Names are compared byte for byte, as everywhere. A name
-// that ends with `*` stands for all that begin with what is before it, and `*` alone for all.
+// that ends with `*` stands for all that begin with what is before it, and `*` alone for all. Only `*` and a name with a slash cover
+// a tenant's endpoint, `TENANT/NAME`.
 
 /// A permission for endpoints.
 public struct EndpointPermission: Equatable, Sendable {
@@ -50,7 +51,9 @@ public struct EndpointPermission: Equatable, Sendable {
 
     /// Behind a prefix only ASCII may follow. What else follows may change the letter before it (an accent after `e`), and so
     /// make a name that somebody takes for one with another beginning. An empty prefix has nothing before it.
+    /// No slash may follow either, or `ada-*` would cover the endpoints of the tenant `ada-corp`.
     private static func begins(_ endpoint: [UInt8], with prefix: [UInt8]) -> Bool {
-        endpoint.starts(with: prefix) && (prefix.isEmpty || endpoint.dropFirst(prefix.count).allSatisfy { $0 < 0x80 })
+        endpoint.starts(with: prefix)
+            && (prefix.isEmpty || endpoint.dropFirst(prefix.count).allSatisfy { $0 < 0x80 && $0 != UInt8(ascii: "/") })
     }
 }

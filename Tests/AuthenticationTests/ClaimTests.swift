@@ -113,6 +113,14 @@ import Testing
         #expect(["a", "A", "team-a-web", "team-b-web", "*"].filter { permission.permits(Array($0.utf8)) } == permitted)
     }
 
+    @Test(arguments: [
+        ("*", true), ("acme/*", true), ("acme/w*", true), ("acme/web", true),
+        ("a*", false), ("acme*", false), ("web", false), ("w*", false), ("acm/*", false),
+    ])
+    func onlyAPatternThatNamesTheTenantCoversItsEndpoint(_ pattern: String, _ covers: Bool) {
+        #expect(EndpointPermission(names: [Array(pattern.utf8)])?.permits(Array("acme/web".utf8)) == covers)
+    }
+
     @Test func row23NamesAreBytes() throws {
         // Two spellings of one letter, which Swift's strings take for the same.
         let permission = try verifier().verdict(signed("{\"piko\":{\"endpoints\":[\"caf\u{e9}\",\"k\u{212a}\"]}}")).get().endpoints
