@@ -153,6 +153,7 @@ final class ControlClient: MessageDelegate {
         case .leases: for update in fields.lines(.leases).compactMap(LeaseUpdate.init) { worker.leases.apply(update) }
         case .login: worker.authentications.visitors.questions.answered(fields)
         case .shed(let count): worker.tunnels.shed(Int(count))
+        case .reportPage(let request, let status, _, _) where ProofDesk.isOwn(request): worker.proofs.answered(request, status: status)
         case .reportPage(let request, let status, let bytes, let last):
             worker.questions.reportPage(request, status, bytes, isLast: last)
         case .inquire where fields.bytes(.orders) != nil: worker.tunnels.desk?.take(orders: fields.lines(.orders))

@@ -105,6 +105,7 @@ final class Worker {
             HTTPContext(loop, settings: .own), nodeID: setup.nodeID, telemetry: telemetry, admission: admission,
             authentications: authentications, hopProof: hopProof, nodes: nodes, tls: tls, questions: questions, connections: connections)
         ports = (proxy, upstream, admin)
+        upstream.proofs = proxy.proofs
         tunnels.desk = FleetDesk(upstream, supervisor: supervisor)
         connections.ports = [proxy, upstream, admin]
         connections.reception = Reception(proxy, tls: tls, config)
@@ -149,6 +150,7 @@ final class Worker {
     }
 
     var leases: LeaseTable { ports.proxy.leases }
+    var proofs: ProofDesk { ports.proxy.proofs }
 
     /// A key for tokens, or a piece of one.
     func told(_ port: TokenPort, _ kind: TokenKeyKind, _ bytes: [UInt8]) {

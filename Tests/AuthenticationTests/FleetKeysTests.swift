@@ -10,12 +10,13 @@ import Testing
     private let now: UInt64 = 1_800_000_000
     private let device = DeviceKey(seed: Array(repeating: 1, count: 32))!
     private let old = FleetKeys(secrets: ["old"], tenant: "")!
+    private let origin = NonceOrigin(node: "a.b~c", time: Instant(nanoseconds: 7))
 
     private func ask(
         _ keys: FleetKeys, _ credential: String, as key: DeviceKey? = nil, after seconds: UInt64 = 0, nonceAge: UInt64 = 0,
         revoked: UInt64 = 0
     ) throws(FleetKeys.Refusal) -> FleetKeys.Issue {
-        let nonce = keys.nonce(at: now + seconds - nonceAge)
+        let nonce = keys.nonce(at: now + seconds - nonceAge, from: origin)
         let proof = DeviceProof.make(key ?? device, credential: credential, nonce: nonce, id: "1", now: 0)
         return try keys.issue(
             credential: Array(credential.utf8), proof: Array(proof.utf8), revoked: RevokedTokens([RevokedToken(mark: revoked, tenant: "")]),
@@ -54,10 +55,32 @@ import Testing
                 #expect(throws: FleetKeys.Refusal.revoked) { try ask(old, credential, revoked: mark) }
             }
         }
-        let proofForAnother = DeviceProof.make(device, credential: enrolment, nonce: old.nonce(at: now), id: "1", now: now)
+        let nonce = old.nonce(at: now, from: origin)
+        let proofForAnother = DeviceProof.make(device, credential: enrolment, nonce: nonce, id: "1", now: now)
         #expect(throws: FleetKeys.Refusal.invalidProof) {
             try old.issue(credential: Array(grant.utf8), proof: Array(proofForAnother.utf8), revoked: RevokedTokens(), now: now, life: 60)
         }
+    }
+
+    @Test func aNonceNamesItsOriginUnlessAnOlderNodeMadeIt() throws {
+        #expect(try ask(old, enrolment).nonceOrigin == origin)
+        let (label, time) = (Array("piko fleet nonce\n".utf8), Array(String(now).utf8))
+        let key = MessageAuthentication(key: MessageAuthentication(key: Array("old".utf8)).code(for: label.span))
+        let nonce = "\(now)." + DeviceProof.encode(key.code(for: time.span))
+        let proof = DeviceProof.make(device, credential: enrolment, nonce: nonce, id: "1", now: now)
+        let issue = try old.issue(credential: Array(enrolment.utf8), proof: Array(proof.utf8), revoked: RevokedTokens(), now: now, life: 60)
+        #expect(issue.nonceOrigin == nil)
+    }
+
+    @Test func aLedgerRefusesWhatItCannotRemember() {
+        var ledger = ProofLedger(now: Instant(nanoseconds: 10))
+        func spend(_ digest: UInt64, madeAt made: UInt64, now: UInt64) -> Bool {
+            ledger.spend(ProofMark(digest: digest, time: Instant(nanoseconds: made)), now: Instant(nanoseconds: now))
+        }
+        #expect([9, 21, 11, 11].map { spend(0, madeAt: $0, now: 20) } == [false, false, true, false])
+        let flood = 1...UInt64(3 * ProofLedger.proofsMax)
+        #expect(flood.allSatisfy { spend($0, madeAt: 20 + $0, now: 20 + $0) && !spend(0, madeAt: 11, now: 20 + $0) })
+        #expect(!flood.contains { spend($0, madeAt: 20 + $0, now: 1_000_000) })
     }
 
     @Test func warnsOfLongTokensOnly() {

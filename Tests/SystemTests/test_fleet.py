@@ -13,6 +13,7 @@ import signal
 import socket
 import subprocess
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import jwt
@@ -52,7 +53,7 @@ def base64url(data):
 
 
 def ask_token(node, key, credential, nonce=None):
-    """The exchange as RFC 9449 has it, by PyJWT. Returns the status and the answer."""
+    """The exchange as RFC 9449 has it, by PyJWT. Returns the status and the answer. The same arguments give the same proof."""
     def post(headers):
         answer = request(node.upstream, "POST", target="/piko/v1/token", host="piko", headers=headers)
         return answer.status, json.loads(answer.body)
@@ -84,6 +85,26 @@ def test_a_device_can_serve_only_its_own_endpoints(fleet, web, peers):
     nonce = ask_token(node, key, own["grant"], nonce="0")[1]["nonce"]
     assert ask_token(node, key, own["grant"], nonce)[1].keys() == {"token", "expires_in"}
     assert ask_token(node, key, own["grant"], nonce)[1]["error"] == "use_dpop_nonce"
+
+
+@pytest.mark.also_tls
+def test_a_proof_works_once_in_the_whole_cluster(fleet):
+    first, second = fleet.start(2, workers=2)
+    key, enrolment = Ed25519PrivateKey.generate(), fleet.enrolment.read_text().strip()
+
+    def nonce_of(node):
+        return ask_token(node, key, enrolment, nonce="0")[1]["nonce"]
+
+    def statuses(nonce, nodes):
+        with ThreadPoolExecutor(len(nodes)) as pool:
+            return sorted(pool.map(lambda node: ask_token(node, key, enrolment, nonce)[0], nodes))
+    for giver, takers in (first, [first] * 8), (first, [second] * 8), (second, [first, second] * 4):
+        spent = nonce_of(giver)
+        assert statuses(spent, takers) == [200] + [401] * 7
+    assert request(first.proxy, target="/_piko/v1/proof/1/1", host="piko", headers=[("x-piko-forward", "true")]).status == 404
+    changed(second, "upgrade")
+    assert statuses(spent, [first, second] * 2) == [401] * 4
+    assert statuses(nonce_of(second), [first]) == [200]
 
 
 def test_renewal_rotation_and_an_upgrade_cut_nothing(fleet, web, service, transport):

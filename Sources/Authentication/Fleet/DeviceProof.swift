@@ -13,6 +13,8 @@ public struct DeviceProof: Sendable {
 
     let publicKey: [UInt8]
     let nonce: String
+    /// Of the key and the claims, so that no other encoding of the proof has another one.
+    let digest: UInt64
 
     /// Checks the proof's signature, and that it was made for this grant or enrolment token.
     init?(_ text: [UInt8], credential: [UInt8]) {
@@ -25,6 +27,7 @@ public struct DeviceProof: Sendable {
         else { return nil }
         publicKey = point
         self.nonce = nonce
+        digest = DeviceKey.digest(of: point + parts[1]).prefix(8).reduce(0) { $0 << 8 | UInt64($1) }
     }
 
     /// Makes a proof. `id` is unique, and `now` is in seconds since 1970.

@@ -18,6 +18,10 @@ public struct FleetKeys: Sendable {
         /// Set if the device has no grant yet, or one that an older key signed.
         public var grant: String?
         public var isEnrolment: Bool
+        /// The caller must spend the proof before it hands out the token (`ProofLedger`).
+        public var proofDigest: UInt64
+        /// Nil for a nonce of 0.3.0.
+        public var nonceOrigin: NonceOrigin?
     }
 
     /// Why it gets nothing.
@@ -80,19 +84,25 @@ public struct FleetKeys: Sendable {
         return String(name.dropLast(2))
     }
 
-    /// A nonce that every node with these keys accepts for a while.
-    public func nonce(at now: UInt64) -> String {
-        let time = Array(String(now).utf8)
-        return "\(now)." + DeviceProof.encode(MessageAuthentication(key: keys(for: "nonce")[0]).code(for: time.span))
+    /// A nonce that every node with these keys accepts for a while: `SECONDS~MONOTONIC~NODE.CODE`.
+    public func nonce(at now: UInt64, from origin: NonceOrigin) -> String {
+        let text = "\(now)~\(origin.time.nanoseconds)~\(DeviceProof.encode(Array(origin.node.utf8)))"
+        let signed = Array(text.utf8)
+        return text + "." + DeviceProof.encode(MessageAuthentication(key: keys(for: "nonce")[0]).code(for: signed.span))
     }
 
-    private func accepts(nonce: String, at now: UInt64) -> Bool {
+    /// Checks a nonce. Those of 0.3.0 are `SECONDS.CODE`, and have no origin.
+    private func origin(ofNonce nonce: String, at now: UInt64) throws(Refusal) -> NonceOrigin? {
         let parts = nonce.utf8.split(separator: UInt8(ascii: ".")).map { Array($0) }
-        guard parts.count == 2, let time = UInt64(String(decoding: parts[0], as: UTF8.self)), let code = DeviceProof.decode(parts[1]),
-            max(time, now) - min(time, now) <= Self.nonceLife
-        else { return false }
+        guard parts.count == 2, let code = DeviceProof.decode(parts[1]) else { throw .needsNonce }
         let signed = parts[0]
-        return keys(for: "nonce").contains { MessageAuthentication(key: $0).isValid(code.span, for: signed.span) }
+        let words = String(decoding: signed, as: UTF8.self).split(separator: "~", omittingEmptySubsequences: false)
+        guard let time = UInt64(words[0]), max(time, now) - min(time, now) <= Self.nonceLife,
+            keys(for: "nonce").contains(where: { MessageAuthentication(key: $0).isValid(code.span, for: signed.span) })
+        else { throw .needsNonce }
+        if words.count == 1 { return nil }
+        guard words.count == 3, let made = UInt64(words[1]), let node = DeviceProof.decode(Array(words[2].utf8)) else { throw .needsNonce }
+        return NonceOrigin(node: String(decoding: node, as: UTF8.self), time: Instant(nanoseconds: made))
     }
 
     /// The claims of a token that was signed for this purpose, and whether the first key signed it.
@@ -114,7 +124,7 @@ public struct FleetKeys: Sendable {
             let subject = claims.subject, let id = claims.id
         else { throw .unknownCredential }
         guard let proof = DeviceProof(proof, credential: credential) else { throw .invalidProof }
-        guard accepts(nonce: proof.nonce, at: now) else { throw .needsNonce }
+        let origin = try origin(ofNonce: proof.nonce, at: now)
         if let expiry = claims.expiry, expiry <= now { throw .expired }
         let thumbprint = DeviceProof.encode(DeviceProof.thumbprint(proof.publicKey))
         var token = NewToken()
@@ -135,6 +145,6 @@ public struct FleetKeys: Sendable {
         (token.endpoints, token.expiry, token.keyIdentifier) = ([token.subject, token.subject + "-*"], now + life, Self.keyIdentifier)
         return Issue(
             device: token.subject, token: sign(token, as: "token"), grant: grant?.isCurrent == true ? nil : sign(newGrant, as: "grant"),
-            isEnrolment: grant == nil)
+            isEnrolment: grant == nil, proofDigest: proof.digest, nonceOrigin: origin)
     }
 }

@@ -22,6 +22,7 @@ final class FleetKeeper {
     private var timer: CallbackTimer?
     private var refresher: CallbackTimer?
     private var nextPage = 0
+    private var proofs = SpentProofs()
     private var isRunning = false
     private var writeWarning = WarningLimit()
 
@@ -74,6 +75,7 @@ final class FleetKeeper {
     /// Handles a worker's message if it is about the fleet. Returns whether it was.
     func takes(_ message: ControlMessage, from link: WorkerLink) -> Bool {
         guard case .reportRequest(let request, let path) = message, path == "devices" || path.hasPrefix("devices/") else { return false }
+        if proofs.answers(request, path, from: link) { return true }
         if request == 0 {
             for line in link.receivedFields.lines(.sightings) { JSONValue(document: Array(line.utf8)).map { note($0, from: link.worker) } }
             changed()

@@ -91,6 +91,8 @@ final class NodeTable {
     private var dials: [UInt64: (node: PeerNode, since: Instant)] = [:]
     /// The dials that are connected and wait for TLS.
     private var handshakes: [UInt64: TLSChannel] = [:]
+    /// The dials whose connection goes to a caller of `open`, and not to the pool.
+    private var takers: [UInt64: (Channel?) -> Void] = [:]
     private var nextDial: UInt64 = 1
     private var watch: CallbackTimer?
     private var random = SystemRandomNumberGenerator()
@@ -264,15 +266,24 @@ final class NodeTable {
     /// The request waits no longer.
     func forget(_ request: Router, at node: PeerNode) { node.waiting.remove(request) }
 
+    /// Makes a connection that the caller owns. Calls `done` once, at once or later; with nil if there is none.
+    func open(to id: String, done: @escaping (Channel?) -> Void) {
+        guard let node = nodes[id], node.status != .unreachable else { return done(nil) }
+        takers[nextDial] = done
+        dialOnce(node)
+    }
+
     private func dial(_ node: PeerNode) {
-        while node.dialing < min(node.waiting.count, Self.dialsMax) {
-            if node.dialing == 0 { node.dialingSince = loop.now }
-            node.dialing += 1
-            dials[nextDial] = (node, loop.now)
-            supervisor.send(.dial(request: nextDial, node: node.id))
-            nextDial += 1
-        }
-        if let watch, !watch.isScheduled, !dials.isEmpty { watch.schedule(after: Self.answerTime) }
+        while node.dialing < min(node.waiting.count, Self.dialsMax) { dialOnce(node) }
+    }
+
+    private func dialOnce(_ node: PeerNode) {
+        if node.dialing == 0 { node.dialingSince = loop.now }
+        node.dialing += 1
+        dials[nextDial] = (node, loop.now)
+        supervisor.send(.dial(request: nextDial, node: node.id))
+        nextDial += 1
+        if let watch, !watch.isScheduled { watch.schedule(after: Self.answerTime) }
     }
 
     /// The supervisor made a connection.
@@ -300,6 +311,11 @@ final class NodeTable {
         guard let node = dials.removeValue(forKey: request)?.node else { return channel.abort() }
         node.dialing -= 1
         node.dialingSince = node.dialing == 0 ? nil : loop.now
+        if let taker = takers.removeValue(forKey: request) {
+            // A waiting request may have counted on this dial.
+            dial(node)
+            return taker(channel)
+        }
         guard !node.isGone else { return channel.abort() }
         telemetry.nodeConnectionOpened()
         node.doubtedUntil = Instant(nanoseconds: 0)
@@ -330,7 +346,9 @@ final class NodeTable {
             noteFault(node, reason, isTLS: isTLS)
             node.doubtedUntil = loop.now + min(max(Self.doubtTime, (loop.now - since) * Self.doubtFactor), Self.doubtMax)
         }
-        sendElsewhere(node)
+        guard let taker = takers.removeValue(forKey: request) else { return sendElsewhere(node) }
+        dial(node)
+        taker(nil)
     }
 
     private func sendElsewhere(_ node: PeerNode) {

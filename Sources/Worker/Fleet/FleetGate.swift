@@ -15,10 +15,6 @@ final class FleetGate {
     private let config: FleetConfig
     private let subjectKey: [UInt8]
     private var ports: [String: PortAuthentication] = [:]
-    /// Digests of the proofs that this worker has accepted lately, in two generations.
-    private var proofs: (new: Set<Int>, old: Set<Int>) = ([], [])
-
-    private static let proofsMax = 16_384
 
     init(_ config: FleetConfig, subjectKey: [UInt8]) {
         self.config = config
@@ -70,42 +66,42 @@ final class FleetGate {
         head.method == .post && ReservedPath.text(bytes.extracting(head.path(in: bytes))) == DeviceProof.path
     }
 
-    /// Answers a device's request for a token.
-    func answer(_ head: borrowing Head, _ bytes: Span<UInt8>, from peer: PeerAddress, _ port: UpstreamPort) -> (Int, JSONValue) {
-        func refusal(_ status: Int, _ text: String) -> (Int, JSONValue) {
+    /// Answers a device's request for a token. Calls `done` once, with the status and the body, at once or later.
+    func answer(
+        _ head: borrowing Head, _ bytes: Span<UInt8>, from peer: PeerAddress, _ port: UpstreamPort, done: @escaping (Int, JSONValue) -> Void
+    ) {
+        func refuse(_ status: Int, _ text: String) {
             port.telemetry.count(fleet: .tokensRefused)
-            return (status, JSONValue(fields: ["error": .string(text)]))
+            done(status, JSONValue(fields: ["error": .string(text)]))
         }
         // An unknown tenant gets the same answers as a known one, so that strangers can't find out which tenants exist.
         let id = String(decoding: (try? TenantTable.claim(head, bytes)) ?? [], as: UTF8.self)
         guard let keys = FleetKeys(secrets: config.keys, tenant: id) else {
-            return refusal(401, "this server enrols no devices; set its fleet.key_file")
+            return refuse(401, "this server enrols no devices; set its fleet.key_file")
         }
-        let now = SystemClock.unixSeconds
+        func giveNonce() {
+            let nonce = keys.nonce(at: SystemClock.unixSeconds, from: port.proofs.origin)
+            done(401, JSONValue(fields: ["error": .string(FleetKeys.Refusal.needsNonce.text), "nonce": .string(nonce)]))
+        }
         let life = UInt64(clamping: config.tokenLife.components.seconds)
-        let proof = Self.field("dpop", head, bytes) ?? []
+        let issue: FleetKeys.Issue
         do throws(FleetKeys.Refusal) {
-            let issue = try keys.issue(
-                credential: Self.token("DPoP", head, bytes), proof: proof,
-                revoked: port.authentications.revoked, now: now, life: life)
-            guard isFirstUse(of: proof) else { throw .needsNonce }
+            issue = try keys.issue(
+                credential: Self.token("DPoP", head, bytes), proof: Self.field("dpop", head, bytes) ?? [],
+                revoked: port.authentications.revoked, now: SystemClock.unixSeconds, life: life)
+        } catch {
+            return error == .needsNonce ? giveNonce() : refuse(401, error.text)
+        }
+        port.proofs.spend(issue.proofDigest, from: issue.nonceOrigin) { [self] isFirstUse in
+            guard isFirstUse else { return giveNonce() }
             let tenants = port.authentications.tenants
-            if tenants.named(id)?.isSuspended == true { return refusal(503, "tenant suspended") }
-            guard tenants.admits(id) else { return refusal(401, "unknown tenant") }
-            if tenants.named(id)?.access.admits(peer.ip) == false { return refusal(403, "address not allowed") }
+            if tenants.named(id)?.isSuspended == true { return refuse(503, "tenant suspended") }
+            guard tenants.admits(id) else { return refuse(401, "unknown tenant") }
+            if tenants.named(id)?.access.admits(peer.ip) == false { return refuse(403, "address not allowed") }
             note(issue, tenant: id, peer, port.telemetry)
             let grant = issue.grant.map { JSONValue.string($0) }
-            return (200, JSONValue(fields: ["token": .string(issue.token), "expires_in": JSONValue(unsigned: life), "grant": grant]))
-        } catch {
-            guard error == .needsNonce else { return refusal(401, error.text) }
-            return (401, JSONValue(fields: ["error": .string(error.text), "nonce": .string(keys.nonce(at: now))]))
+            done(200, JSONValue(fields: ["token": .string(issue.token), "expires_in": JSONValue(unsigned: life), "grant": grant]))
         }
-    }
-
-    private func isFirstUse(of proof: [UInt8]) -> Bool {
-        let digest = proof[..<(proof.lastIndex(of: UInt8(ascii: ".")) ?? 0)].hashValue
-        if proofs.new.count >= Self.proofsMax { proofs = ([], proofs.new) }
-        return !proofs.old.contains(digest) && proofs.new.insert(digest).inserted
     }
 
     private func note(_ issue: FleetKeys.Issue, tenant: String, _ peer: PeerAddress, _ telemetry: WorkerTelemetry) {

@@ -32,6 +32,7 @@ final class ProxyPort: Port {
     private var clockWarning = WarningLimit()
     var http2Warning = WarningLimit()
     var cookies = CookieGuard()
+    private(set) lazy var proofs = ProofDesk(self, supervisor: supervisor)
 
     init(
         _ context: HTTPContext, _ config: ServerConfig.Proxy, telemetry: WorkerTelemetry, admission: Admission, entrances: Entrances,

@@ -59,9 +59,13 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
     }
 
     private func issueToken() {
-        let (status, answer) = withHeadBytes { bytes in port.authentications.fleet.answer(head, bytes, from: peer, port) }
-        let body = answer.documentBytes
-        respond(status: status, contentType: "application/json", fields: "Cache-Control: no-store\r\n", body: body.span)
+        // The answer may come at once, and must not change the connection's input while the head is read from it.
+        let bytes = withHeadBytes { [UInt8](copying: $0) }
+        let request = head
+        port.authentications.fleet.answer(request, bytes.span, from: peer, port) { [weak self] status, answer in
+            let body = answer.documentBytes
+            self?.respond(status: status, contentType: "application/json", fields: "Cache-Control: no-store\r\n", body: body.span)
+        }
     }
 
     /// `piko login` tests its token with a request that can't be upgraded. The 426 is then no failure.

@@ -17,6 +17,7 @@ final class UpstreamPort: Port {
     let tunnels: TunnelTable
     let data: DataTable
     let connections: ConnectionTable
+    var proofs: ProofDesk!
 
     init(
         _ context: HTTPContext, telemetry: WorkerTelemetry, admission: Admission,
