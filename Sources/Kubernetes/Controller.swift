@@ -82,7 +82,7 @@ final class Controller {
             cluster = Cluster(
                 services: services.flatMap(\.objects), ingresses: ingresses.flatMap(\.objects), slices: slices.flatMap(\.objects))
             let next = cluster.planned
-            if next != planned { apply(Planner.plan(next, config)) }
+            if next != planned { apply(Planner.plan(next, config, after: plan)) }
             planned = next
         }
         if let plan { writer.send(reporter.writes(cluster, plan, agent.states, now: started)) }

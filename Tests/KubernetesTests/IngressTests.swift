@@ -49,11 +49,10 @@ import Testing
         #expect(result.summary == ["ingress._.foo.com no claim", "ingress.x.foo.com x.foo.com", "shop/i HostNotClaimed"])
         let rows = [
             ("bar.foo.com", "a"), ("baz.bar.foo.com", "404"), ("foo.com", "404"), (".foo.com", "404"), ("BAR.Foo.com.:8443", "a"),
-            ("x.foo.com", "b"),
-            ("", "404"),
+            ("x.foo.com", "404"), ("X.foo.com.:443", "404"), ("", "404"),
         ]
         for (host, expected) in rows { #expect(ask(result.routes["ingress._.foo.com"], "/", host: host) == expected, "\(host)") }
-        #expect(ask(result.routes["ingress.x.foo.com"], "/", host: "y.foo.com") == "404")
+        #expect(["x.foo.com", "y.foo.com"].map { ask(result.routes["ingress.x.foo.com"], "/", host: $0) } == ["b", "404"])
     }
 
     @Test func rulesWithoutAHostAndTheDefaultBackendTakeTheRest() {
@@ -62,6 +61,40 @@ import Testing
         #expect(result.summary == ["ingress.a.test a.test", "i--shop no claim"])
         #expect(["/a/b", "/c", "/d"].map { ask(result.routes["ingress.a.test"], $0) } == ["a", "c", "fallback"])
         #expect(["/a/b", "/a"].map { ask(result.routes["i--shop"], $0, host: "other.test") } == ["b", "fallback"])
+    }
+
+    @Test func theEndpointWithoutAHostDoesNotAnswerForTheHosts() {
+        let result = plan(Self.backends, [ingress("shop/i", ["a.test Prefix /a a", "*.b.test Prefix /b b"], fallback: "fallback")])
+        let hosts = ["a.test", "A.test.:80", "x.b.test", "b.test"]
+        #expect(hosts.map { ask(result.routes["i--shop"], "/", host: $0) } == ["404", "404", "404", "fallback"])
+    }
+
+    @Test func theServerReadsTheNamesOfHosts() {
+        let names = EndpointNames(prefix: "eu-", className: "piko")
+        for tenant in ["", "acme/", "ingress.acme/"] {
+            let read = IngressEndpoint(tenant + names.name(ofHost: "a.b.test"))
+            #expect(read?.host == "a.b.test" && read?.wildcard == tenant + names.name(ofHost: "*.b.test"))
+        }
+        #expect([names.name(ofHost: "*.b.test"), "web", "a.b.test", "ingress.test", ""].allSatisfy { IngressEndpoint($0) == nil })
+    }
+
+    @Test(arguments: ["a.test", "*.a.test", "-"])
+    func anEditOfAnOlderObjectTakesNothing(_ host: String) throws {
+        let services = Self.backends + [backend("c", in: "other")]
+        var (owner, thief) = (ingress("shop/i", ["\(host) Prefix / a"]), ingress("other/i", age: 1, ["\(host) Prefix / c"]))
+        (owner.endpointAnnotation, thief.endpointAnnotation) = ("api", "api")
+        let rival = service("other/s", age: 2, annotations: ["endpoint": "api"])
+        let before = plan(services, [owner]) { $0.namespaces = ["*"] }
+        let held = try #require(before.outcomes[owner.metadata.key]?.held)
+        func served(after previous: Plan?) -> [String] {
+            let result = plan(services + [rival], [owner, thief], after: previous) { $0.namespaces = ["shop", "other"] }
+            return held.map { ask(result.routes[$0], "/", host: host == "a.test" ? host : "x.a.test") }
+        }
+        #expect(served(after: nil) != ["a"])
+        #expect(served(after: before) == ["a"])
+        let mistaken = plan(services, [thief]) { $0.namespaces = ["*"] }
+        owner.heldEndpoints = held
+        #expect(served(after: nil) == ["a"] && served(after: mistaken) == ["a"])
     }
 
     @Test func aPathThatServicesReadDifferentlyIsRefused() {

@@ -48,12 +48,12 @@ func ingress(_ path: String, age: Int = 0, className: String = "piko", _ rules: 
 }
 
 func plan(
-    _ services: [ServiceObject], _ ingresses: [IngressObject] = [], slices: [SliceObject] = [],
+    _ services: [ServiceObject], _ ingresses: [IngressObject] = [], slices: [SliceObject] = [], after previous: Plan? = nil,
     _ change: (inout KubernetesConfig) -> Void = { _ in }
 ) -> Plan {
     var config = KubernetesConfig()
     change(&config)
-    return Planner.plan(Cluster(services: services, ingresses: ingresses, slices: slices).planned, config)
+    return Planner.plan(Cluster(services: services, ingresses: ingresses, slices: slices).planned, config, after: previous)
 }
 
 extension Plan {

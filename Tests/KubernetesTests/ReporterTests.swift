@@ -25,7 +25,7 @@ import Testing
                 switch $0.content {
                 case .event(_, let complaint): "event \(complaint.reason)"
                 case .status(.condition(let reason, _)): reason
-                case .status(.address(let address)): address
+                case .status(.address(let address, _)): address
                 case .status(.empty): "clear"
                 }
             }
@@ -72,6 +72,15 @@ import Testing
         #expect(replica.writes(at: 9, [backend("a")], [ours], .failed("refused")) == ["event NotConnected"])
         ours.isOurs = false
         #expect(replica.writes(at: 10, [backend("a")], [ours, foreign], .connecting) == ["clear"])
+    }
+
+    @Test func anOutdatedRecordOfHeldHostsIsRemoved() {
+        var (replica, ours) = (Replica(), ingress("shop/ours", ["a.test Prefix / a"]))
+        ours.status = .address("piko.test", held: ["ingress.old.test"])
+        #expect(replica.writes(at: 0, [backend("a")], [ours], .connecting) == ["piko.test"])
+        ours.isOurs = false
+        replica = Replica()
+        #expect(replica.writes(at: 0, [], [ours], .connecting) == ["clear"])
     }
 
     @Test func aFailingWriteGoesLastAndWaitsLongerEachTime() throws {

@@ -32,6 +32,16 @@ private let withTenants =
     + tenant("beta", "domains: [beta.test], routes: [{host: www.beta.test, endpoint_id: www}], claims: {ports: [20010-20019]}")
 
 @Suite struct ClaimPolicyTests {
+    @Test func onlyAnIngressOfTheSameControllerClaimsAHostBelowAWildcardIngress() throws {
+        let policy = ClaimPolicy(try config(#"proxy: {routes: ["*.a.test=eu-ingress._.a.test", "y.a.test=web", "*.b.test=web"]}"#))
+        #expect(policy.reservation(of: "x.a.test", against: "eu-ingress.x.a.test") == nil)
+        let refused = [
+            ("x.a.test", "ingress.x.a.test"), ("x.a.test", "eu-ingress.z.a.test"), ("x.a.test", "acme/eu-ingress.x.a.test"),
+            ("x.a.test", "eu-ingress._.a.test"), ("y.a.test", "eu-ingress.y.a.test"), ("x.b.test", "eu-ingress.x.b.test"),
+        ]
+        for (host, endpoint) in refused { #expect(policy.reservation(of: host, against: endpoint) == .routed, "\(endpoint)") }
+    }
+
     @Test(
         arguments: [
             ("own.test", nil), ("web.acme.piko.test", .reserved), ("acme.piko.test", nil), ("a.b.acme.piko.test", nil),

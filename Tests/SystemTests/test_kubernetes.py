@@ -198,14 +198,59 @@ def test_a_server_waits_for_the_cluster_as_long_as_it_is_told(new_node):
     assert (datetime.fromisoformat(gave_up["ts"]) - datetime.fromisoformat(node.logged()[0]["ts"])).total_seconds() < 4.9
 
 
-def test_an_ingress_claims_its_host_and_routes_each_request(cluster):
+def claiming_node(cluster, hosts, *arguments, workers=1):
+    """Starts the cluster's server. Returns a token that may claim the hosts."""
     key = cluster.folder / "key"
     key.write_bytes(subprocess.check_output([BIN / "piko", "token", "key"]))
-    token = subprocess.check_output([BIN / "piko", "token", "create", "--key-file", key, "--host", "www.shop.test"], text=True).strip()
+    token = subprocess.check_output([BIN / "piko", "token", "create", "--key-file", key, "--host", hosts], text=True).strip()
     (cluster.folder / "state").mkdir()
-    cluster.node = cluster.new_node(workers=1, arguments=[
+    cluster.node = cluster.new_node(workers=workers, arguments=[
         "--upstream.auth.hmac-secret-key-file", key, "--server.state-dir", cluster.folder / "state",
-        "--cluster.gossip.secret-keys", "a key of sixteen bytes"])
+        "--cluster.gossip.secret-keys", "a key of sixteen bytes", *arguments])
+    return token
+
+
+def test_rules_hold_on_every_way_to_a_host_below_a_wildcard(cluster, program):
+    token = claiming_node(
+        cluster, "*.test", "--proxy.routes", "*.shop.test=ingress._.shop.test", "--proxy.routes", "*.inner.test=ingress._.inner.test",
+        "--endpoints", "match=ingress.admin.shop.test&access.allow=127.0.0.9", "--endpoints", "match=ingress._.inner.test&access.allow=127.0.0.9",
+        workers=2)
+    for name, host in ("admin", "admin.shop.test"), ("www", "www.shop.test"), ("any", "*.shop.test"), ("wiki", "wiki.inner.test"):
+        cluster.api.put("ingresses", "shop", name, spec=ingress(host, ("/", name, cluster.put(name, labels={}))))
+    controller = cluster.controller("--connect.token", token)
+    wait_until(lambda: len(controller.logged("connected")) == 4, 15 * SLOW, controller.tail)
+    for host, answer in ("www.shop.test", "www"), ("x.shop.test", "any"), ("admin.shop.test", 403), ("wiki.inner.test", 403):
+        cluster.wait(host, answer)
+
+    def through(endpoint, host):
+        forward = program("forward", "tcp", "127.0.0.1:0", endpoint, "--connect.url", cluster.node.proxy_url)
+        try:
+            return request(address_of(forward.wait_log("listening")["addr"]), host=host).status
+        except (OSError, EOFError):
+            return "refused"
+    assert through("ingress._.shop.test", "Admin.shop.test.:80") == 404
+    assert through("ingress.wiki.inner.test", "wiki.inner.test") == "refused"
+
+
+def test_an_edit_of_an_older_ingress_takes_no_host(cluster):
+    flags = ["--connect.token", claiming_node(cluster, "*.test"), "--namespaces", "*"]
+    theirs = ("/", "thief", cluster.put("thief", labels={}, namespace="other"))
+    cluster.api.put("ingresses", "other", "old", spec=ingress("own.test", theirs))
+    cluster.api.put("ingresses", "shop", "site", spec=ingress("shop.test", ("/", "site", cluster.put("site", labels={}))))
+    first = cluster.controller(*flags)
+    wait_until(lambda: cluster.api.status("ingresses", "shop", "site"), 15 * SLOW, first.tail)
+    cluster.api.put("ingresses", "other", "old", spec=ingress("shop.test", theirs))
+    wait_until(lambda: cluster.api.events("old") == ["HostTaken"], 15 * SLOW, first.tail)
+    cluster.controller(*flags).wait_log("connected", **{"endpoint-id": "ingress.shop.test"})
+    assert {cluster.ask("shop.test") for _ in range(8)} == {"site"}
+    assert first.stop() == 0
+    assert cluster.ask("shop.test") == "site"
+    cluster.api.delete("ingresses", "shop", "site")
+    cluster.wait("shop.test", "thief")
+
+
+def test_an_ingress_claims_its_host_and_routes_each_request(cluster):
+    token = claiming_node(cluster, "www.shop.test")
     site, api = ("/", "site", cluster.put("site", labels={})), ("/api", "api", cluster.put("api", labels={}))
     cluster.api.put("ingresses", "shop", "site", spec=ingress("www.shop.test", site, ("/gone", "missing", 80)))
     cluster.api.put("ingresses", "shop", "denied", spec=ingress("bank.test", site))

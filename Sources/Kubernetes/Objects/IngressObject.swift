@@ -38,13 +38,22 @@ struct IngressObject: ClusterObject {
     var serviceNames: Set<String> = []
     /// The addresses in its status, as the API has them now.
     var status: ObjectStatus
+    /// The endpoints that its status records.
+    var heldEndpoints: Set<String>
+
+    /// How many of its rules apply to any host.
+    var hostlessCount: Int { paths.count(where: \.host.isEmpty) + (defaultBackend == nil ? 0 : 1) }
 
     init(_ metadata: Metadata, _ object: JSONValue, className: String) {
         self.metadata = metadata
         let spec = object["spec"] ?? .null
         isOurs = spec["ingressClassName"]?.string ?? object.mark("annotations", "kubernetes.io/ingress.class") == className
-        let addresses = (object["status"]?["loadBalancer"]?.items("ingress") ?? []).compactMap { ($0["hostname"] ?? $0["ip"])?.string }
-        status = addresses.isEmpty ? .empty : .address(addresses.joined(separator: ","))
+        let entries = object["status"]?["loadBalancer"]?.items("ingress") ?? []
+        let addresses = entries.compactMap { ($0["hostname"] ?? $0["ip"])?.string }
+        let notes = entries.flatMap { $0.items("ports") }.compactMap { $0["error"]?.string }
+        let prefix = ObjectStatus.heldPrefix(className)
+        heldEndpoints = Set(notes.filter { $0.hasPrefix(prefix) }.map { String($0.dropFirst(prefix.count)) })
+        status = addresses.isEmpty ? .empty : .address(addresses.joined(separator: ","), held: heldEndpoints)
         guard isOurs else { return }
         endpointAnnotation = object.mark("annotations", "\(className)/endpoint")
         defaultBackend = spec["defaultBackend"].map { Backend($0) }

@@ -63,16 +63,17 @@ struct IngressRoutes: Equatable, RequestRouter {
     }
 
     private static let notFound = HTTPError(status: 404, reason: "no Ingress rule matches this host and path")
+    private static let otherEndpoint = HTTPError(status: 404, reason: "this host has an endpoint of its own")
     private static let ambiguous = HTTPError(status: 400, reason: "the path is ambiguous")
 
     /// Nil: any host. It may start with "*.".
     let host: [UInt8]?
     /// In the order in which they are tried.
     let rules: [Rule]
-    private(set) var backends: [[ServiceAddress]]
-    /// Of a wildcard: the routes of the exact hosts below it, each with the index of its first backend.
-    private var exact: [IngressRoutes] = []
-    private var offsets: [Int] = []
+    let backends: [[ServiceAddress]]
+    /// Hosts that `host` covers but that have endpoints of their own. The server's rules for a host name that endpoint, so no other
+    /// endpoint may answer for it. They may start with "*.".
+    var excluded: Set<[UInt8]> = []
 
     init(host: [UInt8]?, rules: [Rule]) {
         self.host = host
@@ -80,19 +81,9 @@ struct IngressRoutes: Equatable, RequestRouter {
         backends = rules.map(\.addresses)
     }
 
-    /// The server's route for a wildcard beats the claims below it, but in Kubernetes an exact host wins.
-    mutating func yield(to other: IngressRoutes) {
-        exact.append(other)
-        offsets.append(backends.count)
-        backends += other.backends
-    }
-
     func route(host: Span<UInt8>, target: Span<UInt8>) -> Result<Int, HTTPError> {
         guard matches(host: host) else { return .failure(Self.notFound) }
-        for index in exact.indices where exact[index].matches(host: host) {
-            let offset = offsets[index]
-            return exact[index].route(host: host, target: target).map { $0 + offset }
-        }
+        guard !isExcluded(host) else { return .failure(Self.otherEndpoint) }
         var end = 0
         while end < target.count, target[end] != UInt8(ascii: "?") { end += 1 }
         let path = target.extracting(first: end)
@@ -136,6 +127,13 @@ struct IngressRoutes: Equatable, RequestRouter {
             if same == rule.count { return index }
         }
         return rules.last?.rank == .defaultBackend ? rules.count - 1 : nil
+    }
+
+    private func isExcluded(_ asked: Span<UInt8>) -> Bool {
+        if excluded.isEmpty { return false }
+        var name = [UInt8](copying: asked).prefix { $0 != UInt8(ascii: ":") }.map { (65...90).contains($0) ? $0 | 0x20 : $0 }
+        while name.last == UInt8(ascii: ".") { name.removeLast() }
+        return excluded.contains(name) || excluded.contains([UInt8(ascii: "*")] + name.drop { $0 != UInt8(ascii: ".") })
     }
 
     /// The server has routed by host already, but a client can also ask for the endpoint by name. "*" covers exactly one label.

@@ -1,5 +1,5 @@
-// From the cluster's objects to listeners, routes and complaints. Pure, and the same in every replica. A Service keeps a name
-// that it holds, and the oldest object wins every other conflict.
+// From the cluster's objects to listeners, routes and complaints. Pure, and the same in every replica. An object keeps a name
+// or a host that it holds, and the oldest object wins every other conflict.
 
 internal import PikoBase
 internal import PikoConfig
@@ -21,6 +21,8 @@ struct Plan: Equatable {
     struct Outcome: Equatable {
         var endpoints: [String] = []
         var complaints: [Complaint] = []
+        /// Of an Ingress: the endpoints that its status must record.
+        var held: Set<String> = []
     }
 
     var listeners: [Listener] = []
@@ -44,19 +46,23 @@ struct Planner {
     private var plan = Plan()
     /// The object that took each endpoint first.
     private var owners: [String: ObjectKey] = [:]
-    /// The namespace of each Service's default name.
+    private var holders: Holders
+    /// The hosts of each endpoint that serves an Ingress's rules without a host.
+    private var ownHosts: [String: [String]] = [:]
+    /// The namespace of each default name.
     private var defaultNames: [String: String] = [:]
     private var listenerCounts: [String: Int] = [:]
     private var ruleCounts: [String: Int] = [:]
     private var tables: [String: IngressRoutes.Builder] = [:]
 
-    static func plan(_ cluster: Cluster, _ config: KubernetesConfig) -> Plan {
-        var planner = Planner(cluster, config)
+    static func plan(_ cluster: Cluster, _ config: KubernetesConfig, after previous: Plan? = nil) -> Plan {
+        var planner = Planner(cluster, config, previous: previous)
         let services = cluster.services.values.filter { $0.label != nil && $0.label != "false" }.sorted {
             $0.metadata.isOlder(than: $1.metadata)
         }
         var ingresses = cluster.ingresses.values.filter(\.isOurs).sorted { $0.metadata.isOlder(than: $1.metadata) }[...]
         for service in services { planner.reserve(service) }
+        for ingress in ingresses { planner.reserve(ingress) }
         for service in services {
             while let ingress = ingresses.first, ingress.metadata.isOlder(than: service.metadata) { planner.add(ingresses.removeFirst()) }
             planner.add(service)
@@ -66,22 +72,32 @@ struct Planner {
         return planner.plan
     }
 
-    private init(_ cluster: Cluster, _ config: KubernetesConfig) {
+    private init(_ cluster: Cluster, _ config: KubernetesConfig, previous: Plan?) {
+        holders = Holders(previous: config.hasSeveralNamespaces ? previous : nil)
         self.cluster = cluster
         self.config = config
         names = EndpointNames(prefix: config.endpointPrefix, className: config.className)
     }
 
-    /// Age alone would let any old object take a name that is in use, by an edit.
     private mutating func reserve(_ service: ServiceObject) {
         let key = service.metadata.key
         guard let endpoint = try? names.name(of: key, annotation: service.endpointAnnotation) else { return }
         if service.endpointAnnotation == nil { defaultNames[endpoint] = key.namespace }
-        if endpoint == service.heldEndpoint, owners[endpoint] == nil { owners[endpoint] = key }
+        holders.note(key, asks: [endpoint], held: Set([service.heldEndpoint].compactMap(\.self)))
+    }
+
+    private mutating func reserve(_ ingress: IngressObject) {
+        let key = ingress.metadata.key
+        var endpoints = ingress.hosts.prefix(Self.hostsMax).map(names.name(ofHost:))
+        if ingress.hostlessCount > 0, let endpoint = try? names.name(of: key, annotation: ingress.endpointAnnotation) {
+            if ingress.endpointAnnotation == nil { defaultNames[endpoint] = key.namespace }
+            endpoints.append(endpoint)
+        }
+        holders.note(key, asks: endpoints, held: ingress.heldEndpoints)
     }
 
     private mutating func take(_ endpoint: String, for key: ObjectKey) throws(Complaint) {
-        if let owner = owners[endpoint], owner != key {
+        if let owner = holders[endpoint] ?? owners[endpoint], owner != key {
             throw Complaint(
                 "EndpointTaken",
                 "\(owner) has the endpoint \(endpoint); choose another name with the annotation \(config.className)/endpoint")
@@ -148,7 +164,7 @@ struct Planner {
 
     private mutating func add(_ ingress: IngressObject) {
         let key = ingress.metadata.key
-        let shared = ingress.paths.count(where: \.host.isEmpty) + (ingress.defaultBackend == nil ? 0 : 1)
+        let shared = ingress.hostlessCount
         let ruleCount = ruleCounts[key.namespace, default: 0] + ingress.paths.count + shared * min(ingress.hosts.count, Self.hostsMax)
         guard ruleCount <= Self.namespaceRulesMax else {
             let message =
@@ -168,6 +184,7 @@ struct Planner {
             do throws(Complaint) {
                 let endpoint = try open(host, for: ingress)
                 outcome.endpoints.append(endpoint)
+                if host == nil { ownHosts[endpoint] = hosts.compactMap(\.self) }
                 if let host, ClaimName.hostName(host) == nil {
                     let message = "\(host) can't be claimed; the server needs a route from it to the endpoint \(endpoint)"
                     outcome.complaints.append(Complaint("HostNotClaimed", message, isNotice: true))
@@ -177,21 +194,17 @@ struct Planner {
                 outcome.complaints.append(error)
             }
         }
+        if config.hasSeveralNamespaces { outcome.held = Set(outcome.endpoints) }
         plan.outcomes[key] = outcome
     }
 
-    /// Builds the routes. An exact host below a wildcard is also served through the wildcard's endpoint.
+    /// Builds the routes. Each host is served by one endpoint only.
     private mutating func finishRoutes() {
         plan.routes = tables.mapValues { $0.routes }
-        var wildcards: [String: String] = [:]
-        for listener in plan.listeners {
-            guard let host = listener.host, let routes = plan.routes[listener.endpoint] else { continue }
-            let wildcard = names.name(ofHost: "*" + host.drop { $0 != "." })
-            guard plan.routes[wildcard] != nil else { continue }
-            plan.routes[wildcard]?.yield(to: routes)
-            wildcards[listener.endpoint] = wildcard
+        for host in plan.listeners.compactMap(\.host) {
+            plan.routes[names.name(ofHost: "*" + host.drop { $0 != "." })]?.excluded.insert(Array(host.utf8))
         }
-        for (key, outcome) in plan.outcomes { plan.outcomes[key]?.endpoints += outcome.endpoints.compactMap { wildcards[$0] } }
+        for (endpoint, hosts) in ownHosts { plan.routes[endpoint]?.excluded = Set(hosts.map { Array($0.utf8) }) }
     }
 
     /// Returns the endpoint for a host, or the Ingress's own endpoint. Ingresses share a host only within one namespace.
@@ -202,16 +215,13 @@ struct Planner {
             // A claim beats the first label at the server, so this host could take the traffic of a Service.
             let label = String(host.prefix { $0 != "." })
             if let namespace = defaultNames[label], namespace != key.namespace {
-                throw Complaint("HostTaken", "host \(host) starts with the endpoint of a Service in the namespace \(namespace)")
+                throw Complaint("HostTaken", "host \(host) starts with the name of an endpoint of the namespace \(namespace)")
             }
             endpoint = names.name(ofHost: host)
-            if let owner = owners[endpoint] {
-                guard owner.namespace == key.namespace else {
-                    throw Complaint(
-                        "HostTaken", "host \(host) belongs to the older \(owner); only Ingresses in one namespace can share a host")
-                }
-                return endpoint
+            if let owner = holders[endpoint] ?? owners[endpoint], owner.namespace != key.namespace {
+                throw Complaint("HostTaken", "host \(host) belongs to \(owner); only Ingresses in one namespace can share a host")
             }
+            if owners[endpoint] != nil { return endpoint }
         } else {
             endpoint = try names.name(of: key, annotation: ingress.endpointAnnotation)
             try take(endpoint, for: key)
@@ -220,4 +230,8 @@ struct Planner {
         owners[endpoint] = key
         return endpoint
     }
+}
+
+extension KubernetesConfig {
+    fileprivate var hasSeveralNamespaces: Bool { namespaces.count > 1 || namespaces == [Self.allNamespaces] }
 }

@@ -10,8 +10,8 @@ enum ObjectStatus: Equatable {
     case empty
     /// Of a Service. The condition is true if the reason is `connected`.
     case condition(reason: String, message: String)
-    /// Of an Ingress.
-    case address(String)
+    /// Of an Ingress, with the endpoints that it holds.
+    case address(String, held: Set<String> = [])
 
     static let connected = "Connected"
     static let notConnected = "NotConnected"
@@ -21,6 +21,11 @@ enum ObjectStatus: Equatable {
         guard case .condition(_, let message) = self, message.hasPrefix("endpoint ") else { return nil }
         return String(message.dropFirst("endpoint ".count).prefix { $0 != " " && $0 != ":" })
     }
+
+    var held: Set<String> { if case .address(_, let held) = self { held } else { [] } }
+
+    /// Starts the record of a held endpoint. The record is a port's `error`, because an Ingress's status has no other field for text.
+    static func heldPrefix(_ className: String) -> String { "\(className)/Holds." }
 
     static func conditionType(_ className: String) -> String { "\(className)/Exposed" }
 }
@@ -76,8 +81,12 @@ struct Write: Equatable {
                     Self.texts(["type": type, "status": truth, "reason": reason, "message": message, "lastTransitionTime": time])
                 ])
             ])
-        case .address(let address):
-            let entry = IPAddress(text: address) == nil ? Self.texts(["hostname": address]) : Self.texts(["ip": address])
+        case .address(let address, let held):
+            let ports = held.sorted().map {
+                Self.object(["port": .integer(443), "protocol": .string("TCP"), "error": .string(ObjectStatus.heldPrefix(className) + $0)])
+            }
+            let name = JSONMember(IPAddress(text: address) == nil ? "hostname" : "ip", .string(address))
+            let entry = JSONValue.object([name] + (ports.isEmpty ? [] : [JSONMember("ports", .array(ports))]))
             return Self.object(["loadBalancer": Self.object(["ingress": .array([entry])])])
         }
     }

@@ -56,7 +56,7 @@ struct Reporter {
             var record = previous[object.key].flatMap { $0.uid == object.uid ? $0 : nil } ?? Record(uid: object.uid)
             if let outcome = plan.outcomes[object.key] {
                 writes += report(outcome, states, of: object, observed: observed, &record, now: now)
-            } else if observed != .empty, object.key.kind == .service || record.address == observed {
+            } else if observed != .empty, object.key.kind == .service || record.address == observed || !observed.held.isEmpty {
                 // An Ingress of another class keeps its status, unless this controller put it there.
                 if isDue(.empty, record, now: now) { writes.append(Write(object: object, content: .status(.empty))) }
             } else {
@@ -121,7 +121,10 @@ struct Reporter {
             guard record.events.updateValue(sent[name] ?? now, forKey: name) == nil else { continue }
             if hasCome(sent[name] ?? now, now: now) { writes.append(Write(object: object, content: .event(name: name, complaint))) }
         }
-        guard let wanted = status(of: object.key.kind, outcome, states, complaint: complaints.first?.complaint) else { return writes }
+        let known = status(of: object.key.kind, outcome, states, complaint: complaints.first?.complaint)
+        // What an Ingress holds does not depend on a tunnel. An outdated record would let it take a host back.
+        let isOutdated = object.key.kind == .ingress && observed != .empty && observed.held != outcome.held
+        guard let wanted = known ?? (isOutdated ? .address(ingressAddress, held: outcome.held) : nil) else { return writes }
         if case .address = wanted { record.address = wanted }
         if !Self.isSame(wanted, observed), isDue(wanted, record, now: now) {
             writes.append(Write(object: object, content: .status(wanted)))
@@ -135,7 +138,7 @@ struct Reporter {
     {
         for endpoint in outcome.endpoints {
             guard case .connected(let url)? = states[endpoint] else { continue }
-            if kind == .ingress { return .address(ingressAddress) }
+            if kind == .ingress { return .address(ingressAddress, held: outcome.held) }
             return .condition(reason: ObjectStatus.connected, message: "endpoint \(endpoint)" + (url.map { " at \($0)" } ?? ""))
         }
         // An Ingress keeps its address while this replica fails: another may serve it, and external-dns would delete its records.

@@ -13,6 +13,8 @@ struct ClaimPolicy: ClaimRules {
     private var domains: [String: String?] = [:]
     /// The hosts and wildcards of all configured routes.
     private var routed: Set<String> = []
+    /// The endpoint of each wildcard's route for all paths.
+    private var wildcards: [String: String] = [:]
     private var tenants: [String: (scope: ClaimScope, countMax: Int)] = [:]
     private let agentPorts: [ClosedRange<UInt16>]
     /// For each port, how many tenants have it, up to two. Empty if no tenant has ports.
@@ -23,19 +25,24 @@ struct ClaimPolicy: ClaimRules {
         let advertised = [config.proxy.advertiseAddress, config.upstream.advertiseAddress, config.admin.advertiseAddress].map(\.host)
         let named = [config.upstream.host, config.proxy.nodeTLS.serverName, config.rules.hostName]
         own = Set((named + advertised).compactMap(ClaimName.hostName))
-        routed = Set(config.proxy.routes.map(\.host))
+        reserve(routes: config.proxy.routes, prefix: "")
         reserve(url: config.proxy.publicURL, for: "")
         // The first label of these hosts selects an endpoint, whatever `public_url` says.
         if !config.server.domain.isEmpty { reserve(domain: config.server.domain, for: "") }
         for tenant in config.upstream.tenants {
             let scope = tenant.claims.scope
             tenants[tenant.id] = (scope, tenant.claims.countMax)
-            routed.formUnion(tenant.routes.map(\.host))
+            reserve(routes: tenant.routes, prefix: tenant.id + "/")
             for domain in tenant.domains { reserve(domain: domain.lowercased(), for: tenant.id) }
             reserve(url: tenant.publicURL, for: tenant.id)
             if portTenants.isEmpty, !scope.ports.isEmpty { portTenants = [UInt8](repeating: 0, count: 65_536) }
             for port in Set(scope.ports.joined()) { portTenants[Int(port)] = min(2, portTenants[Int(port)] + 1) }
         }
+    }
+
+    private mutating func reserve(routes: [HostRoute], prefix: String) {
+        routed.formUnion(routes.map(\.host))
+        for route in routes where route.host.hasPrefix("*") && route.path.isEmpty { wildcards[route.host] = prefix + route.endpointID }
     }
 
     private mutating func reserve(domain: String, for tenant: String) {
@@ -71,7 +78,13 @@ struct ClaimPolicy: ClaimRules {
     func reservation(of host: String, against endpoint: String) -> ClaimRefusal.Reason? {
         let labels = host.parts(between: ".")
         if own.contains(host) { return .reserved }
-        if routed.contains(host) || routed.contains((["*"] + labels.dropFirst()).joined(separator: ".")) { return .routed }
+        if routed.contains(host) { return .routed }
+        let wildcard = (["*"] + labels.dropFirst()).joined(separator: ".")
+        if routed.contains(wildcard) {
+            guard let ingress = IngressEndpoint(endpoint), ingress.host == host, ingress.wildcard == wildcards[wildcard] else {
+                return .routed
+            }
+        }
         let tenant = NameSearch.tenant(endpoint)
         for depth in labels.indices {
             guard let owner = domains[labels[depth...].joined(separator: ".")] else { continue }

@@ -32,6 +32,8 @@ final class Tenant {
     let publicURL: String
     /// In small letters.
     let domains: [[UInt8]]
+    /// The domain of `publicURL`.
+    let publicDomain: [UInt8]?
     let rules: [PreparedRule]
 
     init(_ config: TenantConfig, subjectKey: [UInt8]) {
@@ -54,6 +56,7 @@ final class Tenant {
         rules = config.endpoints.map { PreparedRule($0, isOperators: false) }
         isSuspended = config.isSuspended
         publicURL = config.publicURL
+        publicDomain = PublicHost(url: config.publicURL).domain.map { Array($0.utf8) }
         access = AddressAccess(config.access)
         proxyAccess = AddressAccess(config.proxyAccess)
         domains = config.domains.map { Array($0.lowercased().utf8) }
@@ -64,6 +67,8 @@ final class Tenant {
 final class TenantTable {
     private var byID: [[UInt8]: Tenant] = [:]
     private var byDomain: [[UInt8]: Tenant] = [:]
+    /// How many tenants have each `publicDomain`.
+    private var publicDomains: [[UInt8]: Int] = [:]
     private(set) var domains = SharedDomains()
     let hosts = HostTable()
 
@@ -74,11 +79,13 @@ final class TenantTable {
             guard let old = byID.removeValue(forKey: Array(id.utf8)) else { continue }
             for domain in old.domains where byDomain[domain] === old { byDomain[domain] = nil }
             for domain in old.domains { domains.remove(domain) }
+            if let domain = old.publicDomain, let count = publicDomains[domain] { publicDomains[domain] = count > 1 ? count - 1 : nil }
         }
         for case (let id, let tenant?) in changes {
             byID[Array(id.utf8)] = tenant
             for domain in tenant.domains { byDomain[domain] = tenant }
             for domain in tenant.domains { domains.add(domain) }
+            if let domain = tenant.publicDomain { publicDomains[domain, default: 0] += 1 }
         }
     }
 
@@ -95,6 +102,12 @@ final class TenantTable {
 
     /// The tenant that has the domain, which is in lower case.
     func ofDomain(_ domain: Substring) -> Tenant? { byDomain[Array(domain.utf8)] }
+
+    /// Whether the domain is among a tenant's `domains`, or is the domain of its `public_url`.
+    func hasDomain(_ domain: Span<UInt8>) -> Bool {
+        let name = Self.lowercased(domain)
+        return byDomain[name] != nil || publicDomains[name] != nil
+    }
 
     /// Whether agents of that tenant may be here; the empty name: agents of none.
     func admits(_ id: String) -> Bool { id.isEmpty ? isEmpty : named(id)?.isSuspended == false }

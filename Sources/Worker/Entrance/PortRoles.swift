@@ -10,10 +10,13 @@ struct PortRoles {
     /// In lower case. Empty if the port is for clients only.
     let agentHost: String
     private let hostBytes: [UInt8]
+    /// The names that clients use without a route or a claim.
+    let clientHosts: UsualHosts
 
     init(_ config: ServerConfig) {
         agentHost = config.agentHost
         hostBytes = Array(agentHost.utf8)
+        clientHosts = UsualHosts(config)
     }
 
     var isShared: Bool { !hostBytes.isEmpty }

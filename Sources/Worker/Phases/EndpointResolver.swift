@@ -27,6 +27,8 @@ struct EndpointResolver {
     private(set) var isRenamed = false
     /// Set if a route or a claim chose the endpoint.
     private(set) var routed: RoutedRequest?
+    /// Whether the host has no route, so that only an agent's claim chose the endpoint.
+    private(set) var isOnlyClaimed = false
 
     init() {}
 
@@ -55,11 +57,24 @@ struct EndpointResolver {
             tcp = try TCPUpgrade(head, bytes)
             endpoint = try Self.endpoint(prefix, Array(name.utf8).span, last, port.routes)
         } else if let range = try EndpointName.endpoint(from: head, bytes: bytes) {
-            if !isOurs, port.config.visitors.isHTTPPublic, head.contains(.xPikoEndpoint) { try Self.checkHost(head, bytes, range, port) }
+            if !isOurs {
+                let isByHeader = head.firstValue(of: .xPikoEndpoint)?.isEmpty == false
+                if !isByHeader || port.config.visitors.isHTTPPublic { try Self.checkDomain(head, bytes, port) }
+                if isByHeader, port.config.visitors.isHTTPPublic { try Self.checkHost(head, bytes, range, port) }
+            }
             endpoint = try Self.endpoint(prefix, bytes.extracting(range), last, port.routes)
         } else {
             throw HTTPError(status: 400, reason: "missing endpoint id")
         }
+    }
+
+    /// Refuses a host that needs a route or a claim and has neither.
+    private static func checkDomain(_ head: borrowing Head, _ bytes: Span<UInt8>, _ port: ProxyPort) throws(HTTPError) {
+        let hosts = port.entrances.roles.clientHosts
+        guard hosts.areLimited, let range = EndpointName.hostRange(of: head, bytes: bytes),
+            hosts.isForeign(bytes.extracting(range), port.authentications.tenants)
+        else { return }
+        throw HTTPError(status: 404, reason: "no route or claim for this host", cause: .misdirected)
     }
 
     /// Where visitors need no token, the header must not let one user answer under another's host: browsers would send that host's
@@ -82,13 +97,14 @@ struct EndpointResolver {
         var strippedBytes = 0
         switch tenants.hosts.tree.match(host: bytes.extracting(range), path: path) {
         case .route(let index, let pathBytes):
-            target = tenants.hosts.targets[index]
-            if target.stripsPath { strippedBytes = pathBytes }
+            let route = tenants.hosts.targets[index]
+            target = Self.exactIngress(below: route, head, bytes, port) ?? route
+            if route.stripsPath { strippedBytes = pathBytes }
         case .otherHost:
             guard port.leases.hasHosts,
                 let name = port.leases.endpoint(ofHost: String(decoding: EndpointName.host(from: head, bytes: bytes), as: UTF8.self))
             else { return false }
-            target = HostTable.Target(endpoint: name)
+            (target, isOnlyClaimed) = (HostTable.Target(endpoint: name), true)
         case .otherPath: throw Self.noRoute
         case .ambiguous: throw HTTPError(status: 400, reason: "ambiguous path")
         }
@@ -102,6 +118,17 @@ struct EndpointResolver {
         }
         (endpoint, isRenamed, routed) = (found, true, RoutedRequest(strippedBytes: strippedBytes))
         return true
+    }
+
+    /// The host's own endpoint, if the route is that of a wildcard Ingress and another Ingress has claimed exactly this host.
+    private static func exactIngress(below route: HostTable.Target, _ head: borrowing Head, _ bytes: Span<UInt8>, _ port: ProxyPort)
+        -> HostTable.Target?
+    {
+        guard port.leases.hasHosts, route.bytes.contains(UInt8(ascii: "_")),
+            let name = port.leases.endpoint(ofHost: String(decoding: EndpointName.host(from: head, bytes: bytes), as: UTF8.self)),
+            IngressEndpoint(name)?.wildcard == route.endpoint
+        else { return nil }
+        return HostTable.Target(endpoint: name)
     }
 
     private static let noRoute = HTTPError(status: 404, reason: "no route for this path", cause: .misdirected)
@@ -160,5 +187,15 @@ struct EndpointResolver {
         if asked.findsTenant { tenant = tenants.named(String(decoding: found.tenant, as: UTF8.self)) }
         (endpoint, isRenamed, self.choice) = (found, found !== exact, choice)
         return true
+    }
+}
+
+extension HostTable {
+    /// For the endpoint of an Ingress's exact host: the endpoint of the wildcard Ingress whose route covers that host.
+    func wildcard(above endpoint: String) -> String? {
+        guard let ingress = IngressEndpoint(endpoint) else { return nil }
+        let host = Array(ingress.host.utf8)
+        guard case .route(let index, _) = tree.match(host: host.span, path: Span()) else { return nil }
+        return targets[index].endpoint == ingress.wildcard ? ingress.wildcard : nil
     }
 }

@@ -12,7 +12,7 @@ enum EndpointHosts {
         if target.routed != nil {
             // An agent chooses the hosts that it claims, and must not weaken the operator's protection with one.
             let isGuarded = policy?.rules.contains { $0.isOperators && ($0.hasLogin || $0.hasForwardAuth) } ?? false
-            return !isGuarded || port.leases.endpoint(ofHost: host) == nil
+            return !isGuarded || !target.isOnlyClaimed
         }
         let (name, label) = (endpoint.ownName.lowercased(), String(host.prefix { $0 != "." }))
         if label == name, target.tenant?.domains.contains(Array(DomainName.parent(host).utf8)) == true { return true }

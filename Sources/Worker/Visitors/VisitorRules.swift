@@ -52,7 +52,10 @@ final class VisitorRules {
     /// `name`: the whole name.
     func policy(named name: String) -> EndpointPolicy {
         let tenant = tenants.named(NameSearch.tenant(name))
-        let found = [rules, tenant?.rules ?? []].compactMap { list in list.first { $0.matches(name: name) } }
+        let names = [name] + [tenants.hosts.wildcard(above: name)].compactMap(\.self)
+        let found = [rules, tenant?.rules ?? []].flatMap { list in
+            Set(names.compactMap { name in list.firstIndex { $0.matches(name: name) } }).sorted().map { list[$0] }
+        }
         return EndpointPolicy(found, endpoint: name, version: version)
     }
 

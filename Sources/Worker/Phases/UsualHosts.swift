@@ -1,0 +1,44 @@
+// The hosts that reach an endpoint without a route or a claim. On a server with a domain, these are only the server's own names.
+// Otherwise shop.example.com would go to whoever serves the endpoint "shop" as soon as its claim is released or lost.
+
+import PikoConfig
+import PikoWire
+
+/// The server's own names and domains.
+struct UsualHosts {
+    /// In lower case. Empty without `server.domain`.
+    private let domains: [[UInt8]]
+    private let names: [[UInt8]]
+
+    init(_ config: ServerConfig) {
+        let url = PublicHost(url: config.proxy.publicURL)
+        func bytes(_ texts: [String]) -> [[UInt8]] { Set(texts).filter { !$0.isEmpty }.map { Array($0.lowercased().utf8) } }
+        domains = config.server.domain.isEmpty ? [] : bytes([config.server.domain, url.domain ?? ""])
+        names = bytes([url.name, config.proxy.nodeTLS.serverName, config.proxy.advertiseAddress.host])
+    }
+
+    /// False if the first label of any host names an endpoint.
+    var areLimited: Bool { !domains.isEmpty }
+
+    /// Whether only a route or a claim may lead from the host to an endpoint. `host` has no port and no final dot. A name without a
+    /// dot can't be anybody's site. Allocates nothing for the server's own names.
+    func isForeign(_ host: Span<UInt8>, _ tenants: TenantTable) -> Bool {
+        for domain in domains where Self.ends(host, with: domain) {
+            if host.count == domain.count || host[host.count - domain.count - 1] == UInt8(ascii: ".") { return false }
+        }
+        for name in names where host.count == name.count && Self.ends(host, with: name) { return false }
+        for index in host.indices where host[index] == UInt8(ascii: ".") {
+            return !tenants.hasDomain(host.extracting(droppingFirst: index + 1))
+        }
+        return false
+    }
+
+    private static func ends(_ host: Span<UInt8>, with end: [UInt8]) -> Bool {
+        guard host.count >= end.count else { return false }
+        for index in end.indices {
+            let byte = host[host.count - end.count + index]
+            if end[index] != (byte &- 0x41 < 26 ? byte | 0x20 : byte) { return false }
+        }
+        return true
+    }
+}
