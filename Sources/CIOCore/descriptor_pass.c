@@ -217,6 +217,11 @@ enum message_step message_receive(cio_loop *loop, struct slot *slot) {
     }
     receive_area_take(&loop->area, (size_t)length);
     loop->descriptors_used += count;
+    /* Near the limit, the turn takes no further message. The caller must first close the descriptors that it refuses, or the
+     * kernel drops the next ones, however important they are. */
+    if (count > 0 && (uint64_t)descriptors[count - 1] + CIO_DESCRIPTORS_MAX >= loop->descriptor_limit) {
+        loop->descriptors_used = TURN_DESCRIPTORS;
+    }
     struct cio_event *event = event_add(loop, slot, CIO_EVENT_MESSAGE, is_short ? -EMFILE : 0);
     event->data = bytes;
     event->length = (uint32_t)length;

@@ -290,6 +290,7 @@ struct cio_loop {
     uint32_t pumps_used, pumps_room, pumps_free;
     int32_t *descriptors; /* those of this turn's messages */
     uint32_t descriptors_used;
+    uint64_t descriptor_limit; /* of the process, when the loop was made */
     uint64_t output_bytes_max;
 
     size_t receive_buffer_bytes;

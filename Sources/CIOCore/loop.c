@@ -12,6 +12,7 @@
 #include <string.h>
 #include <sys/eventfd.h>
 #include <sys/mman.h>
+#include <sys/resource.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -47,6 +48,8 @@ static int loop_allocate(cio_loop *loop, const struct cio_loop_options *options)
     loop->discard = malloc(DISCARD_BYTES);
     loop->descriptors = malloc(TURN_DESCRIPTORS * sizeof(int32_t));
     if (loop->discard == NULL || loop->descriptors == NULL) return -ENOMEM;
+    struct rlimit limit;
+    loop->descriptor_limit = getrlimit(RLIMIT_NOFILE, &limit) == 0 ? limit.rlim_cur : UINT64_MAX;
     loop->wake_descriptor = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
     return loop->wake_descriptor < 0 ? -errno : 0;
 }
