@@ -115,6 +115,17 @@ public final class MuxSession: ChannelDelegate {
     /// Streams that are open.
     public var streamCount: Int { yamux.streamCount }
 
+    /// Whether more than `idle` streams have a user or unsent bytes. A peer can keep the others half-closed for minutes.
+    public func hasUsedStreams(besides idle: Int) -> Bool {
+        streamCount > idle && streamCount > idle + channels.count { $0?.isAbandoned == true }
+    }
+
+    /// Resets the streams that only wait for the peer's FIN, and have sent nothing for that time.
+    public func resetAbandonedStreams(quietFor time: Duration) {
+        guard !isFrozen else { return }
+        for case let channel? in channels where !isOver && channel.isAbandoned && channel.sentAt + time <= loop.now { channel.abort() }
+    }
+
     /// The state of the TCP connection below; nil if it can't tell.
     public var sendState: SendState? { carrier.sendState }
 

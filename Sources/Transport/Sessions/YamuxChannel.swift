@@ -7,7 +7,7 @@
 // When the session moves to another process, a channel that has a user stays, and goes on over a bridge to the session; its state
 // goes along, and the other end of the bridge is joined to the stream there (below).
 
-private import PikoBase
+internal import PikoBase
 internal import PikoMemory
 public import PikoReactor
 internal import PikoWire
@@ -36,7 +36,7 @@ public final class YamuxChannel: Channel {
     private var discarded = 0
     /// What the stream may still send ahead of transfers, and when it last sent.
     private var sparseBytes: Int = 0
-    private var sentAt: Instant = Instant(nanoseconds: 0)
+    private(set) var sentAt: Instant = Instant(nanoseconds: 0)
 
     /// What we still do for the stream.
     ///
@@ -74,6 +74,9 @@ public final class YamuxChannel: Channel {
 
     /// Whether the peer has granted more than it gives a new stream.
     public var hasGrownSendWindow: Bool { session.yamux.sendWindow(id) > session.yamux.peerWindowBytes }
+
+    /// Whether the user has let go and everything is sent. Only the peer's FIN is missing.
+    var isAbandoned: Bool { state == .closing && pending.isEmpty }
 
     /// See `YamuxSession.holdsScarceWindow`.
     public var holdsScarceWindow: Bool { session.yamux.holdsScarceWindow(id) }

@@ -35,6 +35,20 @@ final class ExpiryTimer {
     }
 }
 
+/// When an agent is asked to reconnect with a new token.
+enum ExpiryReminder {
+    private static let lead: UInt64 = 10
+    /// An agent that came with less time left may have just been reminded, and has no better token.
+    private static let lifeMin: UInt64 = 13
+
+    /// In seconds since 1970, or nil for never. `since`: when the agent presented the token. It is before `now` if the tunnel has moved.
+    static func time(expiry: UInt64, since: UInt64, now: UInt64) -> UInt64? {
+        guard expiry > now, expiry - min(expiry, since) >= lifeMin else { return nil }
+        // The first half is left to agents that renew inside their session.
+        return expiry - min(lead, (expiry - now) / 2)
+    }
+}
+
 extension SystemClock {
     /// Since 1970.
     static var unixSeconds: UInt64 { unixNanoseconds / 1_000_000_000 }

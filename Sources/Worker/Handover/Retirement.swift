@@ -34,11 +34,14 @@ final class Retirement {
     private var retry: CallbackTimer?
     private var flushed: CallbackTimer?
     private var view: CallbackTimer?
+    private lazy var sweep = CallbackTimer(loop) { [unowned self] in resetAbandonedStreams() }
 
     /// How long a session waits that has nowhere to go.
     private static let retryAfter = Duration.milliseconds(100)
     /// How often it is logged what the worker stays for.
     private static let viewEvery = Duration.seconds(10)
+    /// How long an agent has to close a stream that this worker has closed.
+    private static let closeTime = Duration.seconds(1)
     /// How long it is waited for a sibling that does not read.
     private static let flushAfter = Duration.milliseconds(10)
 
@@ -73,6 +76,7 @@ final class Retirement {
         flushed = CallbackTimer(loop) { [unowned self] in check() }
         let view = CallbackTimer(loop) { [unowned self] in logWhatStays() }
         self.view = view
+        sweep.schedule(after: Self.closeTime)
         view.schedule(after: Self.viewEvery)
         telemetry.log.debug(.server, "retiring") {
             $0.field("connections", connections.count)
@@ -146,6 +150,14 @@ final class Retirement {
         }
         // The socket went down with the attempt: the agent comes back by itself.
         taken(number)
+    }
+
+    /// An agent that is leaving waits for its last stream, and may never close one that only this side has closed.
+    private func resetAbandonedStreams() {
+        for tunnel in Array(tunnels.open) where tunnel.session?.isGoingAway == true {
+            tunnel.session?.resetAbandonedStreams(quietFor: Self.closeTime)
+        }
+        sweep.schedule(after: Self.closeTime)
     }
 
     /// The tunnel is served elsewhere, or lost.

@@ -87,8 +87,6 @@ final class Tunnel: MuxSessionDelegate {
     /// Runs while the token's key is gone.
     private var removal: CallbackTimer?
 
-    /// How long before the end of its token an agent is asked to connect anew, if the token was good for twice as long.
-    private static let remindedBefore: UInt64 = 10
     /// How long an agent has to come back with another token when its token's key is removed: longer than ours waits after a refusal.
     private static let removalTime = Duration.seconds(30)
 
@@ -131,7 +129,7 @@ final class Tunnel: MuxSessionDelegate {
     func start(over carrier: WebSocketChannel, socket: Int32) {
         session = MuxSession(table.loop, carrier: carrier, role: .server, limits: limits, delegate: self)
         if !origin.isOurs { session?.resetIfProcessDies(socket: socket) }
-        watchExpiry()
+        watchExpiry(since: origin.since)
     }
 
     private var limits: YamuxLimits {
@@ -147,7 +145,7 @@ final class Tunnel: MuxSessionDelegate {
     func renew(_ token: TokenIdentity, expiry: UInt64?) {
         (self.token, self.expiry) = (token, expiry)
         (reminder, end, warning, removal) = (nil, nil, nil, nil)
-        watchExpiry()
+        watchExpiry(since: SystemClock.unixSeconds)
     }
 
     /// Asks the agent to call. From a server, the health ping means that.
@@ -162,14 +160,13 @@ final class Tunnel: MuxSessionDelegate {
         }
     }
 
-    private func watchExpiry() {
+    private func watchExpiry(since: UInt64) {
         guard let expiry else { return }
         end = ExpiryTimer(table.loop, at: expiry) { [unowned self] in close(for: .expired) }
         if let lead = ExpiryWarning.lead(life: secondsLeft) {
             warning = ExpiryTimer(table.loop, at: expiry - lead) { [unowned self] in warnOfExpiry() }
         }
-        let early = expiry - min(expiry, Self.remindedBefore)
-        guard early > SystemClock.unixSeconds + Self.remindedBefore else { return }
+        guard let early = ExpiryReminder.time(expiry: expiry, since: since, now: SystemClock.unixSeconds) else { return }
         reminder = ExpiryTimer(table.loop, at: early) { [unowned self] in askToReconnect() }
     }
 
@@ -186,7 +183,7 @@ final class Tunnel: MuxSessionDelegate {
     }
 
     /// Whether no stream of the session is in use; some may wait for requests.
-    var isUnused: Bool { !isMoving && session?.streamCount ?? 0 == pool.count + logins.values.count(where: \.isIdle) }
+    var isUnused: Bool { !isMoving && session?.hasUsedStreams(besides: pool.count + logins.values.count(where: \.isIdle)) != true }
 
     /// Ends the session for that reason.
     func close(for reason: TunnelEnd) {
@@ -233,7 +230,7 @@ final class Tunnel: MuxSessionDelegate {
         session = try MuxSession(
             table.loop, over: stream, role: .server, limits: limits, state: state, bridges: bridges, delegate: self)
         if !origin.isOurs { session?.resetIfProcessDies() }
-        watchExpiry()
+        watchExpiry(since: origin.since)
     }
 
     /// A new stream to the agent; nil when it takes none. `asks`: the agent says first whether it reached its service; it must know preambles.

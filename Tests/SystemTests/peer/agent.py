@@ -212,7 +212,6 @@ async def demo(stream):
         try:
             request = await http1.read_message(stream)
         except EOFError:
-            await stream.finish()      # as a real server does; a half-closed stream would keep a retiring worker for minutes
             return
         if request.target == "/ws":
             break
