@@ -10,13 +10,17 @@ final class SupervisorLink {
     private let failed: (String) -> Void
     private var nextNumber: UInt64 = 1
     /// The tagged fields that the supervisor understands. An upgrade changes them. A worker starts under its own build.
-    var features = ControlFeatures.own
+    var features = ControlFeatures.own { didSet { for observer in observers { observer() } } }
+    private var observers: [() -> Void] = []
 
     /// `failed` is told why the supervisor can't be told anything any more.
     init(_ output: MessageBacklog, failed: @escaping (String) -> Void) {
         self.output = output
         self.failed = failed
     }
+
+    /// Calls `observer` after each greeting. A program that has taken over knows nothing of what the worker asked before.
+    func whenGreeted(_ observer: @escaping () -> Void) { observers.append(observer) }
 
     /// While the supervisor is busy, the message waits: this worker has connections to carry.
     func send(_ message: ControlMessage, fields: ControlFields = ControlFields()) {

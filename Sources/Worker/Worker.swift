@@ -52,7 +52,7 @@ final class Worker {
         routes = RouteTable(worker: setup.worker)
         waitingRoom = WaitingRoom(config.proxy)
         nodes = NodeTable(loop, config, telemetry: telemetry, tls: tls, supervisor: supervisor)
-        questions = AdminQuestions(supervisor)
+        questions = AdminQuestions(loop, supervisor)
         siblings = SiblingTable(loop, telemetry: telemetry, routes: routes, receiver: self)
         routes.isLinked = { [unowned siblings = siblings!] in siblings.isLinked($0) }
         succession = Succession(siblings, generation: setup.generation)

@@ -1,5 +1,6 @@
 // Reads the inventories of all nodes and gives orders, through the admin port or one node's control socket.
 
+internal import Glibc
 internal import PikoAuthentication
 internal import PikoBase
 internal import PikoConfig
@@ -112,7 +113,13 @@ final class FleetClient {
             if let error = value["error"]?.string { throw CommandFailure(error) }
             return value
         }
-        let answer = try parse(try Questioner().ask(request.documentBytes + [UInt8(ascii: "\n")], at: config.controlSocket))
-        return try parse(Array(answer.text("body").utf8))
+        func ask() throws(CommandFailure) -> JSONValue {
+            let answer = try parse(try Questioner().ask(request.documentBytes + [UInt8(ascii: "\n")], at: config.controlSocket))
+            return try parse(Array(answer.text("body").utf8))
+        }
+        // A node that is being handed over refuses orders and closes its connections. The next connection waits for the new program.
+        if let answer = try? ask() { return answer }
+        usleep(200_000)
+        return try ask()
     }
 }

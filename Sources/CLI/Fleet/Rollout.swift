@@ -114,9 +114,23 @@ struct Rollout {
 
     private func count(_ result: String) -> Int { results.values.count { $0.result == result } }
 
+    /// For a moment after an upgrade, a node has yet to hear from its devices. They must not be skipped as offline.
+    private func selectedDevices() throws(CommandFailure) -> [FleetDevice] {
+        func read() throws(CommandFailure) -> [FleetDevice] {
+            try client.devices().values.filter { $0.isEnrolled && $0.matches(config, now: 0) }
+        }
+        let devices = try read()
+        let isSettled = Dictionary(grouping: devices, by: \.node).values.allSatisfy { group in
+            group.contains(where: \.takesOrders) && !group.contains { $0.isOnline && !$0.takesOrders }
+        }
+        if isSettled || !results.isEmpty { return devices }
+        sleep(1)
+        return try read()
+    }
+
     /// Sorts the selected devices, and returns those that need the file and can take it.
     private mutating func survey() throws(CommandFailure) -> [FleetDevice] {
-        let selected = try client.devices().values.filter { $0.isEnrolled && $0.matches(config, now: 0) }
+        let selected = try selectedDevices()
         if let name = config.devices.first(where: { name in !selected.contains { $0.isCalled(name) } }) {
             throw CommandFailure("no enrolled device matches \"\(name)\"; see piko fleet list")
         }

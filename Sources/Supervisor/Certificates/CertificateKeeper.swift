@@ -33,6 +33,8 @@ final class CertificateKeeper {
     private var names = CertificateNames(ServerConfig(), covered: [])
     private var brought: [String: Brought] = [:]
     private var isRunning = false
+    /// While true, no order or check starts. Running ones go on.
+    var isPaused = false { didSet { if oldValue, !isPaused, table != nil { planSoon() } } }
     /// The token of each endpoint, for names that are brought later than their agent.
     private var tokens: [String: UInt64] = [:]
     /// Whether a plan or a tick waits for the storage.
@@ -63,6 +65,10 @@ final class CertificateKeeper {
     var config: ServerConfig { lifecycle.setup.config }
     private var now: Int64 { Int64(OrderDesk.clock) }
     private var program: () -> HelperProcess.Program { { [unowned self] in ("\(parts.folder)/piko", registry.processes.confinement.user) } }
+
+    var hasOwnChallenge: Bool { desk?.runs.values.contains(where: \.hasChallenge) ?? false }
+    /// Whether our name server has a record for any node's order. Unlike the workers, it stops for an upgrade.
+    var servesChallengeOverDNS: Bool { !config.acme.dnsAddress.isEmpty && board.hasDNSChallenge }
 
     // MARK: Life
 
@@ -213,7 +219,7 @@ final class CertificateKeeper {
         isPlanning = true
         board.gate.pass { [unowned self] in
             isPlanning = false
-            if isRunning { plan() }
+            if isRunning, !isPaused { plan() }
         }
     }
 

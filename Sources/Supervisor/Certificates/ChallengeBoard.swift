@@ -59,6 +59,8 @@ final class ChallengeBoard {
     private var open: [String: (challenge: Challenge, item: CertificateFeed.Item?)] = [:]
     private var own: Set<String> = []
     private var seen: Set<String> = []
+    /// False until the notes were read. After an upgrade, the workers keep the challenges that they have until then.
+    private var isInformed = false
     /// When each file first appeared. Nodes' clocks may differ, so the files' own times don't count.
     private var appeared: [String: Instant] = [:]
 
@@ -75,7 +77,11 @@ final class ChallengeBoard {
     var peers: [String] { registry.routes.remote.nodes.filter { $0.status == .active }.map(\.id) }
 
     /// The later of two challenges for one name wins.
-    var items: [CertificateFeed.Item] { [.init(kind: .noChallenges)] + open.sorted { $0.key < $1.key }.compactMap(\.value.item) }
+    var items: [CertificateFeed.Item] {
+        (isInformed ? [.init(kind: .noChallenges)] : []) + open.sorted { $0.key < $1.key }.compactMap(\.value.item)
+    }
+
+    var hasDNSChallenge: Bool { open.values.contains { $0.challenge.kind == .dns } }
 
     func configure(zones: [String], server: String) {
         (self.zones, self.server) = (zones, server)
@@ -139,7 +145,8 @@ final class ChallengeBoard {
         guard !folder.isEmpty, let listing = try? FileContents.names(in: folder) else { return }
         let files = Set(listing)
         let gone = open.keys.filter { !files.contains($0) && !own.contains($0) }
-        var hasChanged = !gone.isEmpty
+        var hasChanged = !gone.isEmpty || !isInformed
+        isInformed = true
         for id in gone { open[id] = nil }
         seen.formIntersection(files)
         appeared = Dictionary(uniqueKeysWithValues: files.map { ($0, appeared[$0] ?? now) })

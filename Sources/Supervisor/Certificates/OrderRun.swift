@@ -49,6 +49,9 @@ final class OrderRun {
         limit?.schedule(after: ACMEHelper.timeMax)
     }
 
+    /// Whether the CA may be validating. Stopping now could make the order fail.
+    var hasChallenge: Bool { posted != nil || hooked != nil }
+
     /// Stops without a result. The stored record lets the next run continue the order.
     func cancel() {
         step = nil

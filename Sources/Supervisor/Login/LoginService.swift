@@ -17,6 +17,8 @@ final class LoginService {
         var address: (issuer: String, url: String, end: Instant)?
         /// Everyone who waits for the running look-up of that URL.
         var askers: [Reply] = []
+        /// That look-up, until it starts.
+        var lookUp: LoginHelper?
         var warning = WarningLimit()
     }
 
@@ -26,6 +28,12 @@ final class LoginService {
     private let lifecycle: Lifecycle
     private let helper: () -> HelperProcess.Program
     private var queues: [String: Queue] = [:]
+    /// The worker and number of each open question. A worker repeats its questions after an upgrade, and a code works only once.
+    private var open: Set<[UInt64]> = []
+    private var helperCount = 0
+    /// While true, no helper starts. The questions wait, and the workers repeat them to the next program.
+    var isPaused = false { didSet { if oldValue, !isPaused { for queue in queues.values { advance(queue) } } } }
+    var isBusy: Bool { helperCount > 0 }
 
     private static let runningMax = 8
     private static let waitingMax = 128
@@ -44,11 +52,14 @@ final class LoginService {
     /// Takes the question that the link has just received.
     func ask(_ link: WorkerLink) {
         guard let question = link.receivedFields.lines(.login).first.flatMap(LoginQuestion.init) else { return }
-        let reply: Reply = { [weak link] value in
+        let key = [UInt64(link.worker), question.number]
+        guard open.insert(key).inserted else { return }
+        let reply: Reply = { [unowned self, weak link] value in
+            open.remove(key)
             link?.send(.login, fields: ControlFields(.login, line: LoginAnswer(number: question.number, value: value).text))
         }
         let rules = lifecycle.setup.config.rules
-        guard !lifecycle.isFrozen, let provider = rules.providers.first(where: { $0.id == question.provider }) else { return reply(nil) }
+        guard let provider = rules.providers.first(where: { $0.id == question.provider }) else { return reply(nil) }
         let queue = queues[provider.id] ?? Queue()
         queues[provider.id] = queue
         var job = LoginHelper(provider, callbackURL: rules.callbackURL)
@@ -69,16 +80,21 @@ final class LoginService {
         guard queue.askers.count < Self.waitingMax else { return shed(reply) }
         queue.askers.append(reply)
         guard queue.askers.count == 1 else { return }
-        run(job, queue) { [self] url in
-            queue.address = url.map { (job.provider.issuer, $0, loop.now + Self.addressTime) }
-            for asker in exchange(&queue.askers, with: []) { asker(url) }
-        }
+        queue.lookUp = job
+        advance(queue)
     }
 
     private func advance(_ queue: Queue) {
+        guard !isPaused else { return }
+        if let job = queue.lookUp.take() {
+            run(job, queue) { [self] url in
+                queue.address = url.map { (job.provider.issuer, $0, loop.now + Self.addressTime) }
+                for asker in exchange(&queue.askers, with: []) { asker(url) }
+            }
+        }
         while queue.running < Self.runningMax, !queue.waiting.isEmpty {
             let (job, deadline, reply) = queue.waiting.removeFirst()
-            guard loop.now < deadline, !lifecycle.isFrozen else {
+            guard loop.now < deadline else {
                 shed(reply)
                 continue
             }
@@ -109,12 +125,14 @@ final class LoginService {
         }
         do throws(SystemError) {
             // The helper keeps itself alive until it has ended.
-            _ = try HelperProcess(loop, helper(), work) { result in
+            _ = try HelperProcess(loop, helper(), work) { [self] result in
+                helperCount -= 1
                 switch result {
                 case .success(let bytes): done(String(decoding: bytes, as: UTF8.self))
                 case .failure(let error): failed(error.description)
                 }
             }
+            helperCount += 1
         } catch {
             failed("\(error)")
         }

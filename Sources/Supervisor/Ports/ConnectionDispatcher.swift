@@ -36,6 +36,7 @@ final class ConnectionDispatcher: AfterTurn {
     /// One for each port, so that connections of a kind are dealt out evenly whatever comes between them.
     private var choices = [WorkerChoice](repeating: WorkerChoice(), count: ListenerKind.allCases.count)
     private var waiting: [Waiting] = []
+    var waitingCount: Int { waiting.count }
 
     /// Connections that wait for a worker.
     static let waitingMax = 1_024

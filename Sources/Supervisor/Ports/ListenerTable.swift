@@ -193,6 +193,9 @@ final class ListenerTable {
         return kind == .upstream && own.isEmpty ? addresses(.proxy) : kind == .tcp ? Array(own.prefix(16)) : own
     }
 
+    /// The number of listening sockets.
+    var count: Int { sockets.count }
+
     /// The open ports of `proxy.ports`.
     var tcpPortNumbers: Set<UInt16> { Set(sockets.filter { $0.kind == .tcp }.compactMap { $0.address?.port }) }
 

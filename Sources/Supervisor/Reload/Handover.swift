@@ -60,7 +60,8 @@ final class Handover {
     /// Must be called for each worker that exits during the handover.
     private(set) var workerEnded: (UInt32) -> Void = { _ in }
     private var timer: CallbackTimer?
-    private var nextWorkerProgram: HeldProgram?
+    /// The next binaries, held open until the exec.
+    private var next: (supervisor: HeldProgram, worker: HeldProgram)?
     /// The optional parts of the state that the next program understands.
     private var nextKnows = (clusters: true, quotas: false, agents: false, usage: false)
     /// The previous binaries and their settings, kept until the upgrade can no longer be rolled back. They may not know newer keys.
@@ -88,9 +89,28 @@ final class Handover {
     /// Executes a program that has passed its trial run. Its `report` lists the state that it understands.
     func upgrade(to supervisor: HeldProgram, worker: HeldProgram, report: JSONValue) {
         func knows(_ name: String) -> Bool { report[name] == .bool(true) }
-        nextWorkerProgram = worker
+        next = (supervisor, worker)
         nextKnows = (knows("clusters"), knows("quotas"), knows("agents"), knows("usage"))
         replace(with: supervisor.description, .upgrade)
+    }
+
+    /// Why the next program would run out of descriptors, or nil.
+    var descriptorProblem: String? {
+        let limit = System.raiseDescriptorLimit()
+        let need = DescriptorNeed(ports: parts.ports.count, workers: pool.processes.workers.count, newWorkers: lifecycle.setup.workers)
+        if let problem = need.problem(limit: limit) { return problem }
+        guard pool.dispatcher.waitingCount > need.connectionsMax(limit: limit) else { return nil }
+        return "all workers are full, and there are too few file descriptors to hand over the waiting connections; try again later"
+    }
+
+    /// Reports waiting connections that could not be handed over.
+    func report(dropped count: Int) {
+        guard count > 0 else { return }
+        Counters(slab: memory.region.slab(0)).add(.refusedByLimit, UInt64(count))
+        parts.log.warn(.server, "out of descriptors during the handover; waiting connections were closed") {
+            $0.field("connections", count)
+            $0.field("hint", "raise the file limit (LimitNOFILE, ulimit -n) or server.workers")
+        }
     }
 
     /// Remembers the program that wrote `state`.
@@ -225,7 +245,7 @@ final class Handover {
         state.control = frozen.control
         state.askers = frozen.askers
         state.waiting = pool.dispatcher.takeWaiting(hasTCPPorts: frozen.listeners.contains { $0.kind == .tcp })
-        if mode == .upgrade { state.nextWorkerProgram = nextWorkerProgram?.description }
+        if mode == .upgrade { state.nextWorkerProgram = next?.worker.description }
         if let before = previous {
             state.supervisorProgram = before.supervisor.description
             state.workerProgram = before.worker.description
@@ -243,6 +263,8 @@ final class Handover {
         state.tunnels.removeAll { !taken.contains($0.worker) }
         // Later signals wait in the kernel for the next program.
         state.signals = lateSignals
+        state.dropExcessConnections()
+        report(dropped: state.droppedCount)
         return state
     }
 

@@ -1,5 +1,11 @@
 // What a node is changing into: another configuration, or another program.
 
+/// A step of an upgrade that takes time.
+protocol UpgradeStep: AnyObject {
+    /// Gives the upgrade up.
+    func abandon(_ reason: String)
+}
+
 /// One change at a time.
 enum NodeChange {
     case none
@@ -9,8 +15,8 @@ enum NodeChange {
     case reloading
     /// The running workers apply another configuration.
     case adapting(Adaptation)
-    /// Another program tries the take-over.
-    case upgrading(UpgradeTask)
+    /// Another program tries the take-over, or running work finishes before it.
+    case upgrading(any UpgradeStep)
 
     var isNone: Bool { if case .none = self { true } else { false } }
 

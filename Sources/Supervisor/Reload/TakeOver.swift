@@ -36,10 +36,12 @@ struct TakeOver {
         } catch {
             throw StateError("cannot read the state: \(error)")
         }
-        let state = try TakenState(reading: bytes.span)
+        var state = try TakenState(reading: bytes.span)
         if mode != .rehearse {
             _ = OwnedDescriptor(descriptor)
             for descriptor in state.descriptors { ProcessReplacement.keepToItself(descriptor) }
+            // Programs up to 0.3.0 hand over more than fits.
+            state.dropExcessConnections()
         }
         return state
     }
@@ -98,6 +100,8 @@ private final class Rehearsal: WorkerLinkOwner {
                 "a worker speaks control protocol \(old.protocolVersion), which version 0.1.0 and newer don't know; restart the server instead")
         }
         try RuleSupport.check(config, after: state.setup.config, oldNodes: [], workers: state.workers.map { ($0.worker, $0.features) })
+        let log = Logger(settings: LogSettings(), clock: { SystemClock.unixNanoseconds }, sink: StandardErrorSink())
+        try checkRunningSettings(state, next: config, log: log)
         _ = RoutingTable(taking: state.tunnels, version: state.routesVersion)
         if state.cluster != nil {
             _ = try GossipMachine(
@@ -109,7 +113,6 @@ private final class Rehearsal: WorkerLinkOwner {
         let rehearsal = try Rehearsal(config)
         let program = HeldProgram(path: "piko-worker", adopting: OwnedDescriptor(TakeOverMode.rehearsalWorker))
         let processes = ProcessTable(loop, program: program)
-        let log = Logger(settings: LogSettings(), clock: { SystemClock.unixNanoseconds }, sink: StandardErrorSink())
         processes.confinement = try WorkerConfinement(config, log: log)
         let counters = Counters()
         try processes.start(
@@ -125,6 +128,20 @@ private final class Rehearsal: WorkerLinkOwner {
         if let failure = rehearsal.failure { throw StateError(failure) }
         if !rehearsal.isReady { throw StateError("its worker was not ready in time") }
         while !rehearsal.hasEnded, loop.now < deadline { loop.runTurn(until: deadline) }
+    }
+
+    /// The takeover and the way back both begin with the settings in force, which may differ from the file's.
+    private static func checkRunningSettings(_ state: TakenState, next: ServerConfig, log: Logger) throws(StateError) {
+        let running: ServerConfig
+        do {
+            running = try ServerConfig(differing: state.settings)
+            if running.server.user != next.server.user { _ = try WorkerConfinement(running, log: log) }
+        } catch {
+            throw StateError("the settings in force can't be used: \(error); correct them and reload first")
+        }
+        let need = DescriptorNeed(
+            ports: DescriptorNeed.ports(of: running), workers: state.workers.count, newWorkers: GenerationSetup(next).workers)
+        if let problem = need.problem(limit: System.raiseDescriptorLimit()) { throw StateError(problem) }
     }
 
     private init(_ config: ServerConfig) throws(SystemError) {

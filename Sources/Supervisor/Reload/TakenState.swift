@@ -97,6 +97,8 @@ struct TakenState {
     var workers: [Worker] = []
     var listeners: [Socket] = []
     var waiting: [Socket] = []
+    /// How many waiting connections this program has closed. It is not written.
+    private(set) var droppedCount = 0
     /// The control socket: its path and descriptor.
     var control: Program?
     var cluster: Cluster?
@@ -142,6 +144,14 @@ struct TakenState {
         workers.map(\.link) + listeners.map(\.descriptor) + waiting.map(\.descriptor) + askers
             + [counters, supervisorProgram.descriptor, workerProgram.descriptor] + (control.map { [$0.descriptor] } ?? [])
             + [quotas, agents, usage].compactMap { $0 } + (cluster?.descriptors ?? []) + (nextWorkerProgram.map { [$0.descriptor] } ?? [])
+    }
+
+    /// Closes the waiting connections for whose copies there are no descriptors. The latest go first.
+    mutating func dropExcessConnections() {
+        let need = DescriptorNeed(ports: listeners.count + askers.count, workers: workers.count, newWorkers: 0)
+        droppedCount = max(0, waiting.count - need.connectionsMax(limit: System.raiseDescriptorLimit()))
+        for socket in waiting.suffix(droppedCount) { _ = OwnedDescriptor(socket.descriptor) }
+        waiting.removeLast(droppedCount)
     }
 
     /// The same with copies of all descriptors.

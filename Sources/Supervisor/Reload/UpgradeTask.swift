@@ -6,7 +6,7 @@ import PikoReactor
 import PikoTelemetry
 
 /// Runs the new program in a child process, where it rehearses the takeover on a copy of the state.
-final class UpgradeTask: ChannelDelegate {
+final class UpgradeTask: ChannelDelegate, UpgradeStep {
     private let parts: NodeParts
     private let supervisor: HeldProgram
     private let worker: HeldProgram
@@ -91,7 +91,6 @@ final class UpgradeTask: ChannelDelegate {
         }
     }
 
-    /// Gives the upgrade up.
     func abandon(_ reason: String) { fail(reason) }
 
     private func fail(_ reason: String) {

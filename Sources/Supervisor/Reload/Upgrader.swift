@@ -1,5 +1,5 @@
-// The steps of an upgrade. The old program checks that it can upgrade, runs a trial (`UpgradeTask`) and hands the node over (`Handover`).
-// The new program then starts its own workers, and rolls back if they fail.
+// The steps of an upgrade. The old program checks that it can upgrade, runs a trial (`UpgradeTask`), finishes what is running
+// (`RunningWork`) and hands the node over (`Handover`). The new program then starts its own workers, and rolls back if they fail.
 
 import PikoBase
 import PikoConfig
@@ -15,11 +15,12 @@ final class Upgrader {
     private let tenants: TenantStore
     private let keys: TokenKeyWatcher
     private let revocations: RevocationWatcher
+    private let work: RunningWork
     private let cluster: () -> Cluster?
 
     init(
         _ parts: NodeParts, lifecycle: Lifecycle, handover: Handover, reloader: Reloader, tenants: TenantStore, keys: TokenKeyWatcher,
-        revocations: RevocationWatcher, cluster: @escaping () -> Cluster?
+        revocations: RevocationWatcher, work: RunningWork, cluster: @escaping () -> Cluster?
     ) {
         self.parts = parts
         self.lifecycle = lifecycle
@@ -28,6 +29,7 @@ final class Upgrader {
         self.tenants = tenants
         self.keys = keys
         self.revocations = revocations
+        self.work = work
         self.cluster = cluster
     }
 
@@ -43,10 +45,7 @@ final class Upgrader {
         } catch {
             return sayNotUpgraded(error.description, reply)
         }
-        // The new program would read the file and know nothing of the last good list.
-        if let problem = revocations.list.problem { return sayNotUpgraded("server.revoked_tokens_file: \(problem)", reply) }
-        keys.refresh()
-        if let problem = lifecycle.setup.tokenKeys.problemOfKeptKeys { return sayNotUpgraded(problem, reply) }
+        if let problem = findProblem() { return sayNotUpgraded(problem, reply) }
         parts.services.status("upgrading")
         parts.log.info(.server, "upgrading") { $0.field("version", BuildInfo.version) }
         do throws(SystemError) {
@@ -65,10 +64,7 @@ final class Upgrader {
                 case .success(let report) where report["ports"] != .bool(true) && RulesConfig.areUsed(by: lifecycle.setup.config):
                     upgradeFailed("the other version would leave the endpoints with rules unprotected; remove the rules first", reply)
                 case .success(let report):
-                    parts.log.info(.server, "the new program passed its trial run and takes over now") {
-                        $0.field("new_version", report["version"]?.string ?? "?")
-                    }
-                    handover.upgrade(to: supervisor, worker: worker, report: report)
+                    handOver(to: supervisor, worker: worker, report: report, reply)
                 }
             }
             lifecycle.change = .upgrading(task)
@@ -78,8 +74,37 @@ final class Upgrader {
         }
     }
 
+    /// Why the next program could not go on where this one stops.
+    private func findProblem() -> String? {
+        // The new program would read the file and know nothing of the last good list.
+        if let problem = revocations.list.problem { return "server.revoked_tokens_file: \(problem)" }
+        keys.refresh()
+        return lifecycle.setup.tokenKeys.problemOfKeptKeys ?? handover.descriptorProblem
+    }
+
+    private func handOver(to supervisor: HeldProgram, worker: HeldProgram, report: JSONValue, _ reply: @escaping (JSONValue) -> Void) {
+        lifecycle.change = .upgrading(work)
+        work.finish(mayRefuse: true) { [unowned self] reason in
+            if let problem = reason ?? findProblem() { return upgradeFailed(problem, reply) }
+            parts.log.info(.server, "the new program passed its trial run and takes over now") {
+                $0.field("new_version", report["version"]?.string ?? "?")
+            }
+            handover.upgrade(to: supervisor, worker: worker, report: report)
+        }
+    }
+
+    /// A node that is told to end meanwhile ends as this program.
+    private func goBack(to program: HeldProgram, reason: String, _ reply: @escaping (JSONValue) -> Void) {
+        lifecycle.change = .upgrading(work)
+        work.finish(mayRefuse: false) { [unowned self] interruption in
+            guard interruption == nil else { return upgradeFailed(reason, reply) }
+            handover.replace(with: program.description, .back, reason: reason)
+        }
+    }
+
     private func upgradeFailed(_ reason: String, _ reply: (JSONValue) -> Void) {
         lifecycle.change = .none
+        work.resume()
         sayNotUpgraded(reason, reply)
     }
 
@@ -105,19 +130,18 @@ final class Upgrader {
     func settle(_ state: TakenState, _ takeOver: TakeOver, before: HeldProgram, workersBefore: HeldProgram, answers: [(JSONValue) -> Void])
     {
         func tell(_ answer: JSONValue) { for give in answers { give(answer) } }
+        handover.report(dropped: state.droppedCount)
         if takeOver.mode == .back {
             parts.log.error(.server, "not upgraded; keeping the previous version") { $0.field("err", takeOver.reason) }
             return tell(.object([JSONMember("error", .string(takeOver.reason))]))
         }
         parts.log.info(.server, "took the node over") { $0.field("from_version", state.writtenBy) }
         handover.keepForRollback(state, supervisor: before, worker: workersBefore)
-        let goBack = { [handover] (reason: String) in handover.replace(with: before.description, .back, reason: reason) }
         do throws(ConfigError) {
             reloader.begin(try tenants.readConfigWithTenants(), .ofNewProgram, ReloadOutcome()) { [self] outcome in
                 if let failure = outcome.failure {
-                    // A node that was told to end meanwhile ends as this program.
-                    if lifecycle.machine.isServing { goBack(failure) } else { tell(.object([JSONMember("error", .string(failure))])) }
-                    return
+                    guard lifecycle.machine.isServing else { return tell(.object([JSONMember("error", .string(failure))])) }
+                    return goBack(to: before, reason: failure, tell)
                 }
                 handover.commit()
                 parts.services.ready(status: "serving, version \(BuildInfo.version)")
@@ -129,7 +153,7 @@ final class Upgrader {
                     ]))
             }
         } catch {
-            goBack(error.description)
+            goBack(to: before, reason: error.description, tell)
         }
     }
 }

@@ -1,51 +1,95 @@
-// What the admin port asks of the supervisor, and where the answers go.
+// What the admin port asks of the supervisor, and where the answers go. Questions that an upgrade leaves open go to the next program.
 
+import PikoBase
 import PikoControl
 import PikoReactor
 
 /// Questions that are open.
 final class AdminQuestions {
+    private struct Question {
+        let connection: AdminConnection
+        let message: ControlMessage
+        let fields: ControlFields
+        /// False while it waits to be sent, or to be sent again.
+        var isSent = false
+    }
+
+    private let loop: Loop
     private let supervisor: SupervisorLink
-    private var asking: [UInt64: AdminConnection] = [:]
+    private var asking: [UInt64: Question] = [:]
+    private lazy var pause = CallbackTimer(loop) { [unowned self] in sendWaiting() }
+    /// Whether the pause follows a greeting. It then holds new questions too.
+    private var isSettling = false
     private var next: UInt64 = 1
 
     /// Connections to admin ports have numbers of their own, beside those of connections to proxy ports.
     private static let dialMark: UInt64 = 1 << 63
+    /// A new program first has to hear from the workers which devices are online.
+    private static let pauseTime = Duration.milliseconds(100)
 
-    init(_ supervisor: SupervisorLink) { self.supervisor = supervisor }
+    init(_ loop: Loop, _ supervisor: SupervisorLink) {
+        self.loop = loop
+        self.supervisor = supervisor
+        supervisor.whenGreeted { [weak self] in self?.greeted() }
+    }
 
-    private func number(for connection: AdminConnection, mark: UInt64 = 0) -> UInt64 {
+    private func greeted() {
+        for request in Array(asking.keys) { asking[request]?.isSent = false }
+        isSettling = true
+        pause.schedule(after: Self.pauseTime)
+    }
+
+    private func ask(
+        _ connection: AdminConnection, mark: UInt64 = 0, fields: ControlFields = ControlFields(), _ message: (UInt64) -> ControlMessage
+    ) -> UInt64 {
         let request = next | mark
         next += 1
-        asking[request] = connection
+        asking[request] = Question(connection: connection, message: message(request), fields: fields)
+        if !isSettling { send(request) }
         return request
+    }
+
+    private func sendWaiting() {
+        isSettling = false
+        for request in asking.keys.sorted() { send(request) }
+    }
+
+    private func send(_ request: UInt64) {
+        // Between two programs, an order would lose its field. The next greeting sends it.
+        guard let question = asking[request], !question.isSent, question.fields.isEmpty || !supervisor.features.isEmpty else { return }
+        asking[request]?.isSent = true
+        supervisor.send(question.message, fields: question.fields)
+    }
+
+    /// The supervisor can't do it at the moment. The connection's own time limit ends the attempts.
+    private func retry(_ request: UInt64) {
+        asking[request]?.isSent = false
+        if !pause.isScheduled { pause.schedule(after: Self.pauseTime) }
     }
 
     /// Asks for what only the supervisor knows.
     func askStatus(_ connection: AdminConnection, kind: StatusKind) -> UInt64 {
-        let request = number(for: connection)
-        supervisor.send(.statusRequest(request: request, kind: kind))
-        return request
+        ask(connection) { .statusRequest(request: $0, kind: kind) }
     }
 
     func statusPage(_ request: UInt64, entries: [StatusEntry], isLast: Bool) {
-        guard let connection = asking[request] else { return }
+        guard let connection = asking[request]?.connection else { return }
         if isLast { asking[request] = nil }
         connection.statusPage(entries, isLast: isLast)
     }
 
     /// Asks for a document about the node or the cluster.
     func askReport(_ connection: AdminConnection, _ path: String, order: FleetOrder? = nil) -> UInt64 {
-        let request = number(for: connection)
         let fields = order.map { ControlFields(.orders, line: $0.line) } ?? ControlFields()
-        supervisor.send(.reportRequest(request: request, path: path), fields: fields)
-        return request
+        return ask(connection, fields: fields) { .reportRequest(request: $0, path: path) }
     }
 
     func reportPage(_ request: UInt64, _ status: UInt16, _ page: [UInt8], isLast: Bool) {
-        guard let connection = asking[request] else { return }
+        guard let question = asking[request] else { return }
+        // An order that gets 503 was not carried out.
+        if status == 503, isLast, !question.fields.isEmpty { return retry(request) }
         if isLast { asking[request] = nil }
-        connection.reportPage(status, page, isLast: isLast)
+        question.connection.reportPage(status, page, isLast: isLast)
     }
 
     /// Whether a request is for a connection to another node's admin port.
@@ -53,14 +97,13 @@ final class AdminQuestions {
 
     /// Asks for a connection to another node's admin port.
     func dial(_ connection: AdminConnection, node: String) -> UInt64 {
-        let request = number(for: connection, mark: Self.dialMark)
-        supervisor.send(.dialAdmin(request: request, node: node))
-        return request
+        ask(connection, mark: Self.dialMark) { .dialAdmin(request: $0, node: node) }
     }
 
     /// The connection came, or did not.
     func dialed(_ request: UInt64, _ descriptor: consuming OwnedDescriptor?, code: UInt32) {
-        asking.removeValue(forKey: request)?.dialed(descriptor, code: code)
+        if code == DialCode.notNow { return retry(request) }
+        asking.removeValue(forKey: request)?.connection.dialed(descriptor, code: code)
     }
 
     /// Nobody waits for the answer any more.

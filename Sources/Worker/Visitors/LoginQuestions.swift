@@ -7,14 +7,15 @@ import PikoReactor
 final class LoginQuestions {
     private let loop: Loop
     private let supervisor: SupervisorLink
-    private var open: [UInt64: (timer: CallbackTimer, done: (String?) -> Void)] = [:]
+    private var open: [UInt64: (text: String, timer: CallbackTimer, done: (String?) -> Void)] = [:]
 
-    /// Longer than the supervisor takes. An upgrade loses the answers that it still owed.
+    /// Longer than the supervisor takes. After an upgrade, the time starts again.
     private static let timeout = Duration.seconds(25)
 
     init(_ loop: Loop, supervisor: SupervisorLink) {
         self.loop = loop
         self.supervisor = supervisor
+        supervisor.whenGreeted { [weak self] in self?.repeatAll() }
     }
 
     /// Calls `done` once, in a later turn; with nil if there is no answer. The supervisor refuses what exceeds its bounds.
@@ -23,10 +24,18 @@ final class LoginQuestions {
         let number = supervisor.newNumber()
         question.number = number
         let timer = CallbackTimer(loop) { [unowned self] in finish(number, nil) }
-        open[number] = (timer, done)
-        guard supervisor.features.contains(ControlFeatures(field: .login)) else { return timer.schedule(after: .zero) }
+        open[number] = (question.text, timer, done)
         timer.schedule(after: Self.timeout)
-        supervisor.send(.login, fields: ControlFields(.login, line: question.text))
+        send(question.text, timer)
+    }
+
+    /// The previous program has answered every question that it took to the provider, so no code is used twice.
+    private func repeatAll() { for (_, question) in open.sorted(by: { $0.key < $1.key }) { send(question.text, question.timer) } }
+
+    private func send(_ text: String, _ timer: CallbackTimer) {
+        guard supervisor.features.contains(ControlFeatures(field: .login)) else { return }
+        timer.schedule(after: Self.timeout)
+        supervisor.send(.login, fields: ControlFields(.login, line: text))
     }
 
     func answered(_ fields: ControlFields) {
@@ -34,7 +43,7 @@ final class LoginQuestions {
     }
 
     private func finish(_ number: UInt64, _ value: String?) {
-        guard let (timer, done) = open.removeValue(forKey: number) else { return }
+        guard let (_, timer, done) = open.removeValue(forKey: number) else { return }
         timer.cancel()
         done(value)
     }
