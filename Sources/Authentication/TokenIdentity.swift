@@ -42,6 +42,17 @@ public enum TokenDigest {
     /// Of a `sub`.
     public static func subject(_ value: [UInt8]) -> UInt64 { digest(1, value) }
 
+    /// Of a `sub` that is an email address, whatever its case. Only visitors have this digest, so tokens still match exactly.
+    public static func address(_ value: [UInt8]) -> UInt64? {
+        value.contains(UInt8(ascii: "@")) ? digest(5, value.map { $0 &- 0x41 < 26 ? $0 | 0x20 : $0 }) : nil
+    }
+
+    /// The digests by which a revocation or `disconnect` looks for a `sub`. A visitor also has `subject` of the address in lower case.
+    public static func sought(subject value: [UInt8]) -> [UInt64] {
+        guard value.contains(where: { $0 &- 0x41 < 26 }), let address = address(value) else { return [subject(value)] }
+        return [subject(value), address]
+    }
+
     /// Of a `jti`.
     public static func id(_ value: [UInt8]) -> UInt64 { digest(2, value) }
 

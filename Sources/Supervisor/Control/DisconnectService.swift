@@ -46,7 +46,8 @@ final class DisconnectService {
             }
             order.endpoint = TokenDigest.endpoint(Array(parts[parts.count - 1].utf8))
         }
-        order.subject = mark("sub", TokenDigest.subject)
+        let subjects = request["sub"]?.string.map { TokenDigest.sought(subject: Array($0.utf8)) } ?? [0]
+        order.subject = subjects[0]
         order.id = mark("jti", TokenDigest.id)
         if order.isForAll { return fail("nothing to disconnect; give an endpoint, a tenant, an agent or a token") }
         // What is plain text in an order must not say anything else.
@@ -57,9 +58,15 @@ final class DisconnectService {
         guard cluster()?.orders.hasRoom ?? true else {
             return fail("too many disconnects are waiting to reach the other nodes; try again in a second")
         }
-        cluster()?.orders.publish(order)
+        // An address with capitals takes a second order: older nodes refuse an order with a part that they don't know.
+        var orders = [order]
+        for subject in subjects.dropFirst() {
+            (order.number, order.subject) = (Random.number(), subject)
+            orders.append(order)
+        }
+        for order in orders { cluster()?.orders.publish(order) }
         let others = cluster()?.activeNodes ?? []
-        carryOut(order) { agents, clients, isWhole in
+        carryOut(all: orders[...]) { agents, clients, isWhole in
             reply(
                 .object([
                     JSONMember("agents", .integer(agents)), JSONMember("clients", .integer(clients)),
@@ -77,6 +84,13 @@ final class DisconnectService {
             }
         }
         carryOut(order) { _, _, _ in }
+    }
+
+    private func carryOut(all orders: ArraySlice<DisconnectOrder>, _ done: @escaping (Int64, Int64, Bool) -> Void) {
+        guard let order = orders.first else { return done(0, 0, true) }
+        carryOut(order) { [self] agents, clients, isWhole in
+            carryOut(all: orders.dropFirst()) { done(agents + $0, clients + $1, isWhole && $2) }
+        }
     }
 
     private func carryOut(_ order: DisconnectOrder, _ done: @escaping (_ agents: Int64, _ clients: Int64, _ isWhole: Bool) -> Void) {

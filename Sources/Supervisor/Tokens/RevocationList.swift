@@ -41,7 +41,7 @@ struct RevocationList {
     /// The list that was read with the configuration.
     init(_ config: ServerConfig) {
         path = config.server.revokedTokensFile
-        tokens = config.revocations.map(RevokedToken.init)
+        tokens = config.revocations.flatMap(RevokedToken.all)
     }
 
     /// Whether there may be something to tell.
@@ -66,7 +66,7 @@ struct RevocationList {
 
     /// Takes the list that was read with a configuration, if it is of the same file.
     mutating func take(_ config: ServerConfig) {
-        let fresh = config.revocations.map(RevokedToken.init)
+        let fresh = config.revocations.flatMap(RevokedToken.all)
         guard isOf(config), !fresh.isEmpty, fresh != tokens else { return }
         tokens = fresh
         isUntold = true
@@ -90,10 +90,10 @@ struct RevocationList {
             copy.contents = bytes
             if problem != nil { log.info(.server, "the list of revoked tokens can be read again") }
             problem = nil
-            let fresh = entries.map(RevokedToken.init)
+            let fresh = entries.flatMap(RevokedToken.all)
             guard fresh != tokens else { return false }
             tokens = fresh
-            log.info(.server, "the list of revoked tokens has changed") { $0.field("tokens", fresh.count) }
+            log.info(.server, "the list of revoked tokens has changed") { $0.field("tokens", entries.count) }
             return true
         } catch {
             if problem != error.message {
@@ -108,9 +108,10 @@ struct RevocationList {
 }
 
 extension RevokedToken {
-    fileprivate init(_ revocation: Revocation) {
+    fileprivate static func all(for revocation: Revocation) -> [RevokedToken] {
         let value = Array(revocation.value.utf8)
-        self.init(mark: revocation.part == .id ? TokenDigest.id(value) : TokenDigest.subject(value), tenant: revocation.tenant)
+        let marks = revocation.part == .id ? [TokenDigest.id(value)] : TokenDigest.sought(subject: value)
+        return marks.map { RevokedToken(mark: $0, tenant: revocation.tenant) }
     }
 }
 

@@ -77,8 +77,10 @@ final class Disconnector {
         // An agent's clients end with it.
         if order.agent.isEmpty {
             count.clients = endClients(Self.disconnected) { connection in
-                connection.request.target.endpoint.map(isMeant) ?? false
-                    && isMeant(connection.request.identity?.marks ?? TokenMarks())
+                let request = connection.request
+                let visitor = request.origin.needsAdmission ? request.visit?.visitor?.marks ?? [] : []
+                return request.target.endpoint.map(isMeant) ?? false
+                    && (isMeant(request.identity?.marks ?? TokenMarks()) || visitor.contains(where: isMeant))
             }
         }
         count.agents = endAgents(.disconnected) { endpoint, agent, token in

@@ -26,11 +26,13 @@ final class Visitor {
     /// For the access log and `disconnect`, as if the visitor had a token with this `sub`.
     private(set) lazy var identity = TokenIdentity(marks: marks[0], subject: String(name.prefix(TokenIdentity.textBytesMax)))
 
-    private lazy var marks: [TokenMarks] = [name, name.lowercased(), subject].map {
-        TokenMarks(subject: TokenDigest.subject(Array($0.utf8)))
-    }
+    /// Every `sub` that names the visitor.
+    private(set) lazy var marks: [TokenMarks] = {
+        let exact = [name, name.lowercased(), subject].map { TokenDigest.subject(Array($0.utf8)) }
+        return (exact + [TokenDigest.address(Array(name.utf8))].compactMap(\.self)).map { TokenMarks(subject: $0) }
+    }()
 
-    /// The list may name the address or the provider's subject as `sub`.
+    /// The list may name the address in any case, or the provider's subject as `sub`.
     func isRevoked(_ revoked: RevokedTokens, tenant: [UInt8]) -> Bool {
         !revoked.isEmpty && marks.contains { revoked.contains($0, tenant: tenant) }
     }
