@@ -48,6 +48,7 @@ extension ServerCheck {
                 do throws(ConfigError) {
                     let tenant = try TenantFile.read(path, tenant: id, environment: environment, home: home, FileContents.readFile)
                     try config.check(tenant, path)
+                    if let error = RuleMistakes(tenant.endpoints, key: "\(path): endpoints").errors.first { throw ConfigError(error.message) }
                     try checkKeys(of: tenant.auth, "\(path): auth")
                     try checkKeys(of: tenant.proxyAuth, "\(path): proxy_auth")
                     // This check reads the files in alphabetical order, and the server may have recorded another owner.

@@ -13,6 +13,7 @@ public struct HeaderFilter: Equatable, Sendable {
     private var rule: Rule
     private var names: [[UInt8]]
     private let showsSecrets: Bool
+    private var hidden: [[UInt8]] = []
 
     /// Only those of `allow` when there are any; else all but those of `block`. Case does not matter. `showsSecrets`: credentials are
     /// written as they are.
@@ -31,8 +32,16 @@ public struct HeaderFilter: Equatable, Sendable {
         }
     }
 
-    /// Whether the header of that name is logged.
-    public func logs(_ name: StaticString) -> Bool { logs(Array("\(name)".utf8).span) }
+    /// Whether the value of the header of that name is logged.
+    public func logs(_ name: StaticString) -> Bool {
+        let bytes = Array("\(name)".utf8)
+        return logs(bytes.span) && !isHidden(bytes.span)
+    }
+
+    /// Keeps the values of these headers out of the log, even with `showsSecrets`.
+    public mutating func hide(_ names: [String]) { hidden += names.map { $0.utf8.map(HeaderFilter.lowercased) } }
+
+    private func isHidden(_ name: Span<UInt8>) -> Bool { hidden.contains { HeaderFilter.equal($0, name) } }
 
     /// Headers that are credentials, or carry them.
     private static let secrets: [[UInt8]] = [
@@ -47,6 +56,7 @@ public struct HeaderFilter: Equatable, Sendable {
 
     /// Whether values of that header are not written.
     func isSecret(_ name: Span<UInt8>) -> Bool {
+        if !hidden.isEmpty, isHidden(name) { return true }
         // Most names have none of their lengths.
         guard name.count < 64, HeaderFilter.lengths & (1 << UInt64(name.count)) != 0 else { return false }
         return HeaderFilter.proofs.contains { HeaderFilter.equal($0, name) }

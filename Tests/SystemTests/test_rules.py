@@ -217,8 +217,8 @@ def test_check_prints_rules_that_it_can_read_again(provider, tmp_path, transport
         assert done.returncode == 0, done.stderr
         return done.stdout
     assert not any(secret in check(settings(provider, {"match": "a", "login": STAFF})) for secret in ("the secret", "key of logins"))
-    printed = check(rules({"match": "a*", "access": NEAR, "max_body_bytes": 5, "timeout": "1s", "request_headers": {"set": {"A": "b, c"}}}))
-    assert "A: b, c" in printed and check(printed) == printed
+    printed = check(rules({"match": "a*", "access": NEAR, "max_body_bytes": 5, "timeout": "1s", "request_headers": {"remove": ["X-A"]}}))
+    assert "X-A" in printed and check(printed) == printed
 
 
 @pytest.mark.soak

@@ -1,5 +1,7 @@
 // Patterns of rules, and the sealed values of a login.
 
+import PikoAuthentication
+import PikoBase
 import PikoConfig
 import Testing
 
@@ -14,6 +16,33 @@ import Testing
     func patterns(_ pattern: String, _ name: String, _ expected: Bool) throws {
         #expect(
             PreparedRule(try EndpointRule(settingText: "match=\(pattern)&timeout=1s"), isOperators: true).matches(name: name) == expected)
+    }
+
+    @Test(arguments: [
+        ("* admin", "admin", "* admin"), ("* admin", "web", "*"), ("acme/* admin", "acme/admin", "acme/* admin"),
+        ("admin *", "admin", "admin"), ("* admin a*", "admin", "* admin"), ("* a* admin", "admin", "* a* admin"),
+    ])
+    func hiddenGuardsApplyAsWell(_ patterns: String, _ name: String, _ expected: String) throws {
+        let list = try patterns.split(separator: " ").map {
+            PreparedRule(try EndpointRule(settingText: "match=\($0)&token=required"), isOperators: true)
+        }
+        #expect(RuleList.entries(of: list, for: [name]).map(\.config.match).joined(separator: " ") == expected)
+    }
+
+    @Test func aHiddenLoginDoesNotReplaceTheToken() throws {
+        let list = try ["match=*&timeout=1s", "match=a&login.provider=p&login.groups=g&max_body_bytes=1"].map {
+            PreparedRule(try EndpointRule(settingText: $0), isOperators: true)
+        }
+        let policy = EndpointPolicy(RuleList.entries(of: list, for: ["a"]), endpoint: "a", version: 0)
+        #expect(policy.provider == "p" && !policy.waivesToken && policy.bodyBytesMax == nil)
+    }
+
+    @Test(arguments: ["ada@example.com", "Ada@Example.com", "ADA@EXAMPLE.COM"], ["ada@example.com", "Ada@Example.com", "adA@example.COM"])
+    func aRevokedAddressIgnoresCaseButATokenDoesNot(_ listed: String, _ own: String) {
+        let revoked = RevokedTokens(TokenDigest.sought(subject: Array(listed.utf8)).map { RevokedToken(mark: $0, tenant: "") })
+        #expect(Visitor(subject: "1", email: own, domain: "").isRevoked(revoked, tenant: []))
+        #expect(!Visitor(subject: "1", email: "b" + own, domain: "").isRevoked(revoked, tenant: []))
+        #expect(revoked.contains(TokenMarks(subject: TokenDigest.subject(Array(own.utf8))), tenant: []) == (listed == own))
     }
 
     private func keys(_ secrets: String...) throws -> LoginKeys {

@@ -45,6 +45,8 @@ struct AccessLogRecord: ~Copyable {
         guard isWanted, logger.isEnabled(level, .proxyHTTPAccess),
             settings.wants(status: summary.status, isCompleted: summary.outcome == .completed, number: number)
         else { return }
+        var settings = settings
+        if head.contains(.xPikoHide) { settings.requestHeaders.hide(HiddenFields.names(head, headBytes)) }
         let status = summary.status == 0 ? AccessLogSettings.statusOfNone : summary.status
         let proto: StaticString = head.minorVersion == 0 ? "HTTP/1.0" : "HTTP/1.1"
         let client = server.flatMap { Self.client(head, headBytes, server: $0) }

@@ -261,6 +261,8 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
             return
         }
         guard let webhooks = listener.settings.webhooks else { return serve() }
+        // No signature covers trailers, and they could replace the signed ID or time.
+        ExchangeRules.drop(self, requestTrailers: .all)
         webhooks.check(self) { [unowned self] in
             capture?.isVerified = true
             serve()

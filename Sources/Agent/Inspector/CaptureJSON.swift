@@ -37,7 +37,11 @@ extension Capture {
     }
 
     private func json(_ message: CapturedMessage, _ original: MessageText, _ revealsSecrets: Bool) -> JSONValue {
-        func shown(_ lines: [HeaderLine]) -> [HeaderLine] { revealsSecrets ? lines : lines.map(\.masked) }
+        // The server names the headers that its rules have set.
+        let hidden: [Substring] = (original["x-piko-hide"] ?? "").lowercased().split { $0 == "," || $0 == " " }
+        func shown(_ lines: [HeaderLine]) -> [HeaderLine] {
+            revealsSecrets ? lines : lines.map { hidden.contains($0.key[...]) ? HeaderLine($0.name, HeaderLine.mask) : $0.masked }
+        }
         func pairs(_ lines: [HeaderLine]) -> JSONValue { .array(lines.map { .array([.string($0.name), .string($0.value)]) }) }
         var text: MessageText = original
         text.headers = shown(text.headers)

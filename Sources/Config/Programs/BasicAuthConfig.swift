@@ -103,8 +103,11 @@ extension AgentConfig {
         }
     }
 
+    public var mistakes: [ToleratedError] { SharedEndpoints.mistakes(listeners) }
+
     /// A password or rule from an unset variable is never tolerated: `validate` refuses it.
     public mutating func tolerate(_ errors: [ToleratedError]) {
+        listeners = SharedEndpoints.closed(listeners)
         for error in errors where error.isEmptyGuard {
             let isPassword: Bool = error.key.split(separator: ".").last?.hasPrefix("basic_auth") == true
             if isPassword || ListenerRules.isGuard(error.key) { emptyPasswordMessage = error.message }

@@ -5,6 +5,7 @@ extension ServerConfig {
     public mutating func tolerate(_ errors: [ToleratedError]) {
         tolerated = errors
         closeTenants(errors.filter { !$0.tenant.isEmpty })
+        RulesConfig.closeEmptyLists(&self)
         let before = self
         defer { noteClosed(since: before) }
         let guards = errors.filter(\.isEmptyGuard)

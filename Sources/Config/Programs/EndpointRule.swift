@@ -24,6 +24,9 @@ public struct EndpointRule: SettingItem {
         public var remove: [String] = []
 
         public var isEmpty: Bool { self.set.isEmpty && remove.isEmpty }
+
+        /// The names of `set`.
+        public var setNames: [String] { self.set.map { String(decoding: $0.utf8.prefix { $0 != UInt8(ascii: ":") }, as: UTF8.self) } }
     }
 
     /// An endpoint's name, in which "*" stands for any text.
@@ -43,6 +46,25 @@ public struct EndpointRule: SettingItem {
     public var hasLogin: Bool { login != Login() }
     public var hasForwardAuth: Bool { forwardAuth != ForwardAuth() }
     public var requiresToken: Bool { !token.isEmpty }
+    /// Whether it decides who may visit.
+    public var isGuard: Bool { hasLogin || hasForwardAuth || requiresToken || !access.allow.isEmpty || !access.deny.isEmpty }
+
+    /// The rule without its limits and header changes.
+    public var onlyGuard: EndpointRule {
+        var rule = EndpointRule()
+        (rule.match, rule.login, rule.forwardAuth, rule.access, rule.token) = (match, login, forwardAuth, access, token)
+        return rule
+    }
+
+    /// Whether a header's value was copied from the output of `check`.
+    var hasMaskedHeader: Bool { (requestHeaders.set + responseHeaders.set).contains { $0.hasSuffix(": \(YAML.hiddenSecret)") } }
+
+    /// Admits nobody to any endpoint.
+    static var closed: EndpointRule {
+        var rule = EndpointRule()
+        (rule.match, rule.access.allow, rule.access.deny) = ("*", ["0.0.0.0/32"], ["0.0.0.0/0"])
+        return rule
+    }
 
     public static let placeholder = "RULE"
     /// The most entries of one list.
@@ -69,6 +91,11 @@ public struct EndpointRule: SettingItem {
     public var settingText: String {
         chosenSettings.flatMap { setting in setting.texts(self).map { "\(setting.path)=\(PercentText.encode($0, keeping: "/*@:"))" } }
             .joined(separator: "&")
+    }
+
+    /// The other keys may hold a header's value, even with a mistake in their names.
+    @Sendable private static func shown(_ text: String) -> String {
+        text.split(separator: "&").first { $0.hasPrefix("match=") }.map { "the rule with \($0.prefix(255))" } ?? "the value"
     }
 
     private var chosenSettings: [Setting<EndpointRule>] { Self.schema.settings.filter { $0.texts(self) != $0.texts(EndpointRule()) } }
@@ -104,7 +131,7 @@ public struct EndpointRule: SettingItem {
             + Setting.group("response_headers", \.responseHeaders, headerSettings))
 
     private static let headerSettings: [Setting<Headers>] = [
-        Setting("set", list: \.set, placeholder: "HEADER", check: VisitorRule.header, ""),
+        Setting("set", list: \.set, placeholder: "HEADER", check: VisitorRule.header, isSecret: true, ""),
         Setting("remove", list: \.remove, placeholder: "NAME", check: VisitorRule.headerName, ""),
     ]
 
@@ -136,7 +163,8 @@ public struct EndpointRule: SettingItem {
         var entries: [YAMLEntry] = []
         for setting in chosenSettings {
             let isQuoted = setting.form != .scalar(mayBeQuoted: false)
-            let values = setting.texts(self).map { YAMLNode(.scalar(text: $0, isQuoted: isQuoted), at: start) }
+            let texts = setting.texts(self).map { setting.isSecret ? "\($0.prefix { $0 != ":" }): \(YAML.hiddenSecret)" : $0 }
+            let values = texts.map { YAMLNode(.scalar(text: $0, isQuoted: isQuoted), at: start) }
             let keys = setting.path.split(separator: ".").map(String.init)
             let leaf = YAMLEntry(
                 key: keys[keys.count - 1], at: start, value: setting.form == .list ? YAMLNode(.list(values), at: start) : values[0])
@@ -154,7 +182,7 @@ public struct EndpointRule: SettingItem {
     /// The key `endpoints` of the server or of a tenant.
     static func setting<Root>(_ property: Property<Root, [EndpointRule]>, _ help: String) -> Setting<Root> {
         var setting = Setting<Root>("endpoints", items: property, help)
-        setting.refusesNull = true
-        return setting
+        (setting.refusesNull, setting.showsValue) = (true, shown)
+        return setting.restriction
     }
 }

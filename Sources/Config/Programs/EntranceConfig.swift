@@ -31,7 +31,8 @@ extension ServerConfig.Entrance {
             """),
         Setting(
             "access.deny", list: \.deny, placeholder: "BLOCK", check: Rule.addressBlock, isGuard: true,
-            "Deny these addresses or CIDR blocks, even if access.allow includes them."),
+            "Deny these addresses or CIDR blocks, even if access.allow includes them."
+        ).restriction,
         Setting(
             "proxy_protocol", \.usesProxyProtocol,
             """

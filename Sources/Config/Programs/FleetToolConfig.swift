@@ -52,8 +52,9 @@ public struct FleetToolConfig: Configuration {
         ]
 
     static let selecting: [Setting<FleetToolConfig>] = [
-        Setting("label", list: \.labels, placeholder: "NAME=VALUE", check: DeviceConfig.labelProblem, "Only devices with this label."),
-        Setting("device", list: \.devices, placeholder: "NAME", "Only this device."),
+        Setting("label", list: \.labels, placeholder: "NAME=VALUE", check: DeviceConfig.labelProblem, "Only devices with this label.")
+            .restriction,
+        Setting("device", list: \.devices, placeholder: "NAME", isGuard: true, "Only this device."),
     ]
 
     static let listing: [Setting<FleetToolConfig>] = [

@@ -42,9 +42,10 @@ extension Configuration {
     ) throws(ConfigError) {
         self.init()
         var findings = try apply(invocation, file: file, environment: environment)
-        findings.yield(to: invocation.flags, Self.schema.settings)
+        let effective = Self.effective(invocation.flags, Self.schema.settings)
+        findings.yield(to: effective, Self.schema.settings)
         var tolerated = try findings.tolerated + Self.apply(invocation.flags, Self.schema.settings, to: &self)
-        let flags = Set(invocation.flags.map(\.name))
+        let flags = Set(effective.map(\.name))
         let given = Set(findings.places.keys).union(Self.schema.settings.filter { flags.contains($0.flag) }.map(\.path))
         do throws(ConfigError) {
             try deriveDefaults(GivenSettings(paths: given, environment: environment))
@@ -98,12 +99,14 @@ public struct LoadedConfiguration<Value: Configuration>: Sendable {
         self.value = value
         var file = Value()
         var findings = try file.apply(invocation, file: bytes, environment: environment)
-        findings.yield(to: invocation.flags, Value.schema.settings)
+        let effective = Value.effective(invocation.flags, Value.schema.settings)
+        findings.yield(to: effective, Value.schema.settings)
+        let mistakes = file.mistakes.map { ToleratedError($0.key, findings.placed(ConfigError($0.message)).message) }
         for list in Value.schema.lists { list.removeAll(&file) }
         self.file = file
-        flags = Set(invocation.flags.map(\.name))
+        flags = Set(effective.map(\.name))
         var flagged = Value()
-        tolerated = try findings.tolerated + Value.apply(invocation.flags, Value.schema.settings, to: &flagged)
+        tolerated = try findings.tolerated + Value.apply(invocation.flags, Value.schema.settings, to: &flagged) + mistakes
     }
 
     /// Keys of which the file says something else than it did `before`, to no effect, because a flag fixes them.

@@ -57,6 +57,7 @@ public struct ProcessConfig: Equatable, Sendable {
             """
             A YAML file that lists revoked tokens by jti or sub (docs/tokens.md). Changes take effect within two seconds, without a \
             reload, and close connections that use these tokens.
-            """),
+            """
+        ).restriction,
     ]
 }

@@ -154,9 +154,45 @@ public struct RulesConfig: Equatable, Sendable {
         !config.cluster.join.isEmpty && config.cluster.gossip.secretKeys.isEmpty && config.cluster.gossip.secretKeyFiles.isEmpty
     }
 
-    /// A start goes on with these: the node refuses other nodes' requests for protected endpoints.
+    /// A start goes on with these. Without a cluster key, the node refuses other nodes' requests for protected endpoints.
     static func mistakes(_ config: ServerConfig) -> [ToleratedError] {
-        config.rules.endpoints.isEmpty || !lacksClusterKey(config) ? [] : [ToleratedError("endpoints", "endpoints: \(clusterKeyProblem)")]
+        let isUnproven = !config.rules.endpoints.isEmpty && lacksClusterKey(config)
+        return (isUnproven ? [ToleratedError("endpoints", "endpoints: \(clusterKeyProblem)")] : [])
+            + lists(config).flatMap { RuleMistakes($0.rules, key: $0.key).errors }
+    }
+
+    /// Rules that probably don't do what was meant.
+    static func warnings(_ config: ServerConfig) -> [ConfigWarning] {
+        lists(config).flatMap { warnings(config, tenant: $0.tenant, key: $0.key) }
+    }
+
+    /// The same for one tenant's list, or for the operator's. `key`: what messages call the list.
+    public static func warnings(_ config: ServerConfig, tenant: TenantConfig?, key: String) -> [ConfigWarning] {
+        HostPatternWarnings.warnings(config, tenant: tenant, key: key)
+            + RuleMistakes(tenant?.endpoints ?? config.rules.endpoints, key: key).warnings
+    }
+
+    /// The operator's list and those of the tenants.
+    private static func lists(_ config: ServerConfig) -> [(key: String, rules: [EndpointRule], tenant: TenantConfig?)] {
+        [("endpoints", config.rules.endpoints, nil)]
+            + config.upstream.tenants.enumerated().filter { !$1.endpoints.isEmpty }.map { index, tenant in
+                ("upstream.tenants.\(tenant.isFromFile ? tenant.id : String(index)).endpoints", tenant.endpoints, tenant)
+            }
+    }
+
+    /// At a start: a list that came out empty admits nobody, because it is unknown what it should have guarded.
+    static func closeEmptyLists(_ config: inout ServerConfig) {
+        func close(_ rules: inout [EndpointRule], _ key: String, _ errors: inout [ToleratedError]) {
+            guard rules.isEmpty, let index = errors.firstIndex(where: { $0.key == key }) else { return }
+            rules = [.closed]
+            errors[index].closesPort = true
+        }
+        var errors = config.tolerated
+        close(&config.rules.endpoints, "endpoints", &errors)
+        for index in config.upstream.tenants.indices {
+            close(&config.upstream.tenants[index].endpoints, "upstream.tenants.\(index).endpoints", &errors)
+        }
+        config.tolerated = errors
     }
 
     /// What keeps the operator's or a tenant's rules from working with the rest of the configuration.

@@ -161,11 +161,11 @@ public struct ServerConfig: Configuration {
             ]
             + [
                 Setting(
-                    "upstream.tenants_dir", \.upstream.tenantsFolder, placeholder: "FOLDER",
+                    "upstream.tenants_dir", \.upstream.tenantsFolder, placeholder: "FOLDER", isGuard: true,
                     """
                     A folder with one NAME.yaml file per tenant, using the keys of upstream.tenants. Changes take effect within \
                     seconds, without a reload. An invalid file affects only its own tenant.
-                    """)
+                    """).restriction
             ]
             + Setting.group("upstream.tenant_defaults.limits", \.upstream.tenantLimits, TenantConfig.Limits.settings)
             + [

@@ -75,6 +75,11 @@ struct ConfigDecoder<Root> {
             // A secret of blanks would be one that anybody guesses.
             return setting.makeEmpty(&root)
         }
+        if setting.isRestriction, node.variable != .none, node.isNothing {
+            var error = emptyGuard(node, setting.path, remedy: setting.form == .list ? "write []" : "write \"\"")
+            error.isEmptyGuard = false
+            tolerated.append(error)
+        }
         if setting.isSecret, setting.form != .list, case .scalar(YAML.hiddenSecret, _) = node.content {
             let place = "\(fileName):\(node.position.line):\(node.position.column)"
             let message = "\(place): \(setting.path): is \(YAML.hiddenSecret), which check prints in place of a secret; write the secret itself"
@@ -88,7 +93,8 @@ struct ConfigDecoder<Root> {
         }
         if setting.form == .list {
             guard case .list(let items) = node.content else {
-                throw failure(at: node.position, "\(setting.path): expected a list such as [a, b], not \(Self.kind(of: node))")
+                let found = setting.isSecret || setting.showsValue != nil ? "" : ", not \(Self.kind(of: node))"
+                throw failure(at: node.position, "\(setting.path): expected a list such as [a, b]\(found)")
             }
             setting.clear(&root)
             guard let form = setting.itemForm else {

@@ -224,16 +224,19 @@ extension Configuration {
     ) throws(ConfigError) -> [ToleratedError] {
         var tolerated: [ToleratedError] = []
         for setting in settings {
-            let values = flags.filter { $0.name == setting.flag }.map(\.value)
-            if values.isEmpty { continue }
-            setting.clear(&root)
+            var values = flags.filter { $0.name == setting.flag }.map(\.value)
+            guard let last = values.last else { continue }
             var texts = setting.form == .list ? values.flatMap(splitList) : values
-            if setting.isGuard, texts.allSatisfy(isBlank) {
+            let isEmpty = setting.form == .list ? texts.allSatisfy(isBlank) : isBlank(last)
+            if setting.isGuard && isEmpty || setting.isRestriction && values.contains(where: isBlank) {
                 let message = "--\(setting.flag): is empty; leave the flag out if that is what you mean"
-                tolerated.append(ToleratedError(setting.path, message, isEmptyGuard: true))
+                tolerated.append(ToleratedError(setting.path, message, isEmptyGuard: setting.isGuard && isEmpty))
+                values.removeAll(where: isBlank)
+                if setting.isRestriction, values.isEmpty { continue }
                 setting.makeEmpty(&root)
-                texts = []
+                texts = setting.isGuard && isEmpty ? [] : setting.form == .list ? values.flatMap(splitList) : values
             }
+            setting.clear(&root)
             for text in texts {
                 if let amendment = setting.amend(trimmed(text)), !isBlank(text) {
                     let message = "--\(setting.flag): \(setting.shown(text)) \(amendment.refusal)"
@@ -249,6 +252,11 @@ extension Configuration {
             }
         }
         return tolerated
+    }
+
+    /// The flags that take the place of the file's values.
+    static func effective<Root>(_ flags: [FlagValue], _ settings: [Setting<Root>]) -> [FlagValue] {
+        flags.filter { flag in !isBlank(flag.value) || !settings.contains { $0.isRestriction && $0.flag == flag.name } }
     }
 
     /// The items of a list's flag; blanks around them are not a part of them.

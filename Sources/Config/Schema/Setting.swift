@@ -36,6 +36,10 @@ public struct Setting<Root>: Sendable {
     public let isSecret: Bool
     /// Whether the key decides who may do something, so that nothing in its place would open what it guards.
     let isGuard: Bool
+    /// Whether each value forbids something. An empty flag is then a mistake even beside others, and doesn't replace the file's value.
+    private(set) var isRestriction = false
+    /// Shows a refused value that may have a secret in it.
+    var showsValue: (@Sendable (String) -> String)?
     /// Whether "" in a file leaves the default: the value is one of a few words.
     let isWord: Bool
     /// Whether the flag's name was chosen, not derived, and so gets nothing in front when the key is lifted.
@@ -132,7 +136,7 @@ public struct Setting<Root>: Sendable {
         isRequired = setting.isRequired
         isSecret = setting.isSecret
         isGuard = setting.isGuard
-        refusesNull = setting.refusesNull
+        (refusesNull, isRestriction, showsValue) = (setting.refusesNull, setting.isRestriction, setting.showsValue)
         isWord = setting.isWord
         amend = setting.amend
         itemForm = setting.itemForm
@@ -156,6 +160,13 @@ public struct Setting<Root>: Sendable {
         if let addSecret { addSecret(&root, text) } else { try assign(&root, text) }
     }
 
+    /// The same key with `isRestriction`.
+    var restriction: Setting {
+        var setting = self
+        setting.isRestriction = true
+        return setting
+    }
+
     /// Leaves nothing of a key that guards something, whose value is a text or a list of texts.
     func makeEmpty(_ root: inout Root) {
         if form == .list { clear(&root) } else { try? assign(&root, "") }
@@ -164,6 +175,7 @@ public struct Setting<Root>: Sendable {
     /// A refused value as a message shows it.
     func shown(_ text: String) -> String {
         guard !isSecret else { return "the value" }
+        if let showsValue { return showsValue(text) }
         let text = Self.withoutUser(text)
         return text.utf8.count > 2_048 ? "\"\(text.prefix(60))...\"" : "\"\(text)\""
     }

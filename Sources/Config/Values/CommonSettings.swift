@@ -63,10 +63,12 @@ public struct HeaderFilter: Equatable, Sendable {
     static let settings: [Setting<HeaderFilter>] = [
         Setting(
             "allow_list", list: \.allowList, placeholder: "HEADER", amend: Rule.headerName,
-            "Log only these headers. Can't be combined with block_list."),
+            "Log only these headers. Can't be combined with block_list."
+        ).restriction,
         Setting(
             "block_list", list: \.blockList, placeholder: "HEADER", amend: Rule.headerName,
-            "Log all headers except these. Can't be combined with allow_list."),
+            "Log all headers except these. Can't be combined with allow_list."
+        ).restriction,
     ]
 
     func validate(_ path: String) throws(ConfigError) {

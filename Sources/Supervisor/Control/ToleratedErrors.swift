@@ -11,6 +11,8 @@ extension GenerationSetup {
             let text: StaticString =
                 if !error.tenant.isEmpty {
                     "tenant disabled until its configuration is fixed"
+                } else if error.key == TenantFolder.key, !error.isEmptyGuard {
+                    Self.mistakeInRules
                 } else if error.closesPort {
                     "a security setting is empty; denying all access that it controls"
                 } else {
@@ -41,8 +43,21 @@ extension GenerationSetup {
     }
 
     /// Logs valid settings that are probably security mistakes.
-    func reportWarnings(_ log: Logger) {
-        for warning in config.warnings.prefix(Self.warningsMax) {
+    func reportWarnings(_ log: Logger) { report(config.warnings, log) }
+
+    /// Logs what is wrong with the rules of tenants whose files have changed.
+    func reportRules(of tenants: [TenantConfig], after old: GenerationSetup, _ log: Logger) {
+        for error in config.tolerated.filter({ !old.config.tolerated.contains($0) }).prefix(Self.warningsMax) {
+            log.error(.server, Self.mistakeInRules) {
+                $0.field("key", error.key)
+                $0.field("err", error.message)
+            }
+        }
+        report(tenants.flatMap { RulesConfig.warnings(config, tenant: $0, key: "upstream.tenants.\($0.id).endpoints") }, log)
+    }
+
+    private func report(_ warnings: [ConfigWarning], _ log: Logger) {
+        for warning in warnings.prefix(Self.warningsMax) {
             log.warn(.server, "insecure setting") {
                 $0.field("key", warning.key)
                 $0.field("err", warning.message)
@@ -51,4 +66,5 @@ extension GenerationSetup {
     }
 
     private static let warningsMax = 20
+    private static let mistakeInRules: StaticString = "a tenant's rules have a mistake; its file applies, with all its guards"
 }

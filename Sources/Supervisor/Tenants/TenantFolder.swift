@@ -17,6 +17,8 @@ struct TenantFolder {
         var accepted: TenantConfig?
         /// What is wrong with the newest version.
         var problem: String?
+        /// The first mistake in the rules of `tenant`. Rejecting the file would leave a hidden guard open, so it applies.
+        var mistake: ToleratedError?
         /// Without any valid version: the words in the file that could be domains.
         var words: Set<String> = []
         /// What `problem` depends on: the file and its key files, and one fact of the main file.
@@ -40,6 +42,9 @@ struct TenantFolder {
     /// The files that an interrupted `refresh` has not looked at.
     private var remaining: ArraySlice<String> = []
     private static let home = HomeFolder(ProgramEnvironment.variables)
+
+    /// The key of the mistakes in tenants' files.
+    static let key = "upstream.tenants_dir"
 
     /// Whether the last `refresh` ran out of time.
     var isInterrupted: Bool { !remaining.isEmpty }
@@ -144,6 +149,8 @@ struct TenantFolder {
         do throws(ConfigError) {
             entry.tenant = try Self.read(path, TenantFile.tenant(of: name) ?? "", environment, config, &files)
             entry.problem = nil
+            entry.mistake = RuleMistakes(entry.tenant?.endpoints ?? [], key: "\(path): endpoints").errors.first
+            entry.mistake?.key = Self.key
         } catch {
             entry.problem = error.message
             entry.files = files
@@ -201,7 +208,10 @@ struct TenantFolder {
         }
         grantAccepted()
         record.contents = owners?.record
-        return whole.config
+        var result = whole.config
+        result.tolerated.removeAll { $0.key == Self.key && !$0.isEmptyGuard }
+        result.tolerated += names.compactMap { entries[$0]?.accepted == nil ? nil : entries[$0]?.mistake }
+        return result
     }
 
     /// The names that each file claims and can't have.

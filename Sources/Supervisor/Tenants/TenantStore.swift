@@ -90,6 +90,7 @@ final class TenantStore {
 
     private func apply(_ new: GenerationSetup) {
         let changes = TenantChanges(from: lifecycle.setup.config.upstream.tenants, to: new.config.upstream.tenants)
+        new.reportRules(of: changes.changed, after: lifecycle.setup, parts.log)
         let (told, _) = configurator.tellWorkers(new, changed: []) { _ in true }
         lifecycle.change = .adapting(
             Adaptation(parts.loop, waitingFor: told) { [unowned self] _ in

@@ -55,6 +55,14 @@ struct BodyFlow: ~Copyable {
         self.side = side
     }
 
+    mutating func drop(trailers filter: TrailerFilter) { decoder.filter = filter }
+
+    /// Starts the same body again.
+    mutating func rewind(_ framing: BodyFraming) {
+        (rest, pumpedBefore) = (Rest(framing), nil)
+        decoder.reset()
+    }
+
     var isDone: Bool { if case .done = rest { true } else { false } }
 
     /// The bytes that are still to come, where that is known.

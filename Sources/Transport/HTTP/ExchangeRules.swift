@@ -9,6 +9,16 @@ public enum ExchangeRules {
     /// The edits apply when the request is next sent on. Its head stays as it came, so it can still move to another worker.
     public static func edit(_ connection: HTTPConnection, _ edits: FieldEdits?) { connection.exchange.edits = edits }
 
+    /// Leaves out trailers of the request's body.
+    public static func drop(_ connection: HTTPConnection, requestTrailers filter: TrailerFilter) {
+        connection.exchange.request.drop(trailers: filter)
+    }
+
+    /// The same for the response. Call it from `willRespond`.
+    public static func drop(_ connection: HTTPConnection, responseTrailers filter: TrailerFilter) {
+        connection.exchange.response.drop(trailers: filter)
+    }
+
     /// Replaces the time that the response's head may take.
     public static func limit(_ connection: HTTPConnection, responseTimeout: Duration) {
         connection.exchange.ownTimeout = responseTimeout

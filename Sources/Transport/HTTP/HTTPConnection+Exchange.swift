@@ -175,7 +175,7 @@ extension HTTPConnection {
         guard exchange.keepsBody else { return false }
         exchange.retention = .none
         inputOffset = head.length
-        exchange.request = BodyFlow(exchange.framing)
+        exchange.request.rewind(exchange.framing)
         exchange.request.attach(exchange.tap, as: .request)
         exchange.tap?.restartRequest()
         summary.requestBodyBytes = 0

@@ -53,6 +53,7 @@ public struct ChunkedDecoder: ~Copyable {
 
     /// Whether the body is a service's, and is read as tolerantly as its head.
     public var isTolerant: Bool
+    public var filter = TrailerFilter()
     private let limits: ChunkLimits
     private var state = State.size
     /// The size as far as read; then the bytes of the chunk that are still to come.
@@ -272,6 +273,7 @@ public struct ChunkedDecoder: ~Copyable {
         if isTolerant, trailerCount > 1, CharacterClass.isSpace(span[line.lowerBound]) { return .dropWithPrevious }
         let field = try FieldLine(span, line, isTolerant: isTolerant)
         if field.known.isForbiddenInTrailer || field.hasControls { return .drop }
+        if filter.drops(span.extracting(field.name), isOfService: isTolerant) { return .drop }
         return hasReturn ? .keep : .keepWithReturn
     }
 }

@@ -27,6 +27,8 @@ public struct FieldEdits: Sendable {
     /// The form of a name that `isNamed` takes.
     public static func name(_ text: some StringProtocol) -> [UInt8] { text.utf8.map(folded) }
 
+    static func name(bytes: Span<UInt8>) -> [UInt8] { bytes.indices.map { folded(bytes[$0]) } }
+
     private static func folded(_ byte: UInt8) -> UInt8 {
         (byte | 0x20) &- 0x61 < 26 ? byte | 0x20 : byte &- 0x30 < 10 ? byte : 0x2d
     }

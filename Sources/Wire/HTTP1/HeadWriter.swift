@@ -107,7 +107,7 @@ public enum HeadWriter {
             switch field.known {
             case .other: !field.isConnectionNamed
             case .host: isHostKept
-            case .contentLength, .xPikoCredential, .xPikoExpect, .xPikoTenant: false
+            case .contentLength, .xPikoCredential, .xPikoExpect, .xPikoTenant, .xPikoHide: false
             case .xPikoForward, .xPikoNode: rewrite.keepsNode
             case .xForwardedFor, .xForwardedProto, .xForwardedHost, .forwarded, .xRealIP:
                 rewrite.client.isEmpty || rewrite.forwarding.keeps(field.known)

@@ -11,7 +11,7 @@ public enum KnownHeader: UInt8, Sendable, CaseIterable {
     case traceparent, tracestate, xRequestID
     case forwarded, xForwardedFor, xForwardedHost, xForwardedProto, xRealIP
     case xPikoEndpoint, xPikoAuthorization, xPikoForward, xPikoTenant, xPikoNode, xPikoExpect, xPikoCause
-    case xPikoTransport, xPikoPool, xPikoCredential, xPikoReplay
+    case xPikoTransport, xPikoPool, xPikoCredential, xPikoReplay, xPikoHide
     case secWebSocketKey, secWebSocketVersion, secWebSocketAccept, secWebSocketProtocol, secWebSocketExtensions
     // Recognised because a trailer section may not carry them (RFC 9110 section 6.5.1).
     case cacheControl, contentEncoding, contentRange, cookie, setCookie, location, maxForwards, pragma, range, wwwAuthenticate
@@ -58,6 +58,7 @@ public enum KnownHeader: UInt8, Sendable, CaseIterable {
         case .xPikoPool: "x-piko-pool"
         case .xPikoCredential: "x-piko-credential"
         case .xPikoReplay: "x-piko-replay"
+        case .xPikoHide: "x-piko-hide"
         case .secWebSocketKey: "sec-websocket-key"
         case .secWebSocketVersion: "sec-websocket-version"
         case .secWebSocketAccept: "sec-websocket-accept"
@@ -105,6 +106,7 @@ public enum KnownHeader: UInt8, Sendable, CaseIterable {
         case 10 where matches(.tracestate): self = .tracestate
         case 11 where matches(.xPikoNode): self = .xPikoNode
         case 11 where matches(.xPikoPool): self = .xPikoPool
+        case 11 where matches(.xPikoHide): self = .xPikoHide
         case 11 where matches(.traceparent): self = .traceparent
         case 12 where matches(.contentType): self = .contentType
         case 12 where matches(.maxForwards): self = .maxForwards

@@ -48,8 +48,10 @@ struct ExchangeReport: ~Copyable {
         guard telemetry.accessLog.isEnabled else { return }
         let entry = Self.entry(client, summary)
         if client.request.target.tcp != nil { return telemetry.accessLog.connection(entry, requestID: Self.requestID(client)) }
+        let hidden = Visit.hiddenNames(client)
         client.withHeadBytes { bytes in
-            telemetry.accessLog.request(entry, client.head, bytes, response: responseHead, responseBytes: responseBytes.span)
+            telemetry.accessLog.request(
+                entry, client.head, bytes, hidden: hidden, response: responseHead, responseBytes: responseBytes.span)
         }
         responseHead = Head()
         responseBytes.removeAll()

@@ -90,9 +90,10 @@ final class ProxyAccessLog {
         return !settings.isDisabled && log.isEnabled(level, .proxyAccess) ? level : nil
     }
 
-    /// A request is over.
+    /// A request is over. `hidden`: the names of its headers that rules set.
     func request(
-        _ entry: AccessEntry, _ head: borrowing Head, _ bytes: Span<UInt8>, response: borrowing Head, responseBytes: Span<UInt8>
+        _ entry: AccessEntry, _ head: borrowing Head, _ bytes: Span<UInt8>, hidden: [String], response: borrowing Head,
+        responseBytes: Span<UInt8>
     ) {
         let summary = entry.summary
         guard let level = level(summary),
@@ -100,11 +101,13 @@ final class ProxyAccessLog {
         else { return }
         let status = summary.status == 0 ? AccessLogSettings.statusOfNone : summary.status
         let proto: StaticString = entry.isHTTP2 ? "HTTP/2.0" : head.minorVersion == 0 ? "HTTP/1.0" : "HTTP/1.1"
+        var filter = settings.requestHeaders
+        if !hidden.isEmpty { filter.hide(hidden) }
         if settings.isCombined {
             let line = CombinedEntry(client: entry.client.ip, proto: proto, status: status, bytes: summary.responseBodyBytes)
             log.combined(
                 level, .proxyAccess, line, method: bytes.extracting(head.methodRange), target: bytes.extracting(head.originTarget),
-                referer: bytes.extracting(shown(.referer, head)), userAgent: bytes.extracting(shown(.userAgent, head)))
+                referer: bytes.extracting(shown(.referer, head, filter)), userAgent: bytes.extracting(shown(.userAgent, head, filter)))
             return
         }
         if log.isForPeople {
@@ -121,7 +124,7 @@ final class ProxyAccessLog {
                 proto: proto, method: bytes.extracting(head.methodRange), host: bytes.extracting(head.hostRange ?? 0..<0),
                 target: bytes.extracting(head.originTarget))
             let fields = head.fields
-            line.headers("request_headers", settings.requestHeaders, in: bytes, count: fields.count) { index in
+            line.headers("request_headers", filter, in: bytes, count: fields.count) { index in
                 LoggedHeader(name: fields[index].name, value: fields[index].value)
             }
             let answered = response.fields
@@ -135,8 +138,8 @@ final class ProxyAccessLog {
     }
 
     /// Where the value of a header lies that the lists don't leave out; empty when there is none.
-    private func shown(_ known: KnownHeader, _ head: borrowing Head) -> Range<Int> {
-        guard let value = head.firstValue(of: known), settings.requestHeaders.logs(known.name) else { return 0..<0 }
+    private func shown(_ known: KnownHeader, _ head: borrowing Head, _ filter: PikoTelemetry.HeaderFilter) -> Range<Int> {
+        guard let value = head.firstValue(of: known), filter.logs(known.name) else { return 0..<0 }
         return value
     }
 

@@ -1,4 +1,4 @@
-// The rules that apply to one endpoint: the operator's first matching entry, and its tenant's. A request must pass both.
+// The rules that apply to one endpoint: the operator's first matching entry, and its tenant's. A request must pass all of them.
 
 import PikoBase
 import PikoConfig
@@ -28,32 +28,22 @@ final class PreparedRule {
     let response: Headers
     /// What forward auth supplies, so that no client may.
     let copied: [[UInt8]]
-    private let pattern: [[UInt8]]
+    let pattern: EndpointPattern
+    /// An earlier entry hides it. Such a guard only closes: it doesn't take the place of the port's token.
+    let isHidden: Bool
 
-    init(_ config: EndpointRule, isOperators: Bool) {
+    init(_ config: EndpointRule, isOperators: Bool, isHidden: Bool = false) {
         self.config = config
+        self.isHidden = isHidden
         self.isOperators = isOperators
         (hasLogin, hasForwardAuth) = (config.hasLogin, config.hasForwardAuth)
         access = AddressAccess(allow: AddressBlocks(checked: config.access.allow), deny: AddressBlocks(checked: config.access.deny))
         (request, response) = (Headers(config.requestHeaders), Headers(config.responseHeaders))
         copied = config.forwardAuth.copiedHeaders.map(FieldEdits.name)
-        pattern = Self.lower(config.match).split(separator: UInt8(ascii: "*"), omittingEmptySubsequences: false).map(Array.init)
+        pattern = EndpointPattern(config.match)
     }
 
-    /// A pattern without a slash matches an endpoint's own name, whatever its tenant is.
-    func matches(name whole: String) -> Bool {
-        let bytes = Self.lower(whole)
-        var rest = bytes[...]
-        if !config.match.contains("/"), let slash = bytes.firstIndex(of: EndpointName.separator) { rest = bytes[(slash + 1)...] }
-        guard pattern.count > 1 else { return rest.elementsEqual(pattern[0]) }
-        guard rest.starts(with: pattern[0]) else { return false }
-        rest = rest.dropFirst(pattern[0].count)
-        for part in pattern.dropFirst().dropLast() where !part.isEmpty {
-            guard let found = rest.firstRange(of: part) else { return false }
-            rest = rest[found.upperBound...]
-        }
-        return rest.reversed().starts(with: pattern[pattern.count - 1].reversed())
-    }
+    func matches(name whole: String) -> Bool { pattern.matches(whole) }
 
     /// Whether the path needs no login. A path that a service could read as another one never qualifies.
     func isPublic(path: [UInt8]) -> Bool {
@@ -72,8 +62,6 @@ final class PreparedRule {
     func group(among groups: [String]) -> String? {
         groups.first { own in config.login.groups.contains { $0.utf8.elementsEqual(own.utf8) } }
     }
-
-    private static func lower(_ text: String) -> [UInt8] { text.utf8.map { $0 &- 0x41 < 26 ? $0 | 0x20 : $0 } }
 }
 
 /// Everything that one configuration says about one endpoint's visitors.
@@ -99,6 +87,8 @@ final class EndpointPolicy {
     /// The fields that a request loses, and those that it gains.
     let droppedNames: [[UInt8]]
     let addedLines: [UInt8]
+    /// The names of those lines, whose values no log shows.
+    let hiddenNames: [String]
     let droppedResponseNames: [[UInt8]]
     let addedResponseLines: [UInt8]
     /// Whether a response may lose or gain fields.
@@ -117,7 +107,7 @@ final class EndpointPolicy {
         groupsDigest = Self.digest(configs.flatMap(\.login.groups))
         requiresToken = configs.contains(where: \.requiresToken)
         restrictsAddresses = rules.contains { !$0.access.isOpen }
-        waivesToken = !requiresToken && configs.contains { $0.hasLogin || $0.hasForwardAuth }
+        waivesToken = !requiresToken && rules.contains { !$0.isHidden && ($0.hasLogin || $0.hasForwardAuth) }
         needsHTTP = configs.contains {
             $0.hasLogin || $0.hasForwardAuth || $0.bodyBytesMax > 0 || !$0.requestHeaders.isEmpty || !$0.responseHeaders.isEmpty
         }
@@ -126,6 +116,7 @@ final class EndpointPolicy {
         timeout = configs.map(\.timeout).first { $0 > .zero }
         droppedNames = rules.flatMap { $0.request.dropped + $0.copied }
         addedLines = Self.lines(rules.map(\.request))
+        hiddenNames = configs.flatMap(\.requestHeaders.setNames)
         droppedResponseNames = rules.flatMap(\.response.dropped)
         addedResponseLines = Self.lines(rules.map(\.response))
         changesResponses = configs.contains { $0.hasForwardAuth || !$0.responseHeaders.isEmpty }

@@ -99,7 +99,7 @@ final class ForwardCheck: Channel {
                 text.append(Self.line(field, bytes).span)
             }
         }
-        let added = visit.edits.added
+        let added = visit.edits.added + HiddenFields.field(visit.policy.hiddenNames)
         text.append(added.span)
         text.append("\r\n")
         return text

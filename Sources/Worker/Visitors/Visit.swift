@@ -35,7 +35,7 @@ final class Visit {
 
     /// Prepares the request for an agent. Only this last step names the visitor in headers.
     static func prepareForAgent(_ client: ProxyConnection) {
-        let statement = statement(client)
+        let statement = statement(client) + hidingField(forAgentOf: client)
         guard let visit = client.request.visit else {
             var edits = FieldEdits()
             edits.identity = statement
@@ -50,15 +50,32 @@ final class Visit {
     /// Prepares the request for a sibling, and returns the field that proves its checks.
     static func prepareForSibling(_ client: ProxyConnection) -> [UInt8] {
         ExchangeRules.edit(client, client.request.visit?.edits)
-        return client.request.visit?.proof?.siblingField ?? []
+        return (client.request.visit?.proof?.siblingField ?? []) + HiddenFields.field(hiddenNames(client))
     }
 
     /// The same for a node. `fields`: the request's `HopProof.fields`.
     static func prepareForNode(_ client: ProxyConnection, after fields: [UInt8]) -> [UInt8] {
         ExchangeRules.edit(client, client.request.visit?.edits)
-        guard let proof = client.request.visit?.proof else { return [] }
-        return proof.nodeField(
-            host: client.withHeadBytes { EndpointName.host(from: client.head, bytes: $0) }, after: fields, client.port.hopProof)
+        let hiding = HiddenFields.field(hiddenNames(client))
+        guard let proof = client.request.visit?.proof else { return hiding }
+        let host = client.withHeadBytes { EndpointName.host(from: client.head, bytes: $0) }
+        return proof.nodeField(host: host, after: fields, client.port.hopProof) + hiding
+    }
+
+    /// The request's fields that rules set. A forward auth question has those of another endpoint's rules.
+    static func hiddenNames(_ client: ProxyConnection) -> [String] {
+        let isTold = client.head.contains(.xPikoHide) && (client.request.origin.isOurs || client.request.origin.isCheck)
+        if isTold { return client.withHeadBytes { HiddenFields.names(client.head, $0) } }
+        return client.request.visit?.policy.hiddenNames ?? []
+    }
+
+    /// Only Piko's own HTTP listeners offer gRPC. Other agents would pass the field on to the service.
+    private static func hidingField(forAgentOf client: ProxyConnection) -> [UInt8] {
+        let names = hiddenNames(client)
+        guard !names.isEmpty, let place = client.router.route.servedBy?.place,
+            client.port.agents.load(place)?.traits.contains(.carriesGRPC) == true
+        else { return [] }
+        return HiddenFields.field(names)
     }
 
     /// Tells an agent with rules of its own who the visitor is: `visitor KEY ADDRESS SUBJECT EMAIL DOMAIN -`. Without it, the agent refuses.
@@ -82,6 +99,7 @@ final class Visit {
         guard guardsCookies || client.request.visit?.policy.changesResponses == true, client.request.origin.needsAdmission else { return }
         let policy = client.request.visit?.policy
         let names = policy?.droppedResponseNames ?? []
+        if !names.isEmpty { ExchangeRules.drop(client, responseTrailers: TrailerFilter(names: names)) }
         if guardsCookies || !names.isEmpty {
             for field in head.fields {
                 let isOurs = guardsCookies && field.known == .setCookie && LoginCookie.isOurs(bytes, field.value)

@@ -53,17 +53,12 @@ final class VisitorRules {
     func policy(named name: String) -> EndpointPolicy {
         let tenant = tenants.named(NameSearch.tenant(name))
         let names = [name] + [tenants.hosts.wildcard(above: name)].compactMap(\.self)
-        let found = [rules, tenant?.rules ?? []].flatMap { list in
-            Set(names.compactMap { name in list.firstIndex { $0.matches(name: name) } }).sorted().map { list[$0] }
-        }
+        let found = [rules, tenant?.rules ?? []].flatMap { RuleList.entries(of: $0, for: names) }
         return EndpointPolicy(found, endpoint: name, version: version)
     }
 
     /// Whether the operator's rules restrict who reaches the endpoint of that whole name.
-    func isRestricted(_ name: String) -> Bool {
-        guard let rule = rules.first(where: { $0.matches(name: name) }) else { return false }
-        return rule.hasLogin || rule.hasForwardAuth || rule.config.requiresToken || !rule.access.isOpen
-    }
+    func isRestricted(_ name: String) -> Bool { RuleList.entries(of: rules, for: [name]).contains(where: \.config.isGuard) }
 
     /// The secret by which an endpoint's agents tell our word about a visitor from a client's. A client can send any bytes to an agent
     /// through a TCP stream, or through a server that knows no logins.
