@@ -19,11 +19,35 @@ public enum VisibleText {
         return output
     }
 
+    /// Whether a terminal may obey the character: C0, DEL and C1, Unicode's line separators, and its controls of direction.
+    public static func isControl(_ value: UInt32) -> Bool {
+        switch value {
+        case 0...0x1F, 0x7F...0x9F, 0x61C, 0x200E...0x200F, 0x2028...0x202E, 0x2066...0x2069: true
+        default: false
+        }
+    }
+
+    /// A program's whole output with each control character as "\u001b". JSON and YAML read that as the same character. Tabs and line
+    /// ends stay, and bytes that are not UTF-8 become U+FFFD.
+    public static func output(_ bytes: [UInt8]) -> [UInt8] {
+        if bytes.allSatisfy({ $0 &- 0x20 < 0x5F || $0 == 0x0A }) { return bytes }
+        var output: [UInt8] = []
+        var rest = String(decoding: bytes, as: UTF8.self).unicodeScalars[...]
+        while let scalar = rest.popFirst() {
+            if !isControl(scalar.value) || scalar == "\n" || scalar == "\t" || scalar == "\r" && rest.first == "\n" {
+                UTF8.encode(scalar) { output.append($0) }
+            } else {
+                output += "\\u\(String(0x10000 + scalar.value, radix: 16).dropFirst())".utf8
+            }
+        }
+        return output
+    }
+
     private static func isHidden(_ scalar: Unicode.Scalar) -> Bool {
         switch scalar.value {
-        // Control characters and the no-break space; then spaces, marks, separators and changes of direction; the byte-order mark.
-        case 0...0x1F, 0x7F...0xA0, 0xAD, 0x2000...0x200F, 0x2028...0x202F, 0x205F...0x206F, 0x3000, 0xFEFF: true
-        default: false
+        // The no-break space and the soft hyphen; then spaces and invisible marks; the byte-order mark.
+        case 0xA0, 0xAD, 0x2000...0x200D, 0x202F, 0x205F...0x206F, 0x3000, 0xFEFF: true
+        default: isControl(scalar.value)
         }
     }
 }

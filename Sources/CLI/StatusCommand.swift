@@ -126,7 +126,7 @@ enum StatusCommand {
             throw CommandFailure("status \(answer.status), and the answer is not JSON; is this a server's admin port?")
         }
         guard answer.status == 200 else {
-            throw CommandFailure("status \(answer.status): \(value["error"]?.string ?? "no reason given")")
+            throw CommandFailure("status \(answer.status): \(VisibleText.escaping(value["error"]?.string ?? "no reason given"))")
         }
         return value
     }

@@ -11,7 +11,7 @@ enum StatusTable {
         case .object(let members):
             if value.isOfNumbers { return counts(members, name) }
             var text = ""
-            for member in members where !isTable(member) { text += "\(member.name): \(plain(member.value))\n" }
+            for member in members where !isTable(member) { text += "\(Diagnosis.plain(member.name)): \(plain(member.value))\n" }
             for member in members where isTable(member) { text += "\n" + write(member.value, keys: name) }
             return text
         default: return cell(value) + "\n"
@@ -30,7 +30,7 @@ enum StatusTable {
     /// A value on one line.
     private static func plain(_ value: JSONValue) -> String {
         switch value {
-        case .object(let members): members.map { "\($0.name) \(plain($0.value))" }.joined(separator: ", ")
+        case .object(let members): members.map { "\(Diagnosis.plain($0.name)) \(plain($0.value))" }.joined(separator: ", ")
         case .array(let elements): elements.map(plain).joined(separator: " ")
         default: cell(value)
         }

@@ -22,9 +22,8 @@ enum StatusWatch {
             } catch {
                 text = "\(config.url.settingText): \(error.message)\n"
             }
-            // A terminal is cleared, and gets the whole answer at once.
-            if isTerminal { text = "\u{1b}[H\u{1b}[2J" + text } else if config.output != .json { text += "\n" }
-            guard Output.print(text) else { return "" }
+            if !isTerminal, config.output != .json { text += "\n" }
+            guard isTerminal ? InheritedOutput.replaceScreen(with: text) : Output.print(text) else { return "" }
             if !warnings.isEmpty { Output.complain(warnings) }
             pause.wait(until: started + config.watch)
         }

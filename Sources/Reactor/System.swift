@@ -1,5 +1,4 @@
-// Small things that a program asks of the machine: randomness, clocks, limits, socket facts, writes to inherited
-// descriptors.
+// Small things that a program asks of the machine: randomness, clocks, limits, socket facts.
 internal import Glibc
 public import PikoBase
 internal import PikoCIOCore
@@ -88,23 +87,5 @@ public enum Sockets {
         var group: gid_t = 0
         try unsafe cio_socket_credentials(descriptor, &process, &user, &group).orThrow("SO_PEERCRED")
         return (process, user, group)
-    }
-}
-
-/// Writing to descriptors that were inherited and must stay as they are (no O_NONBLOCK on a shared stderr).
-public enum InheritedOutput {
-    /// Writes if that does not block; false when it would, or when it failed: the caller counts the line as dropped.
-    public static func writeReady(descriptor: Int32, bytes: Span<UInt8>) -> Bool {
-        unsafe bytes.withUnsafeBufferPointer { buffer in
-            unsafe cio_descriptor_write_ready(descriptor, buffer.baseAddress, buffer.count) >= 0
-        }
-    }
-
-    /// Writes all, waiting if need be: for command-line output.
-    @discardableResult
-    public static func write(descriptor: Int32, bytes: Span<UInt8>) -> Bool {
-        unsafe bytes.withUnsafeBufferPointer { buffer in
-            unsafe cio_descriptor_write(descriptor, buffer.baseAddress, buffer.count) == buffer.count
-        }
     }
 }

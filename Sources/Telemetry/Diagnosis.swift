@@ -132,20 +132,13 @@ public struct Diagnosis: Sendable {
         if text.utf8.allSatisfy({ $0 >= 0x20 && $0 < 0x7f }) { return String(text) }
         var output = ""
         for scalar in text.unicodeScalars {
-            output.unicodeScalars.append(isShown(scalar) ? scalar : "?")
+            output.unicodeScalars.append(VisibleText.isControl(scalar.value) ? "?" : scalar)
         }
         return output
     }
 }
 
 extension Diagnosis {
-    private static func isShown(_ scalar: Unicode.Scalar) -> Bool {
-        switch scalar.value {
-        case ..<0x20, 0x7f...0x9f, 0x200e...0x200f, 0x2028...0x202e, 0x2066...0x2069: false
-        default: true
-        }
-    }
-
     /// A time in words, rounded down.
     public static func span(_ seconds: UInt64) -> String {
         switch seconds {

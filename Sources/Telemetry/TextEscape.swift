@@ -1,7 +1,8 @@
-// Escaping of text that strangers chose, for JSON and for terminals: quotes, the backslash, every control character (C0,
-// DEL and C1, which terminals act on) and the line separators of Unicode are escaped, and what is not UTF-8 becomes
+// Escaping of text that strangers chose, for JSON and for terminals: quotes, the backslash and every control character
+// (`VisibleText.isControl`) are escaped, and what is not UTF-8 becomes
 // U+FFFD, one for each byte that begins nothing valid. The result is valid JSON string content and a single line.
 
+import PikoBase
 import PikoMemory
 
 enum TextEscape {
@@ -89,14 +90,11 @@ enum TextEscape {
         }
     }
 
-    /// The scalar of a valid sequence, when it must not appear as it is: C1 controls, and U+2028, U+2029.
+    /// The scalar of a valid sequence, if it is a control character.
     private static func escapedScalar(_ bytes: Span<UInt8>, at index: Int, length: Int) -> UInt32? {
-        if length == 2, bytes[index] == 0xc2, bytes[index + 1] < 0xa0 { return UInt32(bytes[index + 1]) }
-        if length == 3, bytes[index] == 0xe2, bytes[index + 1] == 0x80 {
-            let last = bytes[index + 2]
-            if last == 0xa8 || last == 0xa9 { return 0x2000 + UInt32(last & 0x3f) }
-        }
-        return nil
+        var scalar = UInt32(bytes[index] & (0x7f >> length))
+        for rest in 1..<length { scalar = scalar << 6 | UInt32(bytes[index + rest] & 0x3f) }
+        return VisibleText.isControl(scalar) ? scalar : nil
     }
 
     /// The length of the valid UTF-8 sequence (2 to 4 bytes) at `index`; 0 when there is none (Unicode, table 3-7).

@@ -1,6 +1,8 @@
 // YAML for people to read: what `piko server check` and the commands that ask a server print. Block style, two spaces a
 // level; what is written is of the subset that the reader takes, and means the same to every other reader.
 
+internal import PikoBase
+
 extension YAML {
     /// What stands in place of a secret.
     static let hiddenSecret = "(hidden)"
@@ -84,7 +86,7 @@ extension YAML {
             case "\r": output += "\\r"
             default:
                 let value = scalar.value
-                let isPrintable = (value >= 0x20 && value < 0x7F) || (value >= 0xA0 && ![0x2028, 0x2029, 0xFEFF, 0xFFFE, 0xFFFF].contains(value))
+                let isPrintable = !VisibleText.isControl(value) && ![0xFEFF, 0xFFFE, 0xFFFF].contains(value)
                 if isPrintable {
                     output.unicodeScalars.append(scalar)
                 } else {
