@@ -85,12 +85,17 @@ public final class Stream: Channel {
     override public var sendState: SendState? { SendState(descriptor: descriptor)?.adding(queued: pendingBytes) }
     override public var awaitsPeer: Bool { pendingBytes > 0 || cio_socket_unacknowledged(descriptor) > 0 }
 
-    override public func write(_ bytes: Span<UInt8>) {
+    override public func write(_ bytes: Span<UInt8>) { _ = queue(bytes) }
+
+    /// Writes, and returns false if the bytes were dropped because the stream is broken. Its failure is reported later.
+    @inline(__always)
+    public func queue(_ bytes: Span<UInt8>) -> Bool {
         assert(!isFinished, "write after finish")
         let result = unsafe bytes.withUnsafeBufferPointer { buffer in
             unsafe cio_stream_write(loop.core, handle, buffer.baseAddress, buffer.count)
         }
         if result < 0 { writeFailed(result) }
+        return result >= 0
     }
 
     /// Queues up to `capacity` bytes that `body` produces in place. `body` gets room for at least one byte and at most

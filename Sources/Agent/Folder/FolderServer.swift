@@ -35,8 +35,9 @@ final class FolderServer: ListenerDelegate {
             throw ProgramError("cannot share \(path): \(error); \(hints[error.code] ?? "name a folder that you can read")")
         }
         // An unset variable or the wrong working directory must not publish everything.
-        if [ProgramEnvironment.realPath(environment["HOME"] ?? "/"), "/"].contains(folder.path) {
-            throw ProgramError("cannot share \(folder.path): it is the root or your home folder; name a folder inside it")
+        if let home = HomeFolders.first(in: folder.path, environment: environment) {
+            throw ProgramError(
+                "cannot share \(folder.path): that would publish all of \(home); name a folder inside your home folder, such as ./dist")
         }
         let places = [environment["XDG_RUNTIME_DIR"], environment["TMPDIR"], "/tmp", "/dev/shm"].compactMap(\.self)
         guard let socket = places.lazy.filter({ $0.hasPrefix("/") }).compactMap({ try? PrivateSocket(in: $0) }).first else {
@@ -128,7 +129,8 @@ private final class FolderConnection: ChannelDelegate {
             let piece = entry.read(at: range.lowerBound, count: Int(min(Self.pieceBytes, range.upperBound - range.lowerBound)))
             // The file has shrunk. The client must not take the rest for complete.
             if piece.isEmpty { return abort(channel) }
-            channel.write(piece.span)
+            // A broken stream drops what it gets and stays writable, so this loop would read the whole file.
+            guard (channel as? Stream)?.queue(piece.span) == true else { return abort(channel) }
             transfer = (entry, range.lowerBound + UInt64(piece.count)..<range.upperBound)
         }
         if transfer?.range.isEmpty == true { transfer = nil }
