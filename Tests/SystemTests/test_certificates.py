@@ -105,13 +105,13 @@ def test_agents_get_certificates_and_strangers_do_not(setup):
     setup.ca.validates.clear()
     setup.agent(node, "database", "kind=tcp")
     setup.agent(node, "app", "kind=http,host=shop.customer.test")
+    # A handshake waits for ten seconds. The order has begun by then, so that a busy machine can finish it in time.
+    wait_until(lambda: f"app.{DOMAIN}" in setup.ca.ordered(), 60 * SLOW, node.tail)
     with concurrent.futures.ThreadPoolExecutor() as pool:
-        started = time.monotonic()
         visit = pool.submit(setup.serial, node, f"app.{DOMAIN}")
         wait_until(lambda: metric(node, "piko_acme_handshakes_total", result="waited") == 1, 30 * SLOW, node.tail)
         setup.ca.validates.set()
-        # On a very busy machine the order may outlast the handshake's ten seconds.
-        assert visit.result() or time.monotonic() - started > 9
+        assert visit.result() is not None, node.tail()
     for name in f"app.{DOMAIN}", "shop.customer.test":
         issued(node, name)
         assert setup.get(node, name).body == b"app"

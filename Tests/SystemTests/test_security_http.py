@@ -193,7 +193,9 @@ def test_row_07_large_unread_body(node, host):
 
 def test_row_08_unknown_expectation(node, recorder, host):
     answer = request(node.proxy, "POST", host=host, body=b"x", headers=[("Expect", "something-else")])
-    assert answer.status in (200, 417)
+    assert answer.status == 417
+    assert request(node.proxy, target="/next", host=host).status == 200
+    assert [seen.target for seen in recorder.requests] == ["/next"]
 
 
 @pytest.mark.parametrize("head", [

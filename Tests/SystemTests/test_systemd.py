@@ -1,13 +1,17 @@
 """The units for systemd: they are understood without a complaint, and are as closed as they should be."""
 
+import contextlib
 import os
 import re
 import shutil
+import socket
 import subprocess
 
 import pytest
 
-from programs import BIN, ROOT
+from agent_life import Notifications
+from peer.http1 import request
+from programs import BIN, ROOT, SLOW, Program
 
 UNITS = sorted(path.name for path in (ROOT / "packaging" / "systemd").iterdir())
 
@@ -39,8 +43,50 @@ def folder(tmp_path_factory):
     return folder
 
 
-def test_are_there():
-    assert {"piko-agent.service", "piko-server.service", "piko-server.socket"} <= set(UNITS)
+def setting(unit, key):
+    return re.search(rf"^{key}=(.+)$", (ROOT / "packaging" / "systemd" / unit).read_text(), re.M)[1]
+
+
+def test_the_units_commands_start_reload_and_stop(service, tmp_path):
+    """The test plays the service manager, with a temporary folder in place of /etc/piko and /run/piko."""
+    def line(unit, key):
+        return re.sub("/(etc|run)/piko", str(tmp_path), setting(unit, key)).replace("/usr/bin", str(BIN))
+
+    def start(unit, before="", after="", **options):
+        assert setting(unit, "Type") == "notify"
+        manager = stack.enter_context(contextlib.closing(Notifications(tmp_path / unit)))
+        program = Program(["/bin/bash", "-c", f"{before} exec {line(unit, 'ExecStart')} {after}"], unit, {"NOTIFY_SOCKET": manager.name}, **options)
+        stack.callback(program.kill)
+        manager.wait(READY="1")
+        return program
+
+    def reload(unit, program):
+        subprocess.run(line(unit, "ExecReload").replace("$MAINPID", str(program.pid)).split(), check=True, capture_output=True, timeout=60 * SLOW)
+
+    def write_agent(endpoint):
+        (tmp_path / "agent.yaml").write_text(f"connect: {{url: 'http://{upstream}'}}\nlisteners: [{{endpoint_id: {endpoint}, addr: '{port}'}}]")
+    port = service().port
+    local = "bind_addr: '127.0.0.1:0'"
+    config = f"upstream: {{{local}}}\nadmin: {{{local}}}\ncluster: {{gossip: {{{local}}}}}\nserver: {{workers: 1}}\n"
+    (tmp_path / "server.yaml").write_text(config)
+    with contextlib.ExitStack() as stack:
+        proxy = stack.enter_context(socket.create_server(("127.0.0.1", 0)))
+        assert setting("piko-server.socket", "Service") == "piko-server.service"
+        passing = f"LISTEN_PID=$$ LISTEN_FDS=1 LISTEN_FDNAMES={setting('piko-server.socket', 'FileDescriptorName')}"
+        server = start("piko-server.service", passing, f"3<&{proxy.fileno()}", inherits=[proxy.fileno()])
+        upstream = server.wait_log("server ready")["upstream_addr"]
+        write_agent("first")
+        agent = start("piko-agent.service")
+        agent.wait_log("^connected")
+        assert request(proxy.getsockname(), host="first.piko.test").body == b"hello"
+
+        write_agent("second")
+        reload("piko-agent.service", agent)
+        agent.wait_log("^connected", **{"endpoint-id": "second"})
+        (tmp_path / "server.yaml").write_text(config + "proxy: {routes: [shop.test=second]}")
+        reload("piko-server.service", server)
+        assert request(proxy.getsockname(), host="shop.test").body == b"hello"
+        assert (agent.stop(), server.stop()) == (0, 0)
 
 
 @pytest.mark.parametrize("name", UNITS)
