@@ -2,6 +2,7 @@
 #include "ctls.h"
 
 #include <limits.h>
+#include <openssl/core_names.h>
 #include <openssl/crypto.h>
 #include <openssl/evp.h>
 #include <openssl/hmac.h>
@@ -10,6 +11,30 @@ bool ctls_hmac_sha256(const uint8_t *key, size_t key_length, const uint8_t *byte
     unsigned int made = 0;
     if (key_length > INT_MAX) return false;
     return HMAC(EVP_sha256(), key, (int)key_length, bytes, length, mac, &made) != NULL && made == CTLS_SHA256_BYTES;
+}
+
+ctls_hmac *ctls_hmac_begin(const uint8_t *key, size_t key_length) {
+    char digest[] = "SHA256";
+    const OSSL_PARAM parameters[] = {OSSL_PARAM_construct_utf8_string(OSSL_MAC_PARAM_DIGEST, digest, 0), OSSL_PARAM_construct_end()};
+    EVP_MAC *algorithm = EVP_MAC_fetch(NULL, "HMAC", NULL);
+    EVP_MAC_CTX *state = algorithm == NULL ? NULL : EVP_MAC_CTX_new(algorithm);
+    EVP_MAC_free(algorithm);
+    if (state != NULL && EVP_MAC_init(state, key, key_length, parameters) == 1) return state;
+    EVP_MAC_CTX_free(state);
+    return NULL;
+}
+
+bool ctls_hmac_add(ctls_hmac *state, const uint8_t *bytes, size_t length) {
+    return length == 0 || EVP_MAC_update(state, bytes, length) == 1;
+}
+
+bool ctls_hmac_finish(ctls_hmac *state, uint8_t *mac) {
+    size_t made = 0;
+    return EVP_MAC_final(state, mac, &made, CTLS_SHA256_BYTES) == 1 && made == CTLS_SHA256_BYTES;
+}
+
+void ctls_hmac_free(ctls_hmac *state) {
+    EVP_MAC_CTX_free(state);
 }
 
 bool ctls_equal(const uint8_t *left, const uint8_t *right, size_t length) {

@@ -133,10 +133,19 @@ public struct ByteBuffer: ~Copyable {
         tail = 0
     }
 
-    /// Drops the newest bytes until `length` are left. Traps when there are fewer.
+    /// Drops the newest bytes until `length` are left. Traps when there are fewer. A large buffer that is then nearly empty gives its
+    /// memory back.
     public mutating func truncate(to length: Int) {
         precondition(length >= 0 && length <= count, "ByteBuffer.truncate past the end")
         tail = head + length
+        if capacity >= 1_048_576, length < capacity / 8 { shrink() }
+    }
+
+    @inline(never)
+    private mutating func shrink() {
+        var smaller = ByteBuffer()
+        smaller.append(span)
+        self = smaller
     }
 
     /// Gives the memory back when the buffer is empty.

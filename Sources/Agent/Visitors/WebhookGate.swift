@@ -2,6 +2,7 @@
 
 internal import PikoBase
 internal import PikoConfig
+internal import PikoCrypto
 internal import PikoMemory
 internal import PikoReactor
 internal import PikoTransport
@@ -9,7 +10,7 @@ internal import PikoWire
 
 /// Verifies the webhooks of one listener.
 final class WebhookGate {
-    /// The memory that one request holds. It is given back with this object.
+    /// The memory that one request holds. It is given back with this object, when the exchange ends.
     private final class Share {
         private let gate: WebhookGate
         private var bytes: Int = 0
@@ -28,7 +29,7 @@ final class WebhookGate {
 
     static let timeout: HTTPError = HTTPError(status: 408, reason: "request body came too slowly")
     private static let timeMax: Duration = .seconds(30)
-    /// Of all unverified bodies together.
+    /// Of all bodies together. A verified one counts too, because it waits in memory for a slow service.
     private static let heldBytesMax: Int = 67_108_864
 
     let signature: WebhookSignature
@@ -40,6 +41,7 @@ final class WebhookGate {
         guard let signature: WebhookSignature = WebhookSignature(rules.webhook, secret: rules.webhookSecret) else { return nil }
         self.signature = signature
         bodyBytesMax = rules.webhookBytesMax
+        Heap.returnLargeBlocksAtOnce()
     }
 
     /// Answers the request, or calls `passed`. The connection's `routingTimedOut` follows if the body takes too long.
@@ -49,17 +51,15 @@ final class WebhookGate {
             return connection.respondError(status: 401, "webhook signature missing", cause: .webhookSignature)
         }
         connection.limitRouting(until: connection.context.loop.now + Self.timeMax)
-        HeldBody.hold(connection, bytesMax: bodyBytesMax, reserve: Share(self).reserve) { [self, unowned connection] result in
+        let message: MessageText = connection.withHeadBytes { MessageText([UInt8](copying: $0)) }
+        let code: RunningCode = signature.begin(message)
+        HeldBody.hold(connection, bytesMax: bodyBytesMax, reserve: Share(self).reserve, see: code.add) { [self, unowned connection] error in
             connection.limitRouting(until: .never)
-            switch result {
-            case .failure(let error): connection.respondError(error)
-            case .success(let body):
-                let message: MessageText = connection.withHeadBytes { MessageText([UInt8](copying: $0)) }
-                guard let problem = signature.problem(message, body: body, now: SystemClock.unixNanoseconds / 1_000_000_000) else {
-                    return passed()
-                }
-                connection.respondError(status: 401, problem, cause: .webhookSignature)
+            if let error { return connection.respondError(error) }
+            guard let problem = signature.problem(message, code: code, now: SystemClock.unixNanoseconds / 1_000_000_000) else {
+                return passed()
             }
+            connection.respondError(status: 401, problem, cause: .webhookSignature)
         }
     }
 }

@@ -7,7 +7,7 @@ internal import PikoMemory
 /// One scheme with its secret.
 struct WebhookSignature {
     private let scheme: WebhookScheme
-    private let key: MessageAuthentication
+    private let key: [UInt8]
 
     /// How far a signed time may be from ours, in both directions.
     private static let secondsMax: UInt64 = 300
@@ -25,14 +25,17 @@ struct WebhookSignature {
             let padded: [UInt8] = text + repeatElement(UInt8(ascii: "A"), count: (4 - text.count % 4) % 4)
             bytes = Base64.standard.decode(padded.span).map { Array($0.prefix(text.count * 3 / 4)) } ?? bytes
         }
-        key = MessageAuthentication(key: bytes)
+        key = bytes
     }
 
+    /// Starts the code of a request. The caller adds the body.
+    func begin(_ message: MessageText) -> RunningCode { begin(time: claim(message).time ?? "", id: message["webhook-id"] ?? "") }
+
     /// Why the request is refused; nil if its signature is good. `now`: seconds since 1970.
-    func problem(_ message: MessageText, body: [UInt8], now: UInt64) -> StaticString? {
+    func problem(_ message: MessageText, code: RunningCode, now: UInt64) -> StaticString? {
         let (time, given) = claim(message)
         guard !given.isEmpty, scheme != .standard || message["webhook-id"] != nil else { return "webhook signature missing" }
-        let wanted: Secret = Secret(signature(time: time ?? "", id: message["webhook-id"] ?? "", body))
+        guard let wanted: Secret = text(of: code).map({ Secret($0) }) else { return "webhook signature cannot be checked" }
         guard given.prefix(Self.signaturesMax).contains(where: { wanted.matches(Array($0.utf8)) }) else { return "webhook signature wrong" }
         guard let time else { return nil }
         return UInt64(time).map { max($0, now) - min($0, now) <= Self.secondsMax } == true ? nil : "webhook timestamp too old or too new"
@@ -54,7 +57,7 @@ struct WebhookSignature {
         }
     }
 
-    private func signature(time: String, id: String, _ body: [UInt8]) -> String {
+    private func begin(time: String, id: String) -> RunningCode {
         let prefix: String =
             switch scheme {
             case .off, .github, .shopify: ""
@@ -62,14 +65,23 @@ struct WebhookSignature {
             case .slack: "v0:\(time):"
             case .standard: "\(id).\(time)."
             }
-        let code: [UInt8] = key.code(for: (prefix.isEmpty ? body : prefix.latin1 + body).span)
+        let code: RunningCode = RunningCode(key: key)
+        let bytes: [UInt8] = prefix.latin1
+        code.add(bytes.span)
+        return code
+    }
+
+    private func text(of running: RunningCode) -> String? {
+        guard let code: [UInt8] = running.finish() else { return nil }
         return scheme == .shopify || scheme == .standard ? code.base64 : code.map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined()
     }
 
     /// Replaces the request's signature and time, as its sender would write them now.
     func sign(_ message: inout MessageText, body: [UInt8], now: UInt64) {
         let id: String = message["webhook-id"] ?? "msg_\(now)"
-        let value: String = signature(time: "\(now)", id: id, body)
+        let code: RunningCode = begin(time: "\(now)", id: id)
+        code.add(body.span)
+        let value: String = text(of: code) ?? ""
         let lines: [(String, String)] =
             switch scheme {
             case .off: []

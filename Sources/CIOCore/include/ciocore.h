@@ -318,6 +318,8 @@ struct cio_send_state {
 int cio_socket_send_state(int descriptor, struct cio_send_state *state);
 /* Gives the free pages of the heap back to the kernel. */
 void cio_heap_trim(void);
+/* Gives each block of 1 MiB or more a mapping of its own. */
+void cio_heap_map_large_blocks(void);
 /* Credentials of the process at the other end of a Unix socket. */
 int cio_socket_credentials(int descriptor, pid_t *pid, uid_t *uid, gid_t *gid);
 /* What a descriptor is: 1 stream socket, 2 seqpacket, 3 datagram, 4 listening stream, 5 regular file or memfd, 0 other. */

@@ -15,6 +15,13 @@
  * library refuses (no memory, or a policy that forbids the digest). */
 bool ctls_hmac_sha256(const uint8_t *key, size_t key_length, const uint8_t *bytes, size_t length, uint8_t *mac);
 
+/* The same for bytes that come in pieces. The caller frees the state; NULL or false when the library refuses. */
+typedef struct evp_mac_ctx_st ctls_hmac;
+ctls_hmac *ctls_hmac_begin(const uint8_t *key, size_t key_length);
+bool ctls_hmac_add(ctls_hmac *state, const uint8_t *bytes, size_t length);
+bool ctls_hmac_finish(ctls_hmac *state, uint8_t *mac);
+void ctls_hmac_free(ctls_hmac *state);
+
 /* Whether both are equal, in a time that depends on the length only. */
 bool ctls_equal(const uint8_t *left, const uint8_t *right, size_t length);
 

@@ -29,7 +29,7 @@ struct Exchange: ~Copyable {
     /// What the endpoint's rules change (`ExchangeRules`).
     var edits: FieldEdits?
     var ownTimeout: Duration?
-    /// Set while the request waits for its whole body.
+    /// Set if the request waits, or has waited, for its whole body.
     var held: HeldBody?
     /// How the request's body is framed.
     let framing: BodyFraming

@@ -33,7 +33,7 @@ extension HTTPConnection {
         discardUpstream()
         decideOnConnection()
         // More of the body is to come than is worth dropping: the client is told, and the connection closes.
-        if exchange.request.left ?? 0 > UInt64(context.settings.drainBytesMax) { keepsAlive = false }
+        if exchange.request.left ?? UInt64(exchange.held?.seen ?? 0) > UInt64(context.settings.drainBytesMax) { keepsAlive = false }
         exchange.stage = .complete
         if summary.outcome == .completed { summary.outcome = .gateway }
         summary.firstByte = nil

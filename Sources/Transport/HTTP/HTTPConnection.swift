@@ -39,6 +39,8 @@ public enum HTTPEvent: Equatable, Sendable {
     case headRefused(status: Int)
     /// The request is about to be cut: its body comes more slowly than it may.
     case bodyTooSlow
+    /// More bytes came while the request was being routed: `keptBytes` has grown.
+    case keptMore
     /// An upgrade was agreed to: the connection carries bytes from now on. `exchangeFinished` and `connectionClosed` follow at its end.
     case becameStream
 }
@@ -341,7 +343,7 @@ open class HTTPConnection: ChannelDelegate {
             advance()
         case .routing, .detaching:
             keep(bytes.span)
-            if let held = exchange.held { held.arrived(at: self) }
+            if let held = exchange.held { held.arrived(at: self) } else { happened(.keptMore) }
         case .exchanging:
             exchangeReceived(bytes.span)
         case .draining:

@@ -248,6 +248,7 @@ final class ProxyConnection: HTTPConnection, TrackedConnection, EndpointClient, 
         switch event {
         case .headRefused: if !isRelayed { port.telemetry.headRefused() }
         case .bodyTooSlow: port.telemetry.requestTooSlow()
+        case .keptMore: router.clientKeptMore()
         case .becameStream: port.connections.relayOpened()
         }
     }

@@ -372,6 +372,15 @@ final class Router {
         client.limitRouting(until: deadline)
     }
 
+    /// A body usually comes after its head, so a waiting request needs room for it too.
+    func clientKeptMore() {
+        guard let held = route.heldBytes, let now = client?.keptBytes else { return }
+        guard !port.waitingRoom.grow(by: now - held) else { return route.heldBytes = now }
+        stopWaiting()
+        port.telemetry.parkRefused()
+        advance(.waitRefused)
+    }
+
     /// The endpoint has taken the request out of its queue.
     func goOn(_ reason: WaitReason) {
         route.waitsAt = nil

@@ -64,9 +64,15 @@ final class WaitingRoom {
 
     /// Lets a request in that holds so many bytes; false: there is no room.
     func enter(holding held: Int) -> Bool {
-        guard count < countMax, bytes + held <= bytesMax else { return false }
+        guard count < countMax, grow(by: held) else { return false }
         count += 1
-        bytes += held
+        return true
+    }
+
+    /// A waiting request holds more bytes; false: there is no room for them.
+    func grow(by more: Int) -> Bool {
+        guard bytes + more <= bytesMax else { return false }
+        bytes += more
         return true
     }
 

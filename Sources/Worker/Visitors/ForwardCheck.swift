@@ -17,9 +17,15 @@ final class ForwardCheck: Channel {
     private var reader = ResponseReader(to: .get)
     private var isOver = false
     private var timer: CallbackTimer?
+    /// What the answer has taken from `room`.
+    private var takenBytes = 0
 
     private static let timeout = Duration.seconds(10)
     private static let bodyBytesMax = 1_048_576
+    /// For the bodies of all refusals that this worker is collecting. The start of each is free, so that one endpoint's long answers
+    /// can't fail the usual answers of others.
+    private static let room = ByteBudget(bytes: 33_554_432)
+    private static let freeBytes = 65_536
     private static let unavailable = HTTPError(
         status: 503, reason: "the authentication service is not available", cause: .authUnavailable,
         hint: "check the endpoint that forward_auth names")
@@ -43,6 +49,8 @@ final class ForwardCheck: Channel {
         self.visit = visit
         self.rule = rule
     }
+
+    deinit { Self.room.giveBack(takenBytes) }
 
     /// Starts the request's next check. Returns false if none is left. Otherwise the client is answered, or its phases run again.
     static func startNext(
@@ -112,7 +120,16 @@ final class ForwardCheck: Channel {
     override func write(_ bytes: Span<UInt8>) {
         guard !isOver else { return }
         let isValid = (try? reader.read(bytes)) != nil
-        if !isValid || reader.bodyBytes > Self.bodyBytesMax || reader.response?.isComplete == true { end() }
+        if !isValid || reader.bodyBytes > Self.bodyBytesMax || reader.response?.isComplete == true || !keepBody() { end() }
+    }
+
+    /// Only a refusal's body goes to the client. Returns false if there is no room for it.
+    private func keepBody() -> Bool {
+        if (200..<300).contains(reader.response?.status ?? 0) { reader.response?.body = [] }
+        let more = max(0, (reader.response?.body.count ?? 0) - Self.freeBytes - takenBytes)
+        guard Self.room.take(more) else { return false }
+        takenBytes += more
+        return true
     }
 
     override func close() { end() }
