@@ -6,10 +6,10 @@ metadata:
   name: "edge-piko-agent"
   namespace: "piko"
   labels:
-    helm.sh/chart: piko-agent-0.3.0
+    helm.sh/chart: piko-agent-0.3.1
     app.kubernetes.io/name: piko-agent
     app.kubernetes.io/instance: "edge"
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.3.1"
     app.kubernetes.io/managed-by: Helm
 automountServiceAccountToken: false
 ---
@@ -20,10 +20,10 @@ metadata:
   name: edge-piko-agent.piko
   namespace: "piko"
   labels:
-    helm.sh/chart: piko-agent-0.3.0
+    helm.sh/chart: piko-agent-0.3.1
     app.kubernetes.io/name: piko-agent
     app.kubernetes.io/instance: "edge"
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.3.1"
     app.kubernetes.io/managed-by: Helm
 rules:
   - {apiGroups: [""], resources: [services], verbs: [list, watch]}
@@ -40,10 +40,10 @@ metadata:
   name: edge-piko-agent.piko
   namespace: "piko"
   labels:
-    helm.sh/chart: piko-agent-0.3.0
+    helm.sh/chart: piko-agent-0.3.1
     app.kubernetes.io/name: piko-agent
     app.kubernetes.io/instance: "edge"
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.3.1"
     app.kubernetes.io/managed-by: Helm
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -61,10 +61,10 @@ metadata:
   name: "edge-piko-agent"
   namespace: "piko"
   labels:
-    helm.sh/chart: piko-agent-0.3.0
+    helm.sh/chart: piko-agent-0.3.1
     app.kubernetes.io/name: piko-agent
     app.kubernetes.io/instance: "edge"
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.3.1"
     app.kubernetes.io/managed-by: Helm
 data:
   agent.yaml: |
@@ -88,10 +88,10 @@ metadata:
   name: "edge-piko-agent"
   namespace: "piko"
   labels:
-    helm.sh/chart: piko-agent-0.3.0
+    helm.sh/chart: piko-agent-0.3.1
     app.kubernetes.io/name: piko-agent
     app.kubernetes.io/instance: "edge"
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.3.1"
     app.kubernetes.io/managed-by: Helm
 spec:
   replicas: 2
@@ -106,10 +106,10 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: piko-agent-0.3.0
+        helm.sh/chart: piko-agent-0.3.1
         app.kubernetes.io/name: piko-agent
         app.kubernetes.io/instance: "edge"
-        app.kubernetes.io/version: "0.3.0"
+        app.kubernetes.io/version: "0.3.1"
         app.kubernetes.io/managed-by: Helm
       annotations:
         checksum/config: a29ba2e2a45a3500e55145ae02e5547a74a029ce6d4c7793bcbeadb787898d59
@@ -127,7 +127,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: piko
-          image: registry.example.com/piko:0.3.0
+          image: registry.example.com/piko:0.3.1
           imagePullPolicy: IfNotPresent
           command: [piko, kubernetes, --config.path, /etc/piko/agent.yaml, --config.expand-env]
           ports:
@@ -182,10 +182,10 @@ kind: IngressClass
 metadata:
   name: "piko"
   labels:
-    helm.sh/chart: piko-agent-0.3.0
+    helm.sh/chart: piko-agent-0.3.1
     app.kubernetes.io/name: piko-agent
     app.kubernetes.io/instance: "edge"
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.3.1"
     app.kubernetes.io/managed-by: Helm
 spec:
   controller: piko/kubernetes
@@ -197,10 +197,10 @@ metadata:
   name: "edge-piko-agent"
   namespace: "piko"
   labels:
-    helm.sh/chart: piko-agent-0.3.0
+    helm.sh/chart: piko-agent-0.3.1
     app.kubernetes.io/name: piko-agent
     app.kubernetes.io/instance: "edge"
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.3.1"
     app.kubernetes.io/managed-by: Helm
 spec:
   maxUnavailable: 1
@@ -216,10 +216,10 @@ metadata:
   name: "edge-piko-agent"
   namespace: "piko"
   labels:
-    helm.sh/chart: piko-agent-0.3.0
+    helm.sh/chart: piko-agent-0.3.1
     app.kubernetes.io/name: piko-agent
     app.kubernetes.io/instance: "edge"
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.3.1"
     app.kubernetes.io/managed-by: Helm
 automountServiceAccountToken: false
 ---
@@ -229,10 +229,10 @@ kind: ClusterRole
 metadata:
   name: edge-piko-agent.piko
   labels:
-    helm.sh/chart: piko-agent-0.3.0
+    helm.sh/chart: piko-agent-0.3.1
     app.kubernetes.io/name: piko-agent
     app.kubernetes.io/instance: "edge"
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.3.1"
     app.kubernetes.io/managed-by: Helm
 rules:
   - {apiGroups: [""], resources: [services], verbs: [list, watch]}
@@ -246,10 +246,10 @@ kind: ClusterRoleBinding
 metadata:
   name: edge-piko-agent.piko
   labels:
-    helm.sh/chart: piko-agent-0.3.0
+    helm.sh/chart: piko-agent-0.3.1
     app.kubernetes.io/name: piko-agent
     app.kubernetes.io/instance: "edge"
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.3.1"
     app.kubernetes.io/managed-by: Helm
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -267,10 +267,10 @@ metadata:
   name: "edge-piko-agent"
   namespace: "piko"
   labels:
-    helm.sh/chart: piko-agent-0.3.0
+    helm.sh/chart: piko-agent-0.3.1
     app.kubernetes.io/name: piko-agent
     app.kubernetes.io/instance: "edge"
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.3.1"
     app.kubernetes.io/managed-by: Helm
 data:
   agent.yaml: |
@@ -301,10 +301,10 @@ metadata:
   name: "edge-piko-agent"
   namespace: "piko"
   labels:
-    helm.sh/chart: piko-agent-0.3.0
+    helm.sh/chart: piko-agent-0.3.1
     app.kubernetes.io/name: piko-agent
     app.kubernetes.io/instance: "edge"
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.3.1"
     app.kubernetes.io/managed-by: Helm
 spec:
   replicas: 2
@@ -319,10 +319,10 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: piko-agent-0.3.0
+        helm.sh/chart: piko-agent-0.3.1
         app.kubernetes.io/name: piko-agent
         app.kubernetes.io/instance: "edge"
-        app.kubernetes.io/version: "0.3.0"
+        app.kubernetes.io/version: "0.3.1"
         app.kubernetes.io/managed-by: Helm
       annotations:
         checksum/config: 191279f1d32d1ac497e8778856166ea72f647ba6fced80a0bd3d39d9121ff1f6
@@ -340,7 +340,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: piko
-          image: registry.example.com/piko:0.3.0
+          image: registry.example.com/piko:0.3.1
           imagePullPolicy: IfNotPresent
           command: [piko, kubernetes, --config.path, /etc/piko/agent.yaml, --config.expand-env]
           ports:
@@ -410,10 +410,10 @@ metadata:
   name: "edge-piko-agent"
   namespace: "piko"
   labels:
-    helm.sh/chart: piko-agent-0.3.0
+    helm.sh/chart: piko-agent-0.3.1
     app.kubernetes.io/name: piko-agent
     app.kubernetes.io/instance: "edge"
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.3.1"
     app.kubernetes.io/managed-by: Helm
 spec:
   maxUnavailable: 1
@@ -429,10 +429,10 @@ metadata:
   name: "edge-piko-agent"
   namespace: "piko"
   labels:
-    helm.sh/chart: piko-agent-0.3.0
+    helm.sh/chart: piko-agent-0.3.1
     app.kubernetes.io/name: piko-agent
     app.kubernetes.io/instance: "edge"
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.3.1"
     app.kubernetes.io/managed-by: Helm
 automountServiceAccountToken: false
 ---
@@ -443,10 +443,10 @@ metadata:
   name: "edge-piko-agent"
   namespace: "piko"
   labels:
-    helm.sh/chart: piko-agent-0.3.0
+    helm.sh/chart: piko-agent-0.3.1
     app.kubernetes.io/name: piko-agent
     app.kubernetes.io/instance: "edge"
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.3.1"
     app.kubernetes.io/managed-by: Helm
 data:
   agent.yaml: |
@@ -465,10 +465,10 @@ metadata:
   name: "edge-piko-agent"
   namespace: "piko"
   labels:
-    helm.sh/chart: piko-agent-0.3.0
+    helm.sh/chart: piko-agent-0.3.1
     app.kubernetes.io/name: piko-agent
     app.kubernetes.io/instance: "edge"
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.3.1"
     app.kubernetes.io/managed-by: Helm
 spec:
   replicas: 2
@@ -483,10 +483,10 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: piko-agent-0.3.0
+        helm.sh/chart: piko-agent-0.3.1
         app.kubernetes.io/name: piko-agent
         app.kubernetes.io/instance: "edge"
-        app.kubernetes.io/version: "0.3.0"
+        app.kubernetes.io/version: "0.3.1"
         app.kubernetes.io/managed-by: Helm
       annotations:
         checksum/config: 9f930e978986f15f48210bf8184b693475cb14b2e5876cf616955e0dc7339e78
@@ -504,7 +504,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: piko
-          image: registry.example.com/piko:0.3.0
+          image: registry.example.com/piko:0.3.1
           imagePullPolicy: IfNotPresent
           command: [piko, agent, start, --config.path, /etc/piko/agent.yaml, --config.expand-env]
           ports:
@@ -553,10 +553,10 @@ metadata:
   name: "edge-piko-agent"
   namespace: "piko"
   labels:
-    helm.sh/chart: piko-agent-0.3.0
+    helm.sh/chart: piko-agent-0.3.1
     app.kubernetes.io/name: piko-agent
     app.kubernetes.io/instance: "edge"
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.3.1"
     app.kubernetes.io/managed-by: Helm
 spec:
   maxUnavailable: 1
