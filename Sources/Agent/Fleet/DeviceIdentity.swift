@@ -71,7 +71,12 @@ final class DeviceIdentity {
             let text = try FileContents.readFile(path, bytesMax: 4_096).filter { $0 > 0x20 }
             if let key = DeviceProof.decode(text).flatMap(DeviceKey.init) { return key }
         } catch {
-            if error.code == ENOENT || error.code == ENOTDIR { return nil }
+            if error.code == ENOENT || error.code == ENOTDIR {
+                if FileStamp(of: "\(folder)/\(grantFile)") != nil {
+                    logger.error(.main, "the device's key is missing; enrolling under a new name") { $0.field("path", path) }
+                }
+                return nil
+            }
             if ![EFBIG, EIO, EISDIR, EINVAL].contains(error.code) {
                 throw ConfigError("state_dir: cannot read the device's key: \(error); check its owner and mode")
             }
@@ -97,8 +102,18 @@ final class DeviceIdentity {
 
     /// Replaces a file in the state folder. A power cut leaves the old file or the new one.
     func write(_ text: String, to file: String) throws(SystemError) {
+        try checkKey()
         if !FileContents.isDirectory(folder) { try FileContents.makePrivateDirectory(folder) }
         try FileContents.replace("\(folder)/\(file)", with: Array(text.utf8))
+    }
+
+    /// A volume that is mounted late brings the device's real identity, which must not be replaced.
+    private func checkKey() throws(SystemError) {
+        let path = "\(folder)/\(Self.keyFile)"
+        guard FileStamp(of: path) != nil, FileContents.isFileOrNothing(path) else { return }
+        let text = try FileContents.readFile(path, bytesMax: 4_096).filter { $0 > 0x20 }
+        guard let stored = DeviceProof.decode(text).flatMap(DeviceKey.init), stored.publicKey != key.publicKey else { return }
+        throw SystemError(code: EEXIST, call: "another key has appeared at \(path); restart the agent to use it")
     }
 
     // MARK: Tokens

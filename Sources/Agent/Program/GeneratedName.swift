@@ -53,6 +53,11 @@ enum GeneratedName {
             flock(lock.raw, LOCK_EX)
             let path: String = folder + "/name-seed"
             if let seed: [UInt8] = try? FileContents.readFile(path, bytesMax: 2 * seedBytes), seed.count == seedBytes { return seed }
+            if FileStamp(of: path) != nil {
+                FileContents.move(path, to: path + ".damaged")
+                let note: String = "piko: \(path) is damaged or unreadable, so generated names change; it is kept as \(path).damaged\n"
+                InheritedOutput.write(descriptor: 2, bytes: note.utf8Span.span)
+            }
             let seed: [UInt8] = Random.bytes(seedBytes)
             try FileContents.replace(path, with: seed)
             return seed
