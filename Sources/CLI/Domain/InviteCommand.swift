@@ -43,11 +43,17 @@ struct InviteCommand {
                 """)
         }
         (self.name, self.config, self.files) = (name, config, files)
+        let text: String
         do throws(SystemError) {
-            terms = InviteTerms(text: String(decoding: try FileContents.readFile(files.terms, bytesMax: 65_536), as: UTF8.self))
+            text = String(decoding: try FileContents.readFile(files.terms, bytesMax: 65_536), as: UTF8.self)
         } catch {
             throw CommandFailure("piko: \(error); run this command as root or as the server's user")
         }
+        // A cut file would reserve no names, or sign without an audience.
+        guard text.hasSuffix("\n"), text.split(separator: "\n").contains(where: { $0.hasPrefix("reserved=") }) else {
+            throw CommandFailure("piko: \(files.terms) is damaged; a running server writes it anew within seconds, so try again")
+        }
+        terms = InviteTerms(text: text)
         // These end up in commands for other people's shells.
         guard let server = try? ServerURL(settingText: terms.url),
             [terms.url, terms.unusualForwardURL ?? ""].allSatisfy(SSHRules.needsNoQuoting)
@@ -110,6 +116,7 @@ struct InviteCommand {
         agent.claimable = ClaimScope(hosts: config.hosts, ports: config.ports)
         client.limits = QuotaLimits(streams: 1_024)
         let token = try inState { () throws(CommandFailure) in
+            try checkRecord()
             let token = InviteToken(agent: try sign(agent, terms.agents), client: try sign(client, terms.clients))
             do throws(SystemError) {
                 try FileAccess.makeFolders(files.invites)
@@ -139,21 +146,32 @@ struct InviteCommand {
         return try FileContents.readFile(record, bytesMax: 1_048_576).split(separator: 0x0a).map { String(decoding: $0, as: UTF8.self) }
     }
 
+    /// A record that has lost an ID would leave that invite valid after `--revoke`.
+    private func checkRecord() throws(CommandFailure) {
+        guard let bytes = try? FileContents.readFile(record, bytesMax: 1_048_576), bytes.last != 0x0a || bytes.contains(0) else { return }
+        throw CommandFailure(
+            """
+            piko: \(record) is damaged, so not all invites of \(name) are known. To end all of them for good, add "- sub: \(name)" to \
+            \(VisibleText.escaping(terms.revocationFile)). Then remove the damaged file.
+            """)
+    }
+
     // MARK: Revoking
 
     private func revoke() throws(CommandFailure) -> String {
         let ids = try inState { () throws(CommandFailure) in
             let ids: [String]
             do throws(SystemError) {
-                ids = try recordedIDs()
+                ids = try recordedIDs().filter { !$0.utf8.contains(0) }
             } catch {
                 throw CommandFailure("piko: \(error)")
             }
+            if !ids.isEmpty { try addRevocations(ids) }
+            try checkRecord()
             guard !ids.isEmpty else {
                 let known = ((try? FileContents.names(in: files.invites)) ?? []).prefix(20).joined(separator: ", ")
                 throw CommandFailure("piko: \(name) has no invite from this server" + (known.isEmpty ? "" : "; it has invited \(known)"))
             }
-            try addRevocations(ids)
             return ids
         }
         let byKey = ids.filter { $0.contains(Self.sshMark) }
