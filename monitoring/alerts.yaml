@@ -132,6 +132,14 @@ groups:
           description: "A restart may lose usage totals and other state."
           action: "Free some space in `server.state_dir`, or fix its permissions."
           document: "docs/troubleshooting.md#problems"
+      - alert: PikoStateLost
+        expr: max by (job, instance) (piko_problems{problem="state_lost"}) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has lost stored state"
+          description: "A file was damaged, or a key was missing and has been created anew."
+          action: "`piko server status problems` names the file. Restore it from a backup, or accept the loss."
+          document: "docs/troubleshooting.md#lost-state"
       - alert: PikoConfigurationMistake
         expr: max by (job, instance) (piko_problems{problem="configuration"}) > 0
         for: 5m

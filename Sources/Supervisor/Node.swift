@@ -36,8 +36,9 @@ final class Node {
     private lazy var logins = LoginService(parts, lifecycle: lifecycle, counters: counters, helper: keySets.helper)
     private lazy var tls = NodeTLS(loop, log: log, lifecycle: lifecycle, processes: processes)
     private lazy var keys = TokenKeyWatcher(log: log, lifecycle: lifecycle, processes: processes, keySets: keySets)
-    private lazy var revocations = RevocationWatcher(loop, log: log, lifecycle: lifecycle, processes: processes)
-    private lazy var domain = DomainWatch(loop, log: log)
+    private lazy var revocations = RevocationWatcher(parts, lifecycle: lifecycle, processes: processes)
+    private lazy var domain = DomainWatch(parts)
+    private lazy var usage = UsageFile(memory.usage, in: parts.state, isInherited: memory.usage.hadFile)
     private lazy var portUpdater = PortUpdater(log: log, lifecycle: lifecycle, listeners: ports)
     private lazy var configurator = WorkerConfigurator(
         lifecycle: lifecycle, identity: identity, memory: memory, registry: registry, tls: tls, keySets: keySets, revocations: revocations,
@@ -124,6 +125,7 @@ final class Node {
 
     private func connectParts() {
         parts.log.counters = counters
+        parts.state.path = { [unowned lifecycle] in lifecycle.setup.config.stateFolder }
         registry.nodesChanged = { [unowned pool] nodes in
             pool.dispatcher.gate.clients.nodes = Set(nodes.compactMap { $0.proxyAddress?.ip })
         }
@@ -194,6 +196,7 @@ final class Node {
         fleet.stop()
         certificates.stop()
         leases.stop()
+        parts.state.stop()
     }
 
     /// A signal came.
@@ -253,10 +256,11 @@ final class Node {
     private func tell(_ worker: UInt32, _ message: ControlMessage) { processes[worker]?.link.send(message) }
 
     private func ended() {
-        saveUsage(isDurable: true)
+        usage.update()
         fleet.stop()
         certificates.stop()
         leases.stop()
+        parts.state.stop()
         log.info(.server, "server ended")
         loop.stop()
     }
@@ -313,14 +317,10 @@ final class Node {
             pumpBytesCopied: loop.pumpBytesCopied, pumpBytesSpliced: loop.pumpBytesSpliced,
             pipeShortages: loop.pipeShortages, pumps: loop.pumps, pipes: loop.pipes)
         counters.set(.loopTurn, self.loop.turnTimes.counts)
-        saveUsage()
+        usage.update()
+        parts.state.refresh()
         status.sample()
         publisher?.schedule(after: Self.publishEvery)
-    }
-
-    /// Saves the totals of tenants, if the configuration says where.
-    func saveUsage(isDurable: Bool = false) {
-        memory.usage.save(in: setup.config.stateFolder, isDurable: isDurable, log: log)
     }
 }
 

@@ -22,6 +22,16 @@ struct NodeParts {
     let serviceSettings: ServiceSettings
     /// The path by which the server was started, symbolic links as they were; nil: it is not known.
     let startedAs: String?
+    let state: StateFolder
+
+    init(
+        loop: Loop, log: Logger, ports: ListenerTable, invocation: Invocation, own: HeldProgram, program: HeldProgram, room: WorkerRoom,
+        services: ServiceManager, serviceSettings: ServiceSettings, startedAs: String?
+    ) {
+        (self.loop, self.log, self.ports, self.invocation, self.own, self.program) = (loop, log, ports, invocation, own, program)
+        (self.room, self.services, self.serviceSettings, self.startedAs) = (room, services, serviceSettings, startedAs)
+        state = StateFolder(loop, log: log)
+    }
 
     /// Where the programs stand now that it was started from.
     var folder: String {
@@ -31,7 +41,7 @@ struct NodeParts {
 
     /// Reads the configuration again, without the tenants folder.
     func readConfig() throws(ConfigError) -> ServerConfig {
-        try DomainState.load(invocation.strictly)
+        try DomainState.load(invocation.strictly, formerFolder: state.path())
     }
 }
 

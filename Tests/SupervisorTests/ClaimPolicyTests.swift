@@ -101,7 +101,7 @@ private let withTenants =
     @Test func theFile() throws {
         let text = "piko-leases 1\nshop.test acme/web z 0 1800000000000 1800608400 h\n20001 ssh 1 2 1800000000001 1800608400 r\n"
         let read = try #require(LeaseFile.parse(Array((text + "damaged\n").utf8)))
-        #expect(read.damaged == 1 && LeaseFile.bytes(of: read.leases) == Array(text.utf8))
+        #expect(read.damaged == 1 && Array("piko-leases 1\n".utf8) + LeaseFile.body(of: read.leases) == Array(text.utf8))
         #expect(LeaseFile.parse(Array("piko-leases 2\n".utf8)) == nil)
     }
 

@@ -48,11 +48,12 @@ import Testing
         var page = InventoryPage()
         _ = visit(&page, "pump", jti: "a", at: 7)
         let text = "piko devices 1\n4214662200715745078\tpump\tdevice a\t7\t{\"enrolled\":true,\"jti\":\"a\",\"endpoints\":[\"e\"]}\n"
-        #expect(page.stored(now: 9) == Array(text.utf8) && InventoryPages.page(of: "acme/pump") == 11)
-        var damaged = 0
-        let read = InventoryPage(
-            stored: Array((text + text.dropFirst(15).dropLast(5).replacing("pump", with: "cut")).utf8), damaged: &damaged)
-        #expect(damaged == 1 && read.stored(now: 9) == Array(text.utf8))
-        #expect(InventoryPage(stored: [], damaged: &damaged).entries.isEmpty && damaged == 2)
+        let body = Array(text.dropFirst(15).utf8)
+        #expect(page.stored(now: 9) == body && InventoryPages.page(of: "acme/pump") == 11)
+        var read = InventoryPage()
+        let damaged = read.merge(stored: Array((text + text.dropFirst(15).dropLast(5).replacing("pump", with: "cut")).utf8))
+        #expect(damaged == 1 && read.stored(now: 9) == body)
+        let lacking = read.merge(stored: [])
+        #expect(lacking == 1 && read.stored(now: 9) == body)
     }
 }

@@ -42,6 +42,8 @@ def test_a_domain_stays_with_its_owner(start, agent, folder, endpoint, tmp_path,
         (tmp_path / "tenant-names.jsonl").write_bytes(b'["domain",\0\xff')
     node = start(*flags, remembers=meanwhile != "record lost")
     host = f"{endpoint}.shop.example.com"
+    if meanwhile == "record damaged":
+        node.expected_errors.append("tenant-names.jsonl.lost-")
     if meanwhile.startswith("record"):
         for tenant in ("acme", "beta"):
             agent(node, tenant)

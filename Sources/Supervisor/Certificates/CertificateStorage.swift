@@ -34,6 +34,8 @@ final class CertificateStorage {
     /// As it was last read or written.
     private(set) var ledger = OrderLedger()
     private(set) var isPrepared = false
+    /// Gets the path of a file that is damaged, or that is missing and gets other contents.
+    var lost: (String) -> Void = { _ in }
     /// The CA's own folder. Nodes that differ in `acme.directory` must not replace each other's certificates.
     private let authority: String
     private var ledgerStamp: FileStamp?
@@ -81,7 +83,9 @@ final class CertificateStorage {
 
     private func json(_ path: String) -> JSONValue? {
         guard let bytes = try? FileContents.readFile(path, bytesMax: Self.fileBytesMax) else { return nil }
-        return try? JSONValue.parse(bytes.span)
+        let json = try? JSONValue.parse(bytes.span)
+        if json == nil { lost(path) }
+        return json
     }
 
     // MARK: Names
@@ -103,8 +107,11 @@ final class CertificateStorage {
     func stamp(_ name: String) -> FileStamp? { FileStamp(of: path("certificates", name, ".pem")) }
 
     func certificate(_ name: String) -> StoredCertificate? {
-        guard var bytes = try? FileContents.readFile(path("certificates", name, ".pem"), bytesMax: Self.fileBytesMax) else { return nil }
-        return StoredCertificate(file: &bytes)
+        let path = path("certificates", name, ".pem")
+        guard var bytes = try? FileContents.readFile(path, bytesMax: Self.fileBytesMax) else { return nil }
+        let certificate = StoredCertificate(file: &bytes)
+        if certificate == nil { lost(path) }
+        return certificate
     }
 
     func save(_ certificate: StoredCertificate, of name: String) throws(SystemError) {
@@ -135,6 +142,7 @@ final class CertificateStorage {
     func lockAccount() throws(SystemError) -> FileLock? { try FileLock("\(authority)/account.lock") }
 
     func saveAccount(key: String, url: String) throws(SystemError) {
+        if !hasAccountFile, names().contains(where: { stamp($0) != nil }) { lost("\(authority)/account.json") }
         let account = JSONValue(fields: ["key": .string(key), "url": .string(url)])
         try FileContents.replace("\(authority)/account.json", with: account.documentBytes)
     }
@@ -143,10 +151,14 @@ final class CertificateStorage {
 
     private var ledgerPath: String { "\(authority)/orders" }
 
-    func readLedger() {
+    func readLedger() { try? refreshLedger() }
+
+    private func refreshLedger() throws(SystemError) {
         let stamp = FileStamp(of: ledgerPath)
-        if stamp != ledgerStamp, let text = try? FileContents.readFile(ledgerPath, bytesMax: 16 << 20) {
+        if stamp != nil, stamp != ledgerStamp {
+            let text = try FileContents.readFile(ledgerPath, bytesMax: 16 << 20)
             (ledger, ledgerStamp) = (OrderLedger(text: text), stamp)
+            if ledger.entries.count < text.split(separator: 0x0A).count { lost(ledgerPath) }
         }
         for (id, entry) in unwritten { ledger.entries[id] = entry }
     }
@@ -158,7 +170,7 @@ final class CertificateStorage {
         defer { withExtendedLifetime(lock) {} }
         // Two files written within one tick of the file system's clock can have the same stamp.
         ledgerStamp = nil
-        readLedger()
+        try refreshLedger()
         var changed = ledger
         change(&changed)
         if changed != ledger || !unwritten.isEmpty { try FileContents.replace(ledgerPath, with: changed.text) }

@@ -33,6 +33,9 @@ struct ManagedName {
 final class CertificateTable {
     let storage: CertificateStorage
     var names: [String: ManagedName] = [:]
+    /// What was last found damaged or missing in the storage.
+    private(set) var loss: Problem?
+    private var lostFiles: Set<String> = []
     private let feed: CertificateFeed
     private let log: Logger
     /// The names that the current sweep has not reached yet.
@@ -47,6 +50,10 @@ final class CertificateTable {
         self.storage = storage
         self.feed = feed
         self.log = log
+        storage.lost = { [weak self] file in
+            guard self?.noteLoss(of: file) == true else { return }
+            log.error(.server, "a file in acme.storage is damaged or missing") { $0.field("file", file) }
+        }
         for name in storage.names() {
             var entry = ManagedName(certificate: storage.certificate(name), record: storage.record(name) ?? CertificateRecord())
             entry.record.follow(entry.certificate?.life, directory: storage.directory)
@@ -63,6 +70,15 @@ final class CertificateTable {
         }
         try? storage.prepare()
         storage.readLedger()
+    }
+
+    /// Returns whether that is news.
+    @discardableResult
+    private func noteLoss(of what: String) -> Bool {
+        guard lostFiles.count < 1_000, lostFiles.insert(what).inserted else { return false }
+        let text = "\(what) was damaged or missing; check the disk of acme.storage. Certificates are ordered again where needed"
+        loss = Problem(.stateLost, .warning, since: StateFolder.now, text)
+        return true
     }
 
     subscript(name: String) -> ManagedName {
@@ -126,6 +142,7 @@ final class CertificateTable {
             let before = names[name]?.certificate
             if before?.isUsable == false {
                 log.error(.server, "a stored certificate is damaged and will be ordered again") { $0.field("name", name) }
+                noteLoss(of: "the certificate of \(name)")
                 names[name] = nil
                 feed.send(items(of: name))
             }

@@ -23,28 +23,11 @@ final class StorageGate {
         waiting.append(work)
         guard probedAt == nil else { return }
         do throws(SystemError) {
-            try probe()
+            try BackgroundJob { [folder] in _ = try? FileContents.names(in: folder) }.start(loop) { [self] in release() }
             probedAt = loop.now
         } catch {
             release()
         }
-    }
-
-    private func probe() throws(SystemError) {
-        var pair = try Sockets.pair(.stream)
-        let signal = try LineStream(loop, adopting: pair.takeFirst(), bytesMax: 0)
-        let (folder, end) = (folder, pair.takeSecond().take())
-        do throws(SystemError) {
-            try GuestThread.start {
-                _ = try? FileContents.names(in: folder)
-                _ = OwnedDescriptor(end)
-            }
-        } catch {
-            signal.close()
-            _ = OwnedDescriptor(end)
-            throw error
-        }
-        signal.received = { [self] _ in release() }
     }
 
     private func release() {

@@ -12,23 +12,23 @@ final class DomainWatch {
     private let loop: Loop
     private let log: Logger
     private lazy var resolver = Resolver(loop)
-    private var terms = StateFile(DomainFiles.termsName)
+    private let terms: StateFile
     private var domain = ""
     /// The records that have not been found yet, each with whether that was logged.
     private var missing: [String: Bool] = [:]
     private var nextLookup = Instant.never
 
-    init(_ loop: Loop, log: Logger) {
-        self.loop = loop
-        self.log = log
+    init(_ parts: NodeParts) {
+        loop = parts.loop
+        log = parts.log
+        terms = StateFile(StateFormat(name: DomainFiles.termsName), in: parts.state)
     }
 
     /// Call it at the start, and then regularly.
     func refresh(_ config: ServerConfig) {
         if config.server.domain != domain { begin(config.server.domain) }
         guard !domain.isEmpty else { return }
-        terms.contents = Array(InviteTerms(config, folder: ProgramEnvironment.workingDirectory ?? ".").text.utf8)
-        terms.save(config, log: log)
+        terms.keep(Array(InviteTerms(config, folder: ProgramEnvironment.workingDirectory ?? ".").text.utf8), waits: true)
         guard !missing.isEmpty, loop.now >= nextLookup else { return }
         nextLookup = loop.now + Self.retryTime
         for record in missing.keys { lookUp(record) }

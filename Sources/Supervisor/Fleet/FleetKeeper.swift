@@ -15,6 +15,7 @@ final class FleetKeeper {
     private let processes: ProcessTable
     private let counters: Counters
     private var pages = [InventoryPage](repeating: InventoryPage(), count: InventoryPages.count)
+    private let files: [StateFile]
     /// The key of each open tunnel's entry.
     private var keys: [TunnelPlace: String] = [:]
     /// Devices with several running agents: since when, or nil once that was logged.
@@ -24,15 +25,16 @@ final class FleetKeeper {
     private var nextPage = 0
     private var proofs = SpentProofs()
     private var isRunning = false
-    private var writeWarning = WarningLimit()
 
     /// An inventory of up to this size is reported in one answer.
     private static let oneAnswerBytesMax = 1 << 20
     /// After a power cut, a device's dead session lives beside its new one for less than this.
     private static let duplicateTime = Duration.seconds(90)
-    /// The pause after saving a page grows with its size, so that a large fleet does not keep the disk busy.
+    /// The pause after saving pages grows with their size, so that a large fleet does not keep the disk busy.
     private static let savePause = Duration.seconds(5)
     private static let savedBytesPerSecond = 50_000
+    /// Further pages wait for the next save.
+    private static let saveBytesMax = 250_000
     /// After a crash, the last-seen times of devices that were online are at most about this much too early.
     private static let refreshEvery = Duration.seconds(3_600)
 
@@ -42,12 +44,13 @@ final class FleetKeeper {
         self.lifecycle = lifecycle
         self.processes = processes
         self.counters = counters
+        files = (0..<InventoryPages.count).map { StateFile(.devices($0), in: parts.state) }
         timer = CallbackTimer(loop) { [unowned self] in tick() }
         refresher = CallbackTimer(loop) { [unowned self] in
             markOnlinePages()
             start()
         }
-        load()
+        for page in pages.indices { connectFile(of: page) }
     }
 
     private var now: UInt64 { SystemClock.unixNanoseconds / 1_000_000_000 }
@@ -165,6 +168,10 @@ final class FleetKeeper {
             }
         }
         changed()
+        for page in Set(action == "forget" ? reached.map(InventoryPages.page) : []) {
+            guard let failure = files[page].saveNow() else { continue }
+            return .failure(503, "forgotten, but a restart could undo it: \(failure); fix server.state_dir")
+        }
         return Report(JSONValue(fields: ["reached": JSONValue(strings: reached)]))
     }
 
@@ -184,35 +191,26 @@ final class FleetKeeper {
 
     // MARK: The disk
 
-    private func path(_ page: Int) -> String? {
-        let folder = lifecycle.setup.config.stateFolder
-        return folder.isEmpty ? nil : "\(folder)/devices-\(page)"
-    }
-
-    private func load() {
-        var damaged = 0
-        for page in pages.indices {
-            guard let path = path(page), FileStamp(of: path) != nil else { continue }
-            if let text = try? FileContents.readFile(path, bytesMax: Report.bodyBytesMax) {
-                pages[page] = InventoryPage(stored: text, damaged: &damaged)
-            } else {
-                damaged += 1
-            }
+    private func connectFile(of page: Int) {
+        files[page].contents = { [unowned self] in pages[page].stored(now: now) }
+        files[page].merge = { [unowned self] bytes in
+            pages[page].merge(stored: bytes) == 0
+                ? .merged
+                : .incomplete("parts of the stored list of devices can't be read; those devices are listed again when they connect")
         }
-        if damaged == 0 { return }
-        log.error(.server, "parts of the stored list of devices can't be read; those devices are listed again when they connect") {
-            $0.field("damaged", damaged)
-        }
+        files[page].refresh()
     }
 
     private func changed() { if isRunning, timer?.isScheduled == false { timer?.schedule(after: Self.savePause) } }
 
-    /// Saves one page at a time.
+    /// Saves a small list whole, and a large one a page at a time.
     private func tick() {
-        if let page = (nextPage..<nextPage + pages.count).map({ $0 % pages.count }).first(where: { pages[$0].isChanged }) {
+        var bytes = 0
+        for page in (nextPage..<nextPage + pages.count).map({ $0 % pages.count }) where pages[page].isChanged && bytes < Self.saveBytesMax {
             nextPage = page + 1
+            bytes += pages[page].bytes
             save(page)
-            timer?.schedule(after: Self.savePause + .seconds(pages[page].bytes / Self.savedBytesPerSecond))
+            timer?.schedule(after: Self.savePause + .seconds(bytes / Self.savedBytesPerSecond))
         }
         for case (let key, let since?) in duplicates {
             changed()
@@ -226,17 +224,8 @@ final class FleetKeeper {
         }
     }
 
-    /// A power cut leaves the old file or the new one.
     private func save(_ page: Int) {
-        do throws(SystemError) {
-            if let path = path(page) { try FileContents.replace(path, with: pages[page].stored(now: now)) }
-            pages[page].isChanged = false
-        } catch {
-            guard writeWarning.isDue(loop.now) else { return }
-            log.error(.server, "cannot save the list of devices") {
-                $0.field("err", error.description)
-                $0.field("hint", "check that server.state_dir exists, is writable and has free space")
-            }
-        }
+        pages[page].isChanged = false
+        files[page].save()
     }
 }

@@ -62,7 +62,7 @@ struct InventoryPage {
 
     static let limits = [true: Size(entries: 8_192, bytes: 6 << 20), false: Size(entries: 2_048, bytes: 1 << 20)]
     private static let endpointsMax = 40
-    private static let header = Array("piko devices 1".utf8)
+    static let header = "piko devices 1"
 
     init() {}
 
@@ -151,8 +151,9 @@ struct InventoryPage {
 
     // MARK: The stored form: a header, then a line for each entry with checksum, key, kind, time and facts between tabs
 
+    /// The lines behind the header.
     func stored(now: UInt64) -> [UInt8] {
-        var text = Self.header + [UInt8(ascii: "\n")]
+        var text: [UInt8] = []
         for (key, entry) in entries {
             let kind = entry.enrolment.map { "device " + $0 } ?? "agent"
             let line = Array("\(key)\t\(kind)\t\(entry.tunnels.isEmpty ? entry.seen : now)\t".utf8) + entry.facts
@@ -163,9 +164,9 @@ struct InventoryPage {
         return text
     }
 
-    /// Reads a file, and counts the lines that are damaged.
-    init(stored text: [UInt8], damaged: inout Int) {
-        if !text.starts(with: Self.header) { damaged += 1 }
+    /// Adds a file's entries, except those that it has already. Returns the number of lines that are damaged or find no room.
+    mutating func merge(stored text: [UInt8]) -> Int {
+        var damaged = text.starts(with: Self.header.utf8) ? 0 : 1
         for line in text.split(separator: UInt8(ascii: "\n")).dropFirst() {
             let parts = line.split(separator: UInt8(ascii: "\t"), maxSplits: 4)
             func word(_ index: Int) -> String { String(decoding: parts[index], as: UTF8.self) }
@@ -174,10 +175,12 @@ struct InventoryPage {
                 damaged += 1
                 continue
             }
+            guard entries[word(1)] == nil else { continue }
             var entry = Entry()
             (entry.facts, entry.seen) = (Array(parts[4]), seen)
             if word(2).hasPrefix("device ") { entry.enrolment = String(word(2).dropFirst(7)) }
             if fits(entry) { insert(entry, word(1)) } else { damaged += 1 }
         }
+        return damaged
     }
 }

@@ -57,13 +57,14 @@ struct LeaseCommands {
         }
         let released = leases.store.change { book, now in names.compactMap { book.release($0, now: now) } }
         leases.flush()
-        leases.store.save()
+        let unsaved = leases.store.file.saveNow()
         for lease in released {
             log.info(.server, "claim released") {
                 $0.field("claim", lease.name.phrase)
                 $0.field("endpoint-id", lease.endpoint.text)
             }
         }
+        if let unsaved { return failure("released, but a restart could undo it: \(unsaved); fix server.state_dir") }
         let rows = released.map { Self.row($0.name.isPort ? "port" : "host", $0.name.text, $0.endpoint.text, "", []) }
         return .object([JSONMember("released", .array(rows))])
     }

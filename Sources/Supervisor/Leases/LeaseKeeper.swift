@@ -16,6 +16,8 @@ final class LeaseKeeper {
         let endpoint: ExactName
         let kind: EndpointKind?
         let names: [ClaimName]
+        /// Whether the answer to its agent waits for the disk.
+        var isWaiting = false
 
         var facts: [AgentFact] { names.map(AgentFact.use) + (kind == .http ? [] : kind.map { [.kind(endpoint, $0)] } ?? []) }
     }
@@ -53,7 +55,7 @@ final class LeaseKeeper {
         self.lifecycle = lifecycle
         self.registry = registry
         self.cluster = cluster
-        store = LeaseStore(parts.loop, log: parts.log, cluster: cluster)
+        store = LeaseStore(in: parts.state, cluster: cluster)
         oldNodes = OldNodes(log: parts.log)
         store.changed = { [unowned self] change in
             guard change.isLoss || change.old?.granted != change.new?.granted else { return }
@@ -94,12 +96,12 @@ final class LeaseKeeper {
     func stop() {
         for timer in [fader, ticker, settler] { timer.cancel() }
         flush()
-        store.save()
+        store.saveRenewals()
     }
 
     func configurationChanged() {
         knownPolicy = nil
-        store.open(config.stateFolder)
+        store.file.refresh()
         if hasKey == config.cluster.gossip.keyBytes.isEmpty {
             hasKey.toggle()
             cluster()?.repeatNotes()
@@ -111,14 +113,13 @@ final class LeaseKeeper {
     }
 
     private func tick() {
-        store.open(config.stateFolder)
         let used: [ClaimName] = facts.local.keys.compactMap { if case .use(let name) = $0 { name } else { nil } }
         let hasExpired = store.change { book, now in
             for name in used { book.renew(name, now: now) }
             return book.expire(now: now)
         }
         if hasExpired { cluster()?.repeatNotes() }
-        store.save()
+        store.saveRenewals()
         ticker.schedule(after: .seconds(30))
     }
 
@@ -175,6 +176,8 @@ final class LeaseKeeper {
             resume(line, of: process)
             return isNew
         }
+        // A volume with other leases may have been mounted since the last look.
+        if line.offer.offer.hasClaims { store.file.refresh() }
         switch decide(line, grants: true) {
         case .failure(let refusal):
             counters.count(.refused)
@@ -186,7 +189,23 @@ final class LeaseKeeper {
                 grant(leases, line, at: process.worker)
                 let port: UInt16? = leases.lazy.compactMap { if case .port(let port) = $0.name { port } else { nil } }.first
                 return ControlFields(.verdict, line: ClaimVerdict.granted(port: port).text)
+            } answering: {
+                answerWhenSaved(leases, line, at: process.worker, $0)
             }
+        }
+    }
+
+    /// An agent hears of a new claim only when it would survive a crash.
+    private func answerWhenSaved(_ leases: [Lease], _ line: OfferLine, at worker: UInt32, _ answer: @escaping () -> Void) {
+        holdings[worker]?[line.tunnel]?.isWaiting = true
+        store.whenSaved(leases) { [unowned self] isSaved in
+            guard holdings[worker]?[line.tunnel] != nil else { return }
+            if isSaved {
+                holdings[worker]?[line.tunnel]?.isWaiting = false
+                return answer()
+            }
+            counters.count(.refused)
+            refuse(line.tunnel, at: worker, line.endpoint, ClaimVerdict(ClaimRefusal(.cannotSave, leases.first?.name)))
         }
     }
 
@@ -206,6 +225,7 @@ final class LeaseKeeper {
 
     private func grant(_ leases: [Lease], _ line: OfferLine, at worker: UInt32) {
         for lease in leases where store.book[lease.name] == nil {
+            store.promise(lease.name)
             counters.count(.granted)
             log.info(.upstream, "claim granted") {
                 $0.field("claim", lease.name.phrase)
@@ -250,8 +270,16 @@ final class LeaseKeeper {
             $0.field("endpoint-id", endpoint)
             if let owner = name.flatMap({ store.book[$0] }) { $0.field("owner", owner.endpoint.text) }
         }
+        let message = "\(ClaimRefusal.prefix)\(name?.phrase ?? "a port"): it was just lost"
+        refuse(tunnel, at: worker, endpoint, .refused(status: 503, message: message))
+    }
+
+    /// Refuses a tunnel that is registered already.
+    private func refuse(_ tunnel: UInt64, at worker: UInt32, _ endpoint: String, _ verdict: ClaimVerdict) {
+        let isWaiting = holdings[worker]?[tunnel]?.isWaiting == true
         unregister(tunnel, at: worker, endpoint)
-        let verdict: ClaimVerdict = .refused(status: 503, message: "\(ClaimRefusal.prefix)\(name?.phrase ?? "a port"): it was just lost")
+        // A worker does not unregister a tunnel whose registration is refused.
+        if isWaiting, let process = registry.processes[worker] { registry.unregister(process, tunnel, endpoint) }
         registry.processes[worker]?.link.send(.refused(tunnel: tunnel), fields: ControlFields(.verdict, line: verdict.text))
     }
 

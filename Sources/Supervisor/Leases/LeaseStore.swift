@@ -3,36 +3,32 @@
 import PikoBase
 import PikoGossip
 import PikoReactor
-import PikoTelemetry
 
 /// The book of leases with its two copies.
 final class LeaseStore {
-    private let loop: Loop
-    private let log: Logger
     private let cluster: () -> Cluster?
     private(set) var book = LeaseBook()
-    private(set) var file = LeaseFile()
-    private var isUnsaved = false
-    private var nextSave = Instant(nanoseconds: 0)
-    private lazy var saver = CallbackTimer(loop) { [unowned self] in save() }
+    let file: StateFile
+    /// Whether a lease was renewed or has expired since the last save.
+    private var hasMinorChanges = false
+    /// The names that this node has granted and the disk does not have yet.
+    private var unsaved: Set<ClaimName> = []
     /// Receives every change after it is published.
     var changed: (LeaseBook.Change) -> Void = { _ in }
 
-    init(_ loop: Loop, log: Logger, cluster: @escaping () -> Cluster?) {
-        self.loop = loop
-        self.log = log
+    init(in folder: StateFolder, cluster: @escaping () -> Cluster?) {
         self.cluster = cluster
+        file = StateFile(.leases, in: folder)
+        file.merge = { [unowned self] bytes in
+            guard let (leases, damaged) = LeaseFile.parse(bytes) else { return .unusable("has an unknown format; restore it or remove it") }
+            merge(leases)
+            return damaged > 0 ? .incomplete("skipped damaged lines in the file of claims") : .merged
+        }
+        file.contents = { [unowned self] in LeaseFile.body(of: book.records.values) }
     }
 
     /// Milliseconds since 1970.
     static var now: UInt64 { SystemClock.unixNanoseconds / 1_000_000 }
-
-    /// Reads the folder's file, unless that is done already.
-    func open(_ folder: String) {
-        guard let stored = file.open(folder, log: log) else { return }
-        if !book.records.isEmpty { saveSoon() }
-        merge(stored)
-    }
 
     func merge(_ leases: [Lease]) { change { book, now in for lease in leases { book.merge(lease, now: now) } } }
 
@@ -42,25 +38,28 @@ final class LeaseStore {
         for change in book.takeChanges() {
             if let new = change.new { cluster()?.publish(.lease(new), isPresent: true) }
             if let old = change.old { cluster()?.publish(.lease(old), isPresent: false) }
-            isUnsaved = true
             // A mere renewal waits for the next regular save.
-            if change.old?.granted != change.new?.granted || change.isLoss { saveSoon() }
+            if change.old?.granted != change.new?.granted || change.isLoss { file.save() } else { hasMinorChanges = true }
+            if change.owner == nil { unsaved.remove(change.name) }
             changed(change)
         }
         return value
     }
 
-    private func saveSoon() {
-        isUnsaved = true
-        if !saver.isScheduled { saver.schedule(at: max(nextSave, loop.now)) }
+    func saveRenewals() {
+        if hasMinorChanges { file.save() }
+        hasMinorChanges = false
     }
 
-    /// Writes what is unsaved. Writing blocks the supervisor, so saves in a burst of claims take at most a tenth of its time.
-    func save() {
-        saver.cancel()
-        guard isUnsaved else { return }
-        let start = SystemClock.now
-        isUnsaved = !file.save(book.records.values, log: log)
-        nextSave = start + (SystemClock.now - start) * 10
+    /// Notes a new lease that must reach the disk before an agent hears of it.
+    func promise(_ name: ClaimName) { unsaved.insert(name) }
+
+    /// Calls `done` when the disk has these leases, or has failed.
+    func whenSaved(_ leases: [Lease], _ done: @escaping (_ isSaved: Bool) -> Void) {
+        guard leases.contains(where: { unsaved.contains($0.name) }) else { return done(true) }
+        file.save { [unowned self] isSaved in
+            if isSaved { unsaved.subtract(leases.filter { book[$0.name]?.granted == $0.granted }.map(\.name)) }
+            done(isSaved)
+        }
     }
 }

@@ -32,7 +32,7 @@ final class ProblemWatch {
     /// Other problems get a log line where they happen.
     private static let loggedKinds: Set<Problem.Kind> = [.certificate, .stateFolder, .descriptorLimit, .workerStalled]
     /// Only workers know the other kinds.
-    private static let ownKinds = loggedKinds.union([.workerFailed, .logDropped, .nodeLost, .oldNode, .configuration])
+    private static let ownKinds = loggedKinds.union([.workerFailed, .logDropped, .nodeLost, .oldNode, .configuration, .stateLost])
 
     init(
         _ parts: NodeParts, lifecycle: Lifecycle, memory: NodeMemory, registry: Registry, pool: WorkerPool, oldNodes: OldNodes,
@@ -50,8 +50,9 @@ final class ProblemWatch {
     /// Returns the current problems, and logs those that are new or over.
     @discardableResult
     func check() -> [Problem] {
-        let problems = certificateProblems() + diskProblems() + counterProblems() + workerProblems() + lostNodes() + oldNodes.problems
-            + configurationProblems()
+        let problems =
+            certificateProblems() + diskProblems() + counterProblems() + workerProblems() + lostNodes() + oldNodes.problems
+            + configurationProblems() + lostState()
         var current: [[String]: Problem.Kind] = [:]
         for problem in problems where Self.loggedKinds.contains(problem.kind) {
             // A text may hold a time, so it does not identify its problem.
@@ -118,6 +119,13 @@ final class ProblemWatch {
         return Array((all.filter { $0.severity == .critical } + all.filter { $0.severity == .warning }).prefix(Self.mistakesMax))
     }
 
+    private func lostState() -> [Problem] {
+        guard let loss = automatic.table?.loss, loss.since + UInt64(Self.lossMemory.components.seconds) > StateFolder.now else {
+            return parts.state.problems
+        }
+        return parts.state.problems + [loss]
+    }
+
     private func diskProblems() -> [Problem] {
         let folder = lifecycle.setup.config.stateFolder
         var shortage: (isFull: Bool, text: String)?
@@ -127,7 +135,7 @@ final class ProblemWatch {
             shortage = (true, SystemError.text(of: error.code))
         }
         // A quota or a failing disk shows only when something is written.
-        if !folder.isEmpty, shortage?.isFull != true, let failure = memory.usage.failure { shortage = (true, failure) }
+        if !folder.isEmpty, shortage?.isFull != true, let failure = parts.state.failure { shortage = (true, failure) }
         diskSince = shortage == nil ? nil : diskSince ?? unixSeconds(now)
         guard let shortage, let diskSince else { return [] }
         let text =

@@ -42,10 +42,10 @@ final class Registry {
     // MARK: Workers' tunnels
 
     /// A worker has a tunnel that wants to be found. False: it has one of that number already, and is broken.
-    /// `accepted` runs before anyone hears of the tunnel, and returns the fields of the answer.
+    /// `accepted` runs before anyone hears of the tunnel, and returns the fields of the answer. `answering` may delay that answer.
     func register(
         _ process: WorkerProcess, _ tunnel: UInt64, _ endpoint: String, _ kind: TunnelKind, _ quotas: TunnelQuotas,
-        accepted: () -> ControlFields = { ControlFields() }
+        accepted: () -> ControlFields = { ControlFields() }, answering: (@escaping () -> Void) -> Void = { $0() }
     ) -> Bool {
         let before = routes.localCount(endpoint)
         switch routes.register(worker: process.worker, tunnel: tunnel, endpoint: endpoint, kind: kind, quotas: quotas) {
@@ -56,7 +56,7 @@ final class Registry {
             // The agent hears that it is served when every worker knows.
             tellWorkers(endpoint, version: version)
             tellCount(endpoint, before: before)
-            process.link.send(.registered(tunnel: tunnel), fields: fields)
+            answering { [fields] in process.link.send(.registered(tunnel: tunnel), fields: fields) }
         case .refused(let reason):
             switch reason {
             case .tableFull: counters.add(.refusedTunnels)

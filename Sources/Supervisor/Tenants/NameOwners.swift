@@ -88,12 +88,20 @@ struct NameOwners: Equatable {
     }
 
     /// A damaged line leaves its name without an owner.
-    init(record: [UInt8]) {
+    init(record: [UInt8]) { _ = merge(record: record) }
+
+    /// Takes the recorded owners of names that have none. Returns false if a line is damaged or names another owner.
+    mutating func merge(record: [UInt8]) -> Bool {
+        var isComplete = true
         for line in record.split(separator: UInt8(ascii: "\n")) {
-            guard let words = (try? JSONValue.parse(line.span))?.array?.compactMap(\.string), words.count == 3,
-                let kind = Kind(rawValue: words[0])
-            else { continue }
-            files[Name(kind: kind, text: words[1])] = words[2]
+            let words = (try? JSONValue.parse(line.span))?.array?.compactMap(\.string) ?? []
+            if words.count == 3, let kind = Kind(rawValue: words[0]) {
+                let name = Name(kind: kind, text: words[1])
+                if files[name] == nil { files[name] = words[2] } else if files[name] != words[2] { isComplete = false }
+            } else if words != ["size"] {
+                isComplete = false
+            }
         }
+        return isComplete
     }
 }

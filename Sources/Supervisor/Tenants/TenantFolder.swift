@@ -38,7 +38,10 @@ struct TenantFolder {
     private var conflicts: [Problem] = []
     /// Nil until the folder has been read.
     private var owners: NameOwners?
-    private var record = StateFile("tenant-names.jsonl")
+    /// The stored record that `owners` began with.
+    private var firstRecord: [UInt8]?
+    /// The owners of names, for the next start.
+    private(set) var record: [UInt8]?
     /// The files that an interrupted `refresh` has not looked at.
     private var remaining: ArraySlice<String> = []
     private static let home = HomeFolder(ProgramEnvironment.variables)
@@ -60,7 +63,7 @@ struct TenantFolder {
     /// Before the first reading: takes tenants that run already, but aren't in the main file, as the last good versions.
     mutating func remember(_ running: [TenantConfig], besides config: ServerConfig) {
         guard entries.isEmpty, !config.upstream.tenantsFolder.isEmpty else { return }
-        let recorded = NameOwners(record: record.read(config) ?? [])
+        let recorded = NameOwners(record: StateFile.peek(.tenantNames, config) ?? [])
         let others = Set(config.upstream.tenants.map(\.id))
         for tenant in running where !others.contains(tenant.id) {
             let tenant = tenant.inFile
@@ -207,7 +210,7 @@ struct TenantFolder {
             }
         }
         grantAccepted()
-        record.contents = owners?.record
+        record = owners?.record
         var result = whole.config
         result.tolerated.removeAll { $0.key == Self.key && !$0.isEmptyGuard }
         result.tolerated += names.compactMap { entries[$0]?.accepted == nil ? nil : entries[$0]?.mistake }
@@ -217,7 +220,10 @@ struct TenantFolder {
     /// The names that each file claims and can't have.
     private mutating func judgeClaims(_ config: ServerConfig) -> [String: [NameOwners.Refusal]] {
         // An empty folder may be a volume that comes late. It must not erase the record.
-        if owners == nil, !entries.isEmpty { owners = NameOwners(record: record.read(config) ?? []) }
+        if owners == nil, !entries.isEmpty {
+            firstRecord = StateFile.peek(.tenantNames, config)
+            owners = NameOwners(record: firstRecord ?? [])
+        }
         grantAccepted()
         let broken = entries.filter { $0.value.tenant == nil }.mapValues(\.words)
         let claims = entries.compactMapValues(\.tenant)
@@ -228,6 +234,13 @@ struct TenantFolder {
         for (name, entry) in entries { if let tenant = entry.accepted { owners?.grant(tenant, to: name) } }
     }
 
-    /// Records the owners of names for the next start.
-    mutating func saveOwners(_ config: ServerConfig, log: Logger) { record.save(config, log: log) }
+    /// Takes a stored record. Returns false if it is damaged or contradicts the owners in effect.
+    mutating func merge(record stored: [UInt8]) -> Bool {
+        guard var merged = owners, stored != firstRecord else {
+            var alone = NameOwners()
+            return alone.merge(record: stored)
+        }
+        defer { (owners, record) = (merged, merged.record) }
+        return merged.merge(record: stored)
+    }
 }

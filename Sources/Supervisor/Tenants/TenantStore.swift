@@ -13,6 +13,7 @@ final class TenantStore {
     private let configurator: WorkerConfigurator
     private let oldNodes: OldNodes
     private var folder = TenantFolder()
+    private let record: StateFile
     /// Whether the folder has changes that the workers don't have yet.
     private var hasChanges = false
     private var reportedProblems: [TenantFolder.Problem] = []
@@ -29,12 +30,19 @@ final class TenantStore {
         self.lifecycle = lifecycle
         self.keySets = keySets
         self.configurator = configurator
+        record = StateFile(.tenantNames, in: parts.state)
+        record.contents = { [unowned self] in folder.record }
+        record.merge = { [unowned self] stored in
+            let before = folder.record
+            defer { if folder.record != before { hasChanges = true } }
+            return folder.merge(record: stored) ? .merged : .incomplete("parts of the record of tenants' domains can't be used")
+        }
     }
 
     /// Takes the folder as it was read when the node started.
     func adopt(_ folder: TenantFolder) {
         self.folder = folder
-        self.folder.saveOwners(lifecycle.setup.config, log: parts.log)
+        record.keep(folder.record, waits: true)
     }
 
     /// Postpones a reload or upgrade until the running update ends.
@@ -44,7 +52,7 @@ final class TenantStore {
     func reloaded() {
         hasChanges = false
         reportProblems()
-        folder.saveOwners(lifecycle.setup.config, log: parts.log)
+        record.keep(folder.record)
     }
 
     /// The invocation's configuration with the tenants of its folder.
@@ -65,7 +73,7 @@ final class TenantStore {
     /// Looks at the folder, and applies what has changed. Runs every few seconds.
     func refresh() {
         guard lifecycle.change.isNone, lifecycle.machine.mayReload, !lifecycle.isFrozen else { return }
-        defer { folder.saveOwners(lifecycle.setup.config, log: parts.log) }
+        defer { record.keep(folder.record) }
         refreshFolder(lifecycle.setup.config, until: SystemClock.now + Self.readingTimeMax)
         // Files that changed together take effect together: a domain may have moved from one to another.
         if folder.isInterrupted { return continuation.schedule(after: .milliseconds(1)) }

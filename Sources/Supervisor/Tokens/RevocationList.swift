@@ -13,7 +13,8 @@ struct RevocationList {
     private var path: String
     private var tokens: [RevokedToken]
     private var stamp: FileStamp?
-    fileprivate var copy = StateFile(Self.copyName)
+    /// The text of the last good file.
+    fileprivate var copy: [UInt8]?
     /// Whether running workers may have another list: those that an upgrade took over, or all after a reload read the file first.
     fileprivate var isUntold = true
     /// What was wrong with the file when it was read last; nil: nothing.
@@ -22,13 +23,12 @@ struct RevocationList {
     /// How often the file is looked at.
     static let refreshEvery = Duration.seconds(1)
 
-    private static let copyName = "revoked-tokens.last-good"
-
     /// At a start: uses the copy if the file was rejected. Without a copy, only an empty file lets the server start.
     static func restore(into config: inout ServerConfig) throws(ConfigError) {
         guard let index = config.tolerated.firstIndex(where: { $0.key == RevocationFile.key }), !config.server.revokedTokensFile.isEmpty
         else { return }
-        if let bytes = StateFile(copyName).read(config), let last = try? RevocationFile.parse(ConfigFile(name: copyName, bytes: bytes)) {
+        let copy = StateFile.peek(.revocations, config).map { ConfigFile(name: StateFormat.revocations.name, bytes: $0) }
+        if let copy, let last = try? RevocationFile.parse(copy) {
             config.revocations = last
             config.tolerated[index].message += " (using the last good list from server.state_dir)"
         } else if config.tolerated[index].isEmptyGuard {
@@ -87,7 +87,7 @@ struct RevocationList {
             // What is wrong with the content stays wrong until the file changes.
             stamp = now
             guard let entries = try RevocationFile.parse(ConfigFile(name: path, bytes: bytes)) else { throw RevocationFile.blank(path) }
-            copy.contents = bytes
+            copy = SavedText.utf8(bytes)
             if problem != nil { log.info(.server, "the list of revoked tokens can be read again") }
             problem = nil
             let fresh = entries.flatMap(RevokedToken.all)
@@ -121,12 +121,14 @@ final class RevocationWatcher {
     private let log: Logger
     private let lifecycle: Lifecycle
     private let processes: ProcessTable
+    private let copy: StateFile
     private(set) var list: RevocationList
     private var timer: CallbackTimer?
 
-    init(_ loop: Loop, log: Logger, lifecycle: Lifecycle, processes: ProcessTable) {
-        self.loop = loop
-        self.log = log
+    init(_ parts: NodeParts, lifecycle: Lifecycle, processes: ProcessTable) {
+        loop = parts.loop
+        log = parts.log
+        copy = StateFile(.revocations, in: parts.state)
         self.lifecycle = lifecycle
         self.processes = processes
         list = RevocationList(lifecycle.setup.config)
@@ -137,7 +139,7 @@ final class RevocationWatcher {
         guard list.isUsed else { return timer = nil }
         timer = CallbackTimer(loop) { [unowned self] in
             if !lifecycle.isFrozen, list.refresh(log) || list.isUntold { tellWorkers() }
-            list.copy.save(lifecycle.setup.config, log: log)
+            copy.keep(list.copy)
             timer?.schedule(after: RevocationList.refreshEvery)
         }
         timer?.schedule(after: .zero)

@@ -1,0 +1,213 @@
+// One file in `server.state_dir`. Every file that the supervisor keeps up to date there is read and saved by this type.
+//
+// It replaces only a file that it has written or read. Any other file at the path goes to `merge` first: the one from the last run, one
+// on a volume that is mounted late, or one in a new `state_dir`. What can't be merged is kept under another name.
+
+import Glibc
+import PikoBase
+import PikoConfig
+import PikoReactor
+import PikoTelemetry
+
+/// Keeps one file in step with its owner's memory. Without a state folder it does nothing.
+final class StateFile {
+    /// What the owner has made of a file.
+    enum Finding {
+        case merged
+        /// Some of it is not in memory. The text is the log's message.
+        case incomplete(StaticString)
+        /// It must stay as it is, so nothing can be saved. The text follows the file's path.
+        case unusable(String)
+    }
+
+    /// A file that this run has read or written.
+    private struct Version: Sendable {
+        let path: String
+        /// Nil if there is no file, or if it changed right after it was written.
+        var stamp: FileStamp?
+        /// Nil if there is no file.
+        var checksum: UInt64?
+    }
+
+    private typealias Write = BackgroundJob<Result<Version, SystemError>>
+
+    let format: StateFormat
+    /// Takes a whole file into the owner's memory. After a failure, it can get the same file again.
+    var merge: ([UInt8]) -> Finding = { _ in .merged }
+    /// What the file should hold behind its frame; nil: the bytes given to `keep`, if any.
+    var contents: () -> [UInt8]? = { nil }
+    private(set) var isUnsaved = false
+    private unowned let folder: StateFolder
+    private var known: Version?
+    private var kept: [UInt8]?
+    private var readFailure: String?
+    private var writeFailure: String?
+    private var hasAnnouncedMerge = false
+    private var write: (job: Write, waiting: [(Bool) -> Void])?
+    /// Who waits for the next write.
+    private var waiting: [(Bool) -> Void] = []
+    /// How many writes in a row have met another writer or a new mount.
+    private var conflicts = 0
+    private var nextWrite = Instant(nanoseconds: 0)
+    private lazy var starter = CallbackTimer(folder.loop) { [unowned self] in startWrite(inBackground: !folder.isStopped) }
+
+    private static let bytesMax = 64 << 20
+    private static let conflictsMax = 3
+
+    init(_ format: StateFormat, in folder: StateFolder) {
+        self.format = format
+        self.folder = folder
+        folder.add(self)
+    }
+
+    /// Why the file can't be read or saved at present.
+    var failure: String? { readFailure ?? writeFailure }
+
+    /// The file as it is, for decisions before the node exists. Damage is reported when the node reads it again.
+    static func peek(_ format: StateFormat, _ config: ServerConfig) -> [UInt8]? {
+        config.stateFolder.isEmpty ? nil : try? FileContents.readFile("\(config.stateFolder)/\(format.name)", bytesMax: bytesMax)
+    }
+
+    // MARK: Reading
+
+    /// Reads the file if this run does not know it, and saves what is unsaved.
+    func refresh() {
+        guard write == nil else { return }
+        read()
+        if isUnsaved { save() }
+    }
+
+    private func read() {
+        let directory = folder.path()
+        guard !directory.isEmpty else { return (readFailure, writeFailure) = (nil, nil) }
+        let path = "\(directory)/\(format.name)"
+        var found = Version(path: path, stamp: FileStamp(of: path))
+        if let known, known.path == path, known.stamp == found.stamp, found.stamp != nil || known.checksum == nil {
+            return readFailure = nil
+        }
+        do throws(SystemError) {
+            let bytes = try FileContents.readFile(path, bytesMax: Self.bytesMax)
+            found.checksum = InventoryPages.checksum(bytes[...])
+            if found.checksum != known?.checksum, let reason = take(bytes, at: path) { return fail(reason, isOfReading: true) }
+        } catch {
+            guard error.code == ENOENT || error.code == ENOTDIR else { return fail(error.description, isOfReading: true) }
+        }
+        if let before = known?.checksum, before != found.checksum { isUnsaved = true }
+        (known, readFailure) = (found, nil)
+    }
+
+    /// Returns why the file must not be replaced, or nil.
+    private func take(_ bytes: [UInt8], at path: String) -> String? {
+        var message: StaticString = "a state file is empty or cut short; what it lacks is lost"
+        switch merge(bytes) {
+        case .unusable(let reason): return "\(path) \(reason)"
+        case .incomplete(let text): message = text
+        case .merged where format.isCut(bytes): break
+        case .merged:
+            if known != nil, !hasAnnouncedMerge {
+                hasAnnouncedMerge = true
+                folder.log.warn(.server, "found another state file, and merged it") { $0.field("file", path) }
+            }
+            return nil
+        }
+        if let reason = folder.setAside(bytes, of: format.name, message) { return reason }
+        isUnsaved = true
+        return nil
+    }
+
+    // MARK: Writing
+
+    /// Saves these bytes, unless they are the last ones given.
+    func keep(_ bytes: [UInt8]?, waits: Bool = false) {
+        guard let bytes, bytes != kept else { return }
+        kept = bytes
+        if waits { saveNow() } else { save() }
+    }
+
+    /// Saves the contents soon, without making the loop wait. `done` hears whether the disk has them.
+    func save(then done: ((_ isSaved: Bool) -> Void)? = nil) {
+        isUnsaved = true
+        if let done { waiting.append(done) }
+        if folder.isStopped, done != nil { return flush() }
+        if write == nil, !starter.isScheduled { starter.schedule(at: max(nextWrite, folder.loop.now)) }
+    }
+
+    /// Waits for the disk, so use it only for rare events. Returns why the contents are not saved, or nil.
+    @discardableResult
+    func saveNow() -> String? {
+        isUnsaved = true
+        flush()
+        return failure
+    }
+
+    /// Waits until the disk has what was to be saved.
+    func flush() {
+        endWrite()
+        read()
+        guard isUnsaved else { return }
+        repeat { startWrite(inBackground: false) } while conflicts > 0
+    }
+
+    private func startWrite(inBackground: Bool) {
+        let start = SystemClock.now
+        read()
+        starter.cancel()
+        let served = waiting
+        waiting = []
+        guard readFailure == nil, !folder.path().isEmpty, let known, let body = contents() ?? kept else {
+            conflicts = 0
+            for done in served { done(readFailure == nil) }
+            return
+        }
+        let bytes = format.framing(body)
+        let job = Write { Self.write(bytes, over: known) }
+        (write, isUnsaved) = ((job, served), false)
+        // In a burst of changes, making the contents takes at most a tenth of the loop's time.
+        nextWrite = start + (SystemClock.now - start) * 10
+        let ended = { [weak self] in if self?.write?.job === job { self?.endWrite() } }
+        if !inBackground || (try? job.start(folder.loop, ended: ended)) == nil { endWrite() }
+    }
+
+    private static func write(_ bytes: [UInt8], over old: Version) -> Result<Version, SystemError> {
+        let new = Version(path: old.path, checksum: InventoryPages.checksum(bytes[...]))
+        if new.checksum == old.checksum { return .success(old) }
+        return Result { () throws(SystemError) in
+            try FileContents.replace(old.path, with: bytes, if: { FileStamp(of: old.path) == old.stamp })
+            // Another file may have taken the path during the sync. Its stamp must not pass for ours.
+            let stamp = FileStamp(of: old.path)
+            let isOurs = (try? FileContents.readFile(old.path, bytesMax: bytes.count)) == bytes
+            return Version(path: new.path, stamp: isOurs ? stamp : nil, checksum: new.checksum)
+        }
+    }
+
+    private func endWrite() {
+        guard let (job, served) = write else { return }
+        write = nil
+        let isWanted = isUnsaved
+        switch job.finish() {
+        case .success(let version):
+            (known, writeFailure) = (version, nil)
+        case .failure(let error) where [ESTALE, ENOENT, EEXIST].contains(error.code) && conflicts < Self.conflictsMax:
+            (waiting, isUnsaved, conflicts) = (served + waiting, true, conflicts + 1)
+            return starter.schedule(after: .milliseconds(Int.random(in: 1...20)))
+        case .failure(let error):
+            isUnsaved = true
+            fail(error.description, isOfReading: false)
+        }
+        conflicts = 0
+        if isWanted { starter.schedule(at: max(nextWrite, folder.loop.now)) }
+        let isSaved = writeFailure == nil
+        for done in served { done(isSaved) }
+    }
+
+    /// Logs a failure once. `StateFolder.refresh` tries again.
+    private func fail(_ reason: String, isOfReading: Bool) {
+        if !folder.isFailing(like: format) {
+            folder.log.error(.server, format.failure) {
+                $0.field("err", reason)
+                $0.field("hint", "check that server.state_dir exists, is writable and has free space")
+            }
+        }
+        if isOfReading { readFailure = reason } else { writeFailure = reason }
+    }
+}

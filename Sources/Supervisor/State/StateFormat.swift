@@ -1,0 +1,38 @@
+// What `StateFile` has to know about one kind of file in `server.state_dir`. Pure.
+
+/// A file's name, and the way in which it states its size.
+struct StateFormat {
+    let name: String
+    /// The log's message when the file can't be read or written.
+    var failure: StaticString = "cannot save state for the next start"
+    /// The text around the size, in the file's first lines. Version 0.3.0 ignores it. Nil: the file's syntax shows where it ends.
+    var frame: (before: String, after: String)?
+
+    static let usage = StateFormat(name: "usage.json", failure: "usage totals can't be saved")
+    /// The size is the grant time of a lease that has expired.
+    static let leases = StateFormat(
+        name: "leases", failure: "cannot use the file of claims; new claims are refused",
+        frame: ("\(LeaseFile.header)\nsize.invalid - 0 0 ", " 0 r"))
+    static let tenantNames = StateFormat(name: "tenant-names.jsonl", frame: ("[\"size\",", "]"))
+    static let revocations = StateFormat(name: "revoked-tokens.last-good", frame: ("# size ", ""))
+
+    static func devices(_ page: Int) -> StateFormat {
+        StateFormat(name: "devices-\(page)", failure: "cannot save the list of devices", frame: ("\(InventoryPage.header) size ", ""))
+    }
+
+    /// The file that holds `body`.
+    func framing(_ body: [UInt8]) -> [UInt8] { frame.map { Array("\($0.before)\(body.count)\($0.after)\n".utf8) + body } ?? body }
+
+    /// Whether the file is empty, holds only zeros, or has less than it states. Files of version 0.3.0 state no size.
+    func isCut(_ file: [UInt8]) -> Bool {
+        if file.allSatisfy({ $0 == 0 }) { return true }
+        guard let frame else { return false }
+        guard file.starts(with: frame.before.utf8) else { return file.last != 0x0A && frame.before.utf8.starts(with: file) }
+        let rest = file.dropFirst(frame.before.utf8.count)
+        let digits = rest.prefix { (0x30...0x39).contains($0) }
+        guard let end = rest.firstIndex(of: 0x0A) else { return true }
+        // The list of revoked tokens may begin with its author's comment.
+        guard rest[digits.endIndex..<end].elementsEqual(frame.after.utf8) else { return false }
+        return file.count - end - 1 < Int(String(decoding: digits, as: UTF8.self)) ?? 0
+    }
+}
