@@ -1,9 +1,10 @@
 // docs/configuration.md says what the tables of keys say, and the examples beside it are files that can be used.
 //
 // With PIKO_WRITE_DOCS=1 in the environment the tables in the document are written anew instead.
-import PikoConfig
 import Foundation
 import Testing
+
+@testable import PikoConfig
 
 @Suite struct DocumentationTests {
     private static let path = repositoryRoot.appending(path: "docs/configuration.md")
@@ -29,6 +30,9 @@ import Testing
             "server": table(ServerConfig.keys),
             "tenants": table(ServerConfig.schema.lists[0].elementKeys, hasFlags: false),
             "extra": table(ServerConfig.schema.lists[1].elementKeys, hasFlags: false),
+            "providers": table(ServerConfig.schema.lists[2].elementKeys, hasFlags: false),
+            "routes": table(HostRoute.schema.settings.map { SettingKey($0, default: []) }, hasFlags: false),
+            "rules": table(EndpointRule.schema.settings.map { SettingKey($0, default: []) }, hasFlags: false),
             "kubernetes": table(KubernetesConfig.keys),
             "agent": table(AgentConfig.keys, lists: AgentConfig.schema.lists.map { ($0.path, $0.help) }),
             "listeners": table(AgentConfig.schema.lists[0].elementKeys, hasFlags: false),
@@ -48,11 +52,13 @@ import Testing
         return output.joined(separator: "\n")
     }
 
-    @Test func documentAgreesWithTheTables() throws {
-        let document = try String(contentsOf: Self.path, encoding: .utf8)
+    /// The test of extremes reads the keys from both documents.
+    @Test(arguments: [path, repositoryRoot.appending(path: "Tests/SystemTests/extremes/nested-keys.md")])
+    func documentAgreesWithTheTables(path: URL) throws {
+        let document = try String(contentsOf: path, encoding: .utf8)
         let wanted = Self.regenerated(document)
         if ProcessInfo.processInfo.environment["PIKO_WRITE_DOCS"] == "1" {
-            try wanted.write(to: Self.path, atomically: true, encoding: .utf8)
+            try wanted.write(to: path, atomically: true, encoding: .utf8)
         } else {
             #expect(document == wanted, "run PIKO_WRITE_DOCS=1 swift test --filter DocumentationTests")
         }
