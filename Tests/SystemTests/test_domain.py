@@ -289,6 +289,29 @@ def test_a_lost_list_of_revocations_is_not_replaced_by_an_empty_one(new_site, tm
     assert not (own.state / "revoked.yaml").exists()
 
 
+def test_invites_and_revocations_follow_a_new_state_folder(new_site, laptop, tmp_path):
+    own, config = new_site(), tmp_path / "server.yaml"
+    ada, bob, eve = (own.invite(name) for name in ("ada", "bob", "eve"))
+    succeeds("server", "invite", "--revoke", "bob", "--server.state-dir", own.state)
+    own.stop()
+    place = own.flags.index("--server.state-dir")
+    own.flags[place:place + 2] = ["--config.path", config]
+    config.write_text(json.dumps({"server": {"state_dir": str(own.state)}}))
+    own.start()
+    own.server.expected_errors.append("lacks entries")
+
+    def move(folder):
+        config.write_text(json.dumps({"server": {"state_dir": str(folder)}}))
+        return piko("server", "reload", *own.control)
+    assert move(tmp_path / "new").returncode == 0
+    assert laptop.log_in(own, ada).returncode == 0 and "refused the token" in laptop.log_in(own, bob).stderr
+    wait_until((tmp_path / "new/invite-terms").exists, DEADLINE, own.server.tail)
+    succeeds("server", "invite", "--revoke", "eve", "--server.state-dir", tmp_path / "new")
+    wait_until(lambda: "refused the token" in laptop.log_in(own, eve).stderr, DEADLINE, own.server.tail)
+    # The old folder's list would admit her again.
+    assert "revoked tokens would work again" in move(own.state).stderr
+
+
 def test_nodes_with_one_cluster_key_accept_the_same_invite(new_site, laptop, canned):
     shared = ["--cluster.gossip.secret-keys", "a key for the test's two nodes 0123456789", "--proxy.tls.client.root-cas",
               certificate() / "cert", "--proxy.tls.client.server-name", ""]

@@ -24,6 +24,7 @@ enum DomainState {
                 with piko server setup, or name another folder with --server.state-dir
                 """)
         }
+        try DomainMove.copy(from: formerFolder, for: config)
         let files = DomainFiles.used(by: config)
         let keys = files.filter { $0.kind != .revocations }
         let isFirstStart = !keys.isEmpty && keys.allSatisfy { FileAccess.isMissing($0.path) }
