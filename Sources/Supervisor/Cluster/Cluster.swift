@@ -70,14 +70,14 @@ final class Cluster {
         port = try GossipPort(node.loop, sockets, owner: relay)
         portRelay = relay
         book = AddressBook(node.loop)
-        keys = Self.keys(config)
+        keys = GossipConfiguration(config).keys
         advertised = AdvertisedAddresses(config, gossip: port.address, ports: node.ports)
         let local = LocalNode(
             id: Self.nodeID(config.cluster), incarnation: SystemClock.unixNanoseconds / 1_000_000,
             address: GossipAddress(advertised.gossip),
             attributes: [.proxyAddress: advertised.proxy, .adminAddress: advertised.admin, .version: Self.version])
         machine = GossipMachine(
-            configuration: Self.configuration(config), node: local, seed: Random.number(), now: node.loop.now)
+            configuration: GossipConfiguration(config), node: local, seed: Random.number(), now: node.loop.now)
         join = Self.makeJoin(node, config, port, advertised, hasJoined: false, hasServed: false)
         connect(config)
     }
@@ -95,7 +95,7 @@ final class Cluster {
         port = try GossipPort(node.loop, sockets, owner: relay)
         portRelay = relay
         book = AddressBook(node.loop)
-        let configuration = Self.configuration(config)
+        let configuration = GossipConfiguration(config)
         keys = configuration.keys
         var hasJoined = taken.hasJoined
         do throws(GossipSnapshotError) {
@@ -165,19 +165,6 @@ final class Cluster {
         return config.nodeIDPrefix + String((0..<7).map { _ in letters[Int(Random.number() % UInt64(letters.count))] })
     }
 
-    private static let keyOfNobody = Random.bytes(ControlLimits.keyBytes)
-
-    private static func keys(_ config: ServerConfig) -> [[UInt8]] { config.isAlone ? [keyOfNobody] : config.cluster.gossip.keyBytes }
-
-    static func configuration(_ config: ServerConfig) -> GossipConfiguration {
-        var configuration = GossipConfiguration()
-        configuration.clusterID = config.cluster.id
-        configuration.keys = keys(config)
-        configuration.interval = config.cluster.gossip.interval
-        configuration.packetBytesMax = config.cluster.gossip.packetBytesMax
-        return configuration
-    }
-
     // MARK: Life
 
     var id: String { machine.local.id }
@@ -233,8 +220,8 @@ final class Cluster {
 
     /// Another configuration is in force.
     func reconfigure(_ config: ServerConfig) {
-        if Self.keys(config) != keys {
-            keys = Self.keys(config)
+        if GossipConfiguration(config).keys != keys {
+            keys = GossipConfiguration(config).keys
             handle(.setKeys(keys))
             log.info(.gossip, "the cluster's keys have changed") { $0.field("keys", keys.count) }
         }

@@ -105,7 +105,7 @@ private final class Rehearsal: WorkerLinkOwner {
         _ = RoutingTable(taking: state.tunnels, version: state.routesVersion)
         if state.cluster != nil {
             _ = try GossipMachine(
-                snapshot: try TakeOver.clusterSnapshot(TakeOverMode.rehearsalSnapshot), configuration: Cluster.configuration(config),
+                snapshot: try TakeOver.clusterSnapshot(TakeOverMode.rehearsalSnapshot), configuration: GossipConfiguration(config),
                 seed: 1, now: SystemClock.now)
         }
         let loop = try NodeStart.makeLoop(config)

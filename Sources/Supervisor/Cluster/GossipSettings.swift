@@ -1,0 +1,19 @@
+// The gossip core's settings, from the server's configuration.
+
+import PikoConfig
+import PikoControl
+import PikoGossip
+import PikoReactor
+
+extension GossipConfiguration {
+    /// Nobody can join a server that has this key.
+    private static let keyOfNobody = Random.bytes(ControlLimits.keyBytes)
+
+    init(_ config: ServerConfig) {
+        self.init()
+        clusterID = config.cluster.id
+        keys = config.isAlone ? [Self.keyOfNobody] : config.cluster.gossip.keyBytes
+        interval = config.cluster.gossip.interval
+        packetBytesMax = config.cluster.gossip.packetBytesMax
+    }
+}
