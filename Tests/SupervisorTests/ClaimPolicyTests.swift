@@ -32,6 +32,15 @@ private let withTenants =
     + tenant("beta", "domains: [beta.test], routes: [{host: www.beta.test, endpoint_id: www}], claims: {ports: [20010-20019]}")
 
 @Suite struct ClaimPolicyTests {
+    @Test(arguments: ["piko.test", "k8s.piko.test"])
+    func aWildcardIngressInAReservedDomainKeepsItsExactHosts(_ domain: String) throws {
+        let proxy = #"proxy: {public_url: "https://*.piko.test", routes: ["*.\#(domain)=ingress._.\#(domain)"]}"#
+        let policy = ClaimPolicy(try config(proxy + "\nupstream: {host: agents.\(domain)}"))
+        #expect(policy.reservation(of: "www.\(domain)", against: "ingress.www.\(domain)") == nil)
+        #expect(policy.reservation(of: "www.\(domain)", against: "www") == .routed)
+        #expect(policy.reservation(of: "agents.\(domain)", against: "ingress.agents.\(domain)") == .reserved)
+    }
+
     @Test func onlyAnIngressOfTheSameControllerClaimsAHostBelowAWildcardIngress() throws {
         let policy = ClaimPolicy(try config(#"proxy: {routes: ["*.a.test=eu-ingress._.a.test", "y.a.test=web", "*.b.test=web"]}"#))
         #expect(policy.reservation(of: "x.a.test", against: "eu-ingress.x.a.test") == nil)

@@ -214,7 +214,7 @@ def test_rules_hold_on_every_way_to_a_host_below_a_wildcard(cluster, program):
     token = claiming_node(
         cluster, "*.test", "--proxy.routes", "*.shop.test=ingress._.shop.test", "--proxy.routes", "*.inner.test=ingress._.inner.test",
         "--endpoints", "match=ingress.admin.shop.test&access.allow=127.0.0.9", "--endpoints", "match=ingress._.inner.test&access.allow=127.0.0.9",
-        workers=2)
+        "--proxy.public-url", "http://*.shop.test", workers=2)
     for name, host in ("admin", "admin.shop.test"), ("www", "www.shop.test"), ("any", "*.shop.test"), ("wiki", "wiki.inner.test"):
         cluster.api.put("ingresses", "shop", name, spec=ingress(host, ("/", name, cluster.put(name, labels={}))))
     controller = cluster.controller("--connect.token", token)

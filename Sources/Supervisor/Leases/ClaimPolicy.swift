@@ -81,9 +81,9 @@ struct ClaimPolicy: ClaimRules {
         if routed.contains(host) { return .routed }
         let wildcard = (["*"] + labels.dropFirst()).joined(separator: ".")
         if routed.contains(wildcard) {
-            guard let ingress = IngressEndpoint(endpoint), ingress.host == host, ingress.wildcard == wildcards[wildcard] else {
-                return .routed
-            }
+            guard let ingress = IngressEndpoint(endpoint), ingress.host == host else { return .routed }
+            // The route already gives the host to this controller, so it is nobody's usual name, even in a reserved domain.
+            return ingress.wildcard == wildcards[wildcard] ? nil : .routed
         }
         let tenant = NameSearch.tenant(endpoint)
         for depth in labels.indices {
