@@ -97,9 +97,7 @@ struct RuleCheck {
         let (isReserving, hasNames) = (login != nil, !names.isEmpty)
         var session: Range<Int>?
         for field in head.fields {
-            let isDropped =
-                hasNames && FieldEdits.isNamed(field, bytes, anyOf: names) || isReserving && Self.isIdentity(field, bytes)
-                || field.known == .upgrade && policy.needsHTTP && Self.offersHTTP2(field, bytes)
+            let isDropped = hasNames && FieldEdits.isNamed(field, bytes, anyOf: names) || isReserving && Self.isIdentity(field, bytes)
             var (hasOurs, hasOthers) = (false, false)
             if isReserving, field.known == .cookie {
                 LoginCookie.forEach(in: field.value, bytes) { pair in
@@ -117,11 +115,6 @@ struct RuleCheck {
 
     private static func isIdentity(_ field: HeaderField, _ bytes: Span<UInt8>) -> Bool {
         bytes[field.name.lowerBound] | 0x20 == UInt8(ascii: "x") && FieldEdits.isNamed(field, bytes, anyOf: identityNames)
-    }
-
-    /// After such an upgrade, the client could send the service any requests, and no rule would see them.
-    private static func offersHTTP2(_ field: HeaderField, _ bytes: Span<UInt8>) -> Bool {
-        BrowserRequest.text(bytes, field.value).lowercased().contains("h2c")
     }
 
     // MARK: Login
