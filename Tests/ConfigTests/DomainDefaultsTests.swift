@@ -67,6 +67,7 @@ import Testing
 
     @Test func noProxyIsTrustedUnlessListed() throws {
         #expect(try load().trustedProxies.texts == ["none"])
+        #expect(try load(file: "trusted_proxies: []").trustedProxies.texts == ["none"])
         #expect(try load("--trusted-proxies 10.0.0.0/8").trustedProxies.blocks == ["10.0.0.0/8"])
     }
 

@@ -1,5 +1,5 @@
 // `piko server --domain`: the defaults of a public server. Each applies only if the file and the flags leave its key alone.
-// The exceptions are the token keys and the public URL. An empty value there would let strangers in, so it gets the default too.
+// The exceptions are the token keys, the trusted proxies and the public URL. An empty value would let strangers in, so it gets the default.
 
 /// Completes a server's configuration from `server.domain`.
 public struct DomainDefaults {
@@ -107,7 +107,7 @@ public struct DomainDefaults {
             let hasTenants = !config.upstream.tenants.isEmpty || !config.upstream.tenantsFolder.isEmpty
             config.proxy.passesTLSThrough = config.proxy.visitors.isHTTPPublic && !given.has("proxy.tls.client_cas") && !hasTenants
         }
-        if !given.has("trusted_proxies") { config.trustedProxies = .trustingNobody }
+        if !config.trustedProxies.isConfigured { config.trustedProxies = .trustingNobody }
         if !given.has("proxy.refuse_http_to_tcp") { config.proxy.visitors.refusesOtherKinds = true }
         if !given.has("proxy.drop_shared_cookies") { config.proxy.visitors.dropsSharedCookies = true }
         if !given.has(RevocationFile.key) { config.server.revokedTokensFile = files.revocations }
