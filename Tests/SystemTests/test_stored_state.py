@@ -138,6 +138,14 @@ def test_damage_is_reported_until_the_operator_has_seen_it(server, damage):
         assert problems(server.restart(), "state_lost") == []
 
 
+def test_an_empty_record_without_tenants_is_no_loss(server):
+    """Version 0.3.0 writes it when the last tenant is removed."""
+    (server.folder / "tenants" / "acme.yaml").unlink()
+    (server.state / "tenant-names.jsonl").touch()
+    assert server.start().stop() == 0
+    assert not list(server.state.glob("*.lost-*"))
+
+
 def test_a_claim_and_its_release_survive_a_crash(server):
     server.start()
     assert server.claim("web") == "accepted"

@@ -14,6 +14,8 @@ final class StateFile {
     /// What the owner has made of a file.
     enum Finding {
         case merged
+        /// It is empty, and nothing is missing.
+        case blank
         /// Some of it is not in memory. The text is the log's message.
         case incomplete(StaticString)
         /// It must stay as it is, so nothing can be saved. The text follows the file's path.
@@ -101,6 +103,7 @@ final class StateFile {
         var message: StaticString = "a state file is empty or cut short; what it lacks is lost"
         switch merge(bytes) {
         case .unusable(let reason): return "\(path) \(reason)"
+        case .blank: return nil
         case .incomplete(let text): message = text
         case .merged where format.isCut(bytes): break
         case .merged:

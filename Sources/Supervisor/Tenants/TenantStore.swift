@@ -33,7 +33,9 @@ final class TenantStore {
         record = StateFile(.tenantNames, in: parts.state)
         record.contents = { [unowned self] in folder.record }
         record.merge = { [unowned self] stored in
-            let before = folder.record
+            let before: [UInt8]? = folder.record
+            // Version 0.3.0 leaves an empty file when no tenant is in effect.
+            if stored.isEmpty, before?.isEmpty != false { return .blank }
             defer { if folder.record != before { hasChanges = true } }
             return folder.merge(record: stored) ? .merged : .incomplete("parts of the record of tenants' domains can't be used")
         }
