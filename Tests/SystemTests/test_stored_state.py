@@ -92,6 +92,24 @@ def test_a_volume_that_comes_late_is_merged(server):
     assert server.held() == (["early", "old"], 5) and not list(server.state.glob("*.lost-*"))
 
 
+def test_a_volume_that_is_late_again_keeps_its_totals(server):
+    server.start()
+    server.use("web", 1)
+    assert server.node.stop() == 0
+    below_the_mount = shutil.copytree(server.state, server.folder / "below")
+    server.start()
+    server.use("web", 4)
+    assert server.node.stop() == 0
+    server.state.rename(server.folder / "volume")
+    below_the_mount.rename(server.state)
+    server.start()
+    server.use("web", 2)
+    server.state.rename(below_the_mount)
+    (server.folder / "volume").rename(server.state)
+    server.restart()
+    assert server.held() == (["web"], 7) and not list(server.state.glob("*.lost-*"))
+
+
 def test_a_new_state_dir_gets_every_file(server):
     server.start()
     server.use("web", 2)

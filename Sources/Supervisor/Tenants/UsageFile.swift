@@ -9,8 +9,12 @@ import PikoTelemetry
 final class UsageFile {
     private let memory: UsageMemory
     private let file: StateFile
-    /// Marks the files that this process writes.
-    private let writer = JSONValue.string(String(Random.number(), radix: 36))
+    private let folder: StateFolder
+    /// Marks the files that this process writes, and tells which of two writers began first.
+    private let started: UInt64 = SystemClock.unixNanoseconds
+    private var writer: JSONValue { .string(String(started)) }
+    /// The stored totals that were added first, until a later state of them is found.
+    private var base: (folder: String, totals: [TenantUsage])?
     /// The totals of the last save.
     private var saved: [TenantUsage]?
     /// Whether the memory may include the totals of a file.
@@ -19,6 +23,7 @@ final class UsageFile {
     /// `isInherited`: the program before an upgrade had a state folder.
     init(_ memory: UsageMemory, in folder: StateFolder, isInherited: Bool) {
         self.memory = memory
+        self.folder = folder
         hasStoredTotals = isInherited
         file = StateFile(.usage, in: folder)
         file.merge = { [unowned self] in merge($0) }
@@ -44,12 +49,34 @@ final class UsageFile {
         if stored.isEmpty || json["writer"] == writer { return .merged }
         if !hasStoredTotals {
             hasStoredTotals = true
+            base = (folder: folder.path(), totals: stored)
             memory.add(stored)
             return .merged
         }
+        // A volume that is late again includes the totals that an earlier run left below its mount point.
+        let otherStart: UInt64 = UInt64(json["writer"]?.string ?? "") ?? 0
+        if let first = base, first.folder == folder.path(), otherStart < started, let rest = Self.growth(from: first.totals, to: stored) {
+            base = nil
+            memory.add(rest)
+            return .merged
+        }
         // Right after an upgrade, the file is an earlier state of the memory.
-        let current = Dictionary(memory.totals.map { ($0.tenant, $0.values) }) { first, _ in first }
-        let isEarlier = saved == nil && stored.allSatisfy { one in current[one.tenant].map { zip(one.values, $0).allSatisfy(<=) } ?? false }
+        let isEarlier: Bool = saved == nil && Self.growth(from: stored, to: memory.totals) != nil
         return isEarlier ? .merged : .incomplete("replacing the usage totals in the new state folder")
+    }
+
+    /// What was counted between two states. Nil if any total has fallen.
+    private static func growth(from earlier: [TenantUsage], to later: [TenantUsage]) -> [TenantUsage]? {
+        var rest: [String: TenantUsage] = [:]
+        for one in later { rest[one.tenant] = one }
+        for one in earlier {
+            guard var left = rest[one.tenant] else { return nil }
+            for (index, value) in zip(left.values.indices, one.values) {
+                guard left.values[index] >= value else { return nil }
+                left.values[index] -= value
+            }
+            rest[one.tenant] = left
+        }
+        return Array(rest.values)
     }
 }
