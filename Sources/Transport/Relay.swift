@@ -141,6 +141,7 @@ public final class Relay: ChannelDelegate {
         guard !isOver else { return }
         let other = channel === left ? right : left
         outcome.endedBy = channel === left ? .client : .service
+        (other as? YamuxChannel)?.awaitsDelivery = true
         if error == .carrierLost { other.close() } else { other.abort() }
         over(error: error)
     }

@@ -3,6 +3,7 @@
 import json
 import shutil
 import signal
+import socket
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -24,6 +25,7 @@ from test_auth import SECRET, bearer, token
 from test_certificates import DOMAIN, issued, setup  # noqa: F401 (setup is a fixture)
 from test_login import APP, provider  # noqa: F401 (provider is a fixture)
 from test_reload import changed, command, compiled, configure, wait_for_generations
+from test_tcp_forward import TcpTunnel
 
 # ruff: noqa: F811
 pytestmark = [pytest.mark.usefixtures("transport"), pytest.mark.parametrize("transport", ["mux"])]
@@ -248,3 +250,27 @@ def test_half_closed_streams_keep_no_old_worker(new_node: Any, peers: Any, tunne
         wait_for_generations(node, 1)
     finally:
         peers.call(original.stop())
+
+
+@pytest.mark.parametrize("security", ["tls"])
+def test_a_slow_service_gets_the_end_of_an_upload(new_node: Any, real_agent: Any, endpoint: str) -> None:
+    node, data = new_node(), bytes(range(256)) * 800
+    with socket.socket() as listener:
+        listener.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
+        listener.bind(("127.0.0.1", 0))
+        listener.listen()
+        listener.settimeout(20 * SLOW)
+        agent = real_agent(node.upstream, "tcp", endpoint, listener.getsockname()[1])
+        client = TcpTunnel(node, endpoint)
+        client.send(data)
+        # The original clients leave without a Close frame.
+        client.connection.close()
+        with listener.accept()[0] as slow:
+            changed(node, "new workers")
+            wait_until(lambda: len(agent.logged("^connected$")) == 2, 20 * SLOW, agent.tail)
+            # The service is slower than the old worker's patience with half-closed streams.
+            time.sleep(2.5)
+            slow.settimeout(20 * SLOW)
+            with slow.makefile("rb") as received:
+                assert received.read() == data
+    wait_for_generations(node, 1)

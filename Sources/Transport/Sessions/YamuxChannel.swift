@@ -75,8 +75,11 @@ public final class YamuxChannel: Channel {
     /// Whether the peer has granted more than it gives a new stream.
     public var hasGrownSendWindow: Bool { session.yamux.sendWindow(id) > session.yamux.peerWindowBytes }
 
-    /// Whether the user has let go and everything is sent. Only the peer's FIN is missing.
-    var isAbandoned: Bool { state == .closing && pending.isEmpty }
+    /// Set if the stream's last bytes got no answer. A slow service may have yet to read them, and a reset would destroy them.
+    var awaitsDelivery = false
+
+    /// Whether the user has let go and no bytes can be lost. Only the peer's FIN is missing.
+    var isAbandoned: Bool { state == .closing && pending.isEmpty && !awaitsDelivery }
 
     /// See `YamuxSession.holdsScarceWindow`.
     public var holdsScarceWindow: Bool { session.yamux.holdsScarceWindow(id) }
