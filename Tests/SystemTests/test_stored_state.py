@@ -12,6 +12,7 @@ import pytest
 
 import programs
 from clusters import status
+from fleets import piko
 from peer.http1 import request, wait_until
 from programs import BIN, SLOW, metric
 from test_claims import KEY, SHOP, claims, served, setup  # noqa: F401 (a fixture)
@@ -221,6 +222,7 @@ def test_a_hanging_disk_delays_only_new_claims(server, tmp_path):
 def test_devices_and_forgetting_survive_a_crash(fleet, web):
     (node,) = fleet.start()
     agents = [fleet.device(name, web) for name in "abcd"]
+    fleet.wait_reported(4)
     assert [agent.stop() for agent in agents] == [0] * 4
 
     def are_stored():
@@ -232,6 +234,33 @@ def test_devices_and_forgetting_survive_a_crash(fleet, web):
     node.kill()
     fleet.start()
     assert set(fleet.listed()) == {agent.device for agent in agents[1:]}
+
+
+@pytest.mark.parametrize("way", ["admin port", "control socket"])
+def test_forgetting_says_that_it_is_not_saved(fleet, web, way):
+    (node,) = fleet.start()
+    node.expected_errors.append("cannot save the list of devices")
+    agent = fleet.device("a", web)
+    fleet.wait_reported(1)
+    assert agent.stop() == 0
+    wait_until(lambda: not fleet.listed("--status", "online"), DEADLINE, every=0.1)
+
+    def files():
+        return [file for file in (fleet.folder / "node0").glob("devices-*[0-9]") if agent.device in file.read_text()]
+    wait_until(files, DEADLINE)
+    obstacle = Path(f"{files()[0]}.new")
+
+    def obstruct():
+        with contextlib.suppress(FileExistsError):
+            obstacle.mkdir()
+        return obstacle.is_dir()
+    wait_until(obstruct, DEADLINE, "the end of a running save")
+    if way == "admin port":
+        done = fleet.command("forget", agent.device)
+    else:
+        done = piko("fleet", "forget", agent.device, "--server.control-socket", node.control_socket)
+    obstacle.rmdir()
+    assert done.returncode == 1 and "a restart could undo it" in done.stderr, done.stderr
 
 
 def test_a_device_keeps_an_identity_that_comes_late(fleet, web):

@@ -156,7 +156,8 @@ final class FleetKeeper {
         let order = JSONValue.object(request.allMembers.filter { $0.name != "devices" })
         guard order.documentBytes.count <= PushedListeners.bytesMax + 2_048 else { return .failure(400, "the order is too large") }
         guard isRunning else { return .failure(503, "the node is being upgraded; try again") }
-        let reached = (request["devices"]?.allStrings ?? []).prefix(100).filter { key in
+        let wanted = (request["devices"]?.allStrings ?? []).prefix(100)
+        let reached = wanted.filter { key in
             action == "forget" ? pages[InventoryPages.page(of: key)].forget(key) : send(order, to: key)
         }
         if !reached.isEmpty {
@@ -168,9 +169,10 @@ final class FleetKeeper {
             }
         }
         changed()
-        for page in Set(action == "forget" ? reached.map(InventoryPages.page) : []) {
+        // A repeated order reaches no device, but must fail too. 503 would make the worker repeat it.
+        for page in Set(action == "forget" ? wanted.map(InventoryPages.page) : []) {
             guard let failure = files[page].saveNow() else { continue }
-            return .failure(503, "forgotten, but a restart could undo it: \(failure); fix server.state_dir")
+            return .failure(500, "forgotten, but a restart could undo it: \(failure); fix server.state_dir")
         }
         return Report(JSONValue(fields: ["reached": JSONValue(strings: reached)]))
     }
