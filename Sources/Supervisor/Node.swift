@@ -57,7 +57,7 @@ final class Node {
         stopClocks: { [unowned self] in stopClocks() })
     private(set) lazy var upgrader = Upgrader(
         parts, lifecycle: lifecycle, handover: handover, reloader: reloader, tenants: tenants, keys: keys, revocations: revocations,
-        work: RunningWork(parts, logins: logins, certificates: certificates), cluster: currentCluster)
+        work: RunningWork(parts, logins: logins, certificates: certificates, disconnects: disconnects), cluster: currentCluster)
     private lazy var status = StatusService(
         parts, lifecycle: lifecycle, identity: identity, memory: memory, traffic: traffic, registry: registry, inquiries: inquiries,
         readiness: readiness,

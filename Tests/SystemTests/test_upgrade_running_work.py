@@ -1,6 +1,7 @@
 """Logins, certificate challenges, fleet orders and token renewals survive an upgrade, and finished work keeps no old worker."""
 
 import json
+import os
 import shutil
 import signal
 import socket
@@ -106,6 +107,29 @@ def test_a_shutdown_ends_the_wait(new_node: Any, tunnel: Any, provider: Provider
     assert "shutting down" in upgrade.result()[1]
     held.release.set()
     assert held.node.wait() == 0
+
+
+def test_a_disconnect_gets_its_own_answer(new_node: Any, tunnel: Any, provider: Provider, pool: ThreadPoolExecutor) -> None:
+    held = HeldLogin(new_node, tunnel, provider)
+    visit = pool.submit(held.visits[0])
+    wait_until(lambda: provider.tokens, 20 * SLOW, "the exchange of the code")
+    worker = held.node.workers()[0]
+    upgrade = pool.submit(changed, held.node, "upgrade")
+    held.node.wait_log(WAITING)
+    with socket.socket(socket.AF_UNIX) as control, control.makefile() as answers:
+        control.settimeout(30 * SLOW)
+        control.connect(str(held.node.control_socket))
+        # The disconnect waits for this worker. It starts in the turn that answers the first line.
+        os.kill(worker, signal.SIGSTOP)
+        try:
+            control.sendall(b'{"command": "info"}\n{"command": "disconnect", "endpoint": "other"}\n')
+            answers.readline()
+            held.release.set()
+            answer = json.loads(answers.readline())
+        finally:
+            os.kill(worker, signal.SIGCONT)
+    upgrade.result()
+    assert (answer.get("agents"), visit.result()) == (0, OK), answer
 
 
 def hold_challenge(setup: Any, node: Any, name: str) -> None:

@@ -14,6 +14,8 @@ final class DisconnectService {
     private let processes: ProcessTable
     private let inquiries: Inquiries
     private let cluster: () -> Cluster?
+    /// Operators' requests that wait for the workers.
+    private(set) var runningCount = 0
 
     init(log: Logger, lifecycle: Lifecycle, processes: ProcessTable, inquiries: Inquiries, cluster: @escaping () -> Cluster?) {
         self.log = log
@@ -66,7 +68,9 @@ final class DisconnectService {
         }
         for order in orders { cluster()?.orders.publish(order) }
         let others = cluster()?.activeNodes ?? []
-        carryOut(all: orders[...]) { agents, clients, isWhole in
+        runningCount += 1
+        carryOut(all: orders[...]) { [self] agents, clients, isWhole in
+            runningCount -= 1
             reply(
                 .object([
                     JSONMember("agents", .integer(agents)), JSONMember("clients", .integer(clients)),

@@ -1,7 +1,8 @@
 // Lets work that an exec would destroy finish before the node is handed over.
 //
 // A CA validates a challenge once, and a provider redeems a login's code once, so the next program could repeat neither. New orders wait
-// in the storage. New logins wait in the workers, which ask the next program.
+// in the storage. New logins wait in the workers, which ask the next program. A running disconnect would get the
+// upgrade's answer.
 
 import PikoBase
 import PikoReactor
@@ -12,6 +13,7 @@ final class RunningWork: UpgradeStep {
     private let parts: NodeParts
     private let logins: LoginService
     private let certificates: CertificateKeeper
+    private let disconnects: DisconnectService
     private var deadline: Instant = .never
     private var mayRefuse: Bool = true
     private var done: ((String?) -> Void)?
@@ -21,10 +23,11 @@ final class RunningWork: UpgradeStep {
     private static let challengeTime: Duration = .seconds(45)
     private static let step: Duration = .milliseconds(10)
 
-    init(_ parts: NodeParts, logins: LoginService, certificates: CertificateKeeper) {
+    init(_ parts: NodeParts, logins: LoginService, certificates: CertificateKeeper, disconnects: DisconnectService) {
         self.parts = parts
         self.logins = logins
         self.certificates = certificates
+        self.disconnects = disconnects
     }
 
     /// Calls `done` with nil once nothing runs, possibly at once. The work stays paused until `resume`. A reason means that the node
@@ -54,7 +57,8 @@ final class RunningWork: UpgradeStep {
             return end("a certificate order still waits for its validation; see piko server certificates, and upgrade when it has ended")
         }
         logins.isPaused = isLate || !isValidating
-        if logins.isPaused, !logins.isBusy { end(nil) } else { timer.schedule(after: Self.step) }
+        let isIdle = logins.isPaused && !logins.isBusy && (isLate || disconnects.runningCount == 0)
+        if isIdle { end(nil) } else { timer.schedule(after: Self.step) }
     }
 
     private func end(_ reason: String?) {
