@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import yaml
 
 from acme_ca import encode
 from clusters import wait_all_active
@@ -155,11 +156,27 @@ def test_an_upgrade_waits_for_a_challenge(setup: Any, pool: ThreadPoolExecutor) 
 
 @pytest.mark.soak
 @pytest.mark.timeout(180 * SLOW)
-def test_an_upgrade_is_refused_while_a_challenge_lasts(setup: Any) -> None:
+def test_an_agents_challenge_only_delays_an_upgrade(setup: Any) -> None:
     node = setup.node(setup.config())
-    node.expected_errors.append("not upgraded")
     issued(node, DOMAIN)
     hold_challenge(setup, node, "running")
+    status, text = command(node, "upgrade", timeout=120)
+    setup.ca.validates.set()
+    assert status == 0, text
+
+
+@pytest.mark.soak
+@pytest.mark.timeout(180 * SLOW)
+def test_an_upgrade_is_refused_while_a_challenge_lasts(setup: Any) -> None:
+    config = yaml.safe_load(setup.config())
+    node = setup.node(yaml.safe_dump(config))
+    node.expected_errors.append("not upgraded")
+    issued(node, DOMAIN)
+    setup.ca.validates.clear()
+    config["acme"]["names"] = [f"running.{DOMAIN}"]
+    configure(node, yaml.safe_dump(config))
+    changed(node, "reload")
+    wait_until(lambda: sum("challenge" in one for one in setup.ca.orders) == 2, 30 * SLOW, node.tail)
     status, text = command(node, "upgrade", timeout=120)
     assert status == 1 and "still waits for its validation" in text, text
     setup.agent(node, "late")

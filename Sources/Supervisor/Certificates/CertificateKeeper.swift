@@ -67,6 +67,10 @@ final class CertificateKeeper {
     private var program: () -> HelperProcess.Program { { [unowned self] in ("\(parts.folder)/piko", registry.processes.confinement.user) } }
 
     var hasOwnChallenge: Bool { desk?.runs.values.contains(where: \.hasChallenge) ?? false }
+    /// The same for the operator's names. Others can keep the CA waiting for theirs as often as they like.
+    var hasOperatorsChallenge: Bool {
+        desk?.runs.contains { $0.value.hasChallenge && names.configured[$0.key] == OrderLedger.operatorName } ?? false
+    }
     /// Whether our name server has a record for any node's order. Unlike the workers, it stops for an upgrade.
     var servesChallengeOverDNS: Bool { !config.acme.dnsAddress.isEmpty && board.hasDNSChallenge }
 

@@ -31,7 +31,7 @@ final class RunningWork: UpgradeStep {
     }
 
     /// Calls `done` with nil once nothing runs, possibly at once. The work stays paused until `resume`. A reason means that the node
-    /// must not be handed over. Without `mayRefuse`, a challenge that takes too long is given up instead.
+    /// must not be handed over. A slow challenge is given up instead if it is not the operator's, or without `mayRefuse`.
     func finish(mayRefuse: Bool, done: @escaping (_ reason: String?) -> Void) {
         (self.mayRefuse, self.done, deadline) = (mayRefuse, done, parts.loop.now + Self.challengeTime)
         certificates.isPaused = true
@@ -53,7 +53,7 @@ final class RunningWork: UpgradeStep {
 
     private func advance() {
         let isLate = parts.loop.now >= deadline
-        if isLate, mayRefuse, certificates.hasOwnChallenge {
+        if isLate, mayRefuse, certificates.hasOperatorsChallenge {
             return end("a certificate order still waits for its validation; see piko server certificates, and upgrade when it has ended")
         }
         logins.isPaused = isLate || !isValidating
