@@ -19,8 +19,13 @@ struct ForwardedAnswer {
 final class AdminForward {
     private let node: Channel
     private var done: ((ForwardedAnswer?) -> Void)?
+    /// What the answer has taken from `room`.
+    private var takenBytes = 0
 
     private static let answerBytesMax = 24 << 20
+    /// For all answers that this worker is collecting. The start of each is free, so that long reports can't fail short answers.
+    private static let room = ByteBudget(bytes: 67_108_864)
+    private static let freeBytes = 65_536
     private static let types: [StaticString] = [
         "application/json; charset=utf-8", "text/plain; version=0.0.4; charset=utf-8", "application/json", "text/plain",
     ]
@@ -31,11 +36,29 @@ final class AdminForward {
         self.done = done
         let lines = fields.split { $0 == 0x0D || $0 == 0x0A }.map { String(decoding: $0, as: UTF8.self) }
         let request = ClientRequest(method, path, host: node.peer?.description ?? "node", fields: lines)
-        HTTPClient(loop, deadline: .never, bytesMax: Self.answerBytesMax).send(request, over: node) { [weak self] outcome in
+        let client = HTTPClient(loop, deadline: .never, bytesMax: Self.answerBytesMax)
+        client.isEnough = { [weak self] response in self?.reserve(response.body.count) != true }
+        client.send(request, over: node) { [weak self] outcome in
             let done = self?.done
             self?.close()
-            done?((try? outcome.get()).map { ForwardedAnswer(status: $0.status, contentType: Self.contentType($0), body: $0.body) })
+            done?((try? outcome.get()).map { Self.answer($0) })
         }
+    }
+
+    deinit { Self.room.giveBack(takenBytes) }
+
+    /// Returns false if there is no room for a body of this size.
+    private func reserve(_ bodyBytes: Int) -> Bool {
+        let more = max(0, bodyBytes - Self.freeBytes - takenBytes)
+        guard Self.room.take(more) else { return false }
+        takenBytes += more
+        return true
+    }
+
+    private static func answer(_ response: ClientResponse) -> ForwardedAnswer {
+        if response.isComplete { return ForwardedAnswer(status: response.status, contentType: contentType(response), body: response.body) }
+        let body = Array("{\"error\":\"too many status requests at once; try again\"}".utf8)
+        return ForwardedAnswer(status: 503, contentType: "application/json; charset=utf-8", body: body)
     }
 
     /// Cancels the request.
