@@ -322,6 +322,7 @@ def test_5000_certificates_and_renewals_under_load(setup):  # noqa: F811
     setup.context.set_ecdh_curve("prime256v1")
     started = time.monotonic()
     node = setup.new_node(config=text, workers=2)
+    node.expected_errors.append("account.json")  # the stored certificates have no account
     assert setup.serial(node, "shop.customer4999.test")
     start_time = time.monotonic() - started
 

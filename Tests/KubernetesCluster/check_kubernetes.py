@@ -20,7 +20,7 @@ EARLIER = "21491d6e01c735d135744802f19a265aefe32035"
 SERVER_PROGRAMS = ["piko", "piko-supervisor", "piko-worker"]
 PARTS = {part.__name__: part for part in (
     server_parts.installs, server_parts.updates, server_parts.manifests, server_parts.ports,
-    controller_parts.services, controller_parts.ingress, controller_parts.many, controller_parts.faults)}
+    controller_parts.services, controller_parts.ingress, controller_parts.namespaces, controller_parts.many, controller_parts.faults)}
 
 
 def unpack_earlier(folder, *paths):

@@ -149,6 +149,38 @@ def ingress(cluster):
     ok("an Ingress that changes its class loses its routes and its address")
 
 
+def namespaces(cluster):
+    client = gateway(cluster)
+    for name in "east", "west":
+        cluster.namespace(name)
+    # Only west has a backend, so a 200 comes from there.
+    start_demo("west")
+    apply("west", service("site"))
+    install_controller(cluster, "east", controller={"namespaces": ["east", "west"], "class": "teams"})
+
+    def site(host):
+        return ingress_object("site", [(host, "Prefix", "/", "site")], ingressClassName="teams")
+
+    def held(namespace):
+        entries = cluster.get(namespace, "ingresses/site")["status"]["loadBalancer"].get("ingress", [])
+        return [port["error"] for entry in entries for port in entry.get("ports", [])]
+
+    def is_served():
+        return all(client.get("west.shop.test")[0] == 200 for _ in range(10))
+
+    apply("east", site("east.shop.test"))
+    wait_until(lambda: held("east") == ["teams/Holds.ingress.east.shop.test"], 30, "the older Ingress records its host")
+    apply("west", site("west.shop.test"))
+    wait_until(lambda: held("west") and is_served(), 60, "the newer Ingress is served")
+    cluster.call("PATCH", "/apis/networking.k8s.io/v1/namespaces/east/ingresses/site", {"spec": site("west.shop.test")["spec"]})
+    wait_until(lambda: any(one["reason"] == "HostTaken" for one in cluster.get("east", "events")["items"]), 30, "the edit is refused")
+    expect(is_served(), "an edit of an older Ingress takes no host from another namespace")
+    for pod in cluster.pods("east", "piko-agent"):
+        os.kill(cluster.process(pod), signal.SIGKILL)
+    wait_until(is_served, 90, "the restarted replicas serve the host")
+    expect(held("west") == ["teams/Holds.ingress.west.shop.test"] and not held("east"), "nor does it after a restart of all replicas")
+
+
 def faults(cluster):
     client = shop(cluster)
     names = ["steady", "restart", "expiry", "silence", "token", "killed"]

@@ -233,6 +233,7 @@ def test_failures_say_what_to_fix_and_keep_the_old_certificate(setup):
 
     ca.passes = resolves
     node = setup.node(setup.config({}, names=list(expected)))
+    node.expected_errors.append("account.json")  # the stored certificates have no account
     for name, text in expected.items():
         failure(node, name, text)
         assert setup.serial(node, name) == old[name]

@@ -387,7 +387,7 @@ def test_mistakes_say_what_to_do(site, laptop, canned, tmp_path):
         (["login", f"http://127.0.0.1:{canned(page())[0]}"], 1, "not a Piko server"),
         (["logout", "--profile", "../x"], 2, "valid name"),
         (["agent", "http", "x", "./no-such-folder"], 1, "name a folder"),
-        (["agent", "http", "x", "/"], 1, "a folder inside it"),
+        (["agent", "http", "x", "/"], 1, "a folder inside your home folder"),
     ]:
         result = laptop.run(*words)
         assert (result.returncode, advice in result.stderr) == (status, True), (words, result.stderr)
