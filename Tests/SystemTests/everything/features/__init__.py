@@ -1,5 +1,6 @@
 """The features that every run has, in the order in which they start."""
 
+from .agent_guards import AgentGuards
 from .certificates import Certificates
 from .claims import Claims
 from .fleet import Devices
@@ -12,4 +13,4 @@ from .tenants import Tenants
 from .tokens import Tokens
 from .usage import Usage
 
-FEATURES = [Certificates, Tenants, Protocols, Routes, Tokens, Usage, Rules, Login, ForwardAuth, Ports, Claims, Devices]
+FEATURES = [Certificates, Tenants, Protocols, Routes, Tokens, Usage, Rules, Login, ForwardAuth, AgentGuards, Ports, Claims, Devices]

@@ -1,8 +1,9 @@
-"""TCP streams: a port of their own, the protocol of `piko forward`, and TLS that passes through."""
+"""TCP streams: a port of their own, `piko forward` and its protocol, and TLS that passes through."""
 
 import functools
 
 from peer.http1 import Connection
+from programs import Program, address_of
 from test_reload import free_port
 
 from ..checks import PATIENCE, Check, require
@@ -35,6 +36,7 @@ class Ports(Feature):
             Probe("TCP port", self.fixed_port, is_lasting=True),
             Probe("TCP port's access list", lambda address: refused_stream((address, self.fixed), STRANGER)),
             Probe("forwarded stream", self.forwarded),
+            Probe("piko forward", self.through_forward, is_lasting=True),
             Probe("SNI port", functools.partial(self.passed_through, "acme", self.sni, lambda: [1])),
             Probe("pass-through", functools.partial(self.passed_through, "beta", self.site.ports.proxy, paced), is_lasting=True),
         ]
@@ -50,6 +52,19 @@ class Ports(Feature):
             answer = visit.send(connection, visit.owner)
             require(answer.status == 101, Check.LOSS, describe(answer))
             echo_stream(connection, visit.owner)
+
+    def through_forward(self, address):
+        site = self.site
+        flags = {"url": f"https://{address}:{site.ports.proxy}", "tenant-id": "acme", "tls.root-cas": site.authority.file,
+                 "tls.server-name": "forward.piko.test"}
+        words = ["forward", "tcp", "127.0.0.1:0", "db", *(f"--connect.{name}={value}" for name, value in flags.items())]
+        forward = Program([site.build / "piko", *words], name="forward")
+        try:
+            with Connection(address_of(forward.wait_log("listening", PATIENCE)["addr"]), PATIENCE) as connection:
+                echo_stream(connection, "acme/db", paced())
+        finally:
+            status = forward.stop(timeout=2 * PATIENCE)
+        require(status == 0, Check.CRASH, forward.tail())
 
     def passed_through(self, tenant, port, turns, address):
         name = f"vault.{tenant}.test"
