@@ -19,7 +19,7 @@ sys.path.insert(0, str(ROOT / "Tests" / "SystemTests"))
 
 import programs  # noqa: E402
 from peer import http1  # noqa: E402
-from test_reload import free_port  # noqa: E402
+from support.ports import free_port  # noqa: E402
 
 HAPROXY = shutil.which("haproxy", path=os.environ.get("PATH", "") + ":/usr/sbin")
 NGINX = shutil.which("nginx", path=os.environ.get("PATH", "") + ":/usr/sbin")

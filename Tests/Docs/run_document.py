@@ -183,7 +183,7 @@ class Run:
         said = text_of(script)
         for command in commands:
             name = name_of(command)
-            if script not in command.split()[:2] and name not in said:
+            if script not in command.replace("script/check ", "script/checks/").split()[:2] and name not in said:
                 raise Failure(f"{place}: {script} does not say '{name}'")
         self.elsewhere.append((block.line, script, len(commands)))
 

@@ -18,7 +18,7 @@ from peer import agent as agents                                        # noqa: 
 from peer.background import Background                                  # noqa: E402
 from peer.http1 import request                                          # noqa: E402
 from programs import BIN, Node, Program                                 # noqa: E402
-from test_edge import future_certificate                                # noqa: E402
+from support.certificates import future_certificate  # noqa: E402
 
 NOBODY = 65534
 # Kilobytes. What an idle agent takes is measured in perf/README.md; these are bounds that a mistake would break.

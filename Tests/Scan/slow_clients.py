@@ -36,8 +36,8 @@ sys.path.insert(0, str(ROOT / "Tests" / "SystemTests"))
 sys.path.insert(0, str(ROOT / "Tests" / "Scan"))
 from peer.http1 import wait_until  # noqa: E402
 from programs import BIN, Node, Program, resident_bytes  # noqa: E402
-from test_reload import Load  # noqa: E402
 from tls_ports import make_certificates  # noqa: E402
+from support.load import LoadProcess  # noqa: E402
 
 TIMEOUT = 3               # of heads, bodies and readers at the proxy port
 PORT_TIMEOUT = 10         # of heads and handshakes at the other ports: Worker/Entrance/Entrances.swift
@@ -300,8 +300,8 @@ def measure(attacks, node, arguments, folder, options):
     with ThreadPoolExecutor(1, initializer=os.nice, initargs=[19]) as elsewhere:
         files = elsewhere.submit(serve, Download).result()
         download = elsewhere.submit(start_tunnel, "download", arguments, files.server_address[1]).result()
-        bystanders = elsewhere.submit(Load, node, "download", kept=2, fresh=1, pause=0.1, bodies="0,100").result()
-        load = Load(node, "e", kept=24, fresh=8, pause=0.1, bodies="0,0,100,3000")
+        bystanders = elsewhere.submit(LoadProcess, node, "download", kept=2, fresh=1, pause=0.1, bodies="0,100").result()
+        load = LoadProcess(node, "e", kept=24, fresh=8, pause=0.1, bodies="0,0,100,3000")
         time.sleep(1)
         for number in range(options.rounds):
             for index, attack in enumerate(attacks):

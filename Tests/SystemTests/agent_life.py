@@ -12,7 +12,7 @@ import pytest
 
 from peer import http1
 from peer.http1 import wait_until
-from programs import BIN, LOAD_PAUSE, SLOW, is_alive
+from programs import BIN, SLOW, is_alive
 
 
 class ConfiguredAgent:
@@ -109,60 +109,6 @@ def listeners(*rows, **more):
     return "\n".join(lines + [f"{key}: {value}" for key, value in more.items()]) + "\n"
 
 
-class Load:
-    """Clients that keep asking, on connections that are kept and on new ones, and note every failure."""
-
-    def __init__(self, address, hosts, clients=8, check=lambda answer: True):
-        self.address, self.hosts, self.check = address, hosts, check
-        self.failures, self.count = [], 0
-        self.stopping = threading.Event()
-        self.lock = threading.Lock()
-        self.threads = [threading.Thread(target=self._run, args=(number,), daemon=True) for number in range(clients)]
-
-    def __enter__(self):
-        for thread in self.threads:
-            thread.start()
-        self.more(50)
-        return self
-
-    def __exit__(self, kind, *_):
-        self.stopping.set()
-        for thread in self.threads:
-            thread.join(30 * SLOW)
-        if kind is None:
-            assert not self.failures, f"{len(self.failures)} of {self.count} requests failed: {self.failures[:5]}"
-
-    def more(self, count, timeout=60):
-        """Waits until so many further requests were answered."""
-        goal = self.count + count
-        wait_until(lambda: self.count >= goal or self.failures, timeout * SLOW, lambda: f"{goal} requests, had {self.count}")
-
-    def _run(self, number):
-        host = self.hosts[number % len(self.hosts)]
-        keeps = number % 2 == 0
-        connection, last = None, 0
-        while not self.stopping.wait(LOAD_PAUSE):
-            try:
-                if connection is None:
-                    connection, last = http1.Connection(self.address, timeout=30 * SLOW), 0
-                body = os.urandom(200)
-                answer = connection.request("POST", f"/{number}", host=host, body=body)
-                if answer.status != 200 or answer.body != body or not self.check(answer):
-                    raise AssertionError(f"{answer.status} {answer.body[:100]!r}")
-                with self.lock:
-                    self.count += 1
-                last += 1
-                if not keeps or "close" in answer.options():
-                    connection.close()
-                    connection = None
-            except (OSError, EOFError, http1.BadMessage, AssertionError) as error:
-                with self.lock:
-                    self.failures.append(f"client {number} ({host}), request {last} of its connection: {error!r}")
-                if connection:
-                    connection.close()
-                connection = None
-
-
 def mirror(seen):
     return http1.response(body=seen.body)
 
@@ -218,4 +164,4 @@ def established(pid):
     return found
 
 
-__all__ = ["BIN", "ConfiguredAgent", "Load", "Notifications", "agent_file", "established", "listeners", "mirror"]
+__all__ = ["BIN", "ConfiguredAgent", "Notifications", "agent_file", "established", "listeners", "mirror"]

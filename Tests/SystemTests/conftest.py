@@ -24,6 +24,8 @@ from peer.secure import connect_flags
 from peer.server import Server
 from programs import BIN, Node, Program
 
+pytest.register_assert_rewrite("support")
+
 BACKENDS = os.environ.get("PIKO_BACKENDS", "io_uring,epoll").split(",")
 TRANSPORTS = os.environ.get("PIKO_TRANSPORTS", "mux,direct").split(",")
 numbers = itertools.count(1)

@@ -1,23 +1,14 @@
 """Who may come in, and for whom they speak: access lists, trusted proxies, the PROXY protocol, and limits of connections."""
 
-import struct
 import time
 
 import pytest
 
-from peer import agent as agents
 from peer import http1
 from peer.http1 import request, wait_until
 from programs import SLOW, metric
-from test_reload import changed, configure
-
-SIGNATURE = b"\r\n\r\n\0\r\nQUIT\n"
-
-
-def recording(tunnel, node):
-    recorder = agents.Recorder()
-    tunnel(node, recorder)
-    return recorder
+from support.proxy_protocol import PROXIED, SIGNATURE, announced, binary, client_of, four, recording, refusals, way
+from support.reload import changed, configure
 
 
 def refused(address, source=None, wire=b"GET / HTTP/1.1\r\nHost: a\r\n\r\n"):
@@ -33,11 +24,6 @@ def refused(address, source=None, wire=b"GET / HTTP/1.1\r\nHost: a\r\n\r\n"):
 def from_source(node, source, **options):
     with http1.Connection(node.proxy, timeout=10 * SLOW, source=source) as client:
         return client.request(**options)
-
-
-def refusals(node, reason):
-    text = request(node.admin, target="/metrics", host="admin").body.decode()
-    return sum(int(line.split()[1]) for line in text.splitlines() if line.startswith(f'piko_connections_refused_total{{reason="{reason}"}}'))
 
 
 def wait_refusals(node, reason, count):
@@ -118,15 +104,6 @@ def test_access_is_checked(program, tmp_path, text, says):
 FORGED = [("X-Forwarded-For", "6.6.6.6"), ("X-Forwarded-Proto", "https"), ("X-Forwarded-Host", "evil"), ("Forwarded", "for=6.6.6.6"), ("X-Real-IP", "6.6.6.6")]
 
 
-def way(seen):
-    return {name: seen.all(name) for name in ("x-forwarded-for", "x-forwarded-proto", "x-forwarded-host", "forwarded", "x-real-ip")}
-
-
-def client_of(node, path):
-    wait_until(lambda: any(line.get("request", {}).get("path") == path for line in node.logged("^request$")), 10 * SLOW, what="the access log")
-    return next(line["client_addr"] for line in node.logged("^request$") if line["request"]["path"] == path)
-
-
 def test_row_15_nothing_is_judged_by_default(node, tunnel, host):
     recorder = recording(tunnel, node)
     request(node.proxy, host=host, target="/default", headers=FORGED)
@@ -159,27 +136,6 @@ def test_row_15_forwarded_fields_of_trusted_proxies_are_kept(new_node, tunnel, h
 
 
 # ---- PROXY protocol ----
-
-def four(source, destination="127.0.0.1", ports=(4711, 80)):
-    import socket
-    return socket.inet_aton(source) + socket.inet_aton(destination) + struct.pack(">HH", *ports)
-
-
-def binary(rest, command=0x21, family=0x11):
-    return SIGNATURE + bytes([command, family]) + struct.pack(">H", len(rest)) + rest
-
-
-def announced(address, header, source="127.0.0.8", target="/", host="a", cut=None):
-    wire = header + f"GET {target} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n".encode()
-    with http1.Connection(address, timeout=10 * SLOW, source=source) as client:
-        for piece in ([wire] if cut is None else [wire[:cut], wire[cut:]]):
-            client.send(piece)
-            if cut is not None:
-                time.sleep(0.01)
-        return client.read_response()
-
-
-PROXIED = "trusted_proxies: [127.0.0.8]\nproxy:\n  proxy_protocol: true\n  access:\n    deny: [192.0.2.66]\n"
 
 
 @pytest.mark.parametrize("header, client", [

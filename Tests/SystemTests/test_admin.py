@@ -13,31 +13,7 @@ from peer import agent as agents
 from peer import http1
 from peer.http1 import request, response, wait_until
 from programs import BIN, SLOW
-
-
-def get(node, target, method="GET"):
-    return request(node.admin, method, target, host="admin.local")
-
-
-def metrics(node):
-    """{name{labels}: value} of /metrics, with the text format checked on the way."""
-    answer = get(node, "/metrics")
-    assert answer.status == 200 and answer.get("content-type").startswith("text/plain")
-    values, types = {}, {}
-    for line in answer.body.decode().splitlines():
-        if line.startswith("# TYPE "):
-            _, _, name, kind = line.split(" ")
-            assert name not in types, f"two TYPE lines for {name}"
-            types[name] = kind
-        elif line and not line.startswith("#"):
-            match = re.match(r'^([a-zA-Z_:][a-zA-Z0-9_:]*)(\{[^}]*\})? (-?[0-9.e+-]+|NaN|\+Inf)$', line)
-            assert match, line
-            family = re.sub(r"_(bucket|sum|count)$", "", match[1])
-            assert match[1] in types or family in types, f"no TYPE for {match[1]}"
-            key = match[1] + (match[2] or "")
-            assert key not in values, f"twice: {key}"
-            values[key] = float(match[3])
-    return values
+from support.admin import get, metrics
 
 
 def test_open_metrics(node, tunnel, host):

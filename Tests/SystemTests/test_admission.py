@@ -12,9 +12,9 @@ import pytest
 from peer import http1, http2
 from peer.http1 import Connection, request, wait_until
 from programs import SLOW, metric
-from test_auth import SECRET, bearer, token
-from test_quotas import PROXY, limited
-from test_reload import free_port
+from support.ports import free_port
+from support.quotas import PROXY, limited
+from support.tokens import SECRET, bearer, token
 
 pytestmark = pytest.mark.parametrize("protocol", ["http1", "http2", "tcp"])
 KEYS = ["--cluster.gossip.secret-keys", "a key for the whole cluster that is long enough"]

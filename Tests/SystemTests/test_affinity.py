@@ -9,7 +9,7 @@ import pytest
 from peer import http1
 from peer.http1 import Connection, request, response, wait_until
 from programs import SLOW
-from test_reload import changed, command, wait_for_generations
+from support.reload import changed, command, wait_for_generations
 
 COOKIES = ["--proxy.affinity", "cookie"]
 

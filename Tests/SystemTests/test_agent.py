@@ -14,7 +14,7 @@ from peer import agent as agents
 from peer import http1, websocket, yamux
 from peer.http1 import chunk, request, response, wait_until
 from programs import BIN, SLOW, descriptors, resident_bytes
-from test_cluster_membership import free_port
+from support.ports import free_port
 
 
 # ---- HTTP listeners, end to end ----
@@ -180,7 +180,7 @@ grace_period: 5s
     for name in (endpoint, endpoint + "-tcp"):
         agent.wait_log("connected", **{"endpoint-id": name})
     assert request(node.proxy, host=f"{endpoint}.x.y").status == 200
-    from test_tcp_forward import TcpTunnel
+    from support.forward import TcpTunnel
     client = TcpTunnel(node, endpoint + "-tcp")
     client.send(b"hello")
     assert client.read_exactly(5) == b"hello"
@@ -280,7 +280,7 @@ def test_tcp_listener_resets(python_server, peers, real_agent, service, endpoint
 
 def test_tcp_logs(node, real_agent, service, endpoint):
     agent = real_agent(node.upstream, "tcp", endpoint, service(agents.echo).port)
-    from test_tcp_forward import TcpTunnel
+    from support.forward import TcpTunnel
     client = TcpTunnel(node, endpoint)
     client.send(b"x")
     assert client.read_exactly(1) == b"x"

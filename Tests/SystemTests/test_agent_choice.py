@@ -14,10 +14,9 @@ from clusters import status
 from peer import http1
 from peer.http1 import Connection, request, response, wait_until
 from programs import SLOW, scaled
-from test_auth import SECRET, token
-from test_cluster_membership import free_port
-from test_diagnose import closed_port
-from test_tls import certificates, client_context, port_tls, secure_request  # noqa: F401
+from support.certificates import certificates, client_context, port_tls, secure_request  # noqa: F401
+from support.ports import closed_port, free_port
+from support.tokens import SECRET, token
 
 REQUESTS = 300
 

@@ -5,10 +5,10 @@ import re
 import signal
 import subprocess
 
-from inspected import INSPECT, Inspector
 from peer import agent as agents
 from peer.http1 import request, wait_until
 from programs import BIN, SLOW
+from support.inspected import INSPECT, Inspector
 
 
 def run(*words):

@@ -5,11 +5,12 @@ import time
 
 import pytest
 
-from agent_life import Load, mirror
+from agent_life import mirror
 from peer import agent as agents
 from peer import http1
 from peer.http1 import wait_until
 from programs import SLOW
+from support.load import EchoLoad
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
@@ -17,7 +18,7 @@ def test_one_of_two_under_load(node, real_agent, service, endpoint, host, number
     """Agents come and go beside one that stays: no request fails, and each exits with 0 as soon as it has finished."""
     port = service(agents.Recorder(mirror)).port
     real_agent(node.upstream, "http", endpoint, port)
-    with Load(node.proxy, [host]) as load:
+    with EchoLoad(node.proxy, [host]) as load:
         for _ in range(3):
             other = real_agent(node.upstream, "http", endpoint, port)
             load.more(60)

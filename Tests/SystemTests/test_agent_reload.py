@@ -6,54 +6,17 @@ import pty
 import signal
 import socket
 import subprocess
-import threading
 
 import pytest
 
-from agent_life import Load, agent_file, listeners, mirror  # noqa: F401
+from agent_life import agent_file, listeners, mirror  # noqa: F401
 from clusters import status
 from peer import agent as agents
 from peer import http1
-from peer.http1 import request, response, wait_until
+from peer.http1 import request, wait_until
 from programs import BIN, ENVIRONMENT, SLOW
-
-
-class Held:
-    """A service whose answers wait until they are released."""
-
-    def __init__(self):
-        self.events = []
-
-    async def __call__(self, seen):
-        event = asyncio.Event()
-        self.events.append(event)
-        await event.wait()
-        return response(body=b"in time")
-
-    def release(self, peers):
-        async def set_all():
-            for event in self.events:
-                event.set()
-        peers.call(set_all())
-
-
-class Asking:
-    """A request in a thread."""
-
-    def __init__(self, address, host):
-        self.answer = None
-
-        def ask():
-            try:
-                self.answer = request(address, host=host, timeout=60 * SLOW, headers=[("Connection", "close")])
-            except (OSError, EOFError) as error:
-                self.answer = error
-        self.thread = threading.Thread(target=ask)
-        self.thread.start()
-
-    def result(self):
-        self.thread.join(60 * SLOW)
-        return self.answer
+from support.held_requests import Asking, Held, metrics
+from support.load import EchoLoad
 
 
 def test_only_what_changed_is_touched(node, agent_file, service, peers, endpoint):
@@ -130,7 +93,7 @@ def test_reloads_under_load(node, agent_file, service, endpoint):
     agent = agent_file(node.upstream, listeners((stays, ports[0]), (changes, ports[0])))
     for name in (stays, changes):
         agent.wait_log("^connected$", **{"endpoint-id": name})
-    with Load(node.proxy, [f"{stays}.x.y", f"{changes}.x.y", f"{changes}.x.y"]) as load:
+    with EchoLoad(node.proxy, [f"{stays}.x.y", f"{changes}.x.y", f"{changes}.x.y"]) as load:
         for round in range(1, 9):
             mark = agent.mark()
             agent.reload(listeners((changes, ports[round % 2]), (stays, ports[0])))
@@ -190,10 +153,6 @@ def test_log_settings_change(node, agent_file, service, endpoint, host):
     assert not agent.logged("^request$", after=mark) and not agent.logged("^reloaded$", after=mark)
     assert len(agent.logged("^connected$")) == 1
     agent.expected_errors = ["reload failed"]
-
-
-def metrics(port):
-    return request(("127.0.0.1", port), target="/metrics", host="m", headers=[("Connection", "close")])
 
 
 def test_metrics_port_changes(node, agent_file, service, endpoint, host):

@@ -8,9 +8,9 @@ import subprocess
 
 import pytest
 
-from inspected import INSPECT, Window
 from peer.http1 import Connection, request, wait_until
 from programs import SLOW, Node, is_alive
+from support.inspected import INSPECT, Window
 
 
 @pytest.fixture(scope="module")

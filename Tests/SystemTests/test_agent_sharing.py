@@ -8,11 +8,10 @@ import time
 
 import pytest
 
-from inspected import REQUESTS
 from peer.http1 import request, wait_until
 from programs import BIN, SLOW
-from test_auth import SECRET, bearer, token
-from test_inspector import basic, echo, start  # noqa: F401
+from support.inspected import REQUESTS, basic, echo, start  # noqa: F401
+from support.tokens import SECRET, bearer, token
 
 PREFLIGHT = [("Origin", "https://app.example.com"), ("Access-Control-Request-Method", "PUT")]
 

@@ -7,13 +7,14 @@ import threading
 
 import pytest
 
-from agent_life import BIN, Load, agent_file, listeners, mirror  # noqa: F401
+from agent_life import BIN, agent_file, listeners, mirror  # noqa: F401
 from clusters import status
 from peer import agent as agents
 from peer import http1
 from peer.http1 import request, wait_until
 from programs import SLOW, Program, command_of, descendants, is_alive
-from test_agent_reload import Asking, Held, metrics
+from support.held_requests import Asking, Held, metrics
+from support.load import EchoLoad
 
 
 @pytest.fixture
@@ -67,7 +68,7 @@ def test_under_load(node, agent_file, service, peers, endpoint, host):  # noqa: 
     for name in (endpoint, slow):
         agent.wait_log("^connected$", **{"endpoint-id": name})
     old, asked = [], []
-    with Load(node.proxy, [host]) as load:
+    with EchoLoad(node.proxy, [host]) as load:
         for round in range(3):
             # The process before may still be leaving, and would get the request.
             wait_until(lambda: status(node, "upstream/endpoints").get(slow) == 1, 20 * SLOW, "the newest process alone")
@@ -248,7 +249,7 @@ def test_failures_change_nothing(node, installed, binaries, service, endpoint, h
     agent.wait_log("^connected$")
     breaks, words = FAILURES[failure]
     breaks(binaries / "piko-agent")
-    with Load(node.proxy, [host], clients=2) as load:
+    with EchoLoad(node.proxy, [host], clients=2) as load:
         mark = agent.mark()
         agent.signal(signal.SIGUSR2)
         line = agent.wait_line("upgrade failed, nothing changed", after=mark)

@@ -13,60 +13,20 @@ from pathlib import Path
 
 import jwt
 import pytest
-from cryptography.hazmat.primitives import serialization
-from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
+from cryptography.hazmat.primitives.asymmetric import ec
 
 from clusters import counter, endpoints as known_endpoints, wait_all_active
 from peer import agent as agents
 from peer import direct, http1, websocket
 from peer.http1 import request, wait_until
 from programs import SLOW, command_of
-from test_config import run
-from test_reload import command
+from support.commands import run
+from support.load import Load
+from support.reload import command
+from support.tokens import EC, ED, OTHER_RSA, RSA, SECRET, bearer, jwk, pem, refused, refused_agent, token
 
-SECRET = "the secret of the tests, which is long enough"
-RSA, OTHER_RSA = rsa.generate_private_key(65537, 2048), rsa.generate_private_key(65537, 2048)
-EC, ED = ec.generate_private_key(ec.SECP256R1()), ed25519.Ed25519PrivateKey.generate()
 NO_TOKEN = {"missing authorization", "invalid authorization", "unsupported auth type", "invalid token", "expired token",
             "endpoint not permitted"}
-
-
-def pem(key):
-    return key.public_key().public_bytes(serialization.Encoding.PEM, serialization.PublicFormat.SubjectPublicKeyInfo).decode()
-
-
-def jwk(key, **members):
-    maker = {rsa.RSAPrivateKey: jwt.algorithms.RSAAlgorithm, ec.EllipticCurvePrivateKey: jwt.algorithms.ECAlgorithm,
-             ed25519.Ed25519PrivateKey: jwt.algorithms.OKPAlgorithm}
-    for kind, algorithm in maker.items():
-        if isinstance(key, kind):
-            found = algorithm.to_jwk(key.public_key(), as_dict=True)
-            found.pop("key_ops", None)
-            return {**found, **members}
-
-
-def token(key=SECRET, algorithm="HS256", endpoints=None, seconds=600, headers=None, **claims):
-    if seconds is not None:
-        claims["exp"] = time.time() + seconds
-    if endpoints is not None:
-        claims["piko"] = {"endpoints": endpoints}
-    return jwt.encode(claims, key, algorithm=algorithm, headers=headers)
-
-
-def bearer(text, name="Authorization"):
-    return [(name, f"Bearer {text}")]
-
-
-def refused(address, text, headers=(), **options):
-    answer = request(address, headers=headers, **options)
-    assert (answer.status, json.loads(answer.body)) == (401, {"error": text}), answer
-    assert answer.get("www-authenticate") == "Bearer"
-
-
-def refused_agent(peers, node, endpoint, text, headers=(), **options):
-    with pytest.raises(websocket.Refused) as caught:
-        peers.call(agents.Agent.connect(node.upstream, endpoint, headers=headers, **options))
-    assert (caught.value.status, json.loads(caught.value.body)) == (401, {"error": text})
 
 
 ALL_PORTS = [word for port in ("proxy", "upstream", "admin") for word in (f"--{port}.auth.hmac-secret-key", SECRET)]
@@ -551,12 +511,11 @@ def test_row_26_an_expiring_tunnel_survives_a_reload_and_then_ends(new_node, pee
 @pytest.mark.parametrize("seconds", [25])
 def test_row_26_our_agent_comes_back_with_the_new_token(new_node, real_agent, service, endpoint, host, tmp_path, seconds):
     """No request fails while the agent goes over from one token to the next."""
-    from clusters import Load
     node = new_node(arguments=["--upstream.auth.hmac-secret-key", SECRET], workers=2)
     path = tmp_path / "token"
     path.write_text(token(endpoints=[endpoint], seconds=seconds) + "\n")
     agent = real_agent(node.upstream, "http", endpoint, service().port, "--connect.token-file", path)
-    load = Load(node, host)
+    load = Load(node.proxy, host)
     try:
         load.more(20)
         # Another jti rules out a renewal inside the session.

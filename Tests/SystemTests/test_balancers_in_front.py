@@ -13,8 +13,8 @@ import pytest
 
 from peer.http1 import Connection, request, response, wait_until
 from programs import SLOW, Program, metric
-from test_cluster_membership import free_port
-from test_library import start, url  # noqa: F401
+from support.library import start, url  # noqa: F401
+from support.ports import free_port
 
 PROBE = b"GET /_piko/v1/tcp/_probe HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: piko-probe/1\r\n"
 

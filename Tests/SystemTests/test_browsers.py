@@ -5,8 +5,8 @@ import pytest
 from peer import agent as agents
 from peer.http1 import request, response, wait_until
 from programs import SLOW
-from test_auth import SECRET, bearer, token
-from test_tls import SecureConnection, certificates, client_context, port_tls, secure_request  # noqa: F401 (certificates is a fixture)
+from support.certificates import SecureConnection, certificates, client_context, port_tls, secure_request  # noqa: F401
+from support.tokens import SECRET, bearer, token
 
 # All of it lies above the loop.
 pytestmark = [pytest.mark.parametrize("backend", ["io_uring"], indirect=True, scope="session"), pytest.mark.parametrize("transport", ["direct"])]

@@ -1,4 +1,4 @@
-"""Concurrent clients get their own bytes back, and nobody else's. script/check-systems runs this on other kernels and C libraries.
+"""Concurrent clients get their own bytes back, and nobody else's. script/check systems runs this on other kernels and C libraries.
 
 Every second byte of a body is its client's number. PIKO_SEED and PIKO_ROUNDS choose the sizes and the length of the run.
 """

@@ -7,11 +7,11 @@ from pathlib import Path
 import pytest
 import yaml
 
-from acme_ca import ask_dns
 from peer.http1 import wait_until
 from programs import SLOW, command_of
-from test_confinement import is_sanitized, root_only, status
-from test_reload import free_port
+from support.acme_ca import ask_dns
+from support.confinement import is_sanitized, root_only, status
+from support.ports import free_port
 
 SECRETS = {"DNS_API_KEY": "a secret", "LD_SDK_KEY": "a secret", "SSL_KEY_PASSWORD": "a secret"}
 PASSED = {"SSL_CERT_DIR": "/etc/ssl/certs", "PIKO_CHILD_SETTING": "1"}

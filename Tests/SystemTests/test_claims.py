@@ -1,7 +1,7 @@
 """Hosts and ports that agents claim: who gets them, how long they last, and what the losers are told."""
+# ruff: noqa: F811
 
 import contextlib
-import json
 import socket
 import ssl
 import subprocess
@@ -11,80 +11,22 @@ import pytest
 import programs
 from clusters import counter, endpoints, status, status_command, wait_all_active
 from peer import agent as agents
-from peer import websocket
-from peer.http1 import request, wait_until
+from peer.http1 import wait_until
 from programs import BIN, SLOW
-from test_auth import bearer, token
-from test_cluster_membership import free_port
-from test_library import start  # noqa: F401 (a fixture)
-from test_reload import changed, command, configure, wait_for_generations
-from test_upgrade_versions import earlier  # noqa: F401 (a fixture)
+from support.claims import ALL, KEY, SHOP, claims, served, setup  # noqa: F401
+from support.library import start  # noqa: F401
+from support.ports import free_port
+from support.releases import earlier  # noqa: F401
+from support.reload import changed, command, configure, wait_for_generations
+from support.tokens import token
 
 pytestmark = pytest.mark.parametrize("transport", ["direct"])
 
-KEY = "the key of the agents, which is long enough"
 CLUSTER_KEY = ["--cluster.gossip.secret-keys", "the key of the cluster, which is long enough"]
-SHOP = "shop.customer.test"
-ALL = {"hosts": ["*"], "ports": ["any"]}
-
-
-class Setup:
-    """Writes configurations, and connects agents whose service answers with the agent's name."""
-
-    def __init__(self, folder, peers, real_agent, service):
-        self.folder, self.peers, self.real_agent, self.service = folder, peers, real_agent, service
-        self.ports = sorted(free_port() for _ in range(2))
-        self.connected = []
-
-    def config(self, number=1, proxy="", upstream=f'auth: {{hmac_secret_key: "{KEY}"}}'):
-        """Node N has its ports on 127.0.0.N."""
-        state = self.folder / f"state{number}"
-        state.mkdir(exist_ok=True)
-        ports = ", ".join(f'{{bind_addr: "127.0.0.{number}:{port}", route: agents}}' for port in self.ports)
-        return f"server: {{state_dir: {state}}}\nproxy: {{ports: [{ports}], reconnect_wait: 200ms, {proxy}}}\nupstream: {{{upstream}}}\n"
-
-    def agent(self, node, kind, name, *arguments, key=KEY, **options):
-        target = self.service(agents.Recorder(body=name.encode()))
-        return self.real_agent(node.upstream, kind, name, target.port, "--connect.token", token(key, piko=ALL), *arguments, **options)
-
-    def offer(self, node, name, offer, key=KEY, tenant=None, sub=None, **permits):
-        """Connects the Python agent. Returns the server's x-piko-offer, or the status and text of its refusal."""
-        headers = [("x-piko-offer", offer), *bearer(token(key, piko=permits or ALL, sub=sub or name))]
-        headers += [("x-piko-tenant-id", tenant)] if tenant else []
-        recorder = agents.Recorder(body=(tenant or name).encode())
-        try:
-            self.connected.append(self.peers.call(agents.Agent.connect(node.upstream, name, recorder, headers=headers)))
-        except websocket.Refused as refusal:
-            return f"{refusal.status} {json.loads(refusal.body)['error']}"
-        return self.connected[-1].answer.get("x-piko-offer")
-
-    def disconnect(self):
-        while self.connected:
-            self.peers.call(self.connected.pop().abort())
-
-
-@pytest.fixture
-def setup(tmp_path, peers, real_agent, service, transport):
-    made = Setup(tmp_path, peers, real_agent, service)
-    yield made
-    made.disconnect()
-
-
-def claims(node):
-    return {row["name"]: (row["endpoint"], row["state"]) for row in status(node, "routes")}
 
 
 def wait_claims(node, expected):
     wait_until(lambda: claims(node) == expected, 20 * SLOW, lambda: f"{claims(node)}, not {expected}\n{node.tail(20)}", every=0.05)
-
-
-def served(address, host=SHOP):
-    """The name of the agent that answers, the gateway's status, or None if the connection is closed."""
-    try:
-        answer = request(address, host=host)
-    except (OSError, EOFError):
-        return None
-    return answer.body.decode() if answer.status == 200 else answer.status
 
 
 def wait_served(address, expected):
@@ -280,7 +222,7 @@ def test_an_agent_says_that_the_server_knows_no_claims(python_server, real_agent
     assert "can't pass TLS through" in agent.wait_log("^connect failed$")["err"]
 
 
-def test_the_library_claims_a_port(new_node, setup, start):  # noqa: F811
+def test_the_library_claims_a_port(new_node, setup, start):
     node = new_node(workers=1, config=setup.config())
     options = {"token": token(KEY, piko=ALL), "port": setup.ports[0]}
     assert f"tcp://127.0.0.1:{setup.ports[0]}" in start("claim", node.upstream_url, **options).wait_log("^connected$")["text"]
@@ -293,7 +235,7 @@ def test_the_library_claims_a_port(new_node, setup, start):  # noqa: F811
 
 @pytest.mark.soak
 @pytest.mark.timeout(1_200)
-def test_a_released_node_stops_new_routes_and_claims(clusters, setup, earlier, monkeypatch):  # noqa: F811
+def test_a_released_node_stops_new_routes_and_claims(clusters, setup, earlier, monkeypatch):
     nodes = [clusters.node(config=setup.config(1), arguments=CLUSTER_KEY)]
     nodes.append(clusters.node(config=setup.config(2), arguments=CLUSTER_KEY, join=nodes[:1]))
     node = nodes[0]
@@ -332,7 +274,7 @@ def test_a_released_node_stops_new_routes_and_claims(clusters, setup, earlier, m
 
 @pytest.mark.soak
 @pytest.mark.timeout(1_200)
-def test_routes_in_a_tenants_file_wait_for_a_released_node(clusters, setup, earlier, monkeypatch, tmp_path):  # noqa: F811
+def test_routes_in_a_tenants_file_wait_for_a_released_node(clusters, setup, earlier, monkeypatch, tmp_path):
     (tmp_path / "tenants").mkdir()
     node = clusters.node(config=setup.config(upstream=f"tenants_dir: {tmp_path / 'tenants'}"))
     node.expected_errors.append("new routes wait")

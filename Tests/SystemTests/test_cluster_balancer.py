@@ -20,7 +20,9 @@ from clusters import get, seen, wait_all_active
 from peer import http1
 from peer.http1 import Connection, wait_until
 from programs import ROOT, SLOW, Program, scaled
-from test_reload import Load, command, demo    # noqa: F401: a fixture
+from support.load import LoadProcess
+from support.reload import command
+from support.services import demo  # noqa: F401
 
 PROGRAM = shutil.which("haproxy") or shutil.which("haproxy", path="/usr/sbin:/usr/local/sbin")
 EXAMPLE = ROOT / "docs" / "examples" / "haproxy.cfg"
@@ -150,7 +152,7 @@ class Field:
     def load(self, modes=MODES, pause=0.05, **counts):
         for mode in modes:
             through = SimpleNamespace(proxy=self.haproxy.addresses["clients", mode])
-            self.loads.append(Load(through, ",".join(f"{self.endpoint}-{one}" for one in MODES), f"{self.endpoint}-raw", pause=pause, **counts))
+            self.loads.append(LoadProcess(through, ",".join(f"{self.endpoint}-{one}" for one in MODES), f"{self.endpoint}-raw", pause=pause, **counts))
 
     def phase(self, name):
         for load in self.loads:

@@ -3,7 +3,6 @@
 import os
 import re
 import signal
-import socket
 import subprocess
 import time
 
@@ -12,20 +11,8 @@ import pytest
 from clusters import Balancer, counter, endpoints, get, seen, status, wait_all_active, wait_seen
 from peer.http1 import request, wait_until
 from programs import BIN, SLOW, Program, descriptors
-from test_reload import command
-
-
-# Ports that were given out. While a socket that doesn't listen is bound to one, the kernel gives it to nobody else, and a server may still
-# listen there.
-held = []
-
-
-def free_port():
-    one = socket.socket()
-    one.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-    one.bind(("127.0.0.1", 0))
-    held.append(one)
-    return one.getsockname()[1]
+from support.ports import free_port
+from support.reload import command
 
 
 def test_three_nodes_join_by_address(clusters):

@@ -9,11 +9,12 @@ import time
 import pytest
 
 import namespaces
-from clusters import Load, endpoints, seen
+from clusters import endpoints, seen
 from peer import agent as agents
 from peer.background import Background
 from peer.http1 import Connection, request, wait_until
 from programs import SLOW, metric
+from support.load import Load
 
 REASON = namespaces.missing()
 pytestmark = pytest.mark.skipif(REASON is not None, reason=str(REASON))
@@ -129,7 +130,7 @@ def test_both_sides_serve_what_they_have(split, agent_at, endpoint):
         wait_known(node, both, n1=1, n2=1)
 
     def load(node, name, method="POST"):
-        return Load(node, f"{name}.example.com", method, b"a body" if method == "POST" else b"", count=1, inside=node.where.inside)
+        return Load(node.proxy, f"{name}.example.com", method, b"a body" if method == "POST" else b"", clients=1, inside=node.where.inside)
     own = [load(node, name) for node, name in ((n1, left), (n3, left), (n2, right), (n4, right))]
     shared = [load(n3, both, "GET"), load(n4, both, "GET")]
     try:

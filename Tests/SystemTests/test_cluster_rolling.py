@@ -8,46 +8,12 @@ import time
 
 import pytest
 
-from clusters import Balancer, endpoints, get, wait_all_active
-from peer import http1
+from clusters import endpoints, get, wait_all_active
 from peer.http1 import request, wait_until
 from programs import SLOW, scaled
-from test_cluster_membership import free_port
-from test_reload import command
-
-
-class Health:
-    """Looks at every node's /ready, and has the balancers send connections to those that are."""
-
-    def __init__(self, peers, nodes):
-        self.nodes = dict(nodes)
-        first = next(iter(self.nodes.values()))
-        self.proxy, self.upstream = Balancer(peers, [first.proxy]), Balancer(peers, [first.upstream])
-        self.over = threading.Event()
-        self.thread = threading.Thread(target=self.run, daemon=True)
-        self.look()
-        self.thread.start()
-
-    def look(self):
-        ready = []
-        for node in list(self.nodes.values()):
-            try:
-                if request(node.admin, target="/ready", host="admin", timeout=2).status == 200:
-                    ready.append(node)
-            except (OSError, http1.BadMessage, EOFError):
-                pass
-        self.proxy.targets = [node.proxy for node in ready]
-        self.upstream.targets = [node.upstream for node in ready]
-
-    def run(self):
-        while not self.over.wait(0.1):
-            self.look()
-
-    def stop(self):
-        self.over.set()
-        self.thread.join()
-        self.proxy.close()
-        self.upstream.close()
+from support.admin import Health
+from support.ports import free_port
+from support.reload import command
 
 
 class Clients:

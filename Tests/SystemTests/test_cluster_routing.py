@@ -10,15 +10,16 @@ import time
 
 import pytest
 
-from clusters import Balancer, Load, counter, endpoints, seen, status
+from clusters import Balancer, counter, endpoints, seen, status
 from peer import agent as agents
 from peer import direct, http1, websocket
 from peer.http1 import Connection, chunk, request, wait_until
 from programs import HEAVY, SLOW, metric, resident_bytes
-from test_large import RESIDENT_MAX, SIZE, BlockingService
-from test_reload import command
-from test_tcp_forward import TcpTunnel
 from tools.digest_stream import blocks, digest
+from support.forward import TcpTunnel
+from support.load import Load
+from support.reload import command
+from support.services import RESIDENT_MAX, SIZE, BlockingService
 
 KEYS = ["--cluster.gossip.secret-keys", "the first key of the cluster"]
 OTHER_KEYS = ["--cluster.gossip.secret-keys", "a key that others do not know"]
@@ -373,7 +374,7 @@ def test_a_node_that_ends_costs_nothing(clusters, tunnel, endpoint, host, method
     tunnel(b, names("b"), judged=False)
     tunnel(c, names("c"))
     knows(a, endpoint, n2=1, n3=1)
-    load = Load(a, host, method, b"a body" if method == "POST" else b"")
+    load = Load(a.proxy, host, method, b"a body" if method == "POST" else b"")
     try:
         load.more()
         b.send_signal(signal.SIGTERM)
@@ -453,7 +454,7 @@ def test_defect_2_an_endpoint_stays_while_one_of_its_agents_leaves(clusters, tun
     leaving = tunnel(a, names("leaves"))
     knows(b, endpoint, n1=2)
     watch = Watch(b, "n1", endpoint)
-    load = Load(b, host, "POST", b"may not be sent again")
+    load = Load(b.proxy, host, "POST", b"may not be sent again")
     try:
         load.more(100)
 
@@ -537,7 +538,7 @@ def test_one_agent_behind_a_balancer_serves_both_nodes(clusters, real_agent, ser
     try:
         real_agent(balancer.address, "http", endpoint, f"127.0.0.1:{service().port}")
         wait_until(lambda: all(any((endpoints(node, id) or {}).get(endpoint) for id in ("n1", "n2")) for node in (a, b)), 15 * SLOW)
-        loads = [Load(node, host) for node in (a, b)]
+        loads = [Load(node.proxy, host) for node in (a, b)]
         try:
             for load in loads:
                 load.more()

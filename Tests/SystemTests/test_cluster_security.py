@@ -13,8 +13,8 @@ import pytest
 from clusters import REASONS, Tap, counter, dropped, get, knowledge, seen, status, wait_all_active, wait_seen
 from peer.http1 import wait_until
 from programs import SLOW, resident_bytes
-from test_cluster_membership import free_port
-from test_reload import command
+from support.ports import free_port
+from support.reload import command
 
 KEY, OTHER, THIRD = "the first key of all", "another key: a new one", "one more key: the third"
 

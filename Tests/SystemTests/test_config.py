@@ -7,14 +7,10 @@ import pytest
 import yaml
 
 from peer.http1 import request
-from programs import BIN, ENVIRONMENT, SLOW
+from programs import BIN, SLOW
+from support.commands import run
 
 EXECUTABLES = ["piko", "piko-supervisor", "piko-agent"]
-
-
-def run(*arguments, timeout=20, environment=None):
-    return subprocess.run([BIN / "piko", *map(str, arguments)], capture_output=True, text=True, timeout=timeout * SLOW, stdin=subprocess.DEVNULL,
-                          env={**ENVIRONMENT, **(environment or {})})
 
 
 def check(tmp_path, text, *arguments, environment=None):

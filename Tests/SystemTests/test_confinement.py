@@ -13,17 +13,9 @@ import pytest
 
 import programs
 from peer.http1 import request, wait_until
+from support.confinement import is_sanitized, root_only, status
 
-root_only = pytest.mark.skipif(os.geteuid() != 0, reason="only root can start processes of another user")
 OTHER = 65534
-
-
-def status(pid):
-    fields = {}
-    for line in Path(f"/proc/{pid}/status").read_text().splitlines():
-        name, _, value = line.partition(":")
-        fields[name] = value.strip()
-    return fields
 
 
 def has_user(name):
@@ -32,11 +24,6 @@ def has_user(name):
         return True
     except KeyError:
         return False
-
-
-def is_sanitized():
-    program = (programs.BIN / "piko-worker").read_bytes()
-    return b"__asan_init" in program or b"__tsan_init" in program
 
 
 @root_only

@@ -14,36 +14,17 @@ import pytest
 from agent_life import agent_file, listeners  # noqa: F401
 from peer import agent as agents
 from peer import http1
-from peer.connect_proxy import ConnectProxy
 from peer.http1 import request, wait_until
 from programs import SLOW, command_of
-from test_reload import free_port
-from test_tls import certificates, port_tls, secure_request, client_context  # noqa: F401
+from support.certificates import certificates, client_context, port_tls, secure_request  # noqa: F401
+from support.connect_proxy import CREDENTIALS, NAME, NO_ENVIRONMENT, PASSWORD, USER, connect_proxy  # noqa: F401
+from support.ports import free_port
 
-# Only the proxy knows it: a program that looked it up itself would find nothing.
-NAME = "piko.invalid"
-PASSWORD = "p%40ss:w/rd"
-USER = "us er"
-CREDENTIALS = f"{USER}:{PASSWORD}"
 URL_CREDENTIALS = "us%20er:p%2540ss%3Aw%2Frd"
-NO_ENVIRONMENT = {name: "" for word in ("HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY") for name in (word, word.lower())}
 
 
 def environment(**variables):
     return {**NO_ENVIRONMENT, **variables}
-
-
-@pytest.fixture
-def connect_proxy(peers):
-    proxies = []
-
-    def make(host="127.0.0.1", **options):
-        proxy = peers.call(ConnectProxy(**options).start(host))
-        proxies.append(proxy)
-        return proxy
-    yield make
-    for proxy in proxies:
-        peers.call(proxy.stop())
 
 
 def url(address, host=NAME, scheme="http"):

@@ -4,7 +4,7 @@ import pytest
 from peer import http1, http2
 from peer.http1 import Connection, request, wait_until
 from programs import SLOW
-from test_auth import SECRET, token
+from support.tokens import SECRET, token
 
 
 async def mail(stream):

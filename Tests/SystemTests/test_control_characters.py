@@ -16,7 +16,7 @@ from peer import agent as agents
 from peer import http1
 from peer.http1 import Connection, wait_until
 from programs import BIN, DIES_WITH_US, SLOW
-from test_auth import SECRET, token
+from support.tokens import SECRET, token
 
 IN_HEADER = "mark\x85\x9b2J\u061c\u200e\u200f\u202a\u202e\u2066\u2069\u2028é"
 TEXT = IN_HEADER + "\x1b]0;title\x07\x08\x00\x7f\rend"

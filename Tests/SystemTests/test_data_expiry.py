@@ -5,7 +5,7 @@ import pytest
 from peer import agent as agents
 from peer.http1 import request, wait_until
 from programs import SLOW, metric
-from test_auth import SECRET, bearer, token
+from support.tokens import SECRET, bearer, token
 
 
 @pytest.mark.parametrize("lives", [(4, 600), (600, 4), (4, 600, 4)], ids=str)

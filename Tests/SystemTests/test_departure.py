@@ -15,7 +15,7 @@ from conftest import connection
 from peer import http1
 from peer.http1 import response, wait_until
 from programs import SLOW, metric
-from test_tls import certificates, client_context, port_tls  # noqa: F401 (certificates is a fixture)
+from support.certificates import certificates, client_context, port_tls  # noqa: F401
 
 EVENT = b"HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\n\r\ndata: hello\n\n"
 

@@ -1,6 +1,5 @@
 """`piko server diagnose` and `piko agent diagnose`: what they find, what they advise, and that they leave nothing behind."""
 
-import json
 import os
 import re
 import resource
@@ -11,46 +10,13 @@ import pytest
 
 from peer import agent as agents
 from peer.http1 import request, wait_until
-from programs import BIN, ENVIRONMENT, SLOW, Node, become
-from test_auth import SECRET, token
-from test_confinement import is_sanitized
-from test_connect_proxy import CREDENTIALS, NAME, NO_ENVIRONMENT, PASSWORD, connect_proxy  # noqa: F401
-from test_tls import certificates, port_tls  # noqa: F401
-
-
-class Diagnosis:
-    def __init__(self, *words, environment=None, **options):
-        self.run = subprocess.run([BIN / "piko", *map(str, words), "--output", "json"], capture_output=True, text=True, timeout=60 * SLOW,
-                                  stdin=subprocess.DEVNULL, env={**ENVIRONMENT, **NO_ENVIRONMENT, **(environment or {})}, **options)
-        assert self.run.returncode in (0, 1) and not self.run.stderr, self.run.stderr
-        document = json.loads(self.run.stdout)
-        self.rows = {row["check"]: row for row in document["checks"]}
-        assert document["ok"] == (self.run.returncode == 0) == all(row["result"] != "fail" for row in self.rows.values())
-        for row in self.rows.values():
-            assert row["result"] in ("ok", "note", "warn", "fail", "skipped") and row["found"], row
-
-    def __getitem__(self, name):
-        return self.rows[name]
-
-    def results(self, *names):
-        return [self.rows[name]["result"] for name in names]
-
-    def assert_fails(self, name, words, hint):
-        row = self.rows[name]
-        assert row["result"] == "fail" and words in row["found"] and hint in row.get("hint", ""), row
-        assert self.run.returncode == 1
-
-
-def agent(node, endpoint, address, *flags, kind="http", **options):
-    url = node if isinstance(node, str) else node.upstream_url
-    return Diagnosis("agent", "diagnose", kind, endpoint, address, "--connect.url", url, *flags, **options)
-
-
-def closed_port():
-    """A port that nobody listens on; the socket keeps it."""
-    holder = socket.socket()
-    holder.bind(("127.0.0.1", 0))
-    return holder, holder.getsockname()[1]
+from programs import BIN, SLOW, Node, become
+from support.certificates import certificates, port_tls  # noqa: F401
+from support.confinement import is_sanitized
+from support.connect_proxy import CREDENTIALS, NAME, PASSWORD, connect_proxy  # noqa: F401
+from support.diagnose import Diagnosis, agent
+from support.ports import closed_port
+from support.tokens import SECRET, token
 
 
 @pytest.fixture(scope="module")

@@ -20,16 +20,13 @@ from peer import agent as agents
 from peer import direct, http1, websocket
 from peer.http1 import request, response, wait_until
 from programs import SLOW, metric, scaled
-from test_reload import command
+from support.raw_tcp import RawClient, endpoints
+from support.reload import command
 
 
 @pytest.fixture
 def transport():
     return "direct"
-
-
-def endpoints(node):
-    return json.loads(request(node.admin, target="/status/upstream/endpoints", host="admin").body)
 
 
 async def end_of(reader, timeout=10):
@@ -185,34 +182,6 @@ def test_raw_streams_use_connections_up(node, tunnel, endpoint):
         client.finish()
         assert client.read_to_end() == b""
     wait_until(lambda: len(agent.pool.clients) >= 4, what="streams over data connections")
-
-
-class RawClient:
-    """A raw connection through the proxy port, as forward makes it."""
-
-    def __init__(self, node, endpoint, early=b"", offer="piko-raw/1, websocket"):
-        self.connection = http1.Connection(node.proxy)
-        self.socket = self.connection.socket
-        self.connection.send(f"GET /_piko/v1/tcp/{endpoint} HTTP/1.1\r\nHost: x\r\nUpgrade: {offer}\r\nConnection: Upgrade\r\n"
-                             "Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n".encode() + early)
-        self.answer = self.connection.read_response()
-
-    def read_exactly(self, count):
-        while len(self.connection.buffer) < count:
-            piece = self.socket.recv(65536)
-            assert piece, f"ended with {self.connection.buffer!r}"
-            self.connection.buffer += piece
-        data, self.connection.buffer = self.connection.buffer[:count], self.connection.buffer[count:]
-        return data
-
-    def finish(self):
-        self.socket.shutdown(socket.SHUT_WR)
-
-    def read_to_end(self):
-        data = self.connection.buffer
-        while piece := self.socket.recv(65536):
-            data += piece
-        return data
 
 
 @pytest.mark.parametrize("offer, taken", [("piko-raw/1, websocket", "piko-raw/1"), ("websocket, piko-raw/1", "piko-raw/1"), ("PIKO-RAW/1", "piko-raw/1"), ("piko-raw/2, websocket", "websocket")])

@@ -20,7 +20,7 @@ from peer import agent as agents
 from peer import http1, websocket
 from peer.http1 import request, response, wait_until
 from programs import LIBC, SLOW, descriptors, metric
-from test_direct import RawClient, endpoints
+from support.raw_tcp import RawClient, endpoints
 
 
 def on_data(agent, transport):

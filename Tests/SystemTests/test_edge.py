@@ -11,15 +11,14 @@ from concurrent.futures import ThreadPoolExecutor
 
 import jwt
 import pytest
-from cryptography import x509
-from cryptography.hazmat.primitives import hashes, serialization
-from cryptography.hazmat.primitives.asymmetric import ec
 
 import namespaces
-from agent_life import Load, Notifications, agent_file, listeners, mirror  # noqa: F401
+from agent_life import Notifications, agent_file, listeners, mirror  # noqa: F401
 from peer import agent as agents
 from peer.http1 import request, wait_until
 from programs import BIN, SLOW, Node, Program
+from support.certificates import future_certificate
+from support.load import EchoLoad
 
 
 @pytest.fixture(autouse=True)
@@ -74,7 +73,7 @@ def test_a_node_that_dies_under_load(clusters, agent_file, service, endpoint):  
     dying, staying = clusters.start(2)
     agent = agent_file(None, connect(dying.upstream, staying.upstream, redundancy=2) + listeners((endpoint, service(agents.Recorder(mirror)).port)))
     wait_until(lambda: len(agent.logged("^connected$")) == 2, 20 * SLOW, agent.tail)
-    with Load(staying.proxy, [f"{endpoint}.x.y"], clients=4) as load:
+    with EchoLoad(staying.proxy, [f"{endpoint}.x.y"], clients=4) as load:
         dying.kill()
         agent.wait_line("connection to server lost")
         load.more(300)
@@ -244,7 +243,7 @@ def test_a_wrong_token_is_taken_back(new_node, agent_file, service, tmp_path, en
                 listeners((endpoint, port), reload="\n  revert_after: 3s"))
     agent = agent_file(None, text(True), "--config.last-good-path", copy)
     agent.wait_line("kept a copy")
-    with Load(node.proxy, [f"{endpoint}.x.y"], clients=2) as load:
+    with EchoLoad(node.proxy, [f"{endpoint}.x.y"], clients=2) as load:
         mark = agent.mark()
         agent.reload(text(False))
         agent.wait_line("connect failed", after=mark)
@@ -264,7 +263,7 @@ def test_reloads_of_many_listeners_cut_nothing(node, agent_file, service, endpoi
     rows = [(f"{endpoint}-{number}", port) for number in range(100)]
     agent = agent_file(None, f"connect:\n  url: {url(node.upstream)}\n" + listeners(*rows), transport_flag=False)
     wait_until(lambda: len(agent.logged("^connected$")) == 100, 40 * SLOW, "100 tunnels")
-    with Load(node.proxy, [f"{endpoint}-{number}.x.y" for number in range(0, 100, 7)], clients=4) as load:
+    with EchoLoad(node.proxy, [f"{endpoint}-{number}.x.y" for number in range(0, 100, 7)], clients=4) as load:
         agent.reload(f"connect:\n  url: {url(node.upstream)}\n  transport: mux\n" + listeners(*rows, grace_period="5s"))
         wait_until(lambda: len(agent.logged("^listener ended$")) == 100, 40 * SLOW, "the end of 100 tunnels")
         load.more(100)
@@ -307,37 +306,6 @@ def test_no_network_at_boot(backend, service, endpoint):
         agent.wait_log("^connected$")
         assert agent.stop() == 0
         assert node.stop() == 0
-
-
-def future_certificate(folder):
-    """authority.pem, and server.pem and .key whose time has not begun."""
-    now = datetime.datetime.now(datetime.timezone.utc)
-
-    def make(name, begins, issuer=None, issuer_key=None):
-        key = ec.generate_private_key(ec.SECP256R1())
-        subject = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, name)])
-        certificate = (
-            x509.CertificateBuilder().subject_name(subject).issuer_name(issuer or subject).public_key(key.public_key())
-            .serial_number(x509.random_serial_number()).not_valid_before(begins).not_valid_after(now + datetime.timedelta(days=30))
-            .add_extension(x509.BasicConstraints(issuer is None, None), True)
-            .add_extension(x509.SubjectAlternativeName([x509.DNSName("localhost"), x509.DNSName("piko.test")]), False)
-            .sign(issuer_key or key, hashes.SHA256()))
-        return subject, key, certificate.public_bytes(serialization.Encoding.PEM)
-
-    def write(name, key, pem):
-        (folder / f"{name}.new").write_bytes(pem + key.private_bytes(
-            serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()))
-        os.rename(folder / f"{name}.new", folder / f"{name}.pem")
-    yesterday = now - datetime.timedelta(days=1)
-    authority, authority_key, pem = make("authority", yesterday)
-    (folder / "authority.pem").write_bytes(pem)
-    _, key, pem = make("server", now + datetime.timedelta(days=2), authority, authority_key)
-    write("server", key, pem)
-
-    def begin():
-        _, key, pem = make("server", yesterday, authority, authority_key)
-        write("server", key, pem)
-    return begin
 
 
 def test_clock_that_is_not_set(new_node, program, backend, service, endpoint, tmp_path):

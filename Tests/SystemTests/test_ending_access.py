@@ -6,14 +6,15 @@ import time
 
 import pytest
 
-from clusters import Load, counter, endpoints, status
+from clusters import counter, endpoints, status
 from peer import agent as agents
 from peer import direct, websocket
 from peer.http1 import Connection, request, wait_until
 from programs import SLOW
-from test_auth import SECRET, bearer, refused, refused_agent, token
-from test_config import run
-from test_reload import changed, command
+from support.commands import run
+from support.load import Load
+from support.reload import changed, command
+from support.tokens import SECRET, bearer, refused, refused_agent, token
 
 ALL = ["--upstream.auth.hmac-secret-key", SECRET, "--proxy.auth.hmac-secret-key", SECRET]
 
@@ -141,7 +142,7 @@ def test_a_removed_key_is_no_outage(new_node, real_agent, peers, service, endpoi
     node = new_node(workers=2, arguments=["--upstream.auth.hmac-secret-key-file", key])
     agent = real_agent(node.upstream, "http", endpoint, service().port, "--connect.token-file", path)
     stubborn = peers.call(agents.Agent.connect(node.upstream, "s" + endpoint, agents.Recorder(), headers=bearer(token()), transport=transport))
-    load = Load(node, host)
+    load = Load(node.proxy, host)
     try:
         load.more(20)
         path.write_text(token("another secret of the tests, long enough"))

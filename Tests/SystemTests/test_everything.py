@@ -1,12 +1,9 @@
 """Everything at once: TLS on all ports, tokens from a key set, tenants, quotas, access lists and limits; under load while certificates,
 keys and tokens are changed, the configuration is reloaded and the program is replaced. Nothing may fail."""
 
-import asyncio
 import json
 import os
-import ssl
-import threading
-import time
+import socket
 
 import pytest
 
@@ -14,9 +11,10 @@ from peer import agent as agents
 from peer.http1 import wait_until
 from peer.http1 import response
 from programs import SLOW
-from test_auth import RSA, OTHER_RSA, bearer, jwk, token
-from test_reload import changed, configure
-from test_tls import SecureConnection, certificates, client_context, make_certificate, pytestmark  # noqa: F401
+from support.certificates import SecureConnection, certificates, client_context, make_certificate  # noqa: F401
+from support.load import Load
+from support.reload import changed, configure
+from support.tokens import OTHER_RSA, RSA, bearer, jwk, token
 
 
 def config(folder, access="127.0.0.0/8"):
@@ -75,60 +73,34 @@ class Everything:
         self.people = token(key, "RS256", headers={"kid": kid})
 
 
-class Load:
+class MixedLoad(Load):
     """Clients with kept and with new connections, short and long bodies, and TCP connections through forward."""
 
-    def __init__(self, everything, node, context, host, address):
-        self.everything, self.node, self.context, self.host, self.address = everything, node, context, host, address
-        self.failures, self.answers, self.is_over = [], 0, False
-        self.threads = [threading.Thread(target=self._run, args=(kind,)) for kind in ("kept", "kept", "fresh", "long", "tcp")]
-        for thread in self.threads:
-            thread.start()
+    KINDS = ("kept", "kept", "fresh", "long", "tcp")
+    pause = 0.02
+
+    def __init__(self, everything, node, context, host, forward):
+        self.everything, self.context, self.forward = everything, context, forward
+        super().__init__(node.proxy, host, clients=len(self.KINDS))
 
     def headers(self):
         return [("x-piko-tenant-id", "acme"), *bearer(self.everything.client)]
 
-    def _exchange(self, connection, body=b""):
+    def connect(self, client):
+        if self.KINDS[client] == "tcp":
+            return socket.create_connection(self.forward, 30 * SLOW)
+        return SecureConnection(self.address, self.context, timeout=30 * SLOW)
+
+    def ask(self, client, connection):
+        kind = self.KINDS[client]
+        if kind == "tcp":
+            connection.sendall(b"ping")
+            assert connection.recv(4) == b"ping"
+            return False
+        body = b"x" * 200_000 if kind == "long" else b""
         answer = connection.request("POST" if body else "GET", headers=self.headers(), body=body, host=self.host)
         assert (answer.status, answer.body) == (200, b"%d" % len(body)), answer
-        return answer
-
-    def _run(self, kind):
-        connection = None
-        while not self.is_over:
-            try:
-                if kind == "tcp":
-                    asyncio.run(self._through())
-                else:
-                    connection = connection or SecureConnection(self.node.proxy, self.context, timeout=30 * SLOW)
-                    answer = self._exchange(connection, b"x" * 200_000 if kind == "long" else b"")
-                    if kind == "fresh" or "close" in (answer.get("connection") or ""):
-                        connection.close()
-                        connection = None
-                self.answers += 1
-            except (OSError, EOFError, AssertionError, ssl.SSLError) as error:
-                self.failures.append((kind, time.time(), repr(error)))
-                connection = None
-            time.sleep(0.02)
-        if connection:
-            connection.close()
-
-    async def _through(self):
-        reader, writer = await asyncio.open_connection(*self.address)
-        writer.write(b"ping")
-        found = await asyncio.wait_for(reader.read(4), 30 * SLOW)
-        writer.close()
-        assert found == b"ping", found
-
-    def runs(self, more=40):
-        """Waits for so many more answers."""
-        count = self.answers + more
-        wait_until(lambda: self.answers >= count or self.failures, 60 * SLOW, "more answers")
-
-    def stop(self):
-        self.is_over = True
-        for thread in self.threads:
-            thread.join()
+        return kind != "fresh" and "close" not in answer.options()
 
 
 @pytest.mark.timeout(240 * SLOW)
@@ -157,9 +129,9 @@ def test_everything_changes_under_load(new_node, certificates, real_agent, real_
             return json.loads(answer.body) if answer.status == 200 else answer.status
     names = {f"acme/{endpoint}": 2, f"acme/{endpoint}-tcp": 1}
     wait_until(lambda: endpoints() == names, 10 * SLOW, endpoints)
-    load = Load(everything, node, context, host, forward.address)
+    load = MixedLoad(everything, node, context, host, forward.address)
     try:
-        load.runs()
+        load.more(40)
         before = serial()
         everything.certificate()
         wait_until(lambda: serial() != before, 15 * SLOW, "the new certificate, without being told")
@@ -171,20 +143,20 @@ def test_everything_changes_under_load(new_node, certificates, real_agent, real_
                 return connection.request(target="/status/upstream/endpoints", host="admin", headers=bearer(people)).status == 200
         # Each worker is told by itself; a few in a row is all of them, most likely.
         wait_until(lambda: all(knows_the_key() for _ in range(9)), 15 * SLOW, "the new key, without being told")
-        load.runs()
+        load.more(40)
         everything.tokens("b", OTHER_RSA)
-        load.runs()
+        load.more(40)
         changed(node, "reload")
-        load.runs()
+        load.more(40)
         everything.keys(("b", OTHER_RSA))
         changed(node, "upgrade")
-        load.runs()
+        load.more(40)
         configure(node, config(tmp_path, "127.0.0.0/9"))
         everything.certificate()
         changed(node, "reload")
-        load.runs()
+        load.more(40)
         changed(node, "upgrade")
-        load.runs()
+        load.more(40)
     finally:
         load.stop()
     assert load.failures == [], load.failures[:5]

@@ -18,7 +18,7 @@ from extremes.values import Case
 from peer import agent as agents
 from peer import websocket
 from programs import ROOT, SOAK, scaled
-from test_reload import changed
+from support.reload import changed
 
 pytestmark = pytest.mark.timeout(scaled(7200, 240))
 FAMILIES = keys.families()

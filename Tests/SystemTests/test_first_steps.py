@@ -1,10 +1,7 @@
 """What newcomers and operators are told at a start: open ports, mistakes in a file, services that are not there; and the state of the whole cluster."""
 
 import os
-import pty
-import re
 import subprocess
-import threading
 
 import pytest
 
@@ -12,7 +9,8 @@ from clusters import status_command, wait_all_active
 from peer import agent as agents
 from peer.http1 import request, wait_until
 from programs import BIN, SLOW
-from test_moved_service import with_hosts
+from support.confinement import with_hosts
+from support.terminal import Terminal
 
 
 def test_open_ports_are_named(new_node):
@@ -31,32 +29,6 @@ def test_two_services_with_one_name(node, program, tmp_path, endpoint):
     assert done.returncode == 0 and done.stdout.count("# Warning:") == 1 and f'both serve "{endpoint}"' in done.stdout, done
     agent = program("agent", "start", "--config.path", path)
     assert agent.wait_log("probably a mistake in the configuration")["key"] == "listeners.1.endpoint_id"
-
-
-class Terminal:
-    """A program whose standard error is a terminal."""
-
-    def __init__(self, *words):
-        main, other = pty.openpty()
-        self.process = subprocess.Popen([BIN / "piko", *map(str, words)], stdin=subprocess.DEVNULL, stdout=other, stderr=other, start_new_session=True)
-        os.close(other)
-        self.text = ""
-        self.reader = threading.Thread(target=self._read, args=(main,), daemon=True)
-        self.reader.start()
-
-    def _read(self, main):
-        try:
-            while piece := os.read(main, 65_536):
-                self.text += piece.decode(errors="replace")
-        except OSError:
-            pass
-
-    def wait(self, pattern):
-        return wait_until(lambda: re.search(pattern, self.text), 20 * SLOW, lambda: f"{pattern!r} in {self.text[-3000:]}")
-
-    def end(self):
-        self.process.terminate()
-        assert self.process.wait(20 * SLOW) == 0
 
 
 def test_at_a_terminal(node, service, endpoint):

@@ -1,4 +1,5 @@
 """A fleet of devices: enrolment, renewal, revocation, the inventory and remote configuration."""
+# ruff: noqa: F811
 
 import base64
 import contextlib
@@ -20,28 +21,18 @@ import jwt
 import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from fleets import Fleet, output, piko
-from own_faults import can_mount
 from peer import agent as agents
 from peer import http1
 from peer.http1 import request, wait_until
 from programs import LIBC, SLOW, metric
-from test_auth import SECRET, bearer, refused_agent, token
-from test_cluster_membership import free_port
-from test_moved_service import CLONE_NEWNS, MS_PRIVATE, MS_REC
-from test_reload import changed, wait_for_generations
+from support.confinement import CLONE_NEWNS, MS_PRIVATE, MS_REC
+from support.fleets import fleet, output, piko, web  # noqa: F401
+from support.own_faults import can_mount
+from support.ports import free_port
+from support.reload import changed, wait_for_generations
+from support.tokens import SECRET, bearer, refused_agent, token
 
 CONTROL = ["--control.allow", "listeners,diagnose", "--control.allow-addrs", "127.0.0.1:1024-65535"]
-
-
-@pytest.fixture
-def fleet(tmp_path, clusters, program):
-    return Fleet(tmp_path, clusters, program)
-
-
-@pytest.fixture
-def web(service):
-    return service().port
 
 
 def until(condition, what="condition"):

@@ -9,7 +9,7 @@ import pytest
 
 from peer import http2
 from peer.http1 import request, wait_until
-from test_domain import DEADLINE, Site, certificate, succeeds
+from support.domain import DEADLINE, Site, certificate, succeeds
 
 
 @pytest.fixture

@@ -9,7 +9,7 @@ import pytest
 from peer import agent as agents
 from peer.http1 import Connection, wait_until
 from programs import SLOW
-from test_forward_ready import echoes
+from support.forward import echoes
 
 
 class DistantPath:

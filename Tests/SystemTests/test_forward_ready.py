@@ -10,6 +10,7 @@ import pytest
 from peer import agent as agents
 from peer.http1 import Connection, wait_until
 from programs import SLOW
+from support.forward import echoes
 
 
 class Way:
@@ -69,12 +70,6 @@ def way(node):
 def real_forward(real_forward, transport):
     """Without the probe of `auto`, whose connection the relay would count."""
     return lambda proxy, endpoint, *flags: real_forward(proxy, endpoint, "--connect.transport", transport, *flags)
-
-
-def echoes(forward, text):
-    with Connection(forward.address) as client:
-        client.send(text)
-        return client.read_exactly(len(text)) == text
 
 
 def test_a_connection_waits_for_the_next_client(way, tunnel, node, real_forward, endpoint):

@@ -1,47 +1,22 @@
 """gRPC from end to end, with grpcio and grpclib as clients and services."""
+# ruff: noqa: F811
 
 import os
 import signal
 import statistics
 import subprocess
-import sys
 import time
-from pathlib import Path
 
 import pytest
 
 from clusters import endpoints
 from peer.http1 import request, wait_until
 from peer.http2 import CANCEL, DATA, END_STREAM, GRPC, RESET, Peer, frame, head, message
-from programs import BIN, SLOW, Program, metric, scaled
-from test_auth import SECRET, token
-from test_reload import changed, wait_for_generations
-from test_tls import certificates, port_tls  # noqa: F401
-
-TOOL = [sys.executable, Path(__file__).parent / "tools" / "grpc_peer.py"]
-
-
-@pytest.fixture
-def tool():
-    started = []
-
-    def start(*arguments):
-        started.append(one := Program([*TOOL, *arguments], name=f"gRPC {arguments[0]}"))
-        if arguments[0] == "serve":
-            one.port = int(wait_until(lambda: one.output.endswith("\n") and one.output, 30 * SLOW, one.tail))
-        return one
-    yield start
-    for one in started:
-        one.kill()
-
-
-def call(host, kind="unary_unary", *fields):
-    return head(host, f"/test.Echo/{kind}", "POST", [*GRPC, *fields])
-
-
-def status(stream):
-    assert stream.status == 200 and stream.get("content-type").startswith("application/grpc"), stream
-    return int(stream.get("grpc-status"))
+from programs import BIN, SLOW, metric, scaled
+from support.certificates import certificates, port_tls  # noqa: F401
+from support.grpc_calls import call, status, tool  # noqa: F401
+from support.reload import changed, wait_for_generations
+from support.tokens import SECRET, token
 
 
 def begin_stream(peer, host, first, *fields):
@@ -52,7 +27,7 @@ def begin_stream(peer, host, first, *fields):
 
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("count, secure", [(1, False), (3, True), *(pytest.param(*row, marks=pytest.mark.soak) for row in [(1, True), (3, False)])])
-def test_all_kinds_of_calls(clusters, real_agent, tool, certificates, count, secure):  # noqa: F811
+def test_all_kinds_of_calls(clusters, real_agent, tool, certificates, count, secure):
     authority = certificates / "authority.pem"
     flags = [*port_tls(certificates, "proxy", "upstream"), "--proxy.tls.client.root-cas", authority] if secure else []
     nodes = clusters.start(count, workers=2, arguments=["--proxy.access-log.disable", *flags])

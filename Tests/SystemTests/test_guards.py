@@ -5,18 +5,17 @@ import json
 import pytest
 
 from clusters import endpoints, status
-from inspected import INSPECT, Inspector
-from logins import CLUSTER_KEY, OK, WEBSOCKET, verdict
 from peer import agent as agents
 from peer import http1, http2
 from peer.http1 import Connection, wait_until
 from programs import SLOW
-from test_login import APP, DENIED, HOST, logged_in, provider, site  # noqa: F401
-from test_reload import command
-from test_rules import NEAR, RAW, ask, rules
-from test_tenant_files import folder  # noqa: F401
-from test_tenants import agent  # noqa: F401
-from test_webhooks import hooks, signed  # noqa: F401
+from support.inspected import INSPECT, Inspector
+from support.login_site import APP, DENIED, HOST, logged_in, provider, site  # noqa: F401
+from support.logins import CLUSTER_KEY, OK, WEBSOCKET, verdict
+from support.reload import command
+from support.rules import NEAR, RAW, ask, rules
+from support.tenants import agent, folder  # noqa: F401
+from support.webhooks import hooks, signed  # noqa: F401
 
 pytestmark = pytest.mark.parametrize("transport", ["direct"])
 HSTS = {"match": "*", "response_headers": {"set": {"Strict-Transport-Security": "max-age=1"}}}

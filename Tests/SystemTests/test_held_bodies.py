@@ -8,13 +8,13 @@ from pathlib import Path
 
 import pytest
 
-from logins import OK, verdict
 from peer import agent as agents
 from peer import http1
 from peer.http1 import Connection, request, wait_until
 from programs import HEAVY, SLOW, metric, resident_bytes
-from test_rules import rules
-from test_webhooks import REFUSED, SECRET, signed
+from support.logins import OK, verdict
+from support.rules import rules
+from support.webhooks import REFUSED, SECRET, signed
 
 pytestmark = pytest.mark.parametrize("transport", ["direct"])
 MIB = 1 << 20

@@ -16,9 +16,11 @@ from peer import http1
 from peer.http1 import wait_until
 from peer.http2 import (ACK, CALM, DATA, END_STREAM, GOAWAY, GRPC, HEADERS, HTTP_1_1, INTERNAL, LARGEST, NO_ERROR, PING, PREFACE, PROTOCOL,
                         REFUSED, RESET, WINDOW, Peer, frame, head, headers, settings)
-from programs import BIN, HEAVY, SLOW, Program, descriptors, metric, resident_bytes, scaled
-from test_reload import changed, demo, wait_for_generations  # noqa: F401
-from test_tls import SecureConnection, certificates, client_context, port_tls  # noqa: F401
+from programs import BIN, HEAVY, SLOW, Program, metric, resident_bytes, scaled
+from support.certificates import SecureConnection, certificates, client_context, port_tls  # noqa: F401
+from support.ports import listening_port
+from support.reload import changed, wait_for_generations
+from support.services import demo  # noqa: F401
 
 OK = [(":status", "200")]
 
@@ -113,13 +115,6 @@ def test_goaway_loses_no_request(new_node, real_agent, demo, endpoint, host, cha
     else:
         wait_for_generations(node, 1)
         wait_until(lambda: metric(node, "piko_connections_open", port="proxy") == 0, 10 * SLOW)
-
-
-def listening_port(pid):
-    sockets = set(descriptors(pid).values())
-    with open("/proc/net/tcp") as table:
-        rows = [line.split() for line in table]
-    return next((int(row[1].split(":")[1], 16) for row in rows if row[3] == "0A" and f"socket:[{row[9]}]" in sockets), None)
 
 
 @pytest.mark.timeout(600)

@@ -8,7 +8,7 @@ import pytest
 from peer import http1
 from peer.http2 import DATA, END_STREAM, GRPC, NO_ERROR, PING, WINDOW, Peer, frame, head
 from programs import SLOW, metric
-from test_tls import certificates, port_tls  # noqa: F401
+from support.certificates import certificates, port_tls  # noqa: F401
 
 POST = head("nobody.example.com", method="POST")
 

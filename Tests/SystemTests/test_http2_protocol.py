@@ -1,4 +1,5 @@
 """RFC 9113 and RFC 7541 on the proxy port, by section and frame by frame, and every limit with its metric."""
+# ruff: noqa: F811
 
 import hpack
 import pytest
@@ -8,10 +9,9 @@ from peer.http2 import (ACK, CALM, CANCEL, CLOSED, COMPRESSION, CONTINUATION, DA
                         HEADERS, LARGEST, PADDED, PING, PREFACE, PRIORITISED, PRIORITY, PROTOCOL, PUSH, REFUSED, RESET, SETTINGS, WINDOW, Peer,
                         block, frame, head, headers, settings)
 from programs import SLOW, metric
-from test_reload import demo  # noqa: F401
+from support.http2_gateway import GET, HOST, POST, WAIT, gateway, reached  # noqa: F401
+from support.services import demo  # noqa: F401
 
-HOST = "h2.example.com"
-GET, POST, WAIT = head(HOST), head(HOST, "/echo", "POST"), head(HOST, "/slow/60000")
 OPEN, HALF_CLOSED = headers(1, POST, end=False), headers(1, WAIT)
 BEGUN = frame(HEADERS, END_STREAM, 1, block(GET))
 
@@ -19,19 +19,6 @@ BEGUN = frame(HEADERS, END_STREAM, 1, block(GET))
 @pytest.fixture
 def transport():
     return "direct"
-
-
-@pytest.fixture
-def gateway(new_node, real_agent, demo):  # noqa: F811
-    def start(*arguments):
-        node = new_node(workers=1, arguments=["--proxy.access-log.disable", *arguments])
-        real_agent(node.upstream, "http", "h2", demo[0], "--access-log.disable")
-        return node
-    return start
-
-
-def reached(node, limit):
-    return metric(node, "piko_http2_limits_reached_total", limit=limit)
 
 
 def replaced(name, value):

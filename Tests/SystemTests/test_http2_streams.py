@@ -4,9 +4,9 @@ import hpack
 import pytest
 from peer.http2 import CANCEL, DATA, GOAWAY, PREFACE, REFUSED, RESET, SETTINGS, WINDOW, Peer, frame, head, message, settings
 from programs import SLOW, metric
-from test_grpc import call, status, tool  # noqa: F401
-from test_http2_protocol import GET, HOST, WAIT, gateway, reached  # noqa: F401
-from test_reload import demo  # noqa: F401
+from support.grpc_calls import call, status, tool  # noqa: F401
+from support.http2_gateway import GET, HOST, WAIT, gateway, reached  # noqa: F401
+from support.services import demo  # noqa: F401
 
 
 @pytest.fixture

@@ -12,8 +12,9 @@ from peer import http1, websocket
 from peer.http1 import wait_until
 from peer.http2 import CANCEL, DATA, END_STREAM, NO_ERROR, PREFACE, PROTOCOL, RESET, SETTINGS, WINDOW, Peer, frame, head, headers, settings
 from programs import SLOW, Program, metric
-from test_reload import changed, demo, wait_for_generations  # noqa: F401
-from test_tls import certificates, port_tls  # noqa: F401
+from support.certificates import certificates, port_tls  # noqa: F401
+from support.reload import changed, wait_for_generations
+from support.services import demo  # noqa: F401
 
 HAPROXY = shutil.which("haproxy") or shutil.which("haproxy", path="/usr/sbin")
 KEY = base64.b64encode(bytes(16)).decode()

@@ -1,4 +1,5 @@
 """The inspector's API: capturing, replay, search, limits and access rules. Also passwords for visitors."""
+# ruff: noqa: F811
 
 import asyncio
 import base64
@@ -13,37 +14,19 @@ import threading
 import pytest
 
 from agent_life import agent_file, listeners  # noqa: F401
-from inspected import INSPECT, REQUESTS, Inspector
 from peer import agent as agents
 from peer.http1 import Connection, chunk, read_message, request, response, wait_until
 from peer import http2
 from programs import BIN, SLOW
-from test_auth import token as signed_token
-from test_diagnose import closed_port
-from test_grpc import call, tool  # noqa: F401
-from test_tenants import KEYS, TENANTS
+from support.grpc_calls import call, tool  # noqa: F401
+from support.inspected import INSPECT, REQUESTS, Inspector, basic, echo, start  # noqa: F401
+from support.ports import closed_port
+from support.tenants import KEYS, TENANTS
+from support.tokens import token as signed_token
 
 
 def body_of(message):
     return base64.b64decode(message["raw"]).split(b"\r\n\r\n", 1)[1]
-
-
-def basic(text):
-    return {"Authorization": "Basic " + base64.b64encode(text.encode()).decode()}
-
-
-@pytest.fixture
-def echo():
-    return agents.Recorder(lambda seen: response(headers=[("Set-Cookie", "id=hidden")], body=seen.body))
-
-
-@pytest.fixture
-def start(node, program, service, endpoint, echo, backend):
-    def make(*arguments, address=None):
-        agent = program("agent", "http", endpoint, address or service(echo).port, "--connect.url", node.upstream_url, "--io-backend", backend, *INSPECT, *arguments)
-        agent.wait_log("connected")
-        return Inspector(agent)
-    return make
 
 
 def test_replay_repeats_the_request_exactly(start, node, host, echo, transport, endpoint):
@@ -245,7 +228,7 @@ def test_tenants_get_their_own_public_address(new_node, program):
         assert Inspector(agent).get("/api/tunnels")["tunnels"][0]["public_url"] == url
 
 
-def test_inspector_returns_after_an_upgrade(node, agent_file, endpoint):  # noqa: F811
+def test_inspector_returns_after_an_upgrade(node, agent_file, endpoint):
     agent = agent_file(node.upstream, listeners((endpoint, 1)), *INSPECT)
     agent.wait_log("^connected$")
     mark = agent.mark()
@@ -254,7 +237,7 @@ def test_inspector_returns_after_an_upgrade(node, agent_file, endpoint):  # noqa
     assert Inspector(agent, after=mark).get("/api/status")["status"] == "online"
 
 
-def test_grpc_call_is_captured_and_replayed(start, node, host, tool):  # noqa: F811
+def test_grpc_call_is_captured_and_replayed(start, node, host, tool):
     inspector = start(address=tool("serve", "grpclib").port)
     with http2.Peer(node.proxy) as peer:
         peer.request(call(host), http2.message(b"hello"))

@@ -7,10 +7,10 @@ import socket
 import pytest
 
 from agent_life import agent_file  # noqa: F401
-from inspected import INSPECT, Inspector
 from peer.http1 import request
 from programs import SLOW
-from test_first_steps import Terminal
+from support.inspected import INSPECT, Inspector
+from support.terminal import Terminal
 
 pytestmark = pytest.mark.parametrize("transport", ["direct"])
 

@@ -1,13 +1,11 @@
 """The Swift library against real nodes, through the application in Tests/LibraryDriver."""
+# ruff: noqa: F811
 
 import contextlib
-import os
 import random
 import re
-import resource
 import signal
 import socket
-import subprocess
 from pathlib import Path
 
 import pytest
@@ -17,61 +15,13 @@ from peer import agent as agents
 from peer import http1
 from peer.connect_proxy import ConnectProxy
 from peer.http1 import request, wait_until
-from programs import BIN, ROOT, SLOW, SOAK, Program, descriptors, scaled
-from test_auth import SECRET, token
-from test_cluster_membership import free_port
-from test_original_server import original  # noqa: F401
-from test_tenants import KEYS, TENANTS
-from test_tls import certificates, port_tls  # noqa: F401
-
-DRIVER = os.environ.get("PIKO_LIBRARY_DRIVER", BIN / "PikoLibraryDriver")
-
-
-def url(address, scheme: str = "http") -> str:
-    return f"{scheme}://{address[0]}:{address[1]}"
-
-
-class Application(Program):
-    def tell(self, line: str) -> None:
-        self.process.stdin.write(f"{line}\n".encode())
-        self.process.stdin.flush()
-
-    def expect(self, result: str, words: str = "") -> None:
-        done = self.wait_log("^done$", timeout=scaled(800, 90))
-        assert done["result"] == result and words in done.get("text", ""), done
-
-    def heap(self) -> int:
-        mark = self.mark()
-        self.tell("heap")
-        return int(self.wait_log("^heap$", after=mark)["bytes"])
-
-    def wait_no_connections(self) -> None:
-        """The one socket that stays watches for address changes."""
-        wait_until(lambda: sum("socket:" in one for one in descriptors(self.pid).values()) <= 1, 20 * SLOW, lambda: descriptors(self.pid))
-
-    def cancel(self, result: str = "ok") -> None:
-        self.tell("cancel")
-        self.expect(result)
-        self.wait_no_connections()
-
-
-@pytest.fixture
-def start(endpoint):
-    """Starts the driver. Its time limits are ten minutes unless a test sets them, so waiting for one fails the test."""
-    started = []
-
-    def make(command: str, urls: str, backend: str = "epoll", **options) -> Application:
-        settings = [f"{name}={value}" for name, value in {"endpoint": endpoint, "urls": urls, **options}.items()]
-        started.append(Application([DRIVER, command, *settings], stdin=subprocess.PIPE, environment={"PIKO_IO_BACKEND": backend},
-                                   descriptors_max=min(16384, resource.getrlimit(resource.RLIMIT_NOFILE)[1])))
-        return started[-1]
-    yield make
-    statuses = [one.process.poll() for one in started]
-    for one in started:
-        one.kill()
-    for one, status in zip(started, statuses):
-        # Crashes and sanitizer reports are the only lines that are not JSON.
-        assert status in (None, 0) and all(parsed for parsed, _ in one.lines), one.log[-8000:]
+from programs import ROOT, SLOW, SOAK, scaled
+from support.certificates import certificates, port_tls  # noqa: F401
+from support.library import Application, start, url  # noqa: F401
+from support.original_server import original  # noqa: F401
+from support.ports import free_port
+from support.tenants import KEYS, TENANTS
+from support.tokens import SECRET, token
 
 
 @pytest.fixture
@@ -312,7 +262,7 @@ def test_refusals_say_what_to_do(new_node, start):
     start("connect", node.proxy_url).expect("refused", "no available upstreams; ")
 
 
-def test_tls_tenant_token_file_and_proxy(new_node, app, peers, certificates, tmp_path):  # noqa: F811
+def test_tls_tenant_token_file_and_proxy(new_node, app, peers, certificates, tmp_path):
     authority = certificates / "authority.pem"
     node = new_node(workers=1, config=TENANTS, arguments=port_tls(certificates, "proxy", "upstream", client_cas=authority))
     proxy = peers.call(ConnectProxy("user:word").start())
@@ -332,14 +282,14 @@ def test_tls_tenant_token_file_and_proxy(new_node, app, peers, certificates, tmp
     peers.call(proxy.stop())
 
 
-def test_the_original_protocol(original, start):  # noqa: F811
+def test_the_original_protocol(original, start):
     assert "mux" in start("serve", url(original.upstream_address)).wait_log("^connected$")["text"]
     start("load", url(original.proxy_address), count=3, bytes=100_000).expect("ok")
 
 
 def test_rolling_restart_refuses_no_connection(clusters, app, backend):
     if backend != "epoll" and not SOAK:
-        pytest.skip("the other backend runs in script/check-sdk")
+        pytest.skip("the other backend runs in script/check sdk")
     ports = [[free_port() for _ in range(4)] for _ in range(3)]
 
     def launch(index: int, others):

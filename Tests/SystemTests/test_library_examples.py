@@ -1,4 +1,4 @@
-"""Runs the programs of docs/examples/swift. script/check-sdk builds them outside the checkout and sets PIKO_EXAMPLES."""
+"""Runs the programs of docs/examples/swift. script/check sdk builds them outside the checkout and sets PIKO_EXAMPLES."""
 
 import hashlib
 import os
@@ -12,7 +12,7 @@ from peer.http1 import Connection, request, wait_until
 from programs import SLOW, Program
 
 EXAMPLES = Path(os.environ.get("PIKO_EXAMPLES", ""))
-pytestmark = pytest.mark.skipif("PIKO_EXAMPLES" not in os.environ, reason="runs in script/check-sdk")
+pytestmark = pytest.mark.skipif("PIKO_EXAMPLES" not in os.environ, reason="runs in script/check sdk")
 
 
 @pytest.fixture

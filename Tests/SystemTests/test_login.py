@@ -1,4 +1,5 @@
 """Logins with OpenID Connect, and the mistakes that other proxies have published."""
+# ruff: noqa: F811
 
 import json
 import re
@@ -10,45 +11,17 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from clusters import endpoints
-from logins import ADA, CLUSTER_KEY, KEY, LOGIN_HOST, OK, OTHER_KEY, PAGE, STAFF, WEBSOCKET, Browser, Provider, settings, verdict
 from peer import agent as agents
 from peer import http1, http2
 from peer.http1 import Connection, request, wait_until
 from programs import BIN, SLOW, metric
-from test_auth import SECRET, bearer, token
-from test_reload import changed, configure
-from test_tenant_files import folder  # noqa: F401 (a fixture)
-from test_tenants import KEYS, agent  # noqa: F401 (agent is a fixture)
+from support.login_site import APP, DENIED, FAILED, HOST, REQUIRED, UNAVAILABLE, logged_in, provider, site  # noqa: F401
+from support.logins import ADA, CLUSTER_KEY, KEY, LOGIN_HOST, OK, OTHER_KEY, PAGE, STAFF, WEBSOCKET, Browser, settings, verdict
+from support.reload import changed, configure
+from support.tenants import KEYS, agent, folder  # noqa: F401
+from support.tokens import SECRET, bearer, token
 
 pytestmark = pytest.mark.parametrize("transport", ["direct"])
-HOST = "app.piko.test"
-APP = f"https://{HOST}"
-REQUIRED, DENIED, FAILED, UNAVAILABLE = (401, "login_required"), (403, "login_denied"), (403, "login_failed"), (503, "login_unavailable")
-
-
-@pytest.fixture
-def provider():
-    one = Provider()
-    yield one
-    one.stop()
-
-
-@pytest.fixture
-def site(new_node, tunnel, provider):
-    """A factory: a node with the endpoint `app` behind a login, and what its service has seen."""
-    def make(login=STAFF, handler=None, workers=1, **options):
-        node = new_node(workers=workers, config=settings(provider, {"match": "app*", "login": login}, **options))
-        node.expected_errors.append('"request"')
-        handler = handler or agents.Recorder()
-        tunnel(node, handler, name="app")
-        return node, getattr(handler, "requests", None)
-    return make
-
-
-def logged_in(provider, *nodes, url=f"{APP}/"):
-    browser = Browser(provider, *nodes)
-    assert verdict(browser.follow(url)) == OK
-    return browser
 
 
 def test_each_step_may_run_at_another_node(clusters, tunnel, provider):
@@ -130,7 +103,7 @@ def test_a_login_returns_only_to_its_own_host_and_browser(site, tunnel, provider
     assert verdict(request(node.proxy, headers=as_cookie, host=HOST)) == REQUIRED
 
 
-def test_a_cookie_opens_no_other_host_endpoint_or_tenant(new_node, agent, provider):  # noqa: F811
+def test_a_cookie_opens_no_other_host_endpoint_or_tenant(new_node, agent, provider):
     tenants = [{"id": name, "auth": {"hmac_secret_key": KEYS[name]}, "public": True, "domains": [f"{name}.test", f"{name}.example"],
                 "endpoints": [{"match": "*", "login": STAFF}]} for name in ("acme", "beta")]
     node = new_node(workers=1, config=settings(provider, upstream={"tenants": tenants}))
@@ -270,7 +243,7 @@ def test_sessions_survive_changes_and_follow_the_current_rules(site, provider, t
     wait_until(lambda: verdict(browser.ask(f"{APP}/", [])) == REQUIRED, 20 * SLOW, every=0.1)
 
 
-def test_a_used_session_follows_its_tenants_file(new_node, agent, provider, folder):  # noqa: F811
+def test_a_used_session_follows_its_tenants_file(new_node, agent, provider, folder):
     """Such a change needs no reload, so the worker still remembers the session."""
     def write(login):
         folder.write("acme", f"domains: [acme.test]\nendpoints: {json.dumps([{'match': 'app', 'login': login}])}\n")

@@ -15,7 +15,7 @@ from peer import agent as agents
 from peer import http1
 from peer.http1 import request, response, wait_until
 from programs import BIN, SLOW, address_of, metric
-from test_tcp_forward import TcpTunnel
+from support.forward import TcpTunnel
 
 once = pytest.mark.parametrize("transport", ["direct"])
 DURATION = r"[0-9.]+(ns|µs|us|ms|s|m|h)[0-9.a-zµ]*"
@@ -201,7 +201,7 @@ def test_full_pipe_blocks_nobody(new_node, tunnel, host):
     from programs import Node
     import tempfile
     folder = tempfile.TemporaryDirectory()
-    from test_cluster_membership import free_port
+    from support.ports import free_port
     ports = [free_port() for _ in range(3)]
     process = subprocess.Popen([BIN / "piko", "server", "--proxy.bind-addr", f"127.0.0.1:{ports[0]}", "--upstream.bind-addr", f"127.0.0.1:{ports[1]}",
                                 "--admin.bind-addr", f"127.0.0.1:{ports[2]}", "--cluster.gossip.bind-addr", "127.0.0.1:0", "--server.workers", "2", "--log.level", "debug",

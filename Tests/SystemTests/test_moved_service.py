@@ -4,7 +4,6 @@ The name is in a hosts file that only the agent sees, in a mount namespace of it
 """
 
 import asyncio
-import ctypes
 import os
 import threading
 import time
@@ -16,19 +15,9 @@ from peer import http1
 from peer.direct import TcpStream
 from peer.http1 import request, wait_until
 from programs import BIN, SLOW, Program
-
-CLONE_NEWNS = 0x20000
-MS_BIND, MS_REC, MS_PRIVATE = 0x1000, 0x4000, 0x40000
-LIBC = ctypes.CDLL(None, use_errno=True)
+from support.confinement import with_hosts
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="a mount namespace needs root")
-
-
-def with_hosts(path) -> None:
-    """For `before_exec`: the file is /etc/hosts."""
-    if LIBC.unshare(CLONE_NEWNS) or LIBC.mount(b"none", b"/", None, MS_REC | MS_PRIVATE, None) \
-            or LIBC.mount(os.fsencode(path), b"/etc/hosts", None, MS_BIND, None):
-        os._exit(97)
 
 
 class Moving:

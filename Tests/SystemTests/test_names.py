@@ -8,9 +8,9 @@ from clusters import status
 from peer import agent as agents
 from peer.http1 import Connection, request, wait_until
 from programs import SLOW
-from test_auth import SECRET, bearer, token
-from test_tcp_forward import TcpTunnel
-from test_tenants import KEYS, TENANTS, agent, of  # noqa: F401 (agent is a fixture)
+from support.forward import TcpTunnel
+from support.tenants import KEYS, TENANTS, agent, of  # noqa: F401
+from support.tokens import SECRET, bearer, token
 
 pytestmark = [pytest.mark.parametrize("backend", ["io_uring"], indirect=True, scope="session")]
 INFERRED = TENANTS + "proxy:\n  infer_tenant: true\n"

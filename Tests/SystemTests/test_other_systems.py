@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from peer.http1 import request
 from programs import ROOT, SLOW
-from test_auth import SECRET, token
+from support.tokens import SECRET, token
 
 
 @pytest.mark.skipif(SLOW > 1, reason="a sanitizer's runtime must be loaded first")

@@ -10,24 +10,13 @@ from pathlib import Path
 
 import pytest
 
-from clusters import endpoints, get, seen, status, status_command, wait_all_active
-from own_faults import DAY, can_mount, crowd, frozen, issue, on_full_disk, proxy_tls
+from clusters import get, seen, status, status_command, wait_all_active
 from peer import agent as agents
 from peer.http1 import Connection, request, wait_until
 from programs import BIN, SLOW, metric, secure
+from support.own_faults import DAY, Silent, can_mount, crowd, frozen, issue, on_full_disk, proxy_tls, wait_route, worker_with_the_agent
 
 pytestmark = pytest.mark.parametrize("transport", ["direct"])
-
-
-class Silent:
-    """A service that reads requests and never answers."""
-
-    def __init__(self):
-        self.requests = 0
-
-    async def __call__(self, stream):
-        while piece := await stream.read():
-            self.requests += piece.count(b" HTTP/1.1\r\n")
 
 
 def problems(node):
@@ -50,10 +39,6 @@ def post(node, host):
     client = Connection(node.proxy, timeout=30 * SLOW)
     client.send(f"POST / HTTP/1.1\r\nHost: {host}\r\nContent-Length: 1\r\n\r\nx")
     return client
-
-
-def wait_route(node, other, endpoint):
-    wait_until(lambda: endpoint in endpoints(node, other.id), 15 * SLOW, "the route")
 
 
 def test_frozen_node(clusters, tunnel, endpoint, host):
@@ -141,11 +126,6 @@ def test_descriptor_limit_of_a_node_that_forwards(clusters, tunnel, endpoint, ho
         assert "(256 per process)" in problem(near, "descriptor_limit")["text"]
         assert metric(near, "piko_descriptor_shortages_total") > 0
         assert {line.get("cause") for line in near.logged("^request$")} == {"descriptor_limit"}
-
-
-def worker_with_the_agent(node):
-    number = status(node, "upstream/tunnels")["tunnels"][0]["worker"]
-    return next(one["pid"] for one in status(node, "node")["workers"] if one["id"] == number)
 
 
 def test_frozen_worker(clusters, peers, endpoint, host, transport):

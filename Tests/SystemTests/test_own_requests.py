@@ -8,10 +8,10 @@ import pytest
 from peer import http1
 from peer.http1 import request, wait_until
 from programs import BIN, SLOW, Program
-from test_auth import RSA, bearer, jwk, token
-from test_http2 import listening_port
-from test_service_answers import CHUNKED, OK, TAKEN
-from test_tls import certificates  # noqa: F401
+from support.certificates import certificates  # noqa: F401
+from support.ports import listening_port
+from support.service_answers import CHUNKED, OK, TAKEN
+from support.tokens import RSA, bearer, jwk, token
 
 pytestmark = pytest.mark.parametrize("transport", ["direct"])
 HELLO = "Content-Length: 5\r\n\r\nhello"

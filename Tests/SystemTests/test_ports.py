@@ -16,48 +16,12 @@ from peer import http1
 from peer.hello import GSS_REQUEST, SSL_REQUEST, UNRECOGNIZED_NAME, client_hello, in_two_records
 from peer.http1 import wait_until
 from programs import BIN, SLOW, metric
-from test_auth import bearer, token
-from test_reload import changed, command, configure, free_port, wait_for_generations
-from test_tenants import KEYS, credentials
-from test_tls import SecureConnection, certificates, client_context, port_tls  # noqa: F401
-
-CLIENT_KEY, AGENT_KEY = (f"the key of the {role}, which is long enough" for role in ("clients", "agents"))
-
-
-def entry(port, **keys):
-    return {"bind_addr": f"127.0.0.1:{port}", **keys}
-
-
-def ports(*entries, proxy=None, **rest):
-    return json.dumps({"proxy": {"ports": entries, **(proxy or {})}, **rest})
-
-
-def connect(port, **options):
-    return http1.Connection(("127.0.0.1", port), timeout=10 * SLOW, **options)
-
-
-def echoes(client, text=b"hello"):
-    client.send(text)
-    return client.read_exactly(len(text)) == text
-
-
-def is_served(port, first=b"", **options):
-    try:
-        with connect(port, **options) as client:
-            client.send(first)
-            return echoes(client)
-    except (ConnectionError, EOFError):
-        return False
-
-
-def answer_to(port, data):
-    """Everything that the server sends before it closes or resets the connection."""
-    answer = b""
-    with contextlib.suppress(ConnectionError), connect(port) as client:
-        client.send(data)
-        while more := client.socket.recv(4096):
-            answer += more
-    return answer
+from support.certificates import SecureConnection, certificates, client_context, port_tls  # noqa: F401
+from support.ports import free_port
+from support.reload import changed, command, configure, wait_for_generations
+from support.tcp_ports import AGENT_KEY, CLIENT_KEY, answer_to, connect, echoes, entry, is_served, ports
+from support.tenants import KEYS, credentials
+from support.tokens import bearer, token
 
 
 @pytest.fixture

@@ -7,9 +7,9 @@ import pytest
 
 from peer import http1
 from programs import SLOW
-from test_access import announced
-from test_reload import changed, configure
-from test_tcp_forward import TcpTunnel
+from support.forward import TcpTunnel
+from support.proxy_protocol import announced
+from support.reload import changed, configure
 
 SIGNATURE = b"\r\n\r\n\0\r\nQUIT\n"
 

@@ -9,7 +9,7 @@ from clusters import Balancer, status, wait_all_active
 from peer import agent as agents
 from peer.http1 import Connection, request, wait_until
 from programs import SLOW
-from test_reload import free_port
+from support.ports import free_port
 
 
 @pytest.fixture

@@ -15,30 +15,14 @@ from peer import agent as agents
 from peer import http1, websocket
 from peer.http1 import request, response, wait_until
 from programs import BIN, SLOW, Program, metric
-from test_auth import SECRET, bearer, token
-from test_reload import changed, wait_for_generations
-from test_upgrade import switch_and_echo, upgrade_request
-
-PROXY, UPSTREAM = (["--" + port + ".auth.hmac-secret-key", SECRET] for port in ("proxy", "upstream"))
-
-
-def limited(subject, **limits):
-    """The header of a token with limits."""
-    return bearer(token(sub=subject, iss="tests", piko={"limits": limits}))
+from support.quotas import PROXY, UPSTREAM, Holding, agent_refused, begin, check_refusal, limited
+from support.raw_tcp import switch_and_echo, upgrade_request
+from support.reload import changed, wait_for_generations
+from support.tokens import bearer, token
 
 
 def refused(node, limit):
     return counter(node, "piko_refused_by_quota_total", limit=limit)
-
-
-def check_refusal(answer, text):
-    assert (answer.status, json.loads(answer.body), answer.get("retry-after")) == (429, {"error": text}, "1"), answer
-
-
-def agent_refused(peers, node, endpoint, headers, text):
-    with pytest.raises(websocket.Refused) as caught:
-        peers.call(agents.Agent.connect(node.upstream, endpoint, headers=headers))
-    assert (caught.value.status, json.loads(caught.value.body)) == (429, {"error": text})
 
 
 def may_connect(peers, node, endpoint, headers, handler=None):
@@ -59,34 +43,6 @@ def connect_when_free(peers, node, endpoint, headers, handler=None, timeout=10):
         return found[-1] is not None
     wait_until(connected, timeout * SLOW, "room for another agent", every=0.05)
     return found[-1]
-
-
-class Holding:
-    """A service that answers requests when it is let go."""
-
-    def __init__(self):
-        self.held = 0
-        self.free = asyncio.Event()
-
-    async def __call__(self, stream):
-        while True:
-            try:
-                await http1.read_message(stream)
-            except EOFError:
-                return
-            self.held += 1
-            await self.free.wait()
-            await stream.write(response(body=b"held"))
-
-    async def let_go(self):
-        self.free.set()
-
-
-def begin(node, host, headers, target="/"):
-    """A client that waits for its answer."""
-    client = http1.Connection(node.proxy, timeout=20 * SLOW)
-    client.send(f"GET {target} HTTP/1.1\r\nHost: {host}\r\n" + "".join(f"{name}: {value}\r\n" for name, value in headers) + "\r\n")
-    return client
 
 
 def tcp(node, endpoint, headers):

@@ -9,9 +9,9 @@ from clusters import counter
 from peer import agent as agents
 from peer.http1 import Connection, request, wait_until
 from programs import SLOW
-from test_auth import SECRET, bearer, token
-from test_reload import changed, configure
-from test_tenants import KEYS, agent, of  # noqa: F401 (agent is a fixture)
+from support.reload import changed, configure
+from support.tenants import KEYS, agent, of  # noqa: F401
+from support.tokens import SECRET, bearer, token
 
 RATE = 400_000
 

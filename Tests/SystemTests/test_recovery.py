@@ -13,7 +13,7 @@ from peer import agent as agents
 from peer import http1
 from peer.http1 import request, response, wait_until
 from programs import SLOW, descriptors, scaled
-from test_reload import free_port
+from support.ports import free_port
 
 
 def endpoints(node):

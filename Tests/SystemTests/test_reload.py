@@ -8,7 +8,6 @@ import shutil
 import signal
 import socket
 import subprocess
-import sys
 import threading
 import time
 from pathlib import Path
@@ -19,73 +18,11 @@ from peer import agent as agents
 from peer import http1
 from peer.http1 import request, response, wait_until
 from programs import BIN, SLOW, SOAK, Program, address_of, descriptors, is_alive, metric, resident_bytes, scaled
+from support.load import LoadProcess
+from support.ports import free_port
+from support.reload import broken_programs, changed, command, compiled, configure, generations, wait_for_generations
+from support.services import demo  # noqa: F401
 
-HERE = Path(__file__).parent
-
-
-def command(node, *words, timeout=60):
-    """`piko server …` for a node: (exit status, what it printed)."""
-    done = subprocess.run([BIN / "piko", "server", *map(str, words), "--server.control-socket", node.control_socket],
-                          capture_output=True, text=True, timeout=timeout * SLOW)
-    return done.returncode, done.stdout + done.stderr
-
-
-def changed(node, name):
-    """`piko server reload` or `upgrade`, which must succeed; "new workers" is a reload with new ones."""
-    status, text = command(node, *(["reload", "--new-workers"] if name == "new workers" else [name]))
-    assert status == 0, text
-    return text
-
-
-def configure(node, text):
-    (Path(node.folder.name) / "server.yaml").write_text(text)
-
-
-def generations(node):
-    status, text = command(node, "workers")
-    assert status == 0, text
-    return [int(line.split(":")[1]) for line in text.splitlines() if "generation:" in line]
-
-
-def wait_for_generations(node, count, timeout=20):
-    wait_until(lambda: len(set(generations(node))) == count, timeout * SLOW, what=lambda: f"{count} generations alone: {command(node, 'workers')[1]}")
-
-
-class Load:
-    """tools/load.py on a node."""
-
-    def __init__(self, node, http, tcp=None, **counts):
-        words = [sys.executable, HERE / "tools" / "load.py", "--proxy", f"{node.proxy[0]}:{node.proxy[1]}", "--http", http]
-        if hasattr(node.proxy, "authority"):
-            words += ["--authority", node.proxy.authority]
-        if tcp:
-            words += ["--tcp", tcp]
-        for name, value in counts.items():
-            words += [f"--{name.replace('_', '-')}", str(value)]
-        self.process = subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
-        assert self.process.stdout.readline() == "running\n"
-
-    def phase(self, name):
-        self.process.stdin.write(f"phase {name}\n")
-        self.process.stdin.flush()
-
-    def stop(self, timeout=120):
-        out, _ = self.process.communicate("stop\n", timeout=timeout * SLOW)
-        return json.loads(out)
-
-
-@pytest.fixture
-def demo(program, backend):
-    """The demo service: (HTTP port, port of the TCP echo)."""
-    one = Program([BIN / "piko-demo-service", "--listen", "127.0.0.1:0", "--tcp-echo", "127.0.0.1:0"], name="demo service")
-    try:
-        def ports():
-            found = [int(word.rsplit(":", 1)[1].rstrip("/,.")) for word in (one.output + " " + one.log).replace("\n", " ").split()
-                     if "127.0.0.1:" in word and word.rsplit(":", 1)[1].rstrip("/,.").isdigit()]
-            return found[:2] if len(found) >= 2 else None
-        yield wait_until(ports, what="the demo service's ports")
-    finally:
-        one.stop()
 
 
 # ---- Under load ----
@@ -111,9 +48,9 @@ def test_nothing_fails_under_load(new_node, real_agent, tunnel, original, demo, 
         return sum(resident_bytes(pid) for pid in [*node.processes(), *(one.pid for one in own)])
     before = sum(node.descriptor_counts().values())
     resident_before = resident()
-    load = Load(node, f"{endpoint},{endpoint},{endpoint},{endpoint}-other", f"{endpoint}-tcp", kept=scaled(64, 8), fresh=scaled(16, 2),
-                idle=scaled(50, 8), websockets=scaled(500, 20), streams=scaled(10, 2), stream_bytes=scaled(1 << 30, 8 << 20),
-                pause=scaled(0, 0.01))
+    load = LoadProcess(node, f"{endpoint},{endpoint},{endpoint},{endpoint}-other", f"{endpoint}-tcp", kept=scaled(64, 8), fresh=scaled(16, 2),
+                       idle=scaled(50, 8), websockets=scaled(500, 20), streams=scaled(10, 2), stream_bytes=scaled(1 << 30, 8 << 20),
+                       pause=scaled(0, 0.01))
     load.phase("changes")
     for change in KINDS[kind]:
         changed(node, change)
@@ -195,7 +132,7 @@ def test_killed_workers_take_only_their_own(new_node, real_agent, demo, endpoint
     node = new_node(arguments=["--proxy.access-log.disable"])
     real_agent(node.upstream, "http", endpoint, demo[0], "--access-log.disable")
     before = node.descriptor_counts()
-    load = Load(node, endpoint, kept=4, fresh=4)
+    load = LoadProcess(node, endpoint, kept=4, fresh=4)
     load.phase("kills")
     last = 0
     deadline = time.monotonic() + scaled(60, 3)
@@ -218,7 +155,7 @@ def test_killed_workers_take_only_their_own(new_node, real_agent, demo, endpoint
         wait_until(answers, 30 * SLOW, what="answers again")
         # A delayed load would notice a connection that died with a worker only in the next phase.
         kills = load.stop()
-        load = Load(node, endpoint, kept=4, fresh=4)
+        load = LoadProcess(node, endpoint, kept=4, fresh=4)
     load.phase("after")
     wait_until(lambda: len(node.workers()) == 2 and "ready: true" in command(node, "info")[1], what="both workers again")
     wait_until(answers, 20 * SLOW, what="answers")
@@ -290,18 +227,6 @@ def test_number_of_workers_changes(new_node, real_agent, service, endpoint, host
         wait_until(lambda: len(generations(own)) == 1, 20 * SLOW, what="the workers of before alone")
     finally:
         assert own.stop() == 0
-
-
-held_ports = []
-
-
-def free_port():
-    """A port that is free on every address. A socket keeps it from other tests, and lets a server listen on it."""
-    holder = socket.socket()
-    holder.bind(("0.0.0.0", 0))
-    holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-    held_ports.append(holder)
-    return holder.getsockname()[1]
 
 
 def test_listeners_change(new_node, real_agent, service, endpoint, host):
@@ -535,38 +460,6 @@ def test_wrong_configuration(new_node, real_agent, service, endpoint, host):
     assert status == 1 and "No such file" in said, said
     assert kept.request(host=host).status == 200
     assert sorted(node.workers()) == workers
-
-
-def compiled(path, source):
-    """A small program in C, in place of one of ours."""
-    compiler = shutil.which("clang") or shutil.which("cc")
-    if compiler is None:
-        pytest.skip("there is no C compiler")
-    path.unlink(missing_ok=True)
-    subprocess.run([compiler, "-x", "c", "-o", path, "-"], input="#include <unistd.h>\n#include <sys/stat.h>\n" + source, text=True, check=True)
-
-
-def broken_programs(folder, kind):
-    """A folder of programs that can't take over."""
-    folder.mkdir()
-    for name in ["piko", "piko-supervisor", "piko-worker"]:
-        shutil.copy(BIN / name, folder / name)
-    supervisor, worker = folder / "piko-supervisor", folder / "piko-worker"
-    if kind == "missing":
-        supervisor.unlink()
-    elif kind == "not executable":
-        supervisor.chmod(0o644)
-    elif kind == "other format":
-        supervisor.write_bytes(b"\x7fELFnothing of use")
-    elif kind == "ends":
-        compiled(supervisor, "int main(void) { return 3; }")
-    elif kind == "hangs":
-        compiled(supervisor, "int main(void) { for (;;) pause(); }")
-    elif kind == "no worker":
-        worker.unlink()
-    elif kind == "worker ends":
-        compiled(worker, "int main(void) { return 4; }")
-    return folder / "piko"
 
 
 @pytest.mark.parametrize("kind, reason", [

@@ -28,7 +28,8 @@ from peer import agent as agents
 from peer import http1
 from peer.http1 import request, response, wait_until
 from programs import BIN, SLOW, SOAK, Program, address_of, descriptors, metric, scaled
-from test_reload import changed, command, configure, free_port, generations, wait_for_generations
+from support.ports import free_port
+from support.reload import changed, command, configure, generations, wait_for_generations
 
 # Where the transport makes no difference, or the matter is the session's. (An endpoint that had data connections is forgotten
 # 5 s after the last of them.)

@@ -5,10 +5,9 @@ import subprocess
 import pytest
 from peer.http1 import request, wait_until
 from programs import BIN, SLOW
-from test_auth import SECRET, bearer, token
-from test_reload import changed
-from test_tenant_files import folder  # noqa: F401 (a fixture)
-from test_tenants import agent, of, served_by  # noqa: F401 (agent is a fixture)
+from support.reload import changed
+from support.tenants import agent, folder, of, served_by  # noqa: F401
+from support.tokens import SECRET, bearer, token
 
 # ruff: noqa: F811
 pytestmark = pytest.mark.parametrize("backend, transport", [("io_uring", "direct")])

@@ -9,9 +9,9 @@ from peer import agent as agents
 from peer import http1, http2
 from peer.http1 import Connection, request, wait_until
 from programs import BIN, SLOW, metric
-from test_auth import SECRET, bearer, token
-from test_reload import changed, command, configure
-from test_tenants import CLIENT_KEY, KEYS, credentials
+from support.reload import changed, command, configure
+from support.tenants import CLIENT_KEY, KEYS, credentials
+from support.tokens import SECRET, bearer, token
 
 ROUTES = """
 proxy:

@@ -1,42 +1,30 @@
 """Rules for endpoints on every way in, and forward auth."""
 
 import asyncio
-import json
 import subprocess
 
 import pytest
 
 import programs
 from clusters import endpoints, wait_all_active
-from logins import CLUSTER_KEY, OK, PAGE, STAFF, WEBSOCKET, settings, verdict
 from peer import agent as agents
 from peer import http1, http2
 from peer.hello import client_hello
 from peer.http1 import Connection, request, wait_until
 from programs import BIN, SLOW, metric
-from test_auth import SECRET, bearer, token
-from test_claims import KEY as AGENT_KEY
-from test_claims import setup  # noqa: F401
-from test_login import provider  # noqa: F401
-from test_ports import answer_to, entry, is_served
-from test_reload import changed, command, configure, free_port
-from test_tenant_files import folder  # noqa: F401
-from test_tenants import agent  # noqa: F401
-from test_upgrade_versions import EARLIER, built
+from support.claims import KEY as AGENT_KEY, setup  # noqa: F401
+from support.login_site import provider  # noqa: F401
+from support.logins import CLUSTER_KEY, OK, PAGE, STAFF, WEBSOCKET, settings, verdict
+from support.ports import free_port
+from support.releases import EARLIER, built
+from support.reload import changed, command, configure
+from support.rules import NEAR, RAW, ask, rules
+from support.tcp_ports import answer_to, entry, is_served
+from support.tenants import agent, folder  # noqa: F401
+from support.tokens import SECRET, bearer, token
 
 pytestmark = pytest.mark.parametrize("transport", ["direct"])
-RAW = [("Connection", "Upgrade"), ("Upgrade", "piko-raw/1")]
-NEAR = {"allow": ["127.0.0.1"]}
 UNPROVEN = (503, "rules_unproven")
-
-
-def rules(*entries, **rest):
-    return json.dumps({"endpoints": entries, **rest})
-
-
-def ask(node, name, *arguments, source=None, **options):
-    with Connection(node.proxy, timeout=30 * SLOW, source=source) as client:
-        return client.request(*arguments, host=f"{name}.piko.test", **options)
 
 
 def test_each_rule_holds_on_each_way_in(clusters, tunnel, provider):  # noqa: F811

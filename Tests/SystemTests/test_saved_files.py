@@ -7,8 +7,8 @@ import pytest
 
 from peer.http1 import request
 from programs import SLOW
-from test_auth import RSA, SECRET, bearer, pem, token
-from test_config import run
+from support.commands import run
+from support.tokens import RSA, SECRET, bearer, pem, token
 
 
 def check(path, *arguments, environment=None):

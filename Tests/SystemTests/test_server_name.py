@@ -10,9 +10,9 @@ import pytest
 from peer import agent as agents
 from peer.http1 import request
 from programs import BIN
-from test_forward_ready import echoes
-from test_library import start, url  # noqa: F401
-from test_tls import certificates, port_tls  # noqa: F401
+from support.certificates import certificates, port_tls  # noqa: F401
+from support.forward import echoes
+from support.library import start, url  # noqa: F401
 
 NAME = "other.test"
 

@@ -10,7 +10,7 @@ import pytest
 from agent_life import Notifications
 from peer.http1 import request, wait_until
 from programs import BIN, SLOW, Program, address_of
-from test_reload import changed, command, configure
+from support.reload import changed, command, configure
 
 
 @pytest.fixture

@@ -179,7 +179,7 @@ def test_final_errors_follow_informational_answers(new_node, tunnel, host, way):
 def test_client_gone_stops_a_service_that_goes_on_sending(node, tunnel, endpoint):
     """A TCP client leaves as the public ones do, without a Close frame, while the service sends without end: the service is
     stopped after at most some windows."""
-    from test_tcp_forward import TcpTunnel
+    from support.forward import TcpTunnel
     sent = [0]
     stopped = threading.Event()
 

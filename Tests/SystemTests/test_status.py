@@ -11,8 +11,8 @@ import pytest
 from peer import http1
 from peer.http1 import request, wait_until
 from programs import BIN, SLOW
-from test_admin import metrics
-from test_reload import changed, wait_for_generations
+from support.admin import metrics
+from support.reload import changed, wait_for_generations
 
 once = pytest.mark.parametrize("transport", ["mux"])
 

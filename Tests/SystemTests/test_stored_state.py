@@ -12,14 +12,13 @@ import pytest
 
 import programs
 from clusters import status
-from fleets import piko
 from peer.http1 import request, wait_until
 from programs import BIN, SLOW, metric
-from test_claims import KEY, SHOP, claims, served, setup  # noqa: F401 (a fixture)
-from test_domain import new_site  # noqa: F401 (a fixture)
-from test_fleet import fleet, web  # noqa: F401 (fixtures)
-from test_reload import changed, command, configure
-from test_upgrade_versions import built
+from support.claims import KEY, SHOP, claims, served, setup  # noqa: F401
+from support.domain import new_site  # noqa: F401
+from support.fleets import fleet, piko, web  # noqa: F401
+from support.releases import built
+from support.reload import changed, command, configure
 
 # ruff: noqa: F811
 pytestmark = [pytest.mark.usefixtures("backend", "transport"), pytest.mark.parametrize("backend, transport", [("auto", "direct")])]

@@ -1,4 +1,5 @@
 """Tenants in files of their own: each change takes effect by itself, and an error only affects its own tenant."""
+# ruff: noqa: F811
 
 import os
 import subprocess
@@ -9,9 +10,9 @@ from peer import agent as agents
 from peer import websocket
 from peer.http1 import Connection, wait_until
 from programs import BIN, SLOW
-from test_auth import bearer, refused, token
-from test_reload import changed, command, configure
-from test_tenants import KEYS, agent, of, served_by  # noqa: F401 (agent is a fixture)
+from support.reload import changed, command, configure
+from support.tenants import KEYS, agent, folder, of, served_by  # noqa: F401
+from support.tokens import bearer, refused, token
 
 pytestmark = pytest.mark.parametrize("transport", ["direct"])
 
@@ -24,26 +25,7 @@ def replace(path, text):
     fresh.rename(path)
 
 
-class Folder:
-    def __init__(self, path):
-        self.path = path
-        path.mkdir()
-
-    def write(self, tenant, more="", name=None):
-        """Writes beside and renames, as most tools do."""
-        text = f'auth: {{hmac_secret_key: "{KEYS[tenant]}"}}\npublic: true\n{more}'
-        fresh = self.path / f"{name or tenant}.yaml.new"
-        fresh.write_text(text)
-        fresh.rename(self.path / f"{name or tenant}.yaml")
-
-
-@pytest.fixture
-def folder(tmp_path):
-    tmp_path.chmod(0o755)
-    return Folder(tmp_path / "tenants")
-
-
-def test_files_are_applied_as_they_change(new_node, agent, folder, endpoint, host):  # noqa: F811
+def test_files_are_applied_as_they_change(new_node, agent, folder, endpoint, host):
     folder.write("acme")
     (folder.path / ".beta.yaml.swp").write_text("no tenant")
     (folder.path / "beta.yaml~").write_text("no tenant")
@@ -69,7 +51,7 @@ def test_files_are_applied_as_they_change(new_node, agent, folder, endpoint, hos
     assert sorted(node.workers()) == workers
 
 
-def test_an_error_only_affects_its_own_tenant(new_node, agent, folder, endpoint, host):  # noqa: F811
+def test_an_error_only_affects_its_own_tenant(new_node, agent, folder, endpoint, host):
     folder.write("acme")
     (folder.path / "broken.yaml").write_text("auth: [\n")
     (folder.path / "open.yaml").write_text("auth: {hmac_secret_key: a key for open}\n")
@@ -98,7 +80,7 @@ def test_an_error_only_affects_its_own_tenant(new_node, agent, folder, endpoint,
     assert check.returncode == 0 and "has 1 valid tenants" in check.stdout, check.stderr
 
 
-def test_tenants_of_both_places_over_changes(new_node, agent, folder, endpoint, host):  # noqa: F811
+def test_tenants_of_both_places_over_changes(new_node, agent, folder, endpoint, host):
     """A reload and an upgrade keep them; what contradicts another tenant is refused."""
     folder.write("beta", "domains: [beta.example.com]\n")
     config = f"""upstream:
@@ -123,7 +105,7 @@ def test_tenants_of_both_places_over_changes(new_node, agent, folder, endpoint, 
     assert served_by(node, of("beta"), host=host) == "beta"
 
 
-def test_default_limits(new_node, agent, folder, endpoint, host):  # noqa: F811
+def test_default_limits(new_node, agent, folder, endpoint, host):
     folder.write("acme")
     folder.write("beta", "limits: {max_request_rate: 1000}\n")
     node = new_node(config=f"upstream: {{tenants_dir: {folder.path}, tenant_defaults: {{limits: {{max_request_rate: 3}}}}}}\n")
@@ -133,7 +115,7 @@ def test_default_limits(new_node, agent, folder, endpoint, host):  # noqa: F811
     assert {served_by(node, of("beta"), host=host) for _ in range(30)} == {"beta"}
 
 
-def test_addresses_of_agents_and_clients(new_node, agent, folder, endpoint, host, peers):  # noqa: F811
+def test_addresses_of_agents_and_clients(new_node, agent, folder, endpoint, host, peers):
     folder.write("acme", "access: {allow: [127.0.0.0/8]}\nproxy_access: {deny: [127.0.0.1]}\n")
     folder.write("beta", "access: {allow: [10.0.0.0/8]}\n")
     node = new_node(config=f"upstream: {{tenants_dir: {folder.path}}}\n")
@@ -148,7 +130,7 @@ def test_addresses_of_agents_and_clients(new_node, agent, folder, endpoint, host
     wait_until(lambda: served_by(node, of("acme"), host=host) == "acme", 10 * SLOW, "the client")
 
 
-def test_a_reload_with_a_wrong_main_file_does_not_lose_a_change(new_node, agent, folder, endpoint, host):  # noqa: F811
+def test_a_reload_with_a_wrong_main_file_does_not_lose_a_change(new_node, agent, folder, endpoint, host):
     """The reload reads the folder, too, and is refused: the tenant's change must still arrive."""
     folder.write("acme")
     config = f"upstream: {{tenants_dir: {folder.path}}}\n"
@@ -194,7 +176,7 @@ def test_a_folder_without_a_valid_tenant_opens_nothing(new_node, folder, endpoin
 
 @pytest.mark.parametrize("text", ["{}\n", "auth: {hmac_secret_key: x}\n", "auth: {hmac_secret_key: x}\npublic: true\nlimits: {max_streams: 0}\n",
                                   "auth: {hmac_secret_key: x}\npublic: true\ndomains: [beta.example.com]\n", "auth: [\n"])
-def test_no_rejected_file_takes_a_working_tenant_away(new_node, agent, folder, endpoint, host, text):  # noqa: F811
+def test_no_rejected_file_takes_a_working_tenant_away(new_node, agent, folder, endpoint, host, text):
     """Its last good version stays: after the change, and over an upgrade, whose program reads the folder for the first time."""
     folder.write("acme")
     folder.write("beta", "domains: [beta.example.com]\n")
@@ -259,7 +241,7 @@ def test_a_key_that_comes_late(new_node, folder, endpoint, peers, transport):
     assert connect(node, peers, endpoint, of("acme") + bearer(token(KEYS["acme"]))) is None
 
 
-def test_a_changed_tenant_keeps_its_domain(new_node, agent, folder, endpoint):  # noqa: F811
+def test_a_changed_tenant_keeps_its_domain(new_node, agent, folder, endpoint):
     claim = "domains: [beta.example.com]\n"
     folder.write("acme")
     folder.write("beta", claim)
@@ -274,7 +256,7 @@ def test_a_changed_tenant_keeps_its_domain(new_node, agent, folder, endpoint):  
     assert served_by(node, [], host=f"{endpoint}.beta.example.com") == "beta"
 
 
-def test_a_replaced_key_stays_replaced_when_its_file_is_lost(new_node, agent, folder, tmp_path, host):  # noqa: F811
+def test_a_replaced_key_stays_replaced_when_its_file_is_lost(new_node, agent, folder, tmp_path, host):
     (key := tmp_path / "key").write_text("the first key, which was stolen later")
     (folder.path / "acme.yaml").write_text(f"auth: {{hmac_secret_key_file: {key}}}\npublic: true\n")
     node = new_node(config=f"upstream: {{tenants_dir: {folder.path}}}\n")
@@ -292,7 +274,7 @@ def test_a_replaced_key_stays_replaced_when_its_file_is_lost(new_node, agent, fo
     assert served_by(node, of("acme"), host=host) == "acme"
 
 
-def test_a_broken_yml_file_outlives_an_upgrade(new_node, agent, folder, host):  # noqa: F811
+def test_a_broken_yml_file_outlives_an_upgrade(new_node, agent, folder, host):
     folder.write("acme")
     path = (folder.path / "acme.yaml").rename(folder.path / "acme.yml")
     node = new_node(config=f"upstream: {{tenants_dir: {folder.path}}}\n")

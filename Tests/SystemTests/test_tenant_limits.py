@@ -11,11 +11,10 @@ import pytest
 
 import programs
 from programs import BIN, SLOW
-from test_auth import RSA, jwk
-from test_reload import changed, command, configure
-from test_tenant_files import folder  # noqa: F401
-from test_tenants import KEYS, agent, of, served_by  # noqa: F401
-from test_upgrade_versions import EARLIER, earlier  # noqa: F401
+from support.releases import EARLIER, earlier  # noqa: F401
+from support.reload import changed, command, configure
+from support.tenants import KEYS, agent, folder, of, served_by  # noqa: F401
+from support.tokens import RSA, jwk
 
 pytestmark = pytest.mark.parametrize("transport", ["direct"])
 IN_OPEN = 0x20

@@ -12,55 +12,13 @@ from peer import agent as agents
 from peer import direct, http1, websocket
 from peer.http1 import request, wait_until
 from programs import SLOW, metric
-from test_auth import bearer, refused, refused_agent, token
-from test_quotas import Holding, agent_refused, begin, check_refusal
-from test_reload import changed, command, configure
+from support.quotas import Holding, agent_refused, begin, check_refusal
+from support.reload import changed, command, configure
+from support.tenants import CLIENT_KEY, KEYS, TENANTS, agent, credentials, of, served_by  # noqa: F401
+from support.tokens import bearer, refused, refused_agent, token
 
-KEYS = {name: f"the key of the tenant {name}, which is long enough" for name in ("acme", "beta")}
-CLIENT_KEY = "the key of acme's clients, which is long enough"
 PORT_KEY = "the key of the proxy port, which is long enough"
-TENANTS = f"""
-upstream:
-  tenants:
-    - id: acme
-      auth: {{hmac_secret_key: "{KEYS['acme']}"}}
-      public: true
-      domains: [acme.example.com, acme.test]
-    - id: beta
-      auth: {{hmac_secret_key: "{KEYS['beta']}"}}
-      public: true
-      domains: [beta.example.com]
-"""
 WITH_CLIENT_KEYS = TENANTS.replace("public: true", f'proxy_auth: {{hmac_secret_key: "{CLIENT_KEY}"}}', 1)
-
-
-def of(tenant):
-    return [("x-piko-tenant-id", tenant)]
-
-
-def credentials(tenant, key=None, **options):
-    return of(tenant) + bearer(token(key or KEYS[tenant], **options))
-
-
-@pytest.fixture
-def agent(peers, endpoint, transport):
-    """A factory: the Python agent of a tenant."""
-    made = []
-
-    def make(node, tenant, recorder=None, name=None, **options):
-        recorder = recorder or agents.Recorder(body=tenant.encode())
-        made.append(peers.call(agents.Agent.connect(
-            node.upstream, name or endpoint, recorder, headers=credentials(tenant, **options), transport=transport)))
-        return recorder
-    yield make
-    for one in made:
-        peers.call(one.close())
-        assert one.violations == [] and one.failures == []
-
-
-def served_by(node, headers=(), **options):
-    answer = request(node.proxy, headers=headers, **options)
-    return answer.body.decode() if answer.status == 200 else answer.status
 
 
 def test_row_27_one_name_in_two_tenants(new_node, agent, endpoint, host):

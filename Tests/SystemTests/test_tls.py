@@ -18,69 +18,10 @@ from peer import agent as agents
 from peer import http1
 from peer.http1 import request, wait_until
 from programs import BIN, SLOW, command_of, resident_bytes
-from test_reload import changed, wait_for_generations
+from support.certificates import SecureConnection, certificates, client_context, port_tls, secure_request  # noqa: F401
+from support.reload import changed, wait_for_generations
 
 pytestmark = pytest.mark.skipif(shutil.which("openssl") is None, reason="needs the openssl command")
-
-
-def run_openssl(folder, *arguments):
-    subprocess.run(["openssl", *arguments], cwd=folder, check=True, capture_output=True)
-
-
-def make_authority(folder, name):
-    run_openssl(folder, "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-keyout", f"{name}.key",
-                "-out", f"{name}.pem", "-days", "30", "-subj", f"/CN={name}")
-
-
-def make_certificate(folder, name, names, authority="authority", days=10):
-    """NAME.pem and NAME.key."""
-    run_openssl(folder, "req", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-keyout", f"{name}.key", "-out",
-                f"{name}.csr", "-subj", f"/CN={name}", "-addext", f"subjectAltName={names}")
-    run_openssl(folder, "x509", "-req", "-in", f"{name}.csr", "-CA", f"{authority}.pem", "-CAkey", f"{authority}.key", "-CAcreateserial",
-                "-days", str(days), "-copy_extensions", "copy", "-out", f"{name}.pem")
-
-
-@pytest.fixture(scope="session")
-def certificates(tmp_path_factory):
-    folder = tmp_path_factory.mktemp("certificates")
-    make_authority(folder, "authority")
-    make_authority(folder, "stranger")
-    make_certificate(folder, "server", "DNS:localhost,DNS:*.example.com,IP:127.0.0.1")
-    make_certificate(folder, "other", "DNS:other.test")
-    make_certificate(folder, "expired", "DNS:localhost,IP:127.0.0.1", days=-1)
-    make_certificate(folder, "client", "DNS:client")
-    make_certificate(folder, "strange", "DNS:localhost,IP:127.0.0.1", authority="stranger")
-    return folder
-
-
-def port_tls(folder, *ports, name="server", **more):
-    """The flags for TLS on the ports."""
-    flags = []
-    for port in ports:
-        flags += [f"--{port}.tls.cert", folder / f"{name}.pem", f"--{port}.tls.key", folder / f"{name}.key"]
-        for key, value in more.items():
-            flags += [f"--{port}.tls.{key.replace('_', '-')}", value]
-    return flags
-
-
-def client_context(folder, certificate=None, authority="authority"):
-    context = ssl.create_default_context(cafile=folder / f"{authority}.pem")
-    if certificate:
-        context.load_cert_chain(folder / f"{certificate}.pem", folder / f"{certificate}.key")
-    return context
-
-
-class SecureConnection(http1.Connection):
-    """The same over TLS; an end without a close_notify raises."""
-
-    def __init__(self, address, context, host="localhost", timeout=10.0, session=None):
-        super().__init__(address, timeout)
-        self.socket = context.wrap_socket(self.socket, server_hostname=host, suppress_ragged_eofs=False, session=session)
-
-
-def secure_request(address, context, *arguments, host_name="localhost", **options):
-    with SecureConnection(address, context, host_name) as connection:
-        return connection.request(*arguments, **options)
 
 
 def test_all_ports(new_node, certificates, program, backend, service):

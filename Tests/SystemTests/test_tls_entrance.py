@@ -14,10 +14,10 @@ from peer import agent as agents
 from peer import http1
 from peer.http1 import request, wait_until
 from programs import SLOW, metric
-from test_access import PROXIED, binary, client_of, four, recording, refusals, way
-from test_auth import RSA, SECRET, bearer, jwk, token
-from test_tls import SecureConnection, certificates, client_context, port_tls, pytestmark, secure_request  # noqa: F401
-from test_reload import changed, configure
+from support.certificates import SecureConnection, certificates, client_context, port_tls, secure_request  # noqa: F401
+from support.proxy_protocol import PROXIED, binary, client_of, four, recording, refusals, way
+from support.reload import changed, configure
+from support.tokens import RSA, SECRET, bearer, jwk, token
 
 LINE = b"PROXY TCP4 203.0.113.7 127.0.0.1 4711 443\r\n"
 

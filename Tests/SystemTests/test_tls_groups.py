@@ -1,4 +1,4 @@
-"""The key exchange that a TLS port asks for. script/check-systems runs this with newer versions of OpenSSL too."""
+"""The key exchange that a TLS port asks for. script/check systems runs this with newer versions of OpenSSL too."""
 
 import os
 import re
@@ -8,7 +8,7 @@ import tempfile
 from pathlib import Path
 
 from programs import SLOW
-from test_tls import make_authority, make_certificate, port_tls
+from support.certificates import make_authority, make_certificate, port_tls
 
 X25519, X25519_MLKEM768, FFDHE2048 = 0x001D, 0x11EC, 0x0100
 

@@ -1,4 +1,4 @@
-"""TLS records in bulk, and how connections end. script/check-kernel-tls runs these with kernel TLS too."""
+"""TLS records in bulk, and how connections end. script/check kernel-tls runs these with kernel TLS too."""
 
 import random
 import socket
@@ -13,7 +13,7 @@ from peer import agent as agents
 from peer import http1
 from peer.http1 import wait_until
 from programs import SLOW
-from test_tls import certificates, client_context, port_tls  # noqa: F401
+from support.certificates import certificates, client_context, port_tls  # noqa: F401
 
 BODY = random.Random(24).randbytes(3_000_000)
 STATISTICS = Path("/proc/net/tls_stat")
@@ -95,7 +95,7 @@ def test_a_forged_record_ends_the_connection(gateway):
             client.socket.recv(1)
 
 
-@pytest.mark.skipif(not STATISTICS.exists(), reason="the kernel has no TLS: runs in script/check-kernel-tls")
+@pytest.mark.skipif(not STATISTICS.exists(), reason="the kernel has no TLS: runs in script/check kernel-tls")
 @pytest.mark.parametrize("transport", ["direct"])
 def test_bodies_are_spliced_to_kernel_tls(gateway, transport):
     node = gateway()

@@ -9,8 +9,10 @@ from peer import agent as agents
 from peer.http1 import Connection, request, wait_until
 from peer.websocket import Refused
 from programs import SLOW, metric, scaled
-from test_auth import SECRET, bearer, token
-from test_reload import Load, changed, command, configure, demo, wait_for_generations  # noqa: F401 (demo is a fixture)
+from support.load import LoadProcess
+from support.reload import changed, command, configure, wait_for_generations
+from support.services import demo  # noqa: F401
+from support.tokens import SECRET, bearer, token
 
 # ruff: noqa: F811
 pytestmark = pytest.mark.parametrize("security", ["tls"])
@@ -52,8 +54,8 @@ def test_many_upgrades(new_node, real_agent, original, demo):
     for kind in kinds:
         join(kind, kind)
     real_agent(node.upstream, "http", "chat", demo[0], "--access-log.disable")
-    posts = Load(node, ",".join([*kinds, "chat"]), kept=12, bodies="100,3000,70000", pause=scaled(0, 0.02))
-    websocket = Load(node, "chat", websockets=1)
+    posts = LoadProcess(node, ",".join([*kinds, "chat"]), kept=12, bodies="100,3000,70000", pause=scaled(0, 0.02))
+    websocket = LoadProcess(node, "chat", websockets=1)
     joined = [f"device-{number}" for number in range(scaled(20, 9))]
     for number, name in enumerate(joined):
         join(kinds[number % 3], name)
@@ -70,7 +72,7 @@ def test_original_agents_return_while_another_node_sends_requests(clusters, orig
     near, far = clusters.start(2, arguments=QUIET + PATIENT)
     agent = original(far, "web")
     wait_until(lambda: request(near.proxy, host="web.example.com").status == 200, 10 * SLOW, "the route")
-    load = Load(near, "web", kept=6, bodies="0,100,70000")
+    load = LoadProcess(near, "web", kept=6, bodies="0,100,70000")
     for sessions in (2, 3):
         changed(far, "new workers")
         wait_until(lambda: agent.sessions == sessions, 30 * SLOW, "a new session")
@@ -80,7 +82,7 @@ def test_original_agents_return_while_another_node_sends_requests(clusters, orig
 def test_an_original_agent_keeps_its_long_stream(new_node, original):
     node = new_node(arguments=QUIET)
     busy, idle = original(node, "busy"), original(node, "idle")
-    load = Load(node, "busy", websockets=1, kept=2, pause=0.02)
+    load = LoadProcess(node, "busy", websockets=1, kept=2, pause=0.02)
     changed(node, "upgrade")
     wait_until(lambda: idle.sessions == 2, 20 * SLOW, "the idle agent's new session")
     assert request(node.proxy, host="busy.example.com").status == 200
@@ -94,7 +96,7 @@ def test_a_long_stream_in_each_generation(new_node, real_agent, demo, endpoint, 
     agent = real_agent(node.upstream, "http", endpoint, demo[0], "--grace-period", "1s")
     loads = []
     for times in range(1, 6):
-        loads.append(Load(node, endpoint, websockets=1))
+        loads.append(LoadProcess(node, endpoint, websockets=1))
         changed(node, "new workers")
         reconnected(agent, times)
     assert request(node.proxy, host=host).status == 200

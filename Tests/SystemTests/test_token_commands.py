@@ -11,7 +11,7 @@ from cryptography.hazmat.primitives import serialization
 
 from peer.http1 import request
 from programs import BIN
-from test_auth import EC, ED, RSA, pem
+from support.tokens import EC, ED, RSA, pem
 
 KEYS = {"secret": (None, "HS256"), "rsa": (RSA, "RS256"), "ec": (EC, "ES256"), "ed25519": (ED, "EdDSA")}
 

@@ -12,7 +12,7 @@ from peer import http1
 from peer.direct import TcpStream
 from peer.http1 import request, wait_until
 from programs import SLOW
-from test_diagnose import agent as diagnose
+from support.diagnose import agent as diagnose
 
 
 @pytest.fixture

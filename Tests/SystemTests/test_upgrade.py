@@ -10,24 +10,7 @@ import websockets.sync.client
 from peer import agent as agents
 from peer import http1, websocket
 from peer.http1 import response
-
-
-async def switch_and_echo(stream):
-    """Answers 101 to any upgrade and echoes; a plain request is answered 200."""
-    head = (await stream.read_until(b"\r\n\r\n")).decode("latin-1").lower()
-    if "upgrade:" not in head:
-        await stream.write(response(body=b"plain"))
-        await stream.finish()
-        return
-    await stream.write(b"HTTP/1.1 101 Switching Protocols\r\nConnection: upgrade\r\nUpgrade: proto/2\r\nX-More: kept\r\n\r\nfirst bytes ")
-    while data := await stream.read():
-        await stream.write(data)
-    await stream.write(b" last bytes")
-    await stream.finish()
-
-
-def upgrade_request(host, extra=""):
-    return f"GET /up HTTP/1.1\r\nHost: {host}\r\nConnection: Upgrade\r\nUpgrade: proto/2\r\n{extra}\r\n"
+from support.raw_tcp import switch_and_echo, upgrade_request
 
 
 def test_unknown_protocol(node, tunnel, host):

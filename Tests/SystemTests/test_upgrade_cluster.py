@@ -7,35 +7,28 @@ import json
 import os
 import threading
 from collections import Counter
-from pathlib import Path
 
 import pytest
 
 import conftest
 import programs
 from clusters import endpoints, status, wait_all_active
-from fleets import CLUSTER_KEY
 from peer import agent as agents
 from peer import http1
 from peer.http1 import wait_until
 from programs import BIN, SLOW, metric
-from test_auth import token
-from test_cluster_membership import free_port
-from test_cluster_rolling import Health
-from test_reload import command
-from test_tenant_files import Folder
-from test_tenants import KEYS, of
-from test_upgrade_versions import EARLIER, VERSION_0_3_0, built
-from test_usage import usage
+from support.admin import Health, usage
+from support.fleets import CLUSTER_KEY
+from support.ports import free_port
+from support.releases import EARLIER, VERSION_0_3_0, build_of, built
+from support.reload import command
+from support.tenants import KEYS, Folder, of
+from support.tokens import token
 
 NODES = ("n1", "n2", "n3")
 # Both tenants use this name, so a response shows whether the request stayed with its tenant.
 ENDPOINT = "web"
 COLUMNS = ("requests", "errors", "refused", "bytes_in", "bytes_out")
-
-
-def build_of(program):
-    return Path(os.readlink(f"/proc/{program.pid}/exe")).parent
 
 
 def reply(tenant, body):

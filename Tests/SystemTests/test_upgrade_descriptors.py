@@ -10,11 +10,10 @@ from typing import Any
 import pytest
 
 from clusters import wait_all_active
-from own_faults import crowd, frozen
 from peer.http1 import Connection, request, wait_until
 from programs import SLOW, metric
-from test_own_faults import Silent, wait_route
-from test_reload import changed, command, configure
+from support.own_faults import Silent, crowd, frozen, wait_route
+from support.reload import changed, command, configure
 
 pytestmark = pytest.mark.parametrize("transport", ["direct"])
 LIMIT = 256

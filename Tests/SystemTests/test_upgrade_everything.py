@@ -1,17 +1,14 @@
 """Installations of 0.3.0 upgrade to this build and back under load. They lose no request, and nothing that they have stored."""
 
-from types import SimpleNamespace
 
 import pytest
 
-import test_domain
-from clusters import Load
 from everything.run import Run
 from peer.http1 import wait_until
 from programs import BIN, SLOW
-from test_domain import Laptop, Site, succeeds
-from test_upgrade_cluster import build_of
-from test_upgrade_versions import VERSION_0_3_0, built
+from support.domain import Laptop, Site, succeeds
+from support.load import Load
+from support.releases import VERSION_0_3_0, build_of, built
 
 pytestmark = [pytest.mark.soak, pytest.mark.timeout(1_800 * SLOW)]
 
@@ -58,7 +55,7 @@ def test_a_cluster_with_all_features(tmp_path):
 
 def test_a_server_with_a_domain(tmp_path, program, service, monkeypatch, request):
     earlier = built(VERSION_0_3_0)
-    monkeypatch.setattr(test_domain, "BIN", earlier)
+    monkeypatch.setattr("support.domain.BIN", earlier)
     site, laptop = Site(tmp_path), Laptop(tmp_path / "home", program)
     request.addfinalizer(site.stop)
     valid, revoked = [site.invite("ada")], []
@@ -82,13 +79,13 @@ def test_a_server_with_a_domain(tmp_path, program, service, monkeypatch, request
     assert laptop.log_in(site, valid[0]).returncode == 0
     laptop.share("http", "ada", service().port)
     invite_and_revoke()
-    load = Load(SimpleNamespace(proxy=site.address), f"ada.localhost:{site.port}", "POST", b"x" * 1_000, count=2)
+    load = Load(site.address, f"ada.localhost:{site.port}", "POST", b"x" * 1_000, clients=2)
     try:
         for build in (BIN, earlier, BIN):
             load.more(50)
             succeeds("server", "upgrade", "--binary", build / "piko", *site.control)
             assert build_of(site.server) == build.resolve()
-            monkeypatch.setattr(test_domain, "BIN", build)
+            monkeypatch.setattr("support.domain.BIN", build)
             invite_and_revoke()
             assert_nothing_is_lost()
         load.more(50)
@@ -97,7 +94,7 @@ def test_a_server_with_a_domain(tmp_path, program, service, monkeypatch, request
     assert load.failures == []
     for build in (earlier, BIN):
         site.stop()
-        monkeypatch.setattr(test_domain, "BIN", build)
+        monkeypatch.setattr("support.domain.BIN", build)
         site.start()
         assert_nothing_is_lost()
     # Revoking by name needs the records of the invites, whichever build wrote them.

@@ -15,19 +15,19 @@ from typing import Any
 import pytest
 import yaml
 
-from acme_ca import encode
 from clusters import wait_all_active
-from fleets import Fleet
-from logins import OK, STAFF, Browser, Provider, settings, verdict
 from peer import agent as agents
 from peer import http1, yamux
 from peer.http1 import Connection, request, wait_until
 from programs import BIN, SLOW, metric
-from test_auth import SECRET, bearer, token
-from test_certificates import DOMAIN, issued, setup  # noqa: F401 (setup is a fixture)
-from test_login import APP, provider  # noqa: F401 (provider is a fixture)
-from test_reload import changed, command, compiled, configure, wait_for_generations
-from test_tcp_forward import TcpTunnel
+from support.acme import DOMAIN, issued, setup  # noqa: F401
+from support.acme_ca import encode
+from support.fleets import Fleet
+from support.forward import TcpTunnel
+from support.login_site import APP, provider  # noqa: F401
+from support.logins import OK, STAFF, Browser, Provider, settings, verdict
+from support.reload import changed, command, compiled, configure, wait_for_generations
+from support.tokens import SECRET, bearer, token
 
 # ruff: noqa: F811
 pytestmark = [pytest.mark.usefixtures("transport"), pytest.mark.parametrize("transport", ["mux"])]

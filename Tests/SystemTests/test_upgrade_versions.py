@@ -13,38 +13,18 @@ import conftest
 import programs
 from peer import agent as agents
 from peer import http1
-from programs import BIN, ROOT, metric
-from test_failure_causes import assert_named, row
-from test_ports import connect, echoes, entry, is_served, ports
-from test_reload import Load, changed, command, configure, demo, free_port, wait_for_generations  # noqa: F401 (demo is a fixture)
-from test_tls import SecureConnection, certificates, client_context, port_tls  # noqa: F401
+from programs import BIN, metric
+from support.certificates import SecureConnection, certificates, client_context, port_tls  # noqa: F401
+from support.failure_causes import assert_named, row
+from support.load import LoadProcess
+from support.ports import free_port
+from support.releases import EARLIER, VERSION_0_2_0, VERSION_0_3_0, built, earlier  # noqa: F401
+from support.reload import changed, command, configure, wait_for_generations
+from support.services import demo  # noqa: F401
+from support.tcp_ports import connect, echoes, entry, is_served, ports
 
-# A build that can be upgraded, and whose formats this one must still take over. A new one is added with each version.
-EARLIER = ["1215afe8f9bfbd86050cc6d6479b12387685bae7", "21491d6e01c735d135744802f19a265aefe32035"]
-# Both of those report 0.1.0. This one has the formats of the second.
-VERSION_0_2_0 = "82c78f47060cc8859f3156ed6781d629ecb0382e"
-VERSION_0_3_0 = "b27b4958c1c8773036ba343eb53aa96a164664b0"
 # The fixture `earlier` alone gives the builds that know no ports, claims or rules.
 every_release = pytest.mark.parametrize("earlier", [*EARLIER, VERSION_0_2_0, VERSION_0_3_0], indirect=True)
-
-
-@pytest.fixture(scope="session", params=[*EARLIER, VERSION_0_2_0])
-def earlier(request):
-    return built(request.param)
-
-
-def built(commit):
-    """The folder of the programs of an earlier commit, built once."""
-    folder = ROOT / ".build" / "earlier" / commit
-    found = folder / ".build" / "debug"
-    if not (found / "piko-worker").exists():
-        folder.mkdir(parents=True, exist_ok=True)
-        archive = subprocess.run(["git", "-C", ROOT, "archive", commit], capture_output=True)
-        if archive.returncode != 0:
-            pytest.skip(f"the history does not reach back to {commit}")
-        subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)
-        subprocess.run(["swift", "build", "--package-path", folder, "-debug-info-format", "none", "--disable-index-store"], check=True, stdout=subprocess.DEVNULL)
-    return found
 
 
 def version_of(build):
@@ -62,7 +42,7 @@ def test_upgrade_from_an_earlier_commit(new_node, real_agent, service, demo, end
     monkeypatch.setattr(programs, "BIN", BIN)
     real_agent(node.upstream, "http", endpoint, demo[0], "--access-log.disable")
     real_agent(node.upstream, "tcp", f"{endpoint}-tcp", demo[1], "--access-log.disable")
-    load = Load(node, endpoint, f"{endpoint}-tcp", kept=8, fresh=2, idle=8, websockets=20, streams=2, stream_bytes=8 << 20)
+    load = LoadProcess(node, endpoint, f"{endpoint}-tcp", kept=8, fresh=2, idle=8, websockets=20, streams=2, stream_bytes=8 << 20)
     kept = http1.Connection(node.proxy)
     assert kept.request(host=host).status == 200
     status, said = command(node, "upgrade", "--binary", BIN / "piko")
@@ -211,7 +191,7 @@ def test_a_cluster_of_all_builds(new_node, real_agent, demo, monkeypatch):
         real_agent(node.upstream, "http", name, demo[0], "--access-log.disable")
     http1.wait_until(lambda: all(http1.request(node.proxy, host=f"{name}.example.com").status == 200 for node in nodes for name in names),
                      30 * programs.SLOW, "all routes")
-    loads = [Load(node, ",".join(names), kept=6, fresh=1, websockets=3, bodies="0,100,70000") for node in nodes]
+    loads = [LoadProcess(node, ",".join(names), kept=6, fresh=1, websockets=3, bodies="0,100,70000") for node in nodes]
     for node, folder in zip(nodes, builds[:-1]):
         for target in (BIN, folder):
             mark = metric(nodes[-1], "piko_proxy_requests_total")

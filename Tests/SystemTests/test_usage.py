@@ -1,7 +1,5 @@
 """The totals of tenants: they equal what clients sent and got, over reloads, upgrades, restarts and killed workers."""
 
-import csv
-import io
 import json
 import os
 import signal
@@ -14,16 +12,9 @@ from peer import agent as agents
 from peer import http1
 from peer.http1 import request, wait_until
 from programs import BIN, SLOW, metric
-from test_reload import changed, configure
-from test_tenants import TENANTS, agent, of  # noqa: F401 (agent is a fixture)
-
-
-def usage(node, *words):
-    """`piko server usage`: {tenant: {name: number}}"""
-    done = subprocess.run([BIN / "piko", "server", "usage", "--output", "csv", "--server.url", f"http://{node.admin[0]}:{node.admin[1]}", *words],
-                          capture_output=True, text=True)
-    assert done.returncode == 0, done.stderr
-    return {row.pop("tenant"): {name: int(value) for name, value in row.items()} for row in csv.DictReader(io.StringIO(done.stdout))}
+from support.admin import usage
+from support.reload import changed, configure
+from support.tenants import TENANTS, agent, of  # noqa: F401
 
 
 def of_acme(node):

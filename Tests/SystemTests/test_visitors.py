@@ -8,10 +8,9 @@ from peer import agent as agents
 from peer import http1
 from peer.http1 import request, response, wait_until
 from programs import BIN, SLOW, metric
-from test_auth import token
-from test_reload import changed
-from test_tenant_files import folder  # noqa: F401
-from test_tenants import KEYS
+from support.reload import changed
+from support.tenants import KEYS, folder  # noqa: F401
+from support.tokens import token
 
 pytestmark = pytest.mark.parametrize("transport", ["direct"])
 BROWSER = ("Accept", "text/html,application/xhtml+xml,application/xml;q=0.9,*/*;q=0.8")

@@ -13,8 +13,8 @@ from peer import http1
 from peer.http1 import Connection, wait_until
 from peer.secure import SecureAddress
 from programs import SLOW, descriptors, metric, resident_bytes
-from test_own_faults import worker_with_the_agent
-from test_tls import certificates, port_tls  # noqa: F401
+from support.certificates import certificates, port_tls  # noqa: F401
+from support.own_faults import worker_with_the_agent
 
 pytestmark = pytest.mark.parametrize("transport", ["mux"])
 RELAYED = "piko_requests_relayed_total"

@@ -10,10 +10,10 @@ from selenium.webdriver.common.by import By
 
 from clusters import Clusters, endpoints
 from conftest import page_of
-from own_faults import DAY, can_mount, crowd, frozen, issue, on_full_disk, proxy_tls
 from peer import agent as agents
 from peer.http1 import request, response, wait_until
 from programs import BIN, SLOW, Program, secure
+from support.own_faults import DAY, can_mount, crowd, frozen, issue, on_full_disk, proxy_tls
 
 CUT = """return [document.documentElement, ...document.querySelectorAll(arguments[0])]
     .filter((one) => one.scrollWidth > one.clientWidth + 1 && one.clientWidth).map((one) => one.textContent.slice(0, 60))"""

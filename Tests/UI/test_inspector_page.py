@@ -18,13 +18,13 @@ from selenium.webdriver import ActionChains, Keys
 from websockets.sync.client import connect
 from websockets.sync.server import serve
 
-from inspected import INSPECT, Inspector, Window
 from peer.agent import Recorder
 from peer.direct import TcpStream
 from peer.http1 import Connection, chunk, response, wait_until
 from programs import BIN, SLOW, Program
-from test_http2 import listening_port
-from test_tls import certificates  # noqa: F401
+from support.certificates import certificates  # noqa: F401
+from support.inspected import INSPECT, Inspector, Window
+from support.ports import listening_port
 
 HOST = "shop.piko.example.com"
 EVENT = b'{"type":"invoice.paid","id":"evt_1042","data":{"customer":"Ada Lovelace","amount":4200,"currency":"eur"}}'

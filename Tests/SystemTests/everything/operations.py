@@ -4,10 +4,10 @@ import os
 import signal
 
 from programs import is_alive
-from test_reload import changed, command
 
 from .checks import Check, eventually
 from .site import ADDRESSES
+from support.reload import changed, command
 
 
 class Operations:

@@ -7,13 +7,13 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from peer.http1 import wait_until
-from test_reload import command
 
 from .agents import Agent
 from .checks import PATIENCE, Check
 from .features import Rules, Tenants
 from .site import ADDRESSES
 from .visits import Visit
+from support.reload import command
 
 ADDRESS = ADDRESSES[-1]
 

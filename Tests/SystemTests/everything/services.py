@@ -6,13 +6,13 @@ import ssl
 
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from acme_ca import key_pem, pem
 from peer import agent as agents
 from peer import http1, websocket
 from peer.background import Background
 from peer.direct import TcpStream
 
 from .checks import Check
+from support.acme_ca import key_pem, pem
 
 LABEL = "X-Label"
 # A label is an owner's name, or one of these. ANYONE is for requests that race with a change of their guard.

@@ -8,16 +8,17 @@ import ssl
 from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
 
-from acme_ca import Authority
 from peer.http1 import request
 from programs import BIN, Node, Program, is_alive
-from test_auth import bearer, token
-from test_reload import changed, configure, free_port
 
 from .agents import Agent
 from .checks import PATIENCE, Check, eventually, require
 from .services import Services
 from .visits import NamedAddress
+from support.acme_ca import Authority
+from support.ports import free_port
+from support.reload import changed, configure
+from support.tokens import bearer, token
 
 # All nodes use the same port numbers, as they would on three machines.
 ADDRESSES = ("127.0.0.1", "127.0.0.2", "127.0.0.3")

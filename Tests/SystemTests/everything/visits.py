@@ -7,12 +7,12 @@ import ssl
 import time
 from dataclasses import dataclass
 
-from logins import WEBSOCKET
 from peer import http1
-from test_auth import bearer
 
 from .checks import PATIENCE, Check, require
 from .services import ANYONE, FORBIDDEN, LABEL
+from support.logins import WEBSOCKET
+from support.tokens import bearer
 
 # Access lists deny this source address.
 STRANGER = "127.0.0.9"

@@ -1,4 +1,4 @@
-"""A small Kubernetes API: list, watch, status patches and Events. script/check-kubernetes runs the same cases against the real one."""
+"""A small Kubernetes API: list, watch, status patches and Events. script/check kubernetes runs the same cases against the real one."""
 
 import copy
 import json

@@ -3,11 +3,11 @@
 import base64
 import os
 
-from test_webhooks import SECRET, signed
 
 from ..checks import Check, require
 from ..feature import Feature, Probe
 from ..visits import Visit, check_echo, describe
+from support.webhooks import SECRET, signed
 
 ACCOUNT = "ada:a long password"
 

@@ -3,11 +3,11 @@
 import ssl
 
 from peer.http1 import Connection
-from test_reload import free_port
 
 from ..checks import PATIENCE, Check, eventually, require
 from ..feature import Feature
 from .routes import OWN, SHARED
+from support.ports import free_port
 
 
 def serial(site, address, name):

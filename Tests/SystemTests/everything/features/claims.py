@@ -1,7 +1,6 @@
 """Hosts and ports that agents claim. beta may claim the same hosts as acme, but comes too late."""
 
 from peer.http1 import Connection
-from test_reload import command, free_port
 
 from ..agents import Agent
 from ..checks import PATIENCE, Check, eventually
@@ -9,6 +8,8 @@ from ..feature import Feature, Probe
 from ..visits import Visit, echo_stream, refused_tunnel
 from .certificates import wait_for_certificates
 from .tenants import TENANTS
+from support.ports import free_port
+from support.reload import command
 
 ACTIVE, HELD = "shop.customer.test", "old.customer.test"
 

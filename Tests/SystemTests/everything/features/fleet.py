@@ -1,11 +1,11 @@
 """A fleet of two devices. One works and renews its token every few seconds. The other stays offline, so only stored state lists it."""
 
-from fleets import Fleet
 
 from ..agents import Agent
 from ..checks import Check, eventually, require
 from ..feature import Feature, Probe
 from ..visits import Visit
+from support.fleets import Fleet
 
 
 class Devices(Feature):

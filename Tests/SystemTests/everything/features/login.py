@@ -3,9 +3,9 @@
 import json
 import random
 
-import logins
 from peer import agent as agents
 from peer import http1
+from support import logins
 
 from ..checks import Check, eventually, require
 from ..feature import Feature, Probe

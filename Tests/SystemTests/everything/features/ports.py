@@ -4,12 +4,12 @@ import functools
 
 from peer.http1 import Connection
 from programs import Program, address_of
-from test_reload import free_port
 
 from ..checks import PATIENCE, Check, require
 from ..feature import Feature, Probe
 from ..visits import STRANGER, NamedAddress, Visit, describe, echo_stream, paced, refused_stream
 from .tenants import TENANTS
+from support.ports import free_port
 
 
 class Ports(Feature):

@@ -5,7 +5,6 @@ import functools
 import os
 import ssl
 
-from logins import WEBSOCKET
 from peer import http2, websocket
 
 from ..checks import PATIENCE, Check, require
@@ -13,6 +12,7 @@ from ..feature import Feature, Probe
 from ..services import LABEL
 from ..visits import NamedContext, Visit, check_echo, describe, paced
 from .tenants import TENANTS
+from support.logins import WEBSOCKET
 
 
 class Protocols(Feature):

@@ -2,7 +2,6 @@
 
 import contextlib
 
-from test_auth import bearer, token
 
 from ..agents import Agent
 from ..checks import Check, eventually
@@ -10,6 +9,7 @@ from ..feature import Feature, Probe
 from ..gate import Gate
 from ..site import DAY, key, replace
 from ..visits import Visit, refused_tunnel
+from support.tokens import bearer, token
 
 TENANT = "private"
 

@@ -4,11 +4,11 @@ import json
 import threading
 from collections import Counter
 
-from test_usage import usage
 
 from ..checks import Check, eventually, require
 from ..feature import Feature, Probe
 from ..visits import Visit
+from support.admin import usage
 
 TENANT = "metered"
 COLUMNS = ("requests", "bytes_in", "bytes_out")

@@ -1,0 +1,86 @@
+"""Runs the parts of script/check kubernetes: first outside to prepare the images, then again inside the cluster's namespaces."""
+
+import argparse
+import os
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+sys.path.append(str(Path(__file__).resolve().parents[2] / "Image"))
+import controller_parts  # noqa: E402
+import server_parts  # noqa: E402
+from cluster import Cluster, Failure  # noqa: E402
+from enclosure import ROOT, run_enclosed, write_images  # noqa: E402
+from report import bad, finish, say, step  # noqa: E402
+
+EARLIER = "21491d6e01c735d135744802f19a265aefe32035"
+SERVER_PROGRAMS = ["piko", "piko-supervisor", "piko-worker"]
+PARTS = {part.__name__: part for part in (
+    server_parts.installs, server_parts.updates, server_parts.manifests, server_parts.ports,
+    controller_parts.services, controller_parts.ingress, controller_parts.namespaces, controller_parts.many, controller_parts.faults)}
+
+
+def unpack_earlier(folder, *paths):
+    folder.mkdir(parents=True, exist_ok=True)
+    subprocess.run(["tar", "-x", "-C", folder], input=subprocess.check_output(["git", "-C", ROOT, "archive", EARLIER, *paths]), check=True)
+
+
+def build_earlier():
+    """In the same place as the system tests do, so that it is built once."""
+    folder = ROOT / ".build/earlier" / EARLIER
+    if not (folder / ".build/debug/piko-worker").exists():
+        unpack_earlier(folder)
+        subprocess.run(["swift", "build", "--package-path", folder], check=True)
+    return folder / ".build/debug"
+
+
+def outside(given):
+    if not given.binaries:
+        subprocess.run(["swift", "build", "-c", "release"], cwd=ROOT, check=True)
+    binaries = (given.binaries or ROOT / ".build/release").resolve()
+    images = {"localhost/piko:test": [binaries / name for name in [*SERVER_PROGRAMS, "piko-agent", "piko-kubernetes"]],
+              "localhost/services:test": [binaries / "piko-demo-service", Path(shutil.which("etcd"))],
+              "localhost/pause:test": [Path(shutil.which("sleep"))]}
+    if "updates" in given.parts:
+        images["localhost/piko:earlier"] = [(given.earlier or build_earlier()) / name for name in SERVER_PROGRAMS]
+    os.environ["PATH"] = f"{binaries}:{os.environ['PATH']}"
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    with tempfile.TemporaryDirectory(prefix="piko-kubernetes-", dir="/var/tmp") as name:
+        folder = Path(name)
+        write_images(folder, images)
+        if "updates" in given.parts:
+            unpack_earlier(folder, "operations/helm")
+        return run_enclosed(folder.name, [sys.executable, "-B", __file__, "--inside", folder, *given.parts])
+
+
+def inside(given):
+    os.chdir(given.inside)
+    step("starting the cluster")
+    cluster = Cluster()
+    # The order is fixed, because `faults` invalidates the tokens of running pods.
+    for name in filter(given.parts.__contains__, PARTS):
+        step(name)
+        try:
+            PARTS[name](cluster)
+        except Failure as failure:
+            bad(f"{name}: {failure}")
+            say(cluster.describe())
+    finish("script/check kubernetes")
+
+
+def main():
+    parser = argparse.ArgumentParser(prog="script/check kubernetes")
+    for name in ("--binaries", "--earlier", "--inside"):
+        parser.add_argument(name, type=Path)
+    parser.add_argument("parts", nargs="*", default=list(PARTS))
+    given = parser.parse_args()
+    for name in set(given.parts) - set(PARTS):
+        parser.error(f"no part is named {name}; choose from {', '.join(PARTS)}")
+    sys.exit(inside(given) if given.inside else outside(given))
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,36 @@
+"""Reads a process's privileges, and gives it its own /etc/hosts."""
+
+import ctypes
+import os
+from pathlib import Path
+
+import pytest
+
+import programs
+
+CLONE_NEWNS = 0x20000
+MS_BIND, MS_REC, MS_PRIVATE = 0x1000, 0x4000, 0x40000
+LIBC = ctypes.CDLL(None, use_errno=True)
+
+
+def with_hosts(path) -> None:
+    """For `before_exec`: the file is /etc/hosts."""
+    if LIBC.unshare(CLONE_NEWNS) or LIBC.mount(b"none", b"/", None, MS_REC | MS_PRIVATE, None) \
+            or LIBC.mount(os.fsencode(path), b"/etc/hosts", None, MS_BIND, None):
+        os._exit(97)
+
+
+root_only = pytest.mark.skipif(os.geteuid() != 0, reason="only root can start processes of another user")
+
+
+def status(pid):
+    fields = {}
+    for line in Path(f"/proc/{pid}/status").read_text().splitlines():
+        name, _, value = line.partition(":")
+        fields[name] = value.strip()
+    return fields
+
+
+def is_sanitized():
+    program = (programs.BIN / "piko-worker").read_bytes()
+    return b"__asan_init" in program or b"__tsan_init" in program

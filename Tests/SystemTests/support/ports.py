@@ -1,0 +1,30 @@
+"""Port numbers from the kernel."""
+
+import socket
+
+from programs import descriptors
+
+held_ports = []
+
+
+def free_port():
+    """A port that is free on every address. A socket keeps it from other tests, and lets a server listen on it."""
+    holder = socket.socket()
+    holder.bind(("0.0.0.0", 0))
+    holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    held_ports.append(holder)
+    return holder.getsockname()[1]
+
+
+def listening_port(pid):
+    sockets = set(descriptors(pid).values())
+    with open("/proc/net/tcp") as table:
+        rows = [line.split() for line in table]
+    return next((int(row[1].split(":")[1], 16) for row in rows if row[3] == "0A" and f"socket:[{row[9]}]" in sockets), None)
+
+
+def closed_port():
+    """A port that nobody listens on; the socket keeps it."""
+    holder = socket.socket()
+    holder.bind(("127.0.0.1", 0))
+    return holder, holder.getsockname()[1]

@@ -1,0 +1,38 @@
+"""Builds the programs of earlier releases."""
+
+import os
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from programs import ROOT
+
+# A build that can be upgraded, and whose formats this one must still take over. A new one is added with each version.
+EARLIER = ["1215afe8f9bfbd86050cc6d6479b12387685bae7", "21491d6e01c735d135744802f19a265aefe32035"]
+# Both of those report 0.1.0. This one has the formats of the second.
+VERSION_0_2_0 = "82c78f47060cc8859f3156ed6781d629ecb0382e"
+VERSION_0_3_0 = "b27b4958c1c8773036ba343eb53aa96a164664b0"
+
+
+@pytest.fixture(scope="session", params=[*EARLIER, VERSION_0_2_0])
+def earlier(request):
+    return built(request.param)
+
+
+def built(commit):
+    """The folder of the programs of an earlier commit, built once."""
+    folder = ROOT / ".build" / "earlier" / commit
+    found = folder / ".build" / "debug"
+    if not (found / "piko-worker").exists():
+        folder.mkdir(parents=True, exist_ok=True)
+        archive = subprocess.run(["git", "-C", ROOT, "archive", commit], capture_output=True)
+        if archive.returncode != 0:
+            pytest.skip(f"the history does not reach back to {commit}")
+        subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)
+        subprocess.run(["swift", "build", "--package-path", folder, "-debug-info-format", "none", "--disable-index-store"], check=True, stdout=subprocess.DEVNULL)
+    return found
+
+
+def build_of(program):
+    return Path(os.readlink(f"/proc/{program.pid}/exe")).parent

@@ -1,0 +1,70 @@
+"""Tenants with their keys, files and agents."""
+
+import pytest
+
+from peer import agent as agents
+from peer.http1 import request
+from support.tokens import bearer, token
+
+KEYS = {name: f"the key of the tenant {name}, which is long enough" for name in ("acme", "beta")}
+CLIENT_KEY = "the key of acme's clients, which is long enough"
+TENANTS = f"""
+upstream:
+  tenants:
+    - id: acme
+      auth: {{hmac_secret_key: "{KEYS['acme']}"}}
+      public: true
+      domains: [acme.example.com, acme.test]
+    - id: beta
+      auth: {{hmac_secret_key: "{KEYS['beta']}"}}
+      public: true
+      domains: [beta.example.com]
+"""
+
+
+def of(tenant):
+    return [("x-piko-tenant-id", tenant)]
+
+
+def credentials(tenant, key=None, **options):
+    return of(tenant) + bearer(token(key or KEYS[tenant], **options))
+
+
+@pytest.fixture
+def agent(peers, endpoint, transport):
+    """A factory: the Python agent of a tenant."""
+    made = []
+
+    def make(node, tenant, recorder=None, name=None, **options):
+        recorder = recorder or agents.Recorder(body=tenant.encode())
+        made.append(peers.call(agents.Agent.connect(
+            node.upstream, name or endpoint, recorder, headers=credentials(tenant, **options), transport=transport)))
+        return recorder
+    yield make
+    for one in made:
+        peers.call(one.close())
+        assert one.violations == [] and one.failures == []
+
+
+def served_by(node, headers=(), **options):
+    answer = request(node.proxy, headers=headers, **options)
+    return answer.body.decode() if answer.status == 200 else answer.status
+
+
+class Folder:
+    def __init__(self, path):
+        self.path = path
+        path.mkdir()
+
+    def write(self, tenant, more="", name=None):
+        """Writes beside and renames, as most tools do."""
+        text = f'auth: {{hmac_secret_key: "{KEYS[tenant]}"}}\npublic: true\n{more}'
+        fresh = self.path / f"{name or tenant}.yaml.new"
+        fresh.write_text(text)
+        fresh.rename(self.path / f"{name or tenant}.yaml")
+
+
+@pytest.fixture
+def folder(tmp_path):
+    tmp_path.chmod(0o755)
+    return Folder(tmp_path / "tenants")
