@@ -12,6 +12,8 @@ let swiftSettings: [SwiftSetting] = [
     .enableUpcomingFeature("MemberImportVisibility"),
     .enableUpcomingFeature("ExistentialAny"),
     .enableExperimentalFeature("Lifetimes"),
+    // Keeps the regular expression engine out of the programs. `Text` has the searches that would link it.
+    .unsafeFlags(["-Xfrontend", "-disable-implicit-string-processing-module-import"]),
 ]
 
 /// Tests are as strict, but may touch memory through unsafe constructs without marking each of them.
@@ -95,31 +97,36 @@ let package = Package(
             cSettings: [.enableWarning("all"), .enableWarning("extra"), .enableWarning("conversion"), .treatAllWarnings(as: .error)]),
 
         // Layer 1: vocabulary.
-        library("Base", []),
+        library("Text", []),
+        library("Base", ["Text"]),
         library("Memory", ["Base"]),
+        library("JSON", ["Memory", "Base"]),
 
         // Layer 2: pure. Bytes, events and the time go in, values come out.
         library("Wire", ["Base", "Memory"]),
         library("Control", ["Base", "Memory"]),
         library("Config", ["Base"]),
-        library("Telemetry", ["Base", "Memory"]),
+        library("ServerSettings", ["Config", "Base"]),
+        library("HelperJobs", ["ServerSettings", "Config", "JSON", "Base"]),
+        library("Telemetry", ["JSON", "Base", "Memory"]),
         optimisedLibrary("Gossip", ["Crypto", "Base"]),
 
         // Layer 3: the edge to the kernel, and the byte channels above it.
         library("Reactor", ["CIOCore", "Base", "Memory"]),
         library("Crypto", ["CTLS", "Base"]),
-        library("Authentication", ["Crypto", "Telemetry", "Memory", "Base"]),
+        library("Authentication", ["Crypto", "JSON", "Memory", "Base"]),
         library("Transport", ["Reactor", "Wire", "Crypto", "Telemetry", "Base", "Memory"]),
         library("Tunnels", ["Transport", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"]),
+        library("Helpers", ["HelperJobs", "Tunnels", "Authentication"]),
 
         // Layer 4: the library for applications, and the programs.
         library("Piko", ["Tunnels", "Transport", "Reactor", "Config", "Telemetry", "Memory", "Base"]),
-        program("Supervisor", ["Reactor", "Gossip", "Authentication", "Crypto", "Control", "Config", "Telemetry", "Memory", "Base"]),
-        program("Worker", ["CAssets", "Transport", "Reactor", "Wire", "Control", "Authentication", "Crypto", "Config", "Telemetry", "Memory", "Base"]),
+        program("Supervisor", ["HelperJobs", "Reactor", "Gossip", "Authentication", "Crypto", "Control", "Config", "Telemetry", "Memory", "Base"]),
+        program("Worker", ["HelperJobs", "CAssets", "Transport", "Reactor", "Wire", "Control", "Authentication", "Crypto", "Config", "Telemetry", "Memory", "Base"]),
         library("Agent", ["CAssets", "Tunnels", "Transport", "Authentication", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"]),
         program("AgentEntry", ["Agent"], linking: agentLinking),
         program("Kubernetes", ["Agent", "Tunnels", "Transport", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"], linking: agentLinking),
-        program("CLI", ["Transport", "Authentication", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"]),
+        program("CLI", ["Helpers", "Transport", "Authentication", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"]),
         program("DemoService", ["Reactor", "Wire", "Memory", "Base"]),
 
         // Layer 5: tests.
@@ -136,7 +143,7 @@ let package = Package(
             name: "PikoSimulate", dependencies: modules(["ClusterSimulator", "Gossip", "Base"]), path: "Tests/Simulate", swiftSettings: testSettings),
         tests("SimulationTests", ["ClusterSimulator"]),
         tests("ControlTests", ["Control", "Memory", "Base"]),
-        tests("ConfigTests", ["Config", "Base"], exclude: ["compare_pyyaml"]),
+        tests("ConfigTests", ["CLI", "ServerSettings", "Config", "Base"], exclude: ["compare_pyyaml"]),
         tests("CLITests", ["CLI", "Config", "Telemetry", "Base"]),
         .executableTarget(name: "PikoYAMLDump", dependencies: modules(["Config"]), path: "Tests/YAMLDump", swiftSettings: testSettings),
         tests("TelemetryTests", ["Telemetry", "Memory", "Base"]),
@@ -156,3 +163,12 @@ let package = Package(
     swiftLanguageModes: [.v6],
     cLanguageStandard: .gnu11
 )
+
+// PIKO_TESTS=WireTests,LibraryDriver keeps only these folders of Tests, and what they need. If it is empty, only the products are built.
+if let folders = Context.environment["PIKO_TESTS"]?.split(separator: ",").map(String.init) {
+    var needed = Set(folders + folders.map(module) + package.products.flatMap { ($0 as? Product.Executable)?.targets ?? [$0.name] })
+    for _ in package.targets {
+        for case .byNameItem(let name, _) in package.targets.filter({ needed.contains($0.name) }).flatMap(\.dependencies) { needed.insert(name) }
+    }
+    package.targets.removeAll { !needed.contains($0.name) }
+}

@@ -3,7 +3,7 @@
 // Released servers ignore these members, and would refuse an unknown one in `piko.limits`. A member of the wrong type permits nothing.
 
 public import PikoBase
-import PikoTelemetry
+import PikoJSON
 
 /// A token's permission to claim hosts and ports. The default permits none.
 public struct ClaimPermission: Equatable, Sendable {

@@ -6,8 +6,8 @@
 // name or hold a key (`jku`, `jwk`, `x5u`, `x5c`): where keys come from is for the configuration to say.
 
 public import PikoCrypto
+import PikoJSON
 import PikoMemory
-import PikoTelemetry
 
 /// A token whose signature is to be checked.
 public struct CompactToken: Sendable {

@@ -4,8 +4,8 @@
 
 import PikoBase
 import PikoCrypto
+public import PikoJSON
 import PikoMemory
-public import PikoTelemetry
 
 /// The keys of one document.
 public struct KeyDocument: Sendable {

@@ -3,8 +3,8 @@
 // says nothing. `docs/tokens.md` has the table of what becomes of which value.
 
 public import PikoBase
+import PikoJSON
 import PikoMemory
-import PikoTelemetry
 
 /// The claims of a token.
 public struct TokenClaims: Equatable, Sendable {

@@ -4,8 +4,8 @@
 
 public import PikoBase
 import PikoCrypto
+import PikoJSON
 import PikoMemory
-import PikoTelemetry
 
 extension QuotaLimits {
     /// Reads the value of `piko.limits`.

@@ -2,8 +2,8 @@
 
 public import PikoBase
 public import PikoCrypto
+import PikoJSON
 import PikoMemory
-import PikoTelemetry
 
 /// What a new token says. Empty texts and lists are left out.
 public struct NewToken: Equatable, Sendable {

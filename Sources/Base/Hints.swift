@@ -5,6 +5,8 @@
 // that count here are the system's and OpenSSL's own, which are the same everywhere (no program of ours sets a locale), and ours,
 // which the tests of this table hold on to.
 
+import PikoText
+
 /// Advice for failures.
 public enum Hints {
     /// One kind of failure.

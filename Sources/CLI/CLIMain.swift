@@ -4,6 +4,8 @@
 // Exit statuses: 0 done, 1 it could not be done, 2 the command line is wrong.
 internal import PikoConfig
 internal import Glibc
+internal import PikoHelpers
+internal import PikoJSON
 internal import PikoReactor
 internal import PikoTelemetry
 
@@ -116,20 +118,4 @@ enum CLIMain {
         let failure = ProcessReplacement.execute(path, arguments: [program] + words)
         throw CommandFailure("piko: \(failure) (\(program) must be in the same folder as piko)")
     }
-}
-
-/// Why a command could not be done: what is printed before the exit status 1.
-struct CommandFailure: Error, Equatable {
-    var message: String
-
-    init(_ message: String) { self.message = message }
-}
-
-/// What people see.
-enum Output {
-    /// Standard output; false when it can't be written.
-    static func print(_ text: String) -> Bool { InheritedOutput.write(descriptor: 1, bytes: text.utf8Span.span) }
-
-    /// Standard error.
-    static func complain(_ text: String) { InheritedOutput.write(descriptor: 2, bytes: text.utf8Span.span) }
 }

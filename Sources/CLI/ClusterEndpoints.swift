@@ -1,6 +1,8 @@
 // `piko server status endpoints`: the state of every endpoint, over all nodes of the cluster.
 internal import PikoBase
 internal import PikoConfig
+internal import PikoHelpers
+internal import PikoJSON
 internal import PikoTelemetry
 
 enum ClusterEndpoints {

@@ -1,4 +1,5 @@
 // `piko server status failures`: the last failures of all nodes and workers, one row for each endpoint and cause.
+internal import PikoJSON
 internal import PikoTelemetry
 
 enum ClusterFailures {

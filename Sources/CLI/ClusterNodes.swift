@@ -1,5 +1,7 @@
 // Sends one status request to every node of a cluster, through the server that the command talks to.
 internal import PikoConfig
+internal import PikoHelpers
+internal import PikoJSON
 internal import PikoTelemetry
 
 enum ClusterNodes {

@@ -1,5 +1,7 @@
 // `piko server status problems`: everything in the cluster that needs attention, like the top of the status page.
 internal import PikoConfig
+internal import PikoHelpers
+internal import PikoJSON
 internal import PikoTelemetry
 
 enum ClusterProblems {

@@ -1,5 +1,7 @@
 // `piko server status cluster summary`: the numbers of every node of the cluster, asked through one of them, and their sums.
 internal import PikoConfig
+internal import PikoHelpers
+internal import PikoJSON
 internal import PikoTelemetry
 
 enum ClusterSummary {

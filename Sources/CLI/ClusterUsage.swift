@@ -1,5 +1,7 @@
 // `piko server usage`: what each tenant has used of all nodes of the cluster.
 internal import PikoConfig
+internal import PikoHelpers
+internal import PikoJSON
 internal import PikoTelemetry
 
 enum ClusterUsage {

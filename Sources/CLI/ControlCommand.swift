@@ -2,8 +2,11 @@
 //
 //     {"command":"info"}  ->  {…}, the answer itself, or {"error":"…"}
 internal import PikoConfig
+internal import PikoHelpers
+internal import PikoJSON
 internal import PikoMemory
 internal import PikoReactor
+internal import PikoServerSettings
 internal import PikoTelemetry
 
 enum ControlCommand {

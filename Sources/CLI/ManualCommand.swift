@@ -1,6 +1,7 @@
 // `piko man`: a manual page of this version, with its date.
 internal import PikoBase
 internal import PikoConfig
+internal import PikoHelpers
 internal import PikoReactor
 internal import PikoTelemetry
 

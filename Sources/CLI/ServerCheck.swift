@@ -3,7 +3,9 @@ internal import PikoAuthentication
 internal import PikoBase
 internal import PikoConfig
 internal import PikoCrypto
+internal import PikoHelpers
 internal import PikoReactor
+internal import PikoServerSettings
 
 enum ServerCheck {
     /// The effective configuration as YAML, with what its automatic values come to on this machine.

@@ -1,6 +1,8 @@
 // Answers of the admin port as CSV (RFC 4180), for spreadsheets and billing.
 internal import PikoConfig
+internal import PikoJSON
 internal import PikoTelemetry
+internal import PikoText
 
 enum StatusCSV {
     /// A list of objects has a column for each member. Of an object, each member is a line. Nested members get names with dots.

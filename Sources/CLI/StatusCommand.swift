@@ -2,6 +2,8 @@
 internal import PikoBase
 internal import PikoConfig
 internal import PikoCrypto
+internal import PikoHelpers
+internal import PikoJSON
 internal import PikoReactor
 internal import PikoTelemetry
 internal import PikoWire

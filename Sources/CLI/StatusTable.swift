@@ -1,5 +1,6 @@
 // Answers of the admin port as tables for people. A list of objects is a table with a column for each member; of an object the
 // plain members are lines, and each list or object in it a table below them.
+internal import PikoJSON
 internal import PikoMemory
 internal import PikoTelemetry
 

@@ -1,6 +1,8 @@
 // `--watch`: asks again and again, and shows what is counted per second as well.
 internal import PikoBase
 internal import PikoConfig
+internal import PikoHelpers
+internal import PikoJSON
 internal import PikoReactor
 internal import PikoTelemetry
 

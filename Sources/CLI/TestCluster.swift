@@ -3,8 +3,11 @@
 internal import PikoBase
 internal import PikoConfig
 internal import Glibc
+internal import PikoHelpers
+internal import PikoJSON
 internal import PikoMemory
 internal import PikoReactor
+internal import PikoServerSettings
 internal import PikoTelemetry
 
 /// The nodes, and what passes connections to them.

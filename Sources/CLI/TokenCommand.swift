@@ -3,8 +3,11 @@ internal import PikoAuthentication
 internal import PikoBase
 internal import PikoConfig
 internal import PikoCrypto
+internal import PikoHelpers
 internal import PikoReactor
+internal import PikoServerSettings
 internal import PikoTelemetry
+internal import PikoText
 
 enum TokenCommand {
     /// A new secret: 256 random bits as text.

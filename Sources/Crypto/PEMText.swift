@@ -2,6 +2,7 @@
 // with its lines run together. OpenSSL takes none of these; the bytes that are meant are the same.
 
 internal import PikoBase
+internal import PikoText
 
 /// Text with certificates or keys.
 enum PEMText {

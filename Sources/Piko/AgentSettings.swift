@@ -1,6 +1,7 @@
 // Translates the library's configuration into the agent's, so that one set of rules checks both.
 
 internal import PikoConfig
+internal import PikoText
 
 /// Maps the library's names to the agent's keys, and back in messages.
 enum AgentSettings {

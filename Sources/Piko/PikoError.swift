@@ -3,6 +3,7 @@
 internal import PikoBase
 internal import PikoConfig
 internal import PikoReactor
+internal import PikoText
 internal import PikoTunnels
 
 /// Why a call failed. The ``description`` says what happened and what to do.

@@ -5,6 +5,7 @@
 
 import PikoBase
 import PikoConfig
+import PikoHelperJobs
 import PikoMemory
 import PikoReactor
 

@@ -3,6 +3,7 @@
 import PikoControl
 import PikoConfig
 import PikoReactor
+import PikoServerSettings
 import PikoTelemetry
 
 /// Made before the node.

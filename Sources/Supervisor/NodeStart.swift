@@ -7,6 +7,7 @@ import PikoControl
 import Glibc
 import PikoMemory
 import PikoReactor
+import PikoServerSettings
 import PikoTelemetry
 
 /// Why a node can't start, as a line for people.

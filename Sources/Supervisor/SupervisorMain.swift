@@ -4,6 +4,7 @@ import PikoBase
 import PikoConfig
 import Glibc
 import PikoReactor
+import PikoServerSettings
 import PikoTelemetry
 
 /// `piko-supervisor`.

@@ -8,6 +8,7 @@
 // longer than a pipe takes whole.
 
 public import PikoBase
+internal import PikoJSON
 internal import PikoMemory
 
 /// One line, from its parts.

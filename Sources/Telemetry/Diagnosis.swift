@@ -1,6 +1,7 @@
 // What a diagnosis command found, as a table for people and as JSON.
 
 internal import PikoBase
+internal import PikoJSON
 internal import PikoMemory
 
 /// The checks of one diagnosis, in order.

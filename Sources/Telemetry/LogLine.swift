@@ -7,6 +7,7 @@
 // Invariants: whatever the values are, a finished line is one line, and in the JSON form one valid JSON object.
 
 public import PikoBase
+import PikoJSON
 import PikoMemory
 
 /// How log lines look.

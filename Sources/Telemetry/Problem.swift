@@ -1,5 +1,7 @@
 // Something that needs an operator's attention now, as `/status/problems` reports it.
 
+public import PikoJSON
+
 /// A current fault or warning.
 public struct Problem: Equatable, Sendable {
     /// The raw value is the word in the status route, the log and the metric.

@@ -1,5 +1,6 @@
 // What each tenant has used of a node: as metrics, and as the file that keeps the totals over a restart.
 
+public import PikoJSON
 public import PikoMemory
 
 /// The totals of one tenant.

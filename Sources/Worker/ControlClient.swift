@@ -7,6 +7,7 @@ import PikoCrypto
 import Glibc
 import PikoMemory
 import PikoReactor
+import PikoServerSettings
 import PikoTelemetry
 
 /// The connection to the supervisor. Makes the `Worker` when its configuration has come.

@@ -3,6 +3,7 @@
 
 import PikoBase
 import PikoControl
+import PikoJSON
 import PikoTelemetry
 
 /// One request that failed, or one agent that was rejected.

@@ -2,6 +2,7 @@
 
 import PikoConfig
 import PikoMemory
+import PikoServerSettings
 import PikoTransport
 import PikoWire
 

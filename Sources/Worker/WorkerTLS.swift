@@ -10,6 +10,7 @@ import PikoControl
 import PikoCrypto
 import PikoMemory
 import PikoReactor
+import PikoServerSettings
 import PikoTransport
 
 /// What a worker knows of TLS.

@@ -8,6 +8,7 @@ import PikoControl
 import Glibc
 import PikoMemory
 import PikoReactor
+import PikoServerSettings
 import PikoTelemetry
 import PikoTransport
 import PikoWire

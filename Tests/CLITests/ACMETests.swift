@@ -2,10 +2,13 @@
 
 import Foundation
 import PikoConfig
+import PikoJSON
 import PikoTelemetry
 import Testing
 
 @testable import PikoCLI
+@testable import PikoHelperJobs
+@testable import PikoHelpers
 
 @Suite struct ACMETests {
     private func query(_ labels: [String], type: UInt8, extended: Bool = false) -> [UInt8] {

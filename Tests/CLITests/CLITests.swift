@@ -1,9 +1,11 @@
 // The front program: answers as it prints them, and what it says when there is none.
 import PikoConfig
+import PikoJSON
 import PikoTelemetry
 import Testing
 
 @testable import PikoCLI
+@testable import PikoHelpers
 
 @Suite struct ControlAnswerTests {
     private func show(_ text: String, isSorted: Bool = false) -> String {

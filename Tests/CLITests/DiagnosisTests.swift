@@ -4,6 +4,7 @@ import PikoTelemetry
 import Testing
 
 @testable import PikoCLI
+@testable import PikoServerSettings
 
 @Suite struct KernelTextTests {
     @Test func limits() {

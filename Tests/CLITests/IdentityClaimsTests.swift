@@ -1,10 +1,14 @@
 // What the claims of Google, Entra and others prove.
 
 import PikoConfig
+import PikoJSON
 import PikoTelemetry
 import Testing
 
 @testable import PikoCLI
+@testable import PikoServerSettings
+@testable import PikoHelperJobs
+@testable import PikoHelpers
 
 @Suite struct IdentityClaimsTests {
     private func identity(_ claims: String, issuer: String = "https://id.test", trustsEmail: Bool = false) throws -> LoginIdentity {

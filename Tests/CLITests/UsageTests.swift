@@ -1,5 +1,6 @@
 // The totals of tenants: their sum over nodes, and CSV.
 
+import PikoJSON
 import PikoTelemetry
 import Testing
 

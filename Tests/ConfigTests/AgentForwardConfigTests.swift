@@ -2,6 +2,7 @@
 import PikoBase
 import PikoConfig
 import Testing
+@testable import PikoServerSettings
 
 @Suite struct AgentConfigTests {
     static let checks: [(arguments: String, isEnabled: Bool)] = [

@@ -2,6 +2,8 @@
 import PikoBase
 import PikoConfig
 import Testing
+@testable import PikoServerSettings
+@testable import PikoCLI
 
 private func outcome(_ words: String, of root: CommandSpec = Commands.piko) -> String {
     let parser = CommandLineParser(root, parents: root.name == "piko" ? [] : Commands.parents)

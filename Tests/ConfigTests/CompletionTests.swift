@@ -2,6 +2,8 @@
 // `script/check-completions` has real shells ask.
 import PikoConfig
 import Testing
+@testable import PikoServerSettings
+@testable import PikoCLI
 
 @Suite struct CompletionTests {
     private func words(_ line: String, of root: CommandSpec = Commands.piko) -> String {

@@ -4,6 +4,7 @@ import PikoBase
 import Testing
 
 @testable import PikoConfig
+@testable import PikoCLI
 
 @Suite struct DeviceConfigTests {
     @Test(arguments: [

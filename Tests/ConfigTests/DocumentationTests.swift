@@ -5,6 +5,7 @@ import Foundation
 import Testing
 
 @testable import PikoConfig
+@testable import PikoServerSettings
 
 @Suite struct DocumentationTests {
     private static let path = repositoryRoot.appending(path: "docs/configuration.md")

@@ -2,6 +2,8 @@
 
 import PikoConfig
 import Testing
+@testable import PikoServerSettings
+@testable import PikoCLI
 
 @Suite struct DomainDefaultsTests {
     private func invocation(_ flags: String) throws -> Invocation {

@@ -3,6 +3,7 @@
 import Testing
 
 @testable import PikoConfig
+@testable import PikoServerSettings
 
 @Suite struct EndpointRuleTests {
     private static let login = """

@@ -3,6 +3,8 @@
 import Testing
 
 @testable import PikoConfig
+@testable import PikoServerSettings
+@testable import PikoCLI
 
 @Suite struct HiddenGuardTests {
     private static let tenant = "id: acme, public: true, auth: {hmac_secret_key: a key of at least thirty-two characters}"

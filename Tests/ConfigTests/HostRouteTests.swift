@@ -4,6 +4,7 @@ import PikoBase
 import Testing
 
 @testable import PikoConfig
+@testable import PikoServerSettings
 
 @Suite struct HostRouteTests {
     private func problem(_ text: String) -> String { refusal(ServerConfig.self, "server check --config.path file.yaml", text) }

@@ -3,6 +3,8 @@
 import Foundation
 import PikoConfig
 import Testing
+@testable import PikoServerSettings
+@testable import PikoCLI
 
 @Suite struct ManualPageTests {
     private func page(_ name: String) throws -> String { try #require(ManualPage.make(name, date: "2026-11-27", version: "1.2.3")) }

@@ -3,6 +3,7 @@
 import PikoBase
 import PikoConfig
 import Testing
+@testable import PikoServerSettings
 
 @Suite struct OriginalFilesTests {
     static let server = """

@@ -2,6 +2,8 @@
 import PikoBase
 import PikoConfig
 import Testing
+@testable import PikoServerSettings
+@testable import PikoCLI
 
 /// The invocation of a command line that must be understood.
 func invocation(_ words: String, of root: CommandSpec = Commands.piko) throws -> Invocation {

@@ -3,6 +3,7 @@ import PikoBase
 import Testing
 
 @testable import PikoConfig
+@testable import PikoServerSettings
 
 @Suite struct ProxyURLTests {
     private static func proxy(_ host: String, _ port: UInt16, _ user: String? = nil, _ password: String = "") -> OutboundProxy {

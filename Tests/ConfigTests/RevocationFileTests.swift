@@ -3,6 +3,7 @@
 import Testing
 
 @testable import PikoConfig
+@testable import PikoServerSettings
 
 @Suite struct RevocationFileTests {
     private func read(_ text: String) throws(ConfigError) -> [Revocation]? {

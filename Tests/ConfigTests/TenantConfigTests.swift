@@ -2,6 +2,7 @@
 
 import PikoConfig
 import Testing
+@testable import PikoServerSettings
 
 @Suite struct TenantConfigTests {
     static let text = """

@@ -2,6 +2,7 @@
 // what their list is for. `check` and a reload refuse them; a start closes what they would leave open.
 import PikoConfig
 import Testing
+@testable import PikoServerSettings
 
 @Suite struct ToleratedErrorTests {
     private static let environment = [

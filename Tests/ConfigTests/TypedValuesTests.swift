@@ -3,6 +3,7 @@
 import Testing
 
 @testable import PikoConfig
+@testable import PikoCLI
 
 @Suite struct TypedValuesTests {
     private static let environment = ["HOME": "/users/ann/"]

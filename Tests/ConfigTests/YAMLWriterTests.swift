@@ -1,6 +1,7 @@
 // What is written can be read again, and means the same.
 import PikoConfig
 import Testing
+@testable import PikoServerSettings
 
 @Suite struct YAMLWriterTests {
     private static let start = TextPosition(line: 1, column: 1)

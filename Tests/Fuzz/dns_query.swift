@@ -4,6 +4,7 @@
 
 #if !FUZZING
 @testable import PikoCLI
+@testable import PikoHelpers
 #endif
 
 enum DNSQueryFuzz {

@@ -8,6 +8,7 @@
 // another thing.
 
 import PikoCrypto
+import PikoJSON
 import PikoTelemetry
 
 @testable import PikoAuthentication

@@ -4,6 +4,7 @@ import PikoConfig
 import Testing
 
 @testable import PikoSupervisor
+@testable import PikoServerSettings
 
 @Suite struct CertificateScheduleTests {
     private static let (hour, day): (Int64, Int64) = (3_600, 86_400)

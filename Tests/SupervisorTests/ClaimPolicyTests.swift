@@ -7,6 +7,7 @@ import PikoGossip
 import Testing
 
 @testable import PikoSupervisor
+@testable import PikoServerSettings
 
 private func config(_ text: String) throws -> ServerConfig {
     try ServerConfig(Invocation(command: .serverCheck), file: ConfigFile(name: "test.yaml", bytes: Array(text.utf8)), environment: [:])

@@ -11,6 +11,7 @@ import PikoTestKit
 import Testing
 
 @testable import PikoSupervisor
+@testable import PikoServerSettings
 
 private final class NoSink: LogSink {
     override func write(_ line: Span<UInt8>) -> Bool { true }

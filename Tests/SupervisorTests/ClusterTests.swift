@@ -10,6 +10,7 @@ import PikoTestKit
 import Testing
 
 @testable import PikoSupervisor
+@testable import PikoServerSettings
 
 private func addresses(_ texts: [String]) -> [SocketAddress] {
     texts.map { text in

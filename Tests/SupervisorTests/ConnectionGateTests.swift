@@ -7,6 +7,7 @@ import PikoTelemetry
 import Testing
 
 @testable import PikoSupervisor
+@testable import PikoServerSettings
 
 @Suite struct ConnectionGateTests {
     private static let start = Instant(nanoseconds: 5_000_000_000)

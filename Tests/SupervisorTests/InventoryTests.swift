@@ -1,6 +1,7 @@
 // The inventory's bound and its stored form.
 
 import PikoBase
+import PikoJSON
 import PikoTelemetry
 import Testing
 

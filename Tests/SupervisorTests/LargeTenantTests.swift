@@ -9,6 +9,7 @@ import PikoReactor
 import Testing
 
 @testable import PikoSupervisor
+@testable import PikoServerSettings
 
 @Suite struct LargeTenantTests {
     /// Every list is full, and the values have 120,000 bytes.

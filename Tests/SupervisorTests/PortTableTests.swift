@@ -6,6 +6,7 @@ import PikoTelemetry
 import Testing
 
 @testable import PikoSupervisor
+@testable import PikoServerSettings
 
 @Suite struct PortTableTests {
     @Test func releasedPortsKeepTheirNumbers() {

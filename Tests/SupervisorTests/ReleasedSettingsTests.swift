@@ -5,6 +5,7 @@ import PikoControl
 import Testing
 
 @testable import PikoSupervisor
+@testable import PikoServerSettings
 
 @Suite struct ReleasedSettingsTests {
     @Test func onlyKnownKeysThatWereChanged() {

@@ -9,6 +9,7 @@ import PikoTestKit
 import Testing
 
 @testable import PikoSupervisor
+@testable import PikoServerSettings
 
 private let now = Instant(nanoseconds: 1_000_000_000)
 private let address = SocketAddress(address: "10.0.0.2", port: 8_000)

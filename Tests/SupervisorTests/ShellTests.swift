@@ -4,12 +4,14 @@ import Glibc
 import PikoBase
 import PikoConfig
 import PikoControl
+import PikoJSON
 import PikoMemory
 import PikoReactor
 import PikoTelemetry
 import Testing
 
 @testable import PikoSupervisor
+@testable import PikoServerSettings
 
 /// Runs the loop until the condition holds; fails after five seconds.
 private func run(_ loop: Loop, _ what: Comment, until condition: () -> Bool) {

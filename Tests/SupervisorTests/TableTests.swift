@@ -7,6 +7,7 @@ import PikoReactor
 import Testing
 
 @testable import PikoSupervisor
+@testable import PikoServerSettings
 
 /// Any time: most of the table does not depend on it.
 private let now = Instant(nanoseconds: 1_000_000_000)

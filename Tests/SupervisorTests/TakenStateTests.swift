@@ -7,6 +7,7 @@ import PikoMemory
 import Testing
 
 @testable import PikoSupervisor
+@testable import PikoServerSettings
 
 @Suite struct TakenStateTests {
     private func sample(tunnels: Int) -> TakenState {

@@ -5,6 +5,7 @@ import PikoControl
 import Testing
 
 @testable import PikoSupervisor
+@testable import PikoServerSettings
 
 @Suite struct TenantMessageTests {
     private func tenant(isLarge: Bool) throws -> TenantConfig {

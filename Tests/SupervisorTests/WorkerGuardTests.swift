@@ -9,6 +9,7 @@ import PikoTelemetry
 import Testing
 
 @testable import PikoSupervisor
+@testable import PikoServerSettings
 
 /// Keeps the lines.
 private final class Lines: LogSink {

@@ -1,5 +1,6 @@
 // JSON: what is read, what is refused, and that what is written reads back.
 
+import PikoJSON
 import PikoMemory
 import PikoTelemetry
 import Testing

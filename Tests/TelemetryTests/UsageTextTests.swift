@@ -1,5 +1,6 @@
 // The totals of tenants as metrics, and in the file that keeps them over a restart.
 
+import PikoJSON
 import PikoMemory
 import PikoTelemetry
 import Testing

@@ -43,27 +43,32 @@ enum Tree {
 }
 
 @Suite struct TidyTests {
-    /// Which modules of ours each module may import. What is not listed here does not belong into the tree.
+    /// Which modules of ours each module may import, beside `Text`. What is not listed here does not belong into the tree.
     static let imports: [String: Set<String>] = [
+        "Text": [],
         "Base": [],
+        "JSON": ["Memory", "Base"],
         "Memory": ["Base"],
         "Wire": ["Base", "Memory"],
         "Control": ["Base", "Memory"],
         "Config": ["Base"],
-        "Telemetry": ["Base", "Memory"],
+        "ServerSettings": ["Config", "Base"],
+        "HelperJobs": ["ServerSettings", "Config", "JSON", "Memory", "Base"],
+        "Telemetry": ["JSON", "Base", "Memory"],
         "Reactor": ["CIOCore", "Base", "Memory"],
         "Crypto": ["CTLS", "Base"],
         "Gossip": ["Crypto", "Base"],
-        "Authentication": ["Crypto", "Telemetry", "Memory", "Base"],
-        "Transport": ["Reactor", "Wire", "Crypto", "Telemetry", "Base", "Memory"],
-        "Tunnels": ["Transport", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"],
+        "Authentication": ["Crypto", "JSON", "Memory", "Base"],
+        "Transport": ["JSON", "Reactor", "Wire", "Crypto", "Telemetry", "Base", "Memory"],
+        "Tunnels": ["JSON", "Transport", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"],
+        "Helpers": ["HelperJobs", "ServerSettings", "Tunnels", "Transport", "Authentication", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "JSON", "Memory", "Base"],
         "Piko": ["Tunnels", "Transport", "Reactor", "Config", "Telemetry", "Memory", "Base"],
-        "Supervisor": ["Reactor", "Gossip", "Authentication", "Crypto", "Control", "Config", "Telemetry", "Memory", "Base"],
-        "Worker": ["CAssets", "Transport", "Reactor", "Wire", "Control", "Authentication", "Crypto", "Config", "Telemetry", "Memory", "Base"],
-        "Agent": ["CAssets", "Tunnels", "Transport", "Authentication", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"],
+        "Supervisor": ["HelperJobs", "ServerSettings", "JSON", "Reactor", "Gossip", "Authentication", "Crypto", "Control", "Config", "Telemetry", "Memory", "Base"],
+        "Worker": ["HelperJobs", "ServerSettings", "JSON", "CAssets", "Transport", "Reactor", "Wire", "Control", "Authentication", "Crypto", "Config", "Telemetry", "Memory", "Base"],
+        "Agent": ["JSON", "CAssets", "Tunnels", "Transport", "Authentication", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"],
         "AgentEntry": ["Agent"],
-        "Kubernetes": ["Agent", "Tunnels", "Transport", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"],
-        "CLI": ["Transport", "Authentication", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"],
+        "Kubernetes": ["JSON", "Agent", "Tunnels", "Transport", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"],
+        "CLI": ["Helpers", "HelperJobs", "ServerSettings", "JSON", "Transport", "Authentication", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"],
         "DemoService": ["Reactor", "Wire", "Memory", "Base"],
         "TestKit": ["Reactor", "Wire", "Control", "Memory", "Base"],
     ]
@@ -72,7 +77,7 @@ enum Tree {
     static let systemImports: [String: Set<String>] = [
         "Memory": ["Synchronization"],
         "Reactor": ["Glibc", "Synchronization"],
-        "Tunnels": ["Glibc"], "Piko": ["Glibc", "Synchronization"], "Kubernetes": ["Glibc"],
+        "Tunnels": ["Glibc"], "Helpers": ["Glibc"], "Piko": ["Glibc", "Synchronization"], "Kubernetes": ["Glibc"],
         "Supervisor": ["Glibc"], "Worker": ["Glibc"], "Agent": ["Glibc"], "CLI": ["Glibc"], "DemoService": ["Glibc"],
     ]
 
@@ -93,7 +98,7 @@ enum Tree {
             let module = words.last!.split(separator: ".").first.map(String.init) ?? ""
             // `PikoWire` is the module of `Sources/Wire`.
             let name = module.hasPrefix("Piko") ? String(module.dropFirst(4)) : module
-            #expect(allowed.contains(name) || system.contains(name), "\(file.path):\(index + 1): \(file.module) may not import \(name)")
+            #expect(name == "Text" || allowed.contains(name) || system.contains(name), "\(file.path):\(index + 1): \(file.module) may not import \(name)")
         }
     }
 

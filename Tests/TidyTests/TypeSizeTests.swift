@@ -8,7 +8,8 @@ import Testing
     private static let tighter = ["Worker.ProxyConnection": 400, "Supervisor.Node": 500]
     /// Older types above the limit. Lower a figure when its type shrinks, and never raise one.
     private static let older = [
-        "Config.ServerConfig": 951, "Config.YAMLReader": 816, "Control.ControlMessage": 801, "Gossip.GossipMachine": 1_613,
+        "ServerSettings.ServerConfig": 951,
+        "Config.YAMLReader": 816, "Control.ControlMessage": 801, "Gossip.GossipMachine": 1_613,
         "Transport.HTTPConnection": 1_481, "Wire.YamuxSession": 732,
     ]
 

@@ -6,6 +6,7 @@
 //
 // For each one line: `good EXPIRY` (`-` when it has none), or `bad WHY`.
 import PikoAuthentication
+import PikoJSON
 import PikoTelemetry
 
 @main

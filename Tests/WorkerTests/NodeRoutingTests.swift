@@ -13,6 +13,7 @@ import PikoWire
 import Testing
 
 @testable import PikoWorker
+@testable import PikoServerSettings
 
 private let keys: [[UInt8]] = [Array(1...32), Array(33...64)]
 

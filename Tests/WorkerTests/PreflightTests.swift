@@ -9,6 +9,7 @@ import PikoWire
 import Testing
 
 @testable import PikoWorker
+@testable import PikoServerSettings
 
 @Suite struct PreflightTests {
     private static let origin = "Origin: https://app.example\r\n"

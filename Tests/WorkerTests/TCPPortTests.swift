@@ -6,6 +6,7 @@ import PikoWire
 import Testing
 
 @testable import PikoWorker
+@testable import PikoServerSettings
 
 private func withHead<Result>(_ target: String, host: String, _ body: (Head, Span<UInt8>) -> Result) throws -> Result {
     let bytes = Array("GET \(target) HTTP/1.1\r\nHost: \(host)\r\n\r\n".utf8)

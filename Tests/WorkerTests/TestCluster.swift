@@ -12,6 +12,7 @@ import PikoWire
 import Testing
 
 @testable import PikoWorker
+@testable import PikoServerSettings
 
 /// Some nodes on one loop.
 final class TestCluster {

@@ -6,6 +6,7 @@ import PikoConfig
 import Testing
 
 @testable import PikoWorker
+@testable import PikoServerSettings
 
 @Suite struct VisitorRulesTests {
     @Test(arguments: [

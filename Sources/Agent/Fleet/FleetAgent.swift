@@ -4,6 +4,7 @@
 internal import PikoAuthentication
 internal import PikoBase
 internal import PikoConfig
+internal import PikoJSON
 internal import PikoReactor
 internal import PikoTelemetry
 internal import PikoTunnels

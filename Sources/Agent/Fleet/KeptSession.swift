@@ -3,6 +3,7 @@
 internal import PikoAuthentication
 internal import PikoBase
 internal import PikoConfig
+internal import PikoJSON
 internal import PikoReactor
 internal import PikoTelemetry
 internal import PikoTunnels

@@ -11,6 +11,7 @@ internal import PikoAuthentication
 internal import PikoBase
 internal import PikoConfig
 internal import PikoCrypto
+internal import PikoJSON
 internal import PikoReactor
 internal import PikoTelemetry
 internal import PikoTunnels

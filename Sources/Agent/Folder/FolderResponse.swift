@@ -3,6 +3,7 @@
 internal import Glibc
 internal import PikoMemory
 internal import PikoReactor
+internal import PikoText
 internal import PikoWire
 
 /// One response.

@@ -1,6 +1,7 @@
 // A request to the inspector's port, and the rules that decide whether it is allowed.
 
 internal import PikoBase
+internal import PikoJSON
 internal import PikoTelemetry
 internal import PikoWire
 

@@ -1,6 +1,7 @@
 // Captures as the API shows them. The full form uses the member names of ngrok's agent API and adds some of its own.
 
 internal import PikoBase
+internal import PikoJSON
 internal import PikoTelemetry
 internal import PikoTransport
 internal import PikoWire

@@ -1,5 +1,6 @@
 // Answers a list or search request in small steps, because the inspector shares its thread with the traffic.
 
+internal import PikoJSON
 internal import PikoMemory
 internal import PikoTelemetry
 

@@ -1,5 +1,6 @@
 // Shorthands for the encodings in the inspector's API: JSON, Base64 and URL queries.
 
+internal import PikoJSON
 internal import PikoMemory
 internal import PikoTelemetry
 

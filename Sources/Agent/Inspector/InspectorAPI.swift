@@ -3,6 +3,7 @@
 internal import PikoBase
 internal import PikoCAssets
 internal import PikoConfig
+internal import PikoJSON
 internal import PikoReactor
 internal import PikoTelemetry
 

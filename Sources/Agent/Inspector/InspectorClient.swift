@@ -2,6 +2,7 @@
 
 internal import Glibc
 internal import PikoBase
+internal import PikoJSON
 internal import PikoReactor
 internal import PikoTelemetry
 internal import PikoTransport

@@ -1,6 +1,7 @@
 // `piko agent requests` and `piko agent replay`.
 
 internal import PikoConfig
+internal import PikoJSON
 internal import PikoReactor
 internal import PikoTelemetry
 

@@ -3,6 +3,7 @@
 
 internal import Glibc
 internal import PikoConfig
+internal import PikoJSON
 internal import PikoMemory
 internal import PikoReactor
 internal import PikoTelemetry

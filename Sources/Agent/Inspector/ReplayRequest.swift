@@ -1,5 +1,6 @@
 // Builds the bytes of a replay from a captured request and the user's edits. Anything unedited stays as it came, so signatures still match.
 
+internal import PikoJSON
 internal import PikoMemory
 internal import PikoReactor
 internal import PikoTelemetry

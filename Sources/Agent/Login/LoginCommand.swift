@@ -4,8 +4,10 @@ internal import PikoAuthentication
 internal import PikoBase
 internal import PikoConfig
 internal import PikoCrypto
+internal import PikoJSON
 internal import PikoReactor
 internal import PikoTelemetry
+internal import PikoText
 internal import PikoTransport
 internal import PikoTunnels
 internal import PikoWire

@@ -5,6 +5,7 @@
 
 internal import PikoConfig
 internal import PikoCrypto
+internal import PikoJSON
 internal import PikoMemory
 internal import PikoReactor
 internal import PikoTelemetry

@@ -2,6 +2,7 @@
 
 internal import PikoBase
 internal import PikoConfig
+internal import PikoText
 internal import PikoTransport
 internal import PikoTunnels
 internal import PikoWire

@@ -5,6 +5,7 @@
 internal import Glibc
 internal import PikoBase
 internal import PikoConfig
+internal import PikoJSON
 internal import PikoMemory
 internal import PikoReactor
 internal import PikoTelemetry

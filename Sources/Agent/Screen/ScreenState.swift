@@ -2,6 +2,7 @@
 
 internal import PikoBase
 internal import PikoConfig
+internal import PikoJSON
 internal import PikoTelemetry
 
 /// The facts behind the live screen and its plain variant.

@@ -3,8 +3,8 @@
 // The nonce alone limits a proof's life, because a device's clock may be wrong. `htu` holds only the path, because proxies change the rest.
 
 public import PikoCrypto
+import PikoJSON
 import PikoMemory
-import PikoTelemetry
 
 /// A proof whose signature has been checked.
 public struct DeviceProof: Sendable {

@@ -7,7 +7,7 @@
 
 import PikoBase
 import PikoCrypto
-import PikoTelemetry
+import PikoJSON
 
 /// Signs and verifies for one fleet. The first secret signs, and all verify.
 public struct FleetKeys: Sendable {

@@ -1,6 +1,8 @@
 // What the kernel says about itself and about this process in files of /proc and /sys, read from their text. Pure: the text goes in, and
 // nothing is asked.
 
+import PikoText
+
 /// A limit of a process; nil: there is none.
 struct ProcessLimit: Equatable {
     var soft: UInt64?

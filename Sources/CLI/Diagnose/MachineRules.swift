@@ -1,6 +1,7 @@
 // What a server needs of its machine, and what that is worth: limits, sysctls and the cgroup against the configuration. Pure.
 
 internal import PikoConfig
+internal import PikoServerSettings
 internal import PikoTelemetry
 
 /// What was found; nil: it could not be read.

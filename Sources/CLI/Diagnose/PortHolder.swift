@@ -1,7 +1,9 @@
 // Which process has a port, as far as this user may see it.
 
 internal import PikoConfig
+internal import PikoJSON
 internal import PikoReactor
+internal import PikoServerSettings
 internal import PikoTelemetry
 
 /// A process that has a socket.

@@ -3,8 +3,11 @@
 
 internal import PikoConfig
 internal import PikoCrypto
+internal import PikoHelpers
 internal import PikoReactor
+internal import PikoServerSettings
 internal import PikoTelemetry
+internal import PikoText
 
 /// A diagnosis for one configuration.
 struct ServerDiagnosis {

@@ -6,8 +6,11 @@ internal import PikoAuthentication
 internal import PikoBase
 internal import PikoConfig
 internal import PikoCrypto
+internal import PikoHelpers
 internal import PikoReactor
+internal import PikoServerSettings
 internal import PikoTelemetry
+internal import PikoText
 
 /// One run of the command.
 struct InviteCommand {

@@ -3,7 +3,9 @@
 
 internal import PikoAuthentication
 internal import PikoConfig
+internal import PikoHelpers
 internal import PikoReactor
+internal import PikoText
 
 /// One user's access by SSH.
 struct SSHAccess {

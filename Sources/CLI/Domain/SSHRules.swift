@@ -1,5 +1,7 @@
 // The texts of an invite by SSH key: the user's key, the line for authorized_keys, and the settings that sshd must have. Pure.
 
+import PikoText
+
 /// Rules for `ssh -R` users.
 enum SSHRules {
     static let user = "piko-ssh"

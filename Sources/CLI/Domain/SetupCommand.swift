@@ -2,7 +2,9 @@
 
 internal import PikoConfig
 internal import PikoCrypto
+internal import PikoHelpers
 internal import PikoReactor
+internal import PikoServerSettings
 
 /// Configures and restarts `piko-server.service`.
 enum SetupCommand {

@@ -4,6 +4,8 @@ internal import Glibc
 internal import PikoAuthentication
 internal import PikoBase
 internal import PikoConfig
+internal import PikoHelpers
+internal import PikoJSON
 internal import PikoTelemetry
 
 /// Talks to a cluster about its devices.

@@ -3,7 +3,10 @@
 internal import PikoAuthentication
 internal import PikoBase
 internal import PikoConfig
+internal import PikoHelpers
+internal import PikoJSON
 internal import PikoReactor
+internal import PikoServerSettings
 internal import PikoTelemetry
 
 enum FleetCommand {

@@ -2,6 +2,7 @@
 
 internal import PikoBase
 internal import PikoConfig
+internal import PikoJSON
 internal import PikoTelemetry
 
 /// A device, or another agent.

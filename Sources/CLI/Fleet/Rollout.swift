@@ -5,6 +5,8 @@ internal import Glibc
 internal import PikoAuthentication
 internal import PikoBase
 internal import PikoConfig
+internal import PikoHelpers
+internal import PikoJSON
 internal import PikoReactor
 internal import PikoTelemetry
 

@@ -135,7 +135,7 @@ public struct FlagSpec: Equatable, Sendable {
         self.help = help
     }
 
-    init(_ key: SettingKey) {
+    package init(_ key: SettingKey) {
         self.init(
             name: key.flag, placeholder: key.placeholder, isTruth: key.isTruth, isList: key.isList,
             defaultText: key.isTruth ? "" : key.defaultTexts.joined(separator: ","), help: key.help)

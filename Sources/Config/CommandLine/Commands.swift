@@ -1,22 +1,22 @@
-// Every command of every program. `piko` itself knows the whole tree; the programs that it executes know their part, so
+// The commands of the agent's program. `piko` itself knows the whole tree; the programs that it executes know their part, so
 // that help and refusals are the same words wherever they come from.
 
 /// Flags that are not settings.
-enum CommonFlags {
-    static let configPath = FlagSpec(
+package enum CommonFlags {
+    package static let configPath = FlagSpec(
         name: "config.path", placeholder: "FILE", help: "The YAML configuration file. Flags take precedence over it.")
 
-    static let expandEnvironment = FlagSpec(
+    package static let expandEnvironment = FlagSpec(
         name: "config.expand-env", placeholder: "BOOL", isTruth: true,
         help: """
             Expand ${NAME}, $NAME and ${NAME:default} in the file from the environment. An unset variable expands to its \
             default, or to nothing. $$ stands for $.
             """)
 
-    static let all = [configPath, expandEnvironment]
+    package static let all = [configPath, expandEnvironment]
 
     /// Of an agent that starts from a file.
-    static let lastGoodPath = FlagSpec(
+    package static let lastGoodPath = FlagSpec(
         name: "config.last-good-path", placeholder: "FILE",
         help: """
             Save a copy of the configuration here once a listener has connected with it. The agent starts from the copy if the \
@@ -24,14 +24,14 @@ enum CommonFlags {
             """)
 
     /// Of `piko server upgrade` and `piko server drain`.
-    static let binary = "binary"
-    static let off = "off"
+    package static let binary = "binary"
+    package static let off = "off"
     /// Of `piko server reload`.
-    static let newWorkers = "new-workers"
+    package static let newWorkers = "new-workers"
     /// Of the commands that diagnose.
-    static let output = FlagSpec(
+    package static let output = FlagSpec(
         name: "output", placeholder: "table|json", defaultText: "table", help: "The output format.")
-    static let noRegister = FlagSpec(
+    package static let noRegister = FlagSpec(
         name: "no-register", placeholder: "BOOL", isTruth: true,
         help: "Skip opening a tunnel. Check only the connection to the server, and the service.")
 }
@@ -41,132 +41,18 @@ public enum Commands {
     /// The words before the subtrees below.
     public static let parents = ["piko"]
 
-    /// Everything: what `piko` understands.
-    public static let piko = CommandSpec(
+    /// What `piko-agent` understands: `agent`, `forward`, `bench`, `completion`, and the commands for a laptop.
+    public static let agentProgram = CommandSpec(
         name: "piko", summary: "Expose services behind NAT or firewalls.",
         details: """
             Piko exposes services behind NAT or firewalls. An agent next to the service connects to the server and registers an \
             endpoint. The server forwards requests for that endpoint to the agent.
             """,
-        examples: [
-            ExampleSpec("piko server", "Run a server:"),
-            ExampleSpec("piko agent http my-endpoint 3000", "Make the HTTP service on port 3000 reachable through it:"),
-            ExampleSpec("curl -H 'x-piko-endpoint: my-endpoint' http://localhost:8000", "Send a request:"),
-        ],
-        subcommands: [server] + LoginCommands.all + [agent, forward, kubernetes, token, FleetCommands.fleet, bench, test, completion, manual])
-
-    /// What `piko-supervisor` understands: `piko server` without the commands that ask a running server.
-    public static let supervisor = CommandSpec(
-        name: server.name, summary: server.summary, details: server.details, command: server.command,
-        flags: server.flags, commonFlags: server.commonFlags, examples: server.examples)
-
-    /// What `piko-agent` understands: `agent`, `forward`, `bench`, `completion`, and the commands for a laptop.
-    public static let agentProgram = CommandSpec(
-        name: "piko", summary: piko.summary, details: piko.details, subcommands: LoginCommands.all + [agent, forward, bench, completion])
-
-    // MARK: piko server
-
-    static let server = CommandSpec(
-        name: "server", summary: "Run a server, or ask a running one.",
-        details: """
-            Runs a Piko server. Agents connect to its upstream port and register endpoints. Clients send requests for \
-            those endpoints to its proxy port. The admin port serves status and metrics.
-
-            The flags can also be written in a file (--config.path), where --proxy.bind-addr is the key bind_addr under \
-            proxy. Flags win over the file.
-            """,
-        command: .serverRun, flags: CommonFlags.all + ServerConfig.keys.map(FlagSpec.init), commonFlags: CommandSpec.commonServerFlags,
-        examples: [
-            ExampleSpec("piko server --domain piko.example.com --acme.accept-terms", "Run a public server with HTTPS, for invited users:"),
-            ExampleSpec("piko server", "Listen on the default ports, 8000 (clients), 8001 (agents) and 8002 (admin):"),
-            ExampleSpec("piko server --proxy.bind-addr 127.0.0.1:8080", "Serve only local clients, on port 8080:"),
-            ExampleSpec("piko server --config.path server.yaml --log.level debug", "Read a file, but log more:"),
-        ],
-        subcommands: [
-            DomainCommands.setup, DomainCommands.invite,
-            serverCheck, serverDiagnose, serverInfo, serverWorkers, serverReload, serverUpgrade, serverDrain, DisconnectFlags.command,
-            ClaimCommands.release, CertificateCommands.list, StatusCommands.serverUsage, StatusCommands.serverStatus,
-        ])
-
-    private static let serverCheck = CommandSpec(
-        name: "check", summary: "Check a configuration and show what would run.",
-        details: """
-            Reads the configuration as piko server would, with the same flags, and prints every setting as it would be used. \
-            Nothing is started. The exit status is 1 when the configuration is wrong.
-            """,
-        command: .serverCheck, flags: CommonFlags.all + ServerConfig.keys.map(FlagSpec.init), commonFlags: CommandSpec.commonServerFlags,
-        examples: [ExampleSpec("piko server check --config.path server.yaml", "Check a file before it is used:")])
-
-    static let controlFlags =
-        CommonFlags.all + ServerConfig.keys.filter { $0.path == "server.control_socket" }.map(FlagSpec.init)
-
-    private static let serverInfo = CommandSpec(
-        name: "info", summary: "Show what a server on this machine is doing.",
-        details: "Asks a running server over its control socket for its version, ports and state, and prints them as YAML.",
-        command: .serverInfo, flags: controlFlags,
-        examples: [ExampleSpec("piko server info", "Ask the server that uses the default control socket:")])
-
-    private static let serverWorkers = CommandSpec(
-        name: "workers", summary: "List the worker processes of a server on this machine.",
-        details: "Asks a running server over its control socket for its worker processes, and prints them as YAML.",
-        command: .serverWorkers, flags: controlFlags,
-        examples: [ExampleSpec("piko server workers", "Ask the server that uses the default control socket:")])
-
-    private static let serverReload = CommandSpec(
-        name: "reload", summary: "Reload the configuration of a server on this machine.",
-        details: """
-            Tells a running server to read its configuration file again, as SIGHUP does, and waits for the outcome. Its workers \
-            apply it in place, starting with the next request. Changing the number, user or I/O backend of workers starts new workers. They take over \
-            when all of them are ready, and the old ones finish their connections. If anything fails, the server keeps its old \
-            configuration, and the exit status is 1. Flags take precedence over the file.
-            """,
-        command: .serverReload,
-        flags: controlFlags + [
-            FlagSpec(
-                name: CommonFlags.newWorkers, placeholder: "BOOL", isTruth: true,
-                help: "Always start new workers.")
-        ],
-        examples: [
-            ExampleSpec("piko server reload", "Reload the server that uses the default control socket:"),
-            ExampleSpec("piko server reload --new-workers", "Reload and replace the workers:"),
-        ])
-
-    private static let serverUpgrade = CommandSpec(
-        name: "upgrade", summary: "Upgrade a server on this machine without downtime.",
-        details: """
-            Upgrades a running server to the installed version, as SIGUSR2 does, and waits for the result. The new program first \
-            runs a trial. Then it replaces the old one, keeping the process ID and all connections. If anything fails, the old \
-            version keeps running and the exit status is 1.
-            """,
-        command: .serverUpgrade,
-        flags: controlFlags + [
-            FlagSpec(
-                name: CommonFlags.binary, placeholder: "PATH",
-                help: "The path of the new piko binary. The other binaries must be in the same folder. Defaults to the running server's path.")
-        ],
-        examples: [
-            ExampleSpec("piko server upgrade", "Upgrade to the installed version:"),
-            ExampleSpec("piko server upgrade --binary /opt/piko-0.2/piko", "Upgrade to another binary:"),
-        ])
-
-    private static let serverDrain = CommandSpec(
-        name: "drain", summary: "Take a server on this machine out of service, or return it.",
-        details: """
-            Drains a running server: /ready fails, its agents are asked to reconnect elsewhere, and new agents are rejected. \
-            It keeps serving requests while the load balancer moves traffic away. --off returns it to service.
-            """,
-        command: .serverDrain,
-        flags: controlFlags + [
-            FlagSpec(name: CommonFlags.off, placeholder: "BOOL", isTruth: true, help: "Return the server to service.")
-        ],
-        examples: [
-            ExampleSpec("piko server drain", "Before maintenance:"),
-            ExampleSpec("piko server drain --off", "After maintenance:"),
-        ])
+        subcommands: LoginCommands.all + [agent, forward, bench, completion])
 
     // MARK: piko agent
 
-    static let agent = CommandSpec(
+    package static let agent = CommandSpec(
         name: "agent", summary: "Make services reachable through a server.",
         details: """
             Exposes local services through a server. The agent registers endpoints at the server and forwards their traffic to the \
@@ -190,7 +76,7 @@ public enum Commands {
         command: .agentCheck, flags: CommonFlags.all + [LoginCommands.profile] + AgentConfig.keys.map(FlagSpec.init),
         examples: [ExampleSpec("piko agent check --config.path agent.yaml", "Check a file before it is used:")])
 
-    static let endpointArguments = [
+    package static let endpointArguments = [
         ArgumentSpec(name: "ENDPOINT", help: "The endpoint's name at the server."),
         ArgumentSpec(name: "ADDR", help: "The service: a port of this machine, host:port, unix:PATH or, for http, an http URL or a folder."),
     ]
@@ -247,7 +133,7 @@ public enum Commands {
         ArgumentSpec(name: "ENDPOINT", help: "The endpoint that connections are forwarded to."),
     ]
 
-    static let forward = CommandSpec(
+    package static let forward = CommandSpec(
         name: "forward", summary: "Reach TCP endpoints through local ports.",
         details: """
             Listens on local TCP ports and forwards each connection to an endpoint of a server. With a port and an endpoint \
@@ -262,7 +148,7 @@ public enum Commands {
         ],
         subcommands: [forwardStart, forwardTCP, forwardCheck])
 
-    static let bench = CommandSpec(
+    package static let bench = CommandSpec(
         name: "bench", summary: "Measure a server.",
         details: "Measures a server's throughput and latency with built-in agents.",
         subcommands: [

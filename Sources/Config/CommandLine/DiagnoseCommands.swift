@@ -1,23 +1,6 @@
-// The commands that look for what is wrong with a machine, a configuration, or the way to a server.
+// The commands that look for what is wrong with an agent's way to its server and services.
 
 extension Commands {
-    static let serverDiagnose = CommandSpec(
-        name: "diagnose", summary: "Check that this machine is set up to run a server.",
-        details: """
-            Reads the configuration like piko server, with the same flags. Then checks the kernel and io_uring, limits on files, \
-            memory and pipes, sysctls, the cgroup, ports, certificates and the workers' user. Each check reports ok, note, warn, \
-            fail or skipped, and suggests a fix. Nothing is started or changed, but free ports are bound for a moment.
-
-            Run it as the server's user, in the server's container or service. The exit status is 1 if a check fails.
-            """,
-        command: .serverDiagnose, flags: CommonFlags.all + [CommonFlags.output] + ServerConfig.keys.map(FlagSpec.init),
-        examples: [
-            ExampleSpec("piko server diagnose --config.path server.yaml", "Check before starting the server:"),
-            ExampleSpec(
-                "systemd-run --pipe -p LimitNOFILE=65536 piko server diagnose --config.path server.yaml",
-                "Check with the limits of a systemd service:"),
-        ])
-
     private static let agentDetails = """
         Tests each step of the agent's connection: token, proxy, DNS, TCP, TLS, upgrade, transport, and each listener's service. \
         Each step shows its result and duration, and a fix if it failed. Steps that depend on a failed step are skipped. Tokens and \

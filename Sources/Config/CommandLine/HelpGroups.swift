@@ -38,11 +38,6 @@ extension CommandSpec {
         "api": "The Kubernetes API", "ingress": "Ingresses", "services": "Exposed services",
     ]
 
-    static let commonServerFlags = [
-        "domain", "acme.accept-terms",
-        "config.path", "proxy.bind-addr", "upstream.bind-addr", "admin.bind-addr", "cluster.join", "cluster.gossip.bind-addr",
-        "upstream.auth.hmac-secret-key-file", "proxy.auth.hmac-secret-key-file", "server.workers", "log.level",
-    ]
     static let commonAgentFlags = ["connect.url", "connect.urls", "connect.token-file", "timeout", "config.path", "log.level"]
     static let commonForwardFlags = ["connect.url", "connect.token-file", "config.path", "log.level"]
 }

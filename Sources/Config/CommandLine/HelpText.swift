@@ -1,5 +1,7 @@
 // The help of one command, laid out for a terminal of at most 96 columns.
 
+import PikoText
+
 /// Lays out help.
 enum HelpText {
     static let columnsMax = 96
@@ -8,7 +10,7 @@ enum HelpText {
     static func make(_ command: CommandSpec, path: [String]) -> String {
         let name = path.joined(separator: " ")
         var lines: [String] = []
-        for paragraph in command.details.split(separator: "\n\n") {
+        for paragraph in command.details.pieces(between: "\n\n") {
             lines += wrap(String(paragraph), indent: 0) + [""]
         }
         lines += usage(command, name: name)
@@ -83,4 +85,9 @@ enum HelpText {
         }
         return lines + [line]
     }
+}
+
+extension CommandSpec {
+    /// The command whose help lists all flags of a command that has `briefFlags`.
+    package var longForm: String { command == .serverSetup ? "piko server" : "piko agent \(name)" }
 }

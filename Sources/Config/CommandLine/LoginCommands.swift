@@ -1,8 +1,8 @@
 // The commands for a laptop: `piko login`, and the short forms of the agent that use the login.
 
 /// The commands and their flags.
-enum LoginCommands {
-    static let all = [login, logout, http, tcp, tls]
+package enum LoginCommands {
+    package static let all = [login, logout, http, tcp, tls]
 
     static let profile = FlagSpec(
         name: "profile", placeholder: "NAME", help: "Use the server and token that piko login stored under this name, such as default.")

@@ -1,45 +1,6 @@
-// The settings for claims of hosts and ports: what a listener claims, and what a tenant may claim.
+// The settings for claims of hosts and ports.
 
 public import PikoBase
-
-/// The operator's cap on a tenant's claims. Tenants may sign their own tokens, so a token alone permits nothing here.
-public struct TenantClaims: Equatable, Sendable {
-    public var hosts: [String] = []
-    public var ports: [String] = []
-    public var countMax = 100
-
-    public init() {}
-
-    public var scope: ClaimScope { ClaimScope(hosts: hosts, ports: ports) }
-
-    static let settings: [Setting<TenantClaims>] = [
-        Setting(
-            "hosts", list: \.hosts, placeholder: "HOST", check: ClaimRule.hostPattern,
-            "The hosts that the tenant's agents may claim. *.example.com permits every host below example.com. None by default."),
-        Setting(
-            "ports", list: \.ports, placeholder: "PORTS", check: ClaimRule.tenantPorts,
-            "The ports that the tenant's agents may claim, such as 20000-20009. Two tenants can't share a port. None by default."),
-        Setting("max", \.countMax, check: Rule.within(0...16_384), "How many hosts and ports the tenant may hold in the whole cluster."),
-    ]
-
-    /// Throws if the ports of two tenants overlap.
-    static func validate(_ tenants: [TenantConfig], _ path: String) throws(ConfigError) {
-        let ranges: [(index: Int, ports: ClosedRange<UInt16>)] = tenants.indices.flatMap { index in
-            tenants[index].isFromFile ? [] : tenants[index].claims.scope.ports.map { (index, $0) }
-        }
-        var furthest: (index: Int, ports: ClosedRange<UInt16>)?
-        for range in ranges.sorted(by: { $0.ports.lowerBound < $1.ports.lowerBound }) {
-            if let furthest, furthest.index != range.index, furthest.ports.overlaps(range.ports) {
-                throw ConfigError(
-                    """
-                    \(path).\(range.index).claims.ports: tenant "\(tenants[furthest.index].id)" also has port \(range.ports.lowerBound); \
-                    give each tenant its own range
-                    """)
-            }
-            if range.ports.upperBound > furthest?.ports.upperBound ?? 0 { furthest = range }
-        }
-    }
-}
 
 /// The hosts and the port that a listener claims.
 public struct ListenerClaims: Equatable, Sendable {
@@ -84,20 +45,20 @@ extension ListenerConfig {
 }
 
 /// Each rule says what is wrong with a text, or returns nil.
-enum ClaimRule {
+package enum ClaimRule {
     @Sendable static func host(_ text: String) -> String? {
         ClaimName.hostName(text) != nil ? nil : "is not a host name (for example shop.example.com, without a port or a wildcard)"
     }
 
-    @Sendable static func hostPattern(_ text: String) -> String? {
+    @Sendable package static func hostPattern(_ text: String) -> String? {
         ClaimScope.hostPattern(text) != nil ? nil : "is not a host name or a wildcard (for example shop.example.com, *.example.com)"
     }
 
-    @Sendable static func ports(_ text: String) -> String? {
+    @Sendable package static func ports(_ text: String) -> String? {
         ClaimScope.portRange(text) != nil ? nil : "is not a port, a range (20000-20009) or any"
     }
 
-    @Sendable static func tenantPorts(_ text: String) -> String? {
+    @Sendable package static func tenantPorts(_ text: String) -> String? {
         text != "any" && ClaimScope.portRange(text) != nil ? nil : "is not a port or a range (for example 20000-20009)"
     }
 }

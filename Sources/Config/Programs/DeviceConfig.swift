@@ -1,5 +1,7 @@
 // The agent's settings as a device of a fleet: enrolment, labels, and what the server may change.
 
+import PikoText
+
 /// What makes an agent a device.
 public struct DeviceConfig: Equatable, Sendable {
     public var enrolmentTokenFile = ""

@@ -9,7 +9,7 @@ public struct HTTP2Config: Equatable, Sendable {
 
     public init() {}
 
-    static let settings: [Setting<HTTP2Config>] = [
+    package static let settings: [Setting<HTTP2Config>] = [
         Setting("disable", \.isDisabled, "Speak only HTTP/1.1 with clients. gRPC needs HTTP/2."),
         Setting(
             "max_streams", \.streamsMax, check: Rule.within(0...1_000),

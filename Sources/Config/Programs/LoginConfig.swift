@@ -1,5 +1,7 @@
 // What `piko login` is told.
 
+import PikoText
+
 /// The settings of one login.
 public struct LoginConfig: Configuration {
     public var url = ServerURL(host: "localhost", port: 8001)
@@ -31,10 +33,10 @@ public struct LoginConfig: Configuration {
     }
 
     /// Nil if the server is named by its address.
-    static func usualForwardURL(_ url: ServerURL) -> ServerURL? {
+    package static func usualForwardURL(_ url: ServerURL) -> ServerURL? {
         var other = url
-        other.host = "\(DomainDefaults.clientLabel).\(url.host)"
-        return DomainDefaults.rule(url.host) == nil ? other : nil
+        other.host = "\(ServerDomain.clientLabel).\(url.host)"
+        return ServerDomain.rule(url.host) == nil ? other : nil
     }
 
     public func validate() throws(ConfigError) {}

@@ -2,23 +2,23 @@
 // nearest name that it knows.
 
 /// Decodes one file.
-struct ConfigDecoder<Root> {
+package struct ConfigDecoder<Root> {
     let schema: Schema<Root>
     let fileName: String
     private let home: HomeFolder
     /// Mistakes that a start goes on with.
-    private(set) var tolerated: [ToleratedError] = []
+    package private(set) var tolerated: [ToleratedError] = []
     /// Where each key stands.
     private(set) var places: [String: TextPosition] = [:]
 
-    init(schema: Schema<Root>, fileName: String, home: HomeFolder) {
+    package init(schema: Schema<Root>, fileName: String, home: HomeFolder) {
         self.home = home
         self.schema = schema
         self.fileName = fileName
     }
 
     /// Sets what the tree says. Null, wherever it stands, leaves the default.
-    mutating func decode(_ node: YAMLNode, into root: inout Root) throws(ConfigError) {
+    package mutating func decode(_ node: YAMLNode, into root: inout Root) throws(ConfigError) {
         try decodeMap(node, prefix: "", settings: schema.settings, lists: schema.lists, into: &root)
     }
 

@@ -2,6 +2,7 @@
 // that a flag always wins; and their text form, by which a supervisor hands the result to its workers.
 
 internal import PikoBase
+internal import PikoText
 
 /// All keys of one configuration.
 public struct Schema<Root>: Sendable {
@@ -10,7 +11,7 @@ public struct Schema<Root>: Sendable {
     /// Sections of the original Piko's files that have no effect, there and here.
     let ignored: [String]
 
-    init(_ settings: [Setting<Root>], lists: [SettingList<Root>] = [], ignored: [String] = []) {
+    package init(_ settings: [Setting<Root>], lists: [SettingList<Root>] = [], ignored: [String] = []) {
         self.settings = settings
         self.lists = lists
         self.ignored = ignored
@@ -65,7 +66,7 @@ public struct ConfigFile: Equatable, Sendable {
     public var name: String
     public var bytes: [UInt8]
     /// Where in `bytes` the values of environment variables are, also those that are empty.
-    var variables: [Range<Int>] = []
+    package var variables: [Range<Int>] = []
 
     public init(name: String, bytes: [UInt8]) {
         self.name = name
@@ -81,7 +82,7 @@ public struct ConfigFile: Equatable, Sendable {
     }
 
     /// The same text in UTF-8 and with "\n" at the ends of its lines, whatever it was saved as.
-    var normalised: ConfigFile { ConfigFile(name: name, bytes: SavedText.withLineFeeds(SavedText.utf8(bytes))) }
+    package var normalised: ConfigFile { ConfigFile(name: name, bytes: SavedText.withLineFeeds(SavedText.utf8(bytes))) }
 }
 
 /// What a configuration file says beside its values.
@@ -260,7 +261,7 @@ extension Configuration {
     }
 
     /// The items of a list's flag; blanks around them are not a part of them.
-    static func splitList(_ text: String) -> [String] {
+    package static func splitList(_ text: String) -> [String] {
         text.isEmpty ? [] : text.split(separator: ",", omittingEmptySubsequences: false).map { String($0) }
     }
 }

@@ -2,11 +2,11 @@
 // part of it: a value, an item, several.
 
 /// Replaces `$NAME`, `${NAME}` and `${NAME:default}` in a text.
-enum EnvironmentExpansion {
+package enum EnvironmentExpansion {
     /// The text with its variables replaced. A variable that is not set, or is empty, gives its default, or nothing.
     /// `$$` gives one `$`; a `$` before anything else stays. A value with a line break is refused, because it would
     /// change what the lines around it mean.
-    static func expand(_ file: ConfigFile, environment: [String: String]) throws(ConfigError) -> ConfigFile {
+    package static func expand(_ file: ConfigFile, environment: [String: String]) throws(ConfigError) -> ConfigFile {
         let bytes = file.bytes
         var output: [UInt8] = []
         var variables: [Range<Int>] = []

@@ -3,8 +3,8 @@
 /// The keys that the user has set.
 public struct GivenSettings: Sendable {
     let paths: Set<String>
-    let environment: [String: String]
+    package let environment: [String: String]
 
     /// Whether the key, or a key below it, was set.
-    func has(_ path: String) -> Bool { paths.contains(path) || paths.contains { $0.hasPrefix(path + ".") } }
+    package func has(_ path: String) -> Bool { paths.contains(path) || paths.contains { $0.hasPrefix(path + ".") } }
 }

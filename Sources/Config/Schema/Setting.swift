@@ -5,7 +5,7 @@
 // place with a path in front.
 
 /// A property of a configuration that can be read and set.
-typealias Property<Root, Value> = any WritableKeyPath<Root, Value> & Sendable
+package typealias Property<Root, Value> = any WritableKeyPath<Root, Value> & Sendable
 
 /// What form a key's value has in a file and in help.
 public enum SettingForm: Sendable, Equatable {
@@ -31,7 +31,7 @@ public struct Setting<Root>: Sendable {
     /// Whether a list's element must have the key.
     public let isRequired: Bool
     /// Whether a file that has the key must give it a value.
-    var refusesNull = false
+    package var refusesNull = false
     /// Whether the value is for nobody's eyes: it is never printed.
     public let isSecret: Bool
     /// Whether the key decides who may do something, so that nothing in its place would open what it guards.
@@ -39,26 +39,26 @@ public struct Setting<Root>: Sendable {
     /// Whether each value forbids something. An empty flag is then a mistake even beside others, and doesn't replace the file's value.
     private(set) var isRestriction = false
     /// Shows a refused value that may have a secret in it.
-    var showsValue: (@Sendable (String) -> String)?
+    package var showsValue: (@Sendable (String) -> String)?
     /// Whether "" in a file leaves the default: the value is one of a few words.
     let isWord: Bool
     /// Whether the flag's name was chosen, not derived, and so gets nothing in front when the key is lifted.
     private let isFlagChosen: Bool
     /// Sets the value from one text. A list gets one item a call, the first one after `clear`.
-    let assign: @Sendable (inout Root, String) throws(SettingError) -> Void
+    package let assign: @Sendable (inout Root, String) throws(SettingError) -> Void
     /// What is wrong with a list's item that earlier versions took, and what a start takes in its place; nil: nothing is.
     let amend: @Sendable (String) -> Amendment?
     /// Empties a list; does nothing for other forms.
     let clear: @Sendable (inout Root) -> Void
     /// The value's texts: one, or one for each item.
-    let texts: @Sendable (Root) -> [String]
+    package let texts: @Sendable (Root) -> [String]
     /// Set if a file may write the list's items as maps.
     private(set) var itemForm: ItemForm?
     /// Adds an item to a list of secrets as it is. One from a file has never passed `assign`, which might trim or refuse it.
     private var addSecret: (@Sendable (inout Root, String) -> Void)?
 
     /// A key with one value. `check` says what is wrong with a value that its type allows, or nil.
-    init<Value: SettingValue>(
+    package init<Value: SettingValue>(
         _ path: String, _ property: Property<Root, Value>, flag: String? = nil,
         placeholder: String? = nil, isRequired: Bool = false, check: @escaping @Sendable (Value) -> String? = { _ in nil },
         isSecret: Bool = false, isGuard: Bool = false, _ help: String
@@ -84,7 +84,7 @@ public struct Setting<Root>: Sendable {
     }
 
     /// A key with a list of texts. `check` says what is wrong with an item, or nil.
-    init(
+    package init(
         _ path: String, list property: Property<Root, [String]>, placeholder: String, keepsBlanks: Bool = false,
         check: @escaping @Sendable (String) -> String? = { _ in nil }, amend: @escaping @Sendable (String) -> Amendment? = { _ in nil },
         isSecret: Bool = false, isGuard: Bool = false, _ help: String
@@ -112,7 +112,7 @@ public struct Setting<Root>: Sendable {
     }
 
     /// A key with a list of items that have several keys.
-    init<Item: SettingItem>(_ path: String, items property: Property<Root, [Item]>, _ help: String) {
+    package init<Item: SettingItem>(_ path: String, items property: Property<Root, [Item]>, _ help: String) {
         (self.path, self.help, flag, form, placeholder) = (path, help, flagName(path), .list, Item.placeholder)
         (isRequired, isSecret, isGuard, isWord, isFlagChosen) = (false, false, false, false, false)
         amend = { _ in nil }
@@ -123,7 +123,7 @@ public struct Setting<Root>: Sendable {
     }
 
     /// The key of a part, as a key of the whole: `path` and a "." are put in front, unless `path` is empty.
-    init<Part>(
+    package init<Part>(
         lifting setting: Setting<Part>, path: String, read: @escaping @Sendable (Root) -> Part,
         change: @escaping @Sendable (inout Root, (inout Part) throws(SettingError) -> Void) throws(SettingError) -> Void
     ) {
@@ -156,12 +156,12 @@ public struct Setting<Root>: Sendable {
     }
 
     /// Like `assign`, for one of the `texts` of a value that was checked before.
-    func restore(_ root: inout Root, _ text: String) throws(SettingError) {
+    package func restore(_ root: inout Root, _ text: String) throws(SettingError) {
         if let addSecret { addSecret(&root, text) } else { try assign(&root, text) }
     }
 
     /// The same key with `isRestriction`.
-    var restriction: Setting {
+    package var restriction: Setting {
         var setting = self
         setting.isRestriction = true
         return setting
@@ -173,7 +173,7 @@ public struct Setting<Root>: Sendable {
     }
 
     /// A refused value as a message shows it.
-    func shown(_ text: String) -> String {
+    package func shown(_ text: String) -> String {
         guard !isSecret else { return "the value" }
         if let showsValue { return showsValue(text) }
         let text = Self.withoutUser(text)
@@ -190,7 +190,7 @@ public struct Setting<Root>: Sendable {
     }
 
     /// A table of a part's keys, lifted to the whole.
-    static func group<Part>(
+    package static func group<Part>(
         _ path: String, _ property: Property<Root, Part>, _ settings: [Setting<Part>]
     ) -> [Setting<Root>] {
         settings.map { setting -> Setting<Root> in
@@ -203,7 +203,7 @@ public struct Setting<Root>: Sendable {
 }
 
 /// What is done about a list's item that can't be what the list is for.
-struct Amendment: Sendable {
+package struct Amendment: Sendable {
     /// What is wrong, as the end of a sentence that starts with the item.
     var refusal: String
     /// The items that were meant, or nothing.
@@ -227,7 +227,7 @@ public struct SettingList<Root>: Sendable {
     /// The keys of the element at an index: "listeners.0.timeout".
     let settings: @Sendable (Int) -> [Setting<Root>]
 
-    init<Element: Sendable>(
+    package init<Element: Sendable>(
         _ path: String, _ property: Property<Root, [Element]>, new: @escaping @Sendable () -> Element,
         _ settings: [Setting<Element>], _ help: String
     ) {
@@ -260,7 +260,7 @@ public struct SettingKey: Sendable, Equatable {
     public let defaultTexts: [String]
     public let help: String
 
-    init<Root>(_ setting: Setting<Root>, default texts: [String]) {
+    package init<Root>(_ setting: Setting<Root>, default texts: [String]) {
         path = setting.path
         flag = setting.flag
         placeholder = setting.placeholder

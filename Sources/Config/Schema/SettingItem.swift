@@ -2,7 +2,7 @@
 // inside another list's element.
 
 /// A list's item that has several keys.
-protocol SettingItem: SettingValue {
+package protocol SettingItem: SettingValue {
     /// The keys of the map. They are decoded like any other key.
     static var schema: Schema<Self> { get }
 
@@ -17,11 +17,11 @@ protocol SettingItem: SettingValue {
 }
 
 extension SettingItem {
-    static func prepared(_ node: YAMLNode) throws(YAMLError) -> YAMLNode { node }
+    package static func prepared(_ node: YAMLNode) throws(YAMLError) -> YAMLNode { node }
 
-    var problem: String? { nil }
+    package var problem: String? { nil }
 
-    var node: YAMLNode {
+    package var node: YAMLNode {
         let start = TextPosition(line: 1, column: 1)
         let entries = Self.schema.settings.filter { $0.texts(self) != $0.texts(Self()) }.map { setting in
             let value = YAMLNode(.scalar(text: setting.texts(self)[0], isQuoted: setting.form != .truth), at: start)

@@ -96,7 +96,7 @@ extension Duration: SettingValue {
 }
 
 /// A setting that is one of a few words.
-protocol SettingWord: SettingValue, CaseIterable, RawRepresentable<String> {}
+package protocol SettingWord: SettingValue, CaseIterable, RawRepresentable<String> {}
 
 extension SettingWord {
     public static var placeholder: String { allCases.map(\.rawValue).joined(separator: "|") }

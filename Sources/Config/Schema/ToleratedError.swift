@@ -16,23 +16,23 @@ public struct ToleratedError: Equatable, Sendable {
     /// The tenant that is disabled because of it, or empty.
     public var tenant = ""
 
-    init(_ key: String, _ message: String, isEmptyGuard: Bool = false) {
+    package init(_ key: String, _ message: String, isEmptyGuard: Bool = false) {
         self.key = key
         self.message = VisibleText.escaping(message)
         self.isEmptyGuard = isEmptyGuard
     }
 
     /// Whether the mistake is about the key or section: it is in it, or around it.
-    func concerns(_ path: String) -> Bool {
+    package func concerns(_ path: String) -> Bool {
         key.isEmpty || key == path || key.hasPrefix(path + ".") || path.hasPrefix(key + ".")
     }
 }
 
 /// Whether a value is nothing but white space.
-func isBlank(_ text: String) -> Bool { text.allSatisfy(\.isWhitespace) }
+package func isBlank(_ text: String) -> Bool { text.allSatisfy(\.isWhitespace) }
 
 /// A list's item without the white space around it.
-func trimmed(_ text: String) -> String {
+package func trimmed(_ text: String) -> String {
     guard text.first?.isWhitespace == true || text.last?.isWhitespace == true else { return text }
     var part = text.drop(while: \.isWhitespace)
     while part.last?.isWhitespace == true { part.removeLast() }

@@ -1,6 +1,8 @@
 // Addresses as people write them. Nothing is resolved here: a host may be a name, and what it means is asked when it is
 // used.
 
+import PikoText
+
 /// Where to listen: "host:port", "[::1]:port", or ":port" for all addresses of the machine, IPv6 and IPv4.
 public struct BindAddress: SettingValue, Hashable {
     /// A name or an IP address without brackets; empty means all addresses.
@@ -25,7 +27,7 @@ public struct BindAddress: SettingValue, Hashable {
     public var settingText: String { AddressText.join(host, port) }
 
     /// Whether only one of them can be listened on.
-    func overlaps(_ other: BindAddress) -> Bool {
+    package func overlaps(_ other: BindAddress) -> Bool {
         port != 0 && port == other.port && (host == other.host || host.isEmpty || other.host.isEmpty)
     }
 }
@@ -67,7 +69,7 @@ public struct AdvertiseAddress: SettingValue, Hashable {
         port == 0 ? AddressText.bracketed(host) : AddressText.join(host, port)
     }
 
-    static func help(_ key: String) -> String {
+    package static func help(_ key: String) -> String {
         "The address that other nodes use to reach this port. Defaults to \(key), with this machine's address if that has no host."
     }
 }
@@ -258,9 +260,9 @@ public struct ServerURL: SettingValue, Hashable {
 }
 
 /// The parts of addresses.
-enum AddressText {
+package enum AddressText {
     /// A port, 0 … 65535, in decimal without zeros in front.
-    static func port(_ text: some StringProtocol) -> UInt16? {
+    package static func port(_ text: some StringProtocol) -> UInt16? {
         let digits = text.utf8
         guard (1...5).contains(digits.count), digits.allSatisfy({ $0 >= 48 && $0 <= 57 }) else { return nil }
         if digits.count > 1 && digits.first == 48 { return nil }
@@ -268,7 +270,7 @@ enum AddressText {
     }
 
     /// The host, without its brackets, and the port of "host:port". Without a port it is `defaultPort`, if there is one.
-    static func split(_ text: String, defaultPort: UInt16? = nil) -> (host: String, port: UInt16)? {
+    package static func split(_ text: String, defaultPort: UInt16? = nil) -> (host: String, port: UInt16)? {
         var host = text[...]
         var portText: Substring?
         if text.hasPrefix("[") {
@@ -287,7 +289,7 @@ enum AddressText {
     }
 
     /// Whether the text can be a host: a name, an IPv4 address, or an IPv6 address with or without a zone.
-    static func isHost(_ text: String) -> Bool {
+    package static func isHost(_ text: String) -> Bool {
         if text.isEmpty || text.utf8.count > 253 { return false }
         if text.contains(":") {
             let address = text.utf8.prefix { $0 != UInt8(ascii: "%") }
@@ -300,7 +302,7 @@ enum AddressText {
 
     static func bracketed(_ host: String) -> String { host.contains(":") ? "[\(host)]" : host }
 
-    static func join(_ host: String, _ port: UInt16) -> String { "\(bracketed(host)):\(port)" }
+    package static func join(_ host: String, _ port: UInt16) -> String { "\(bracketed(host)):\(port)" }
 
     private static func isHexadecimal(_ byte: UInt8) -> Bool {
         (byte >= 48 && byte <= 57) || (byte | 0x20 >= 97 && byte | 0x20 <= 102)
@@ -311,7 +313,7 @@ enum AddressText {
     }
 
     /// Whether the byte may be in a node's name.
-    static func isPlainNameByte(_ byte: UInt8) -> Bool { isNameByte(byte) }
+    package static func isPlainNameByte(_ byte: UInt8) -> Bool { isNameByte(byte) }
 
     private static func isNameByte(_ byte: UInt8) -> Bool {
         isAlphanumeric(byte) || byte == UInt8(ascii: "-") || byte == UInt8(ascii: ".") || byte == UInt8(ascii: "_")

@@ -9,7 +9,7 @@ public enum IOBackend: String, Sendable, SettingWord {
     case ioUring = "io_uring"
     case epoll
 
-    static let help = """
+    package static let help = """
         The kernel interface for network I/O. auto tries io_uring and falls back to epoll; the startup log says which is used and \
         why. With io_uring or epoll, the program fails to start if that interface is unavailable.
         """
@@ -43,7 +43,7 @@ public struct LogConfig: Equatable, Sendable {
 
     public init() {}
 
-    static let settings: [Setting<LogConfig>] = [
+    package static let settings: [Setting<LogConfig>] = [
         Setting("level", \.level, "The minimum level to log."),
         Setting(
             "subsystems", list: \.subsystems, placeholder: "NAME", amend: Rule.subsystem,
@@ -102,7 +102,7 @@ public struct AccessLogConfig: Equatable, Sendable {
 
     public init() {}
 
-    static let settings: [Setting<AccessLogConfig>] =
+    package static let settings: [Setting<AccessLogConfig>] =
         [
             Setting(
                 "level", \.level,
@@ -115,7 +115,7 @@ public struct AccessLogConfig: Equatable, Sendable {
                 TCP connections are always logged as json.
                 """),
             Setting(
-                "sample", \.sample, check: ClusterRule.within(0...1),
+                "sample", \.sample, check: Rule.within(0...1),
                 """
                 The fraction of requests to log, from 0 to 1. The trace ID decides, so all nodes and agents log the same requests. \
                 Statuses of 500 and above, aborted requests and TCP connections are always logged.
@@ -130,19 +130,23 @@ public struct AccessLogConfig: Equatable, Sendable {
         + Setting.group("request_headers", \.requestHeaders, HeaderFilter.settings)
         + Setting.group("response_headers", \.responseHeaders, HeaderFilter.settings)
 
-    func validate(_ path: String) throws(ConfigError) {
+    package func validate(_ path: String) throws(ConfigError) {
         try requestHeaders.validate("\(path).request_headers")
         try responseHeaders.validate("\(path).response_headers")
     }
 }
 
 /// Rules for one value, for `Setting`'s `check`: what is wrong with it, or nil.
-enum Rule {
-    @Sendable static func notNegative(_ duration: Duration) -> String? {
+package enum Rule {
+    package static func within(_ range: ClosedRange<Double>) -> @Sendable (Double) -> String? {
+        { range.contains($0) ? nil : "is not between \(range.lowerBound.settingText) and \(range.upperBound.settingText)" }
+    }
+
+    @Sendable package static func notNegative(_ duration: Duration) -> String? {
         duration < .zero ? "must not be negative" : nil
     }
 
-    @Sendable static func positive(_ duration: Duration) -> String? {
+    @Sendable package static func positive(_ duration: Duration) -> String? {
         duration <= .zero ? "must be longer than zero" : nil
     }
 
@@ -174,13 +178,13 @@ enum Rule {
     }
 
     /// The name of a TCP congestion control.
-    @Sendable static func congestionControl(_ name: String) -> String? {
+    @Sendable package static func congestionControl(_ name: String) -> String? {
         let isName = name.utf8.count < 16 && name.utf8.allSatisfy { $0 == 0x5f || $0 >= 0x30 && $0 <= 0x39 || $0 >= 0x61 && $0 <= 0x7a }
         return isName ? nil : "is not the name of a congestion control, such as bbr"
     }
 
     /// A whole number within bounds.
-    static func within(_ range: ClosedRange<Int>) -> @Sendable (Int) -> String? {
+    package static func within(_ range: ClosedRange<Int>) -> @Sendable (Int) -> String? {
         { range.contains($0) ? nil : "is not between \(range.lowerBound) and \(range.upperBound)" }
     }
 
@@ -210,14 +214,14 @@ enum Rule {
     }
 
     /// The name of an endpoint, which is a segment of a URL's path.
-    @Sendable static func endpoint(_ name: String) -> String? {
+    @Sendable package static func endpoint(_ name: String) -> String? {
         if name.isEmpty { return "is empty; an endpoint needs a name" }
         if name.utf8.count > 255 { return "is longer than 255 bytes" }
         return name.utf8.allSatisfy(AddressText.isSegmentByte) ? nil : "is not an endpoint's name (letters, digits, - . _ ~)"
     }
 
     /// A user, or a user and a group, or nothing. Whether they exist is found out at start.
-    @Sendable static func account(_ text: String) -> String? {
+    @Sendable package static func account(_ text: String) -> String? {
         if text.isEmpty { return nil }
         let parts = text.split(separator: ":", omittingEmptySubsequences: false)
         let isSound = parts.count <= 2 && parts.allSatisfy { part in
@@ -227,9 +231,21 @@ enum Rule {
     }
 
     /// The path of a Unix socket, or nothing.
-    @Sendable static func socketPath(_ path: String) -> String? {
+    @Sendable package static func socketPath(_ path: String) -> String? {
         if path.isEmpty { return nil }
         if path.utf8.count > 107 { return "is longer than 107 bytes, the limit for a Unix socket's path" }
         return path.utf8.contains(0) ? "holds a zero byte" : nil
+    }
+}
+
+extension Rule {
+    /// A block of addresses.
+    @Sendable package static func addressBlock(_ text: String) -> String? {
+        do throws(AddressBlockError) {
+            _ = try AddressBlock(text)
+            return nil
+        } catch {
+            return error.message
+        }
     }
 }

@@ -3,6 +3,8 @@
 // The URL may hold a password, so nothing here puts more than host and port into a message or a description; only
 // `settingText` has the whole of it, for the text form of a configuration.
 
+import PikoText
+
 /// A proxy that is asked with CONNECT, in the open.
 public struct OutboundProxy: Hashable, Sendable, CustomStringConvertible, CustomDebugStringConvertible {
     /// What the proxy is shown, as its URL means it: percent-decoded.

@@ -4,6 +4,7 @@
 // A server on this machine (localhost, a loopback address) is never reached through a proxy of the environment.
 
 internal import PikoBase
+internal import PikoText
 
 /// A proxy, and who named it.
 public struct NamedProxy: Equatable, Sendable {

@@ -7,7 +7,7 @@ public struct StreamConfig: Equatable, Sendable {
 
     public init() {}
 
-    static let settings: [Setting<StreamConfig>] = [
+    package static let settings: [Setting<StreamConfig>] = [
         Setting(
             "max_window_size", \.windowBytes, check: Rule.within(262_144...1_073_741_824),
             """

@@ -23,7 +23,7 @@ public struct PortTLS: Equatable, Sendable {
         (hasFiles ? [(certificate, key)] : []) + certificates.compactMap(Self.split)
     }
 
-    static let settings: [Setting<PortTLS>] = [
+    package static let settings: [Setting<PortTLS>] = [
         Setting(
             "cert", \.certificate, placeholder: "FILE",
             "Enable TLS with the certificate and chain in this PEM file. The file is read at startup, on reload, and when it changes."),
@@ -49,7 +49,7 @@ public struct PortTLS: Equatable, Sendable {
         split(text) == nil ? "is not of the form CERT:KEY (two paths without colons)" : nil
     }
 
-    func validate(_ path: String) throws(ConfigError) {
+    package func validate(_ path: String) throws(ConfigError) {
         if certificate.isEmpty != key.isEmpty {
             throw ConfigError("\(path): \(certificate.isEmpty ? "key is set, and cert is not" : "cert is set, and key is not")")
         }
@@ -71,14 +71,14 @@ public struct ClientTLS: Equatable, Sendable {
     public init() {}
 
     /// The keys for other nodes, which are known by their addresses.
-    static let nodeSettings: [Setting<ClientTLS>] =
+    package static let nodeSettings: [Setting<ClientTLS>] =
         sharedSettings + [
             Setting(
                 "server_name", \.serverName, placeholder: "NAME",
                 "The name to expect in other nodes' certificates. Defaults to the node's address.")
         ]
 
-    static let settings: [Setting<ClientTLS>] =
+    package static let settings: [Setting<ClientTLS>] =
         sharedSettings + [
             Setting(
                 "server_name", \.serverName, placeholder: "NAME", check: nameRule,
@@ -100,7 +100,7 @@ public struct ClientTLS: Equatable, Sendable {
             "Don't verify the server's certificate. Anyone on the network path can then read and change the traffic."),
     ]
 
-    func validate(_ path: String) throws(ConfigError) {
+    package func validate(_ path: String) throws(ConfigError) {
         if certificate.isEmpty != key.isEmpty {
             throw ConfigError("\(path): \(certificate.isEmpty ? "key is set, and cert is not" : "cert is set, and key is not")")
         }

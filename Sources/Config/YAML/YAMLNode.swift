@@ -46,10 +46,10 @@ public struct YAMLNode: Equatable, Sendable {
     /// Where the value starts; for a missing one, where it should have been.
     public var position: TextPosition
     /// What environment variables had to do with the value.
-    var variable = Variable.none
+    package var variable = Variable.none
 
     /// Whether the value, or a part of it, was put in for a variable.
-    enum Variable: Equatable, Sendable {
+    package enum Variable: Equatable, Sendable {
         case none, present
         /// A "#" in the variable's value began a comment, and the rest of it is lost.
         case cut
@@ -67,7 +67,7 @@ public struct YAMLNode: Equatable, Sendable {
     }
 
     /// Whether it holds nothing, however that is written.
-    var isNothing: Bool {
+    package var isNothing: Bool {
         switch content {
         case .scalar(let text, _): isNull || isBlank(text)
         case .list(let items): items.allSatisfy(\.isNothing)

@@ -19,7 +19,7 @@ public enum YAML {
     }
 
     /// The same; `variables` are the places of environment variables' values, in order, in a text without "\r" and byte-order mark.
-    static func read(
+    package static func read(
         _ text: Span<UInt8>, variables: [Range<Int>], limits: YAMLLimits = YAMLLimits()
     ) throws(YAMLError) -> YAMLNode {
         let bytes = try YAMLText.prepare(text, limits: limits)

@@ -5,7 +5,7 @@ internal import PikoBase
 
 extension YAML {
     /// What stands in place of a secret.
-    static let hiddenSecret = "(hidden)"
+    package static let hiddenSecret = "(hidden)"
 
     /// The value as lines of YAML. A scalar that is marked as quoted is a text, and gets quotes only where it would be
     /// something else without them; one that is not marked is written as it is.

@@ -1,6 +1,7 @@
 // Reads the API's JSON. An object's author controls how deeply its `managedFields` nest, so deep values are dropped before parsing.
 // Otherwise one object could make a whole list unreadable.
 
+internal import PikoJSON
 internal import PikoTelemetry
 
 /// One response, or one line of a watch.

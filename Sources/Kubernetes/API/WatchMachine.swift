@@ -8,6 +8,7 @@
 // complete list, so the controller keeps serving while the API is away.
 
 internal import PikoBase
+internal import PikoJSON
 internal import PikoTelemetry
 
 /// The state of one list and watch.

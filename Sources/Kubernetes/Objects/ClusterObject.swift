@@ -1,5 +1,6 @@
 // What all watched objects have in common. Each kind keeps only the fields that the controller uses, so large objects cost no memory.
 
+internal import PikoJSON
 internal import PikoTelemetry
 
 /// The kinds of object that the controller watches.

@@ -1,5 +1,6 @@
 // An Ingress, with its rules flattened into one list.
 
+internal import PikoJSON
 internal import PikoTelemetry
 
 /// What the controller knows of an Ingress.

@@ -1,5 +1,6 @@
 // A Service, and the EndpointSlices that name the pods of a headless one.
 
+internal import PikoJSON
 internal import PikoTelemetry
 
 /// What the controller knows of a Service.

@@ -1,6 +1,7 @@
 // The names of endpoints. A default name belongs to one name and namespace, and no annotation in another namespace can take it.
 
 internal import PikoConfig
+internal import PikoText
 
 /// Names the endpoints of one controller.
 struct EndpointNames {

@@ -1,6 +1,7 @@
 // What the controller writes about an object, and the requests that write it. Pure.
 
 internal import PikoBase
+internal import PikoJSON
 internal import PikoMemory
 internal import PikoTelemetry
 internal import PikoWire

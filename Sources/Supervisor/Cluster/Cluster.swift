@@ -10,6 +10,7 @@ import PikoControl
 import PikoGossip
 import PikoMemory
 import PikoReactor
+import PikoServerSettings
 import PikoTelemetry
 
 /// The node whose cluster it is.

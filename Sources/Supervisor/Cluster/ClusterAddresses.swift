@@ -5,6 +5,7 @@ import PikoConfig
 import PikoControl
 import PikoGossip
 import PikoReactor
+import PikoServerSettings
 
 /// What a node tells others of its ports.
 struct AdvertisedAddresses: Equatable {

@@ -8,6 +8,7 @@ import PikoBase
 import PikoConfig
 import PikoGossip
 import PikoReactor
+import PikoServerSettings
 
 /// Looks up whom to join, and watches that it comes to something.
 final class ClusterJoin {

@@ -6,6 +6,7 @@ import PikoConfig
 import PikoControl
 import PikoGossip
 import PikoReactor
+import PikoServerSettings
 import PikoTelemetry
 
 /// How many agents are asked, decided.

@@ -4,6 +4,7 @@
 import PikoBase
 import PikoControl
 import PikoGossip
+import PikoJSON
 import PikoMemory
 import PikoReactor
 import PikoTelemetry

@@ -4,6 +4,7 @@ import PikoConfig
 import PikoControl
 import PikoGossip
 import PikoReactor
+import PikoServerSettings
 
 extension GossipConfiguration {
     /// Nobody can join a server that has this key.

@@ -1,5 +1,6 @@
 // The commands of the control socket.
 
+import PikoJSON
 import PikoTelemetry
 
 /// Passes each command to the part that handles it.

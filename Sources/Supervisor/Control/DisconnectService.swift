@@ -4,6 +4,7 @@ import PikoAuthentication
 import PikoBase
 import PikoControl
 import PikoGossip
+import PikoJSON
 import PikoReactor
 import PikoTelemetry
 

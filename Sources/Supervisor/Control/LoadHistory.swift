@@ -1,6 +1,7 @@
 // The traffic of the last hour, minute by minute: the page shows it from before it was opened.
 
 import PikoBase
+import PikoJSON
 import PikoTelemetry
 
 /// Samples of the node's numbers, in fixed memory.

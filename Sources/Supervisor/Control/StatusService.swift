@@ -3,8 +3,10 @@
 import PikoBase
 import PikoConfig
 import PikoControl
+import PikoJSON
 import PikoMemory
 import PikoReactor
+import PikoServerSettings
 import PikoTelemetry
 
 /// Reports on the node, its workers and its traffic.

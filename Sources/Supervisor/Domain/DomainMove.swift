@@ -3,6 +3,7 @@
 
 import PikoConfig
 import PikoReactor
+import PikoServerSettings
 
 /// Copies what the new folder lacks. It replaces nothing.
 enum DomainMove {

@@ -4,6 +4,7 @@ import PikoAuthentication
 import PikoConfig
 import PikoCrypto
 import PikoReactor
+import PikoServerSettings
 
 /// The files of `DomainFiles`.
 enum DomainState {

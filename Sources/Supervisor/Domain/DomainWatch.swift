@@ -3,6 +3,7 @@
 import PikoBase
 import PikoConfig
 import PikoReactor
+import PikoServerSettings
 import PikoTelemetry
 
 /// Follows the configuration in effect.
@@ -47,7 +48,7 @@ final class DomainWatch {
 
     /// The server may be behind NAT, so any address counts.
     private func lookUp(_ record: String) {
-        let host = record.hasPrefix("*") ? DomainDefaults.clientLabel + record.dropFirst() : record
+        let host = record.hasPrefix("*") ? ServerDomain.clientLabel + record.dropFirst() : record
         resolver.resolve(host: host, port: 443) { [weak self] result in
             guard let self, let isLogged = missing[record] else { return }
             switch result {

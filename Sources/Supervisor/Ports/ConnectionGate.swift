@@ -9,6 +9,7 @@
 import PikoBase
 import PikoConfig
 import PikoControl
+import PikoServerSettings
 import PikoTelemetry
 
 /// Why a connection may not come in.

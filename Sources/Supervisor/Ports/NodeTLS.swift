@@ -11,6 +11,7 @@ import PikoControl
 import PikoCrypto
 import PikoMemory
 import PikoReactor
+import PikoServerSettings
 import PikoTelemetry
 
 /// What the files of a configuration hold.

@@ -2,7 +2,9 @@
 
 import PikoBase
 import PikoConfig
+import PikoJSON
 import PikoReactor
+import PikoServerSettings
 import PikoTelemetry
 
 /// Describes the ports of one node.

@@ -4,6 +4,7 @@
 import PikoBase
 import PikoConfig
 import PikoReactor
+import PikoServerSettings
 import PikoTelemetry
 
 /// Applies the configuration to the listening sockets.

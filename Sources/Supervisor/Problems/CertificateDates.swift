@@ -3,6 +3,7 @@
 import PikoBase
 import PikoConfig
 import PikoCrypto
+import PikoServerSettings
 import PikoTelemetry
 
 /// The validity of one certificate file.

@@ -5,6 +5,7 @@ import PikoBase
 import PikoConfig
 import PikoMemory
 import PikoReactor
+import PikoServerSettings
 import PikoTelemetry
 
 /// The problems that the supervisor can see.

@@ -3,6 +3,7 @@
 import PikoConfig
 import PikoControl
 import PikoReactor
+import PikoServerSettings
 
 /// The configuration that a generation of workers runs with.
 struct GenerationSetup {

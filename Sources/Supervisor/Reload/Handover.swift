@@ -6,6 +6,7 @@
 import PikoBase
 import PikoConfig
 import PikoControl
+import PikoJSON
 import PikoMemory
 import PikoReactor
 import PikoTelemetry

@@ -4,7 +4,9 @@
 
 import PikoBase
 import PikoConfig
+import PikoJSON
 import PikoReactor
+import PikoServerSettings
 import PikoTelemetry
 
 /// What came of a reload, for whoever asked for it.

@@ -7,8 +7,10 @@ import PikoBase
 import PikoConfig
 import PikoControl
 import PikoGossip
+import PikoJSON
 import PikoMemory
 import PikoReactor
+import PikoServerSettings
 import PikoTelemetry
 
 /// What was left to this program by the one before.

@@ -11,8 +11,10 @@
 import PikoBase
 import PikoConfig
 import PikoControl
+import PikoJSON
 import PikoMemory
 import PikoReactor
+import PikoServerSettings
 import PikoTelemetry
 
 /// Why a state can't be taken over.

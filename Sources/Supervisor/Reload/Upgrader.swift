@@ -3,7 +3,9 @@
 
 import PikoBase
 import PikoConfig
+import PikoJSON
 import PikoReactor
+import PikoServerSettings
 import PikoTelemetry
 
 /// Runs upgrades.

@@ -5,6 +5,7 @@ import PikoBase
 import PikoConfig
 import PikoControl
 import PikoReactor
+import PikoServerSettings
 import PikoTelemetry
 
 /// The routing table, and who is told of it.

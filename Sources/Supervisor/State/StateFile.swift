@@ -7,6 +7,7 @@ import Glibc
 import PikoBase
 import PikoConfig
 import PikoReactor
+import PikoServerSettings
 import PikoTelemetry
 
 /// Keeps one file in step with its owner's memory. Without a state folder it does nothing.

@@ -5,6 +5,7 @@
 import PikoBase
 import PikoReactor
 import PikoTelemetry
+import PikoText
 
 /// All `StateFile`s of a node.
 final class StateFolder {

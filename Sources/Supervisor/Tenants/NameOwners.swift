@@ -2,7 +2,9 @@
 // over a restart. If several files claim a name that has no owner, none gets it.
 
 import PikoConfig
+import PikoJSON
 import PikoMemory
+import PikoServerSettings
 import PikoTelemetry
 
 /// The owners, and the verdicts that follow from them.

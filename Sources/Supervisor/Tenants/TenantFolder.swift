@@ -5,6 +5,7 @@ import PikoAuthentication
 import PikoBase
 import PikoConfig
 import PikoReactor
+import PikoServerSettings
 import PikoTelemetry
 
 /// The files of the folder, as they were when they were read.

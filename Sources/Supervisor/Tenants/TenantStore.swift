@@ -3,6 +3,7 @@
 import PikoBase
 import PikoConfig
 import PikoReactor
+import PikoServerSettings
 import PikoTelemetry
 
 /// The tenants that have files of their own.

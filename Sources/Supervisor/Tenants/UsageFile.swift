@@ -1,6 +1,7 @@
 // Keeps the tenants' totals over a restart, in `usage.json`.
 
 import PikoControl
+import PikoJSON
 import PikoMemory
 import PikoReactor
 import PikoTelemetry

@@ -7,8 +7,10 @@ import PikoAuthentication
 import PikoBase
 import PikoConfig
 import PikoControl
+import PikoHelperJobs
 import PikoMemory
 import PikoReactor
+import PikoServerSettings
 import PikoTelemetry
 
 /// All key sets of the node.

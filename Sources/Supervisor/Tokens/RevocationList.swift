@@ -6,6 +6,7 @@ import PikoBase
 import PikoConfig
 import PikoControl
 import PikoReactor
+import PikoServerSettings
 import PikoTelemetry
 
 /// The list in effect.

@@ -9,6 +9,7 @@ import PikoConfig
 import PikoControl
 import PikoCrypto
 import PikoReactor
+import PikoServerSettings
 import PikoTelemetry
 
 /// Keys of all ports.

@@ -3,6 +3,7 @@
 
 import PikoConfig
 import PikoControl
+import PikoServerSettings
 
 /// Reduces a configuration to what an older worker can read.
 enum ReleasedSettings {

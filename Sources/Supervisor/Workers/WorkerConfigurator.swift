@@ -4,6 +4,7 @@ import PikoConfig
 import PikoControl
 import PikoCrypto
 import PikoReactor
+import PikoServerSettings
 import PikoTelemetry
 
 /// What a worker needs to know to get from one configuration to another.

@@ -7,6 +7,7 @@
 
 import PikoConfig
 import PikoReactor
+import PikoServerSettings
 import PikoTelemetry
 
 /// What a node's workers give up.

@@ -8,6 +8,7 @@ import PikoConfig
 import PikoControl
 import PikoMemory
 import PikoReactor
+import PikoServerSettings
 import PikoTelemetry
 
 /// Who decides about the workers, and hears of them.

@@ -4,6 +4,7 @@
 // The answers are those of our server's ports, of the original Piko, and of proxies and web servers that stand in front of either.
 
 internal import PikoBase
+internal import PikoText
 
 /// Advice for the client of one of the server's ports.
 package enum UpgradeHints {

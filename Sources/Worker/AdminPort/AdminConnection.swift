@@ -3,6 +3,7 @@
 
 import PikoBase
 import PikoControl
+import PikoJSON
 import PikoMemory
 import PikoReactor
 import PikoTelemetry

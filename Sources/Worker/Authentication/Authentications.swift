@@ -8,6 +8,7 @@ import PikoBase
 import PikoConfig
 import PikoControl
 import PikoReactor
+import PikoServerSettings
 import PikoTelemetry
 
 /// Who may use this worker's ports.

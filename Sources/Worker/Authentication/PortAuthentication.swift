@@ -10,6 +10,7 @@ import PikoConfig
 import PikoControl
 import PikoMemory
 import PikoReactor
+import PikoServerSettings
 import PikoTelemetry
 import PikoWire
 

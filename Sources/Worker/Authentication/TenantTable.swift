@@ -7,6 +7,7 @@ import PikoBase
 import PikoConfig
 import PikoControl
 import PikoMemory
+import PikoServerSettings
 import PikoWire
 
 /// One tenant.

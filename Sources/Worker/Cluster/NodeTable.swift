@@ -16,7 +16,9 @@ import PikoCrypto
 import Glibc
 import PikoMemory
 import PikoReactor
+import PikoServerSettings
 import PikoTelemetry
+import PikoText
 import PikoTransport
 import PikoWire
 

@@ -2,6 +2,7 @@
 
 import PikoBase
 import PikoConfig
+import PikoServerSettings
 
 /// The rules of a port.
 struct EntranceRules {

@@ -6,6 +6,7 @@ import PikoConfig
 import PikoControl
 import PikoMemory
 import PikoReactor
+import PikoServerSettings
 import PikoTelemetry
 import PikoTransport
 import PikoWire

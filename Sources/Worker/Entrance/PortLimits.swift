@@ -5,6 +5,7 @@ import PikoAuthentication
 import PikoBase
 import PikoConfig
 import PikoMemory
+import PikoServerSettings
 import PikoTelemetry
 
 /// The limits of one port or role, over all workers.

@@ -2,6 +2,7 @@
 
 import PikoBase
 import PikoConfig
+import PikoServerSettings
 import PikoTransport
 import PikoWire
 

@@ -2,6 +2,7 @@
 
 import PikoConfig
 import PikoMemory
+import PikoServerSettings
 import PikoWire
 
 /// Host and path in; endpoint out.

@@ -2,6 +2,7 @@
 // Otherwise shop.example.com would go to whoever serves the endpoint "shop" as soon as its claim is released or lost.
 
 import PikoConfig
+import PikoServerSettings
 import PikoWire
 
 /// The server's own names and domains.

@@ -5,6 +5,7 @@ import PikoBase
 import PikoConfig
 import PikoControl
 import PikoMemory
+import PikoServerSettings
 import PikoTransport
 import PikoWire
 

@@ -3,6 +3,7 @@
 import PikoBase
 import PikoConfig
 import PikoReactor
+import PikoServerSettings
 import PikoTelemetry
 import PikoTransport
 import PikoWire

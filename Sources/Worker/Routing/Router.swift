@@ -8,6 +8,7 @@ import PikoConfig
 import PikoControl
 import PikoMemory
 import PikoReactor
+import PikoServerSettings
 import PikoTransport
 
 /// Places the requests of one client, one at a time.

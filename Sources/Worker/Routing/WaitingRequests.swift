@@ -5,6 +5,7 @@
 // the connections of clients. Requests that wait for an agent hold their bodies for seconds, so they are bounded here, over all endpoints.
 
 import PikoConfig
+import PikoServerSettings
 
 /// What a request waits for.
 enum WaitReason: Equatable, Sendable {

@@ -3,6 +3,7 @@
 import PikoBase
 import PikoConfig
 import PikoMemory
+import PikoServerSettings
 import PikoWire
 
 /// Writes redirects. It does no I/O.

@@ -11,6 +11,7 @@ import PikoControl
 import PikoCrypto
 import PikoMemory
 import PikoReactor
+import PikoServerSettings
 import PikoTelemetry
 import PikoTransport
 import PikoWire

@@ -3,6 +3,7 @@
 
 import PikoBase
 import PikoConfig
+import PikoServerSettings
 import PikoWire
 
 /// Looks up names in the proxy port's tables.

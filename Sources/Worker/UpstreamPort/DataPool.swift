@@ -12,6 +12,7 @@ import PikoBase
 import PikoConfig
 import PikoMemory
 import PikoReactor
+import PikoServerSettings
 import PikoTransport
 import PikoWire
 

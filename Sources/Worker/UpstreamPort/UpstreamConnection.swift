@@ -6,8 +6,10 @@ import PikoAuthentication
 import PikoBase
 import PikoConfig
 import PikoControl
+import PikoJSON
 import PikoMemory
 import PikoReactor
+import PikoServerSettings
 import PikoTelemetry
 import PikoTransport
 import PikoWire

@@ -1,0 +1,45 @@
+// `piko server disconnect`: its flags, and what of a request to the server each of them is.
+
+import PikoConfig
+
+/// Whom the command disconnects.
+enum DisconnectFlags {
+    /// Each flag, with the member of the request that has its value.
+    static let all: [(flag: FlagSpec, member: String)] = [
+        (FlagSpec(name: "tenant-id", placeholder: "TENANT", help: "Disconnect this tenant's agents and clients."), "tenant"),
+        (
+            FlagSpec(
+                name: "endpoint", placeholder: "ENDPOINT",
+                help: "Disconnect this endpoint's agents and clients. ENDPOINT matches in every tenant, TENANT/ENDPOINT in one."),
+            "endpoint"
+        ),
+        (
+            FlagSpec(
+                name: "agent-id", placeholder: "ID",
+                help: "Disconnect this agent and end its requests. piko server status upstream tunnels lists the agent IDs."),
+            "agent_id"
+        ),
+        (FlagSpec(name: "sub", placeholder: "SUBJECT", help: "Disconnect agents and clients whose token has this sub claim."), "sub"),
+        (FlagSpec(name: "jti", placeholder: "ID", help: "Disconnect agents and clients whose token has this jti claim."), "jti"),
+    ]
+
+    static let command = CommandSpec(
+        name: "disconnect", summary: "Disconnect agents and clients from the whole cluster.",
+        details: """
+            Closes the connections of agents and clients on every node of the cluster. A connection must match all given flags. \
+            Prints how many connections this node closed, and which other nodes it notified. Agents reconnect at once if their token \
+            is still valid. To lock a token out, add it to server.revoked_tokens_file, which also closes its connections.
+            """,
+        command: .serverDisconnect, flags: ServerCommands.controlFlags + all.map(\.flag), needsOneOf: all.map(\.flag.name),
+        examples: [
+            ExampleSpec("piko server disconnect --tenant-id acme", "Disconnect all agents and clients of a tenant:"),
+            ExampleSpec("piko server disconnect --endpoint web --sub device-17", "Disconnect one device from an endpoint:"),
+        ])
+}
+
+extension Invocation {
+    /// Whom `piko server disconnect` is about: members of the request to the server, and their values.
+    var disconnected: [(member: String, value: String)] {
+        DisconnectFlags.all.compactMap { flag, member in flags.last { $0.name == flag.name }.map { (member, $0.value) } }
+    }
+}

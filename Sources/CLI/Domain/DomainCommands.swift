@@ -1,0 +1,38 @@
+// The commands for a server with a domain.
+
+import PikoConfig
+import PikoServerSettings
+
+/// `piko server setup` and `piko server invite`.
+enum DomainCommands {
+    static let setup: CommandSpec = {
+        var spec = CommandSpec(
+            name: "setup", summary: "Make the Debian package's service a public server.",
+            details: """
+                Writes these flags to /etc/piko/server.yaml, lets the service use ports 80 and 443, and restarts it. The previous file \
+                is kept beside the new one, and comes back if the service does not start. Needs root.
+                """,
+            command: .serverSetup, flags: ServerConfig.keys.map(FlagSpec.init), needsOneOf: ["domain"],
+            examples: [ExampleSpec("piko server setup --domain piko.example.com --acme.accept-terms", "Use Let's Encrypt:")])
+        spec.briefFlags = [
+            ArgumentSpec(name: "--domain NAME", help: "NAME and *.NAME must point at this machine."),
+            ArgumentSpec(name: "--acme.accept-terms", help: "Accept the CA's terms, and get certificates from it."),
+            ArgumentSpec(name: "--proxy.tls.cert FILE", help: "Use your own certificate, with --proxy.tls.key FILE."),
+        ]
+        return spec
+    }()
+
+    static let invite = CommandSpec(
+        name: "invite", summary: "Let someone open tunnels on a server that has a domain.",
+        details: """
+            Prints a piko login command for the user NAME, who may then serve and reach the endpoints NAME and NAME-*. Run it on the \
+            server's machine, as root or as the server's user.
+            """,
+        command: .serverInvite, arguments: [ArgumentSpec(name: "NAME", help: "The user: lower-case letters and digits.")],
+        flags: InviteConfig.keys.map(FlagSpec.init),
+        examples: [
+            ExampleSpec("piko server invite ada", "Invite ada for a year:"),
+            ExampleSpec("piko server invite ada --ssh-key ada.pub", "Let her use ssh -R, without installing Piko:"),
+            ExampleSpec("piko server invite --revoke ada", "End her access:"),
+        ])
+}

@@ -1,0 +1,91 @@
+// What the `piko fleet` commands are told.
+
+import PikoConfig
+
+/// The enrolment token that `piko fleet key` makes.
+struct EnrolmentConfig: Configuration {
+    var keyFile = ""
+    var prefix = "device"
+    var tenant = ""
+    var id = ""
+    /// Zero: never.
+    var expires = Duration.zero
+
+    init() {}
+
+    static let schema = Schema<EnrolmentConfig>([
+        Setting("key_file", \.keyFile, placeholder: "FILE", "The server's fleet.key_file."),
+        Setting("prefix", \.prefix, check: wordProblem, "The start of each device's name."),
+        Setting("tenant_id", \.tenant, check: { $0.isEmpty ? nil : TenantRule.id($0) }, "The tenant that owns the devices."),
+        Setting("jti", \.id, check: { $0.isEmpty ? nil : wordProblem($0) }, "An ID to revoke the token by. Random by default."),
+        Setting("expires", \.expires, check: Rule.notNegative, "How long new devices can enrol with the token. 0 means forever."),
+    ])
+
+    @Sendable private static func wordProblem(_ text: String) -> String? {
+        let isPlain = text.utf8.allSatisfy { (48...57).contains($0) || (97...122).contains($0) || $0 == UInt8(ascii: "-") }
+        return isPlain && (1...24).contains(text.utf8.count) && !text.hasPrefix("-") ? nil : "must be 1 to 24 of a-z, 0-9 and inner hyphens"
+    }
+
+    func validate() throws(ConfigError) {}
+}
+
+/// Which server the other commands ask, and about which devices.
+struct FleetToolConfig: Configuration {
+    var status = StatusConfig()
+    var controlSocket = ""
+    var tenant = ""
+    var labels: [String] = []
+    var devices: [String] = []
+    var state = ""
+    var expiresWithin = Duration.zero
+    var isForAll = false
+    var steps: [String] = []
+    var trial = Duration.seconds(30)
+    var waits = false
+
+    init() { status.output = .table }
+
+    static let common: [Setting<FleetToolConfig>] =
+        Setting.group("", \.status, StatusConfig.common.filter { $0.path != "watch" }) + [
+            Setting(
+                "server.control_socket", \.controlSocket, placeholder: "PATH",
+                "Use this control socket instead of the admin port. It needs no token, but reaches only the devices at that node."),
+            Setting("tenant_id", \.tenant, "Only the devices of this tenant."),
+        ]
+
+    static let selecting: [Setting<FleetToolConfig>] = [
+        Setting("label", list: \.labels, placeholder: "NAME=VALUE", check: DeviceConfig.labelProblem, "Only devices with this label.")
+            .restriction,
+        Setting("device", list: \.devices, placeholder: "NAME", isGuard: true, "Only this device."),
+    ]
+
+    static let listing: [Setting<FleetToolConfig>] = [
+        Setting(
+            "status", \.state, placeholder: "online|offline|duplicate",
+            check: { ["", "online", "offline", "duplicate"].contains($0) ? nil : "is not online, offline or duplicate" },
+            "Only devices with this status. duplicate means that two running devices have one identity."),
+        Setting("expires_within", \.expiresWithin, check: Rule.notNegative, "Only agents that need a new token from you within this time."),
+    ]
+
+    static let applying: [Setting<FleetToolConfig>] = [
+        Setting("all", \.isForAll, "Select all devices."),
+        Setting(
+            "steps", list: \.steps, placeholder: "N|N%",
+            check: { size(ofStep: $0, total: 1) == nil ? "is not a count or a percentage" : nil },
+            "How many devices have the file after each step. Defaults to 5%,100%."),
+        Setting(
+            "trial", \.trial, check: { $0 >= .seconds(1) && $0 <= .seconds(600) ? nil : "must be between 1s and 10m" },
+            "How long a device waits for the listeners to work before it goes back."),
+        Setting("wait", \.waits, "Keep running until offline devices have returned and taken the file."),
+    ]
+
+    static let schema = Schema<FleetToolConfig>(common + selecting + listing + applying)
+
+    /// How many of `total` devices a step covers. Nil if the text is no step.
+    static func size(ofStep text: String, total: Int) -> Int? {
+        guard text.hasSuffix("%") else { return Int(text).flatMap { $0 > 0 ? min($0, total) : nil } }
+        return Int(text.dropLast()).flatMap { (1...100).contains($0) ? (total * $0 + 99) / 100 : nil }
+    }
+
+    func validate() throws(ConfigError) { try status.validate() }
+}

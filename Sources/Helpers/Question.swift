@@ -1,0 +1,159 @@
+// One question over one connection, waited for: the commands that ask a server do nothing else meanwhile, so they drive
+// a loop of their own until the answer is there or the time is over.
+internal import PikoBase
+package import PikoConfig
+package import PikoCrypto
+internal import PikoMemory
+package import PikoReactor
+internal import PikoTransport
+package import PikoWire
+
+/// Asks questions, each within the same time.
+package struct Questioner {
+    /// The time for one question, from the look-up of the name to the last byte of the answer.
+    package static let timeMax = Duration.seconds(15)
+    /// The longest answer.
+    package static let answerBytesMax = 16_777_216
+
+    private let loop: Loop
+    private let deadline: Instant
+    private let answerBytesMax: Int
+
+    package init(within time: Duration = Questioner.timeMax, answerBytesMax: Int = Questioner.answerBytesMax) throws(CommandFailure) {
+        self.answerBytesMax = answerBytesMax
+        do throws(SystemError) {
+            // One connection needs no ring, and epoll can always be had.
+            loop = try Loop(backend: .epoll)
+        } catch {
+            throw CommandFailure("piko: \(error)")
+        }
+        deadline = loop.now + time
+    }
+
+    /// Requests a JSON document, over TLS if `secure` is set.
+    package func get(
+        _ target: String, from server: ServerURL, secure: TLSContext?, fields: [String] = [], method: Method = .get
+    ) throws(CommandFailure) -> ClientResponse {
+        let fields = ["User-Agent: piko/\(BuildInfo.version)", "Accept: application/json"] + fields
+        return try send(ClientRequest(method, target, host: server.authority, fields: fields), to: server, secure: secure)
+    }
+
+    func send(_ request: ClientRequest, to server: ServerURL, secure: TLSContext?) throws(CommandFailure) -> ClientResponse {
+        let stream = try connect(server.host, server.port)
+        var tls: TLSChannel?
+        if let secure { tls = try handshake(stream, secure, secure.serverName(for: server.host)) }
+        defer { if let tls { tls.close() } else { stream.closeNow() } }
+        do throws(HTTPClient.Failure) {
+            return try HTTPClient(loop, deadline: deadline, bytesMax: answerBytesMax).wait(for: request, over: tls as Channel? ?? stream)
+        } catch {
+            let code: Int32
+            switch error {
+            case .endedEarly: throw CommandFailure("the answer is cut short")
+            case .invalid: throw CommandFailure(error.description)
+            case .timedOut: code = Self.timedOut
+            case .tooLarge: code = Self.messageTooLong
+            case .broken(let cause): code = cause.systemCode
+            }
+            if let tls, !tls.failure.isEmpty { throw CommandFailure(tls.failure) }
+            throw CommandFailure("\(SystemError(code: code, call: "read"))")
+        }
+    }
+
+    /// Sends a line to a Unix socket and returns the line that comes back.
+    package func ask(_ line: [UInt8], at path: String) throws(CommandFailure) -> [UInt8] {
+        do throws(SystemError) {
+            let stream = try Stream(loop, connectToUnix: path)
+            defer { stream.closeNow() }
+            stream.write(line.span)
+            stream.resumeReading()
+            return try wait(on: stream) { $0.hasEnded || $0.bytes.last == UInt8(ascii: "\n") }.bytes
+        } catch {
+            throw CommandFailure("\(error)")
+        }
+    }
+
+    /// Tries each address in turn. A name often has an IPv6 and an IPv4 address, and the server listens on only one.
+    private func connect(_ host: String, _ port: UInt16) throws(CommandFailure) -> Stream {
+        var failure = SystemError(code: 0, call: "connect")
+        for address in try resolve(host, port) {
+            do throws(SystemError) {
+                let stream = try Stream(loop, connectTo: address)
+                _ = try wait(on: stream) { $0.isConnected }
+                return stream
+            } catch {
+                failure = error
+            }
+        }
+        throw CommandFailure("\(failure); does a server listen there?")
+    }
+
+    private func handshake(_ stream: Stream, _ secure: TLSContext, _ host: String) throws(CommandFailure) -> TLSChannel {
+        var made: TLSChannel?
+        var failure: String?
+        let start = TLSStart(TLSEngine(loop), over: stream, context: secure, name: host, limit: deadline - loop.now) { channel, text in
+            made = channel
+            failure = text
+        }
+        while failure == nil, loop.now < deadline { loop.runTurn(until: deadline) }
+        start.cancel()
+        guard let made else { throw CommandFailure(failure ?? "the TLS handshake took too long") }
+        return made
+    }
+
+    /// The addresses of a name, or the address itself.
+    package func resolve(_ host: String, _ port: UInt16) throws(CommandFailure) -> [SocketAddress] {
+        var result: Result<[SocketAddress], ResolveError>?
+        let resolution = Resolver(loop).resolve(host: host, port: port) { result = $0 }
+        while result == nil && loop.now < deadline { loop.runTurn(until: deadline) }
+        switch result {
+        case .success(let addresses): return addresses
+        case .failure(let error): throw CommandFailure("\(host): \(error)")
+        case nil:
+            resolution.cancel()
+            throw CommandFailure("\(host): the look-up of the name took too long")
+        }
+    }
+
+    private func wait(on stream: Stream, until isDone: (Answer) -> Bool) throws(SystemError) -> Answer {
+        let answer = Answer()
+        stream.delegate = answer
+        while loop.now < deadline {
+            loop.runTurn(until: deadline)
+            if answer.bytes.count > answerBytesMax { throw SystemError(code: Self.messageTooLong, call: "read") }
+            // A complete line counts even if the connection broke after it.
+            if isDone(answer), answer.failure == nil || !answer.bytes.isEmpty { return answer }
+            if let failure = answer.failure { throw failure }
+        }
+        stream.closeNow()
+        throw SystemError(code: Self.timedOut, call: answer.isConnected ? "read" : "connect")
+    }
+
+    /// EMSGSIZE and ETIMEDOUT.
+    private static let messageTooLong: Int32 = 90
+    private static let timedOut: Int32 = 110
+}
+
+/// Collects what comes back.
+private final class Answer: ChannelDelegate {
+    var bytes: [UInt8] = []
+    var isConnected = false
+    var hasEnded = false
+    var failure: SystemError?
+
+    override func streamConnected(_ stream: Stream) { isConnected = true }
+
+    override func channel(_ channel: Channel, received piece: inout MutableSpan<UInt8>) {
+        for index in piece.indices { bytes.append(piece[index]) }
+    }
+
+    override func channelEnded(_ channel: Channel) { hasEnded = true }
+
+    override func channelFailed(_ channel: Channel, error: ChannelError) {
+        failure = SystemError(code: error.systemCode, call: isConnected ? "read" : "connect")
+    }
+}
+
+extension ChannelError {
+    /// The errno, or ECONNRESET if there is none.
+    fileprivate var systemCode: Int32 { if case .system(let code) = self { code } else { 104 } }
+}

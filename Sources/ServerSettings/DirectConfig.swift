@@ -1,0 +1,42 @@
+// The keys under `upstream.direct`.
+
+import PikoConfig
+
+/// Data connections beside agents' sessions.
+public struct DirectConfig: Equatable, Sendable {
+    public var isEnabled: Bool = true
+    /// Data connections of one endpoint that a worker takes.
+    public var connectionsMax: Int = 1_024
+    /// Those of one listener of an agent that may wait for a stream.
+    public var idleMax: Int = 128
+    /// The same for all listeners together.
+    public var nodeIdleMax: Int = 2_048
+    /// How long a data connection may wait for a stream.
+    public var idleTimeout: Duration = .seconds(60)
+
+    public init() {}
+
+    static let settings: [Setting<DirectConfig>] = [
+        Setting(
+            "enabled", \.isEnabled,
+            """
+            Offer agents the direct transport, which gives each stream its own TCP connection. Agents that don't support it use \
+            their main connection.
+            """),
+        Setting(
+            "max_connections", \.connectionsMax, check: Rule.within(1...65_536),
+            "The maximum number of direct connections per endpoint and worker. Extra streams use the agents' main connections."),
+        Setting(
+            "max_idle", \.idleMax, check: Rule.within(1...65_536),
+            "The maximum number of idle direct connections per agent listener."),
+        Setting(
+            "max_idle_per_node", \.nodeIdleMax, check: Rule.within(1...1_000_000),
+            """
+            Refuse new direct connections while the node has this many idle ones. Each worker gets an equal share. Extra streams use \
+            the agents' main connections.
+            """),
+        Setting(
+            "idle_timeout", \.idleTimeout, check: Rule.positive,
+            "Close a direct connection after it has been idle for this long."),
+    ]
+}

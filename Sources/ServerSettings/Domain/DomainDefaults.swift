@@ -1,0 +1,112 @@
+// `piko server --domain`: the defaults of a public server. Each applies only if the file and the flags leave its key alone.
+// The exceptions are the token keys, the trusted proxies and the public URL. An empty value would let strangers in, so it gets the default.
+
+import PikoConfig
+
+/// Completes a server's configuration from `server.domain`.
+public struct DomainDefaults {
+    private let given: GivenSettings
+
+    init(_ given: GivenSettings) { self.given = given }
+
+    /// The state folder of a server with a domain, unless `server.state_dir` is set.
+    public static func stateFolder(environment: [String: String]) -> String {
+        if let unit = environment["STATE_DIRECTORY"]?.split(separator: ":").first { return String(unit) }
+        if let state = environment["XDG_STATE_HOME"], state.hasPrefix("/") { return state + "/piko" }
+        guard let home = environment["HOME"], home.hasPrefix("/"), !["/", "/root", "/nonexistent"].contains(home) else {
+            return systemStateFolder
+        }
+        return home + "/.local/state/piko"
+    }
+
+    public static let systemStateFolder = "/var/lib/piko"
+
+    /// A start goes on with these, unless the public URL would have port 0.
+    static func mistakes(_ config: ServerConfig) -> [ToleratedError] {
+        guard !config.server.domain.isEmpty else { return [] }
+        let ports = [("proxy.bind_addr", config.proxy.bindAddress), ("upstream.bind_addr", config.upstream.bindAddress)]
+        return ports.filter { $1.port == 0 }.map { key, _ in
+            ToleratedError(key, "\(key): server.domain needs a fixed port, because invites and public URLs name it; write one such as :443")
+        }
+    }
+
+    func apply(to config: inout ServerConfig) throws(ConfigError) {
+        guard !config.server.domain.isEmpty else { return }
+        config.server.domain = config.server.domain.lowercased()
+        guard config.proxy.tls.isEnabled else {
+            throw ConfigError(
+                """
+                server.domain: needs certificates; add --acme.accept-terms to get them from Let's Encrypt, or set proxy.tls.cert and \
+                proxy.tls.key
+                """)
+        }
+        if config.server.stateFolder.isEmpty { config.server.stateFolder = Self.stateFolder(environment: given.environment) }
+        if config.proxy.publicURL.isEmpty, let mistake = Self.mistakes(config).first, mistake.key == "proxy.bind_addr" {
+            throw ConfigError(mistake.message)
+        }
+        applyPorts(to: &config)
+        try applyCluster(to: &config)
+        applyAccess(to: &config)
+        let clientHost = "\(ServerDomain.clientLabel).\(config.server.domain)"
+        if config.acme.isEnabled, !config.acme.names.contains(clientHost) { config.acme.names.append(clientHost) }
+    }
+
+    private func applyPorts(to config: inout ServerConfig) {
+        let domain = config.server.domain
+        if !given.has("proxy.bind_addr") { config.proxy.bindAddress = BindAddress(host: "", port: 443) }
+        let address = config.proxy.bindAddress
+        if !given.has("upstream.bind_addr") { config.upstream.bindAddress = address }
+        if config.upstream.host.isEmpty { config.upstream.host = domain }
+        if !given.has("admin.bind_addr") { config.admin.bindAddress.host = "127.0.0.1" }
+        if config.proxy.publicURL.isEmpty {
+            config.proxy.publicURL = "https://*.\(domain)" + (address.port == 443 ? "" : ":\(address.port)")
+        }
+        // On a port of their own, agents' tokens still need TLS.
+        if !config.sharesPort, !given.has("upstream.tls") {
+            config.upstream.tls = config.proxy.tls
+            config.upstream.tls.clientAuthorities = ""
+        }
+        let ports = config.proxy.ports
+        let isDecided = given.has("proxy.ports") && ports.isEmpty || ports.contains { $0.route == .redirect || $0.address.numbers ~= 80 }
+        guard address.port == 443, !isDecided else { return }
+        var redirect = TCPPortConfig()
+        (redirect.address.host, redirect.address.numbers, redirect.route) = (address.host, 80...80, .redirect)
+        config.proxy.ports.append(redirect)
+    }
+
+    private func applyCluster(to config: inout ServerConfig) throws(ConfigError) {
+        // The domain itself selects the agents' side of the shared port.
+        if !given.has("proxy.tls.client.server_name") { config.proxy.nodeTLS.serverName = "\(ServerDomain.clientLabel).\(config.server.domain)" }
+        let gossip = config.cluster.gossip
+        guard gossip.secretKeys.isEmpty, gossip.secretKeyFiles.isEmpty else { return }
+        if !given.has("cluster.gossip.bind_addr") { config.cluster.gossip.bindAddress.host = "127.0.0.1" }
+        guard config.cluster.join.isEmpty, config.cluster.gossip.bindAddress.isLoopback else {
+            throw ConfigError("server.domain: a cluster needs a key, or strangers could join it; set cluster.gossip.secret_key_files")
+        }
+    }
+
+    private func applyAccess(to config: inout ServerConfig) {
+        let files = DomainFiles(folder: config.server.stateFolder)
+        if !config.upstream.auth.isEnabled, config.upstream.tenants.isEmpty, config.upstream.tenantsFolder.isEmpty {
+            config.upstream.auth.hmacSecretKeyFile = files.agentKey
+        }
+        // An operator who configures clients' tokens expects every client to need one, even if the section came out empty.
+        let isPrivate = given.has("proxy.auth")
+        if !config.proxy.auth.isEnabled { config.proxy.auth.hmacSecretKeyFile = files.clientKey }
+        if !given.has("proxy.public_http") { config.proxy.visitors.isHTTPPublic = !isPrivate }
+        // Pass-through checks neither tokens nor client certificates, so it is only for servers whose visitors need neither.
+        if !given.has("proxy.tls.passthrough") {
+            let hasTenants = !config.upstream.tenants.isEmpty || !config.upstream.tenantsFolder.isEmpty
+            config.proxy.passesTLSThrough = config.proxy.visitors.isHTTPPublic && !given.has("proxy.tls.client_cas") && !hasTenants
+        }
+        if !config.trustedProxies.isConfigured { config.trustedProxies = .trustingNobody }
+        if !given.has("proxy.refuse_http_to_tcp") { config.proxy.visitors.refusesOtherKinds = true }
+        if !given.has("proxy.drop_shared_cookies") { config.proxy.visitors.dropsSharedCookies = true }
+        if !given.has(RevocationFile.key) { config.server.revokedTokensFile = files.revocations }
+    }
+}
+
+extension ServerConfig {
+    /// Whether the server has a domain and no cluster key. Nobody may join it, not even a local user.
+    public var isAlone: Bool { !server.domain.isEmpty && cluster.gossip.secretKeys.isEmpty && cluster.gossip.secretKeyFiles.isEmpty }
+}

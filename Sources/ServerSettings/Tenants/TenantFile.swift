@@ -1,0 +1,140 @@
+// Tenants in files of their own (`upstream.tenants_dir`): one YAML file for each, with the keys of an element of `upstream.tenants`. The file's
+// name is the tenant's name. A file with an error only affects its own tenant.
+
+public import PikoConfig
+
+/// Reads such files.
+public enum TenantFile {
+    /// The tenant's name, or nil if the file isn't a tenant's: a hidden file or an editor's backup.
+    public static func tenant(of file: String) -> String? {
+        guard !file.hasPrefix("."), let dot = file.lastIndex(of: "."), dot != file.startIndex else { return nil }
+        return [".yaml", ".yml"].contains(file[dot...].lowercased()) ? String(file[..<dot]) : nil
+    }
+
+    /// Whether someone may have meant an ignored file as a tenant's, such as "acme.json" or Notepad's "acme.yaml.txt".
+    public static func isMisnamed(_ file: String) -> Bool {
+        let name = file.lowercased()
+        return !name.hasPrefix(".") && (!name.contains(".") || [".json", ".conf", ".yaml.txt", ".yml.txt"].contains { name.hasSuffix($0) })
+    }
+
+    /// The tenant in a file. `environment`: values for variables, or nil to leave them alone.
+    public static func read<Failure: Error>(
+        _ path: String, tenant id: String, environment: [String: String]?, home: HomeFolder = HomeFolder(),
+        _ read: (_ path: String, _ bytesMax: Int) throws(Failure) -> [UInt8]
+    ) throws(ConfigError) -> TenantConfig {
+        let bytes: [UInt8]
+        do throws(Failure) {
+            bytes = try read(path, bytesMax)
+        } catch {
+            throw ConfigError("\(error)")
+        }
+        var file = ConfigFile(name: path, bytes: bytes).normalised
+        if file.isBlank { throw ConfigError("\(path): is empty") }
+        if let environment { file = try EnvironmentExpansion.expand(file, environment: environment) }
+        var tenant = TenantConfig()
+        tenant.id = id
+        tenant.isFromFile = true
+        let root: YAMLNode
+        do throws(YAMLError) {
+            root = try YAML.read(file.bytes.span, variables: file.variables, limits: limits)
+        } catch {
+            throw ConfigError("\(path):\(error)")
+        }
+        guard textBytes(of: root) <= bytesMax else {
+            throw ConfigError("\(path): is larger than \(bytesMax) bytes with its aliases and variables expanded")
+        }
+        var decoder = ConfigDecoder(schema: schema, fileName: path, home: home)
+        try decoder.decode(root, into: &tenant)
+        if let first = decoder.tolerated.first { throw ConfigError(first.message) }
+        if let problem = TenantRule.id(id) { throw ConfigError("\(path): its name \"\(id)\" \(problem)") }
+        if tenant.id != id { throw ConfigError("\(path): id: is \"\(tenant.id)\", but the file's name is \"\(id)\"") }
+        try tenant.auth.readFiles("\(path): auth", read)
+        try tenant.proxyAuth.readFiles("\(path): proxy_auth", read)
+        return tenant
+    }
+
+    private static func textBytes(of node: YAMLNode) -> Int {
+        switch node.content {
+        case .scalar(let text, _): text.utf8.count
+        case .list(let items): items.reduce(0) { $0 + textBytes(of: $1) }
+        case .map(let entries): entries.reduce(0) { $0 + textBytes(of: $1.value) }
+        }
+    }
+
+    public static let bytesMax = 262_144
+    /// The supervisor reads a file in one step, so the work is bounded. A tenant whose lists are all full has about 5,500 values.
+    private static let limits: YAMLLimits = {
+        var limits = YAMLLimits()
+        limits.nodesMax = 8_192
+        return limits
+    }()
+    private static let schema = Schema<TenantConfig>(TenantConfig.settings)
+}
+
+extension ServerConfig {
+    /// Throws if a tenant from a file can't be used, whatever other tenants there are.
+    public func check(_ tenant: TenantConfig, _ path: String) throws(ConfigError) {
+        try tenant.validate("\(path): \(tenant.id)")
+        if let mistake = mistakes(of: tenant, "\(path): \(tenant.id)").first { throw ConfigError(mistake.message) }
+    }
+
+    /// Gives the tenants in the main file the default limits.
+    public mutating func complete(_ invocation: Invocation) throws(ConfigError) {
+        for index in upstream.tenants.indices { upstream.tenants[index].limits.fill(from: upstream.tenantLimits) }
+    }
+}
+
+extension TenantConfig.Limits {
+    /// Takes the limits that are not set from `defaults`.
+    fileprivate mutating func fill(from defaults: TenantConfig.Limits) {
+        if tunnelsMax.value == nil { tunnelsMax = defaults.tunnelsMax }
+        if endpointsMax.value == nil { endpointsMax = defaults.endpointsMax }
+        if streamsMax.value == nil { streamsMax = defaults.streamsMax }
+        if requestRateMax.value == nil { requestRateMax = defaults.requestRateMax }
+        if byteRateMax.value == nil { byteRateMax = defaults.byteRateMax }
+    }
+
+    /// Whether one of them is 0.
+    var hasZero: Bool {
+        tunnelsMax.value == 0 || endpointsMax.value == 0 || streamsMax.value == 0 || requestRateMax.value == 0 || byteRateMax.value == 0
+    }
+}
+
+/// A configuration that gets more tenants from files.
+public struct TenantSet {
+    public private(set) var config: ServerConfig
+    private var ids: Set<String>
+    /// Domains in lower case, and their tenants.
+    private var domains: [String: String] = [:]
+    private var owners: HostOwners
+
+    public init(_ config: ServerConfig) {
+        self.config = config
+        ids = Set(config.upstream.tenants.map(\.id))
+        owners = HostOwners(config)
+        for tenant in config.upstream.tenants { owners.add(tenant) }
+        for tenant in config.upstream.tenants { for domain in tenant.domains { domains[domain.lowercased()] = tenant.id } }
+    }
+
+    /// Adds a tenant that `ServerConfig.check` accepts. Returns why it contradicts the others, or nil.
+    public mutating func add(_ tenant: TenantConfig, _ path: @autoclosure () -> String) -> ConfigError? {
+        guard config.upstream.tenants.count < TenantConfig.countMax else {
+            return ConfigError("\(path()): more than \(TenantConfig.countMax) tenants")
+        }
+        if ids.contains(tenant.id) { return ConfigError("\(path()): another tenant has the name \"\(tenant.id)\"") }
+        for domain in tenant.domains {
+            guard let other = domains[domain.lowercased()], other != tenant.id else { continue }
+            return ConfigError("\(path()): domains: tenant \"\(other)\" has the domain \"\(domain)\"")
+        }
+        if let conflict = owners.conflict(of: tenant) { return ConfigError("\(path()): \(conflict)") }
+        // The main file may have changed since the tenant was checked.
+        if let mistake = config.mistakes(of: tenant, "\(path()): \(tenant.id)").first { return ConfigError(mistake.message) }
+        ids.insert(tenant.id)
+        owners.add(tenant)
+        for domain in tenant.domains { domains[domain.lowercased()] = tenant.id }
+        var whole = tenant
+        whole.limits.fill(from: config.upstream.tenantLimits)
+        config.upstream.tenants.append(whole)
+        return nil
+    }
+}

@@ -1,0 +1,76 @@
+// The `match` of a rule: an endpoint's name in which "*" stands for any text, with or without a tenant (docs/visitors.md).
+
+import PikoText
+
+/// Compares such a pattern with names and with other patterns. The case of ASCII letters is ignored.
+public struct EndpointPattern: Sendable {
+    /// Text with wildcards.
+    private struct Glob {
+        let text: [UInt8]
+        private let parts: [ArraySlice<UInt8>]
+
+        init(_ text: some Sequence<UInt8>) {
+            self.text = Array(text)
+            parts = self.text.split(separator: UInt8(ascii: "*"), omittingEmptySubsequences: false)
+        }
+
+        var isExact: Bool { parts.count == 1 }
+
+        func matches(_ name: ArraySlice<UInt8>) -> Bool {
+            guard !isExact else { return name.elementsEqual(text) }
+            guard name.starts(with: parts[0]) else { return false }
+            var rest = name.dropFirst(parts[0].count)
+            for part in parts.dropFirst().dropLast() where !part.isEmpty {
+                guard let found = rest.firstRange(of: part) else { return false }
+                rest = rest[found.upperBound...]
+            }
+            return rest.reversed().starts(with: parts[parts.count - 1].reversed())
+        }
+
+        /// Only a wildcard can match the other's "*", so the other's text stands for all of its names.
+        func covers(_ other: Glob) -> Bool { matches(other.text[...]) }
+    }
+
+    /// Nil: the endpoints of all tenants, and those without one.
+    private let tenant: Glob?
+    private let name: Glob
+
+    private static let anyTenant = Glob("*".utf8)
+
+    public init(_ text: String) {
+        let (tenant, name) = Self.split(text)
+        self.init(tenant: tenant.map(Glob.init), name: Glob(name))
+    }
+
+    private init(tenant: Glob?, name: Glob) {
+        self.tenant = tenant
+        self.name = name
+    }
+
+    /// `whole`: an endpoint's name, with its tenant if it has one.
+    public func matches(_ whole: String) -> Bool {
+        let (owner, own) = Self.split(whole)
+        if let tenant, owner.map(tenant.matches) != true { return false }
+        return name.matches(own)
+    }
+
+    /// Whether it matches every name that the other matches. A server with tenants has no endpoint without one.
+    func covers(_ other: EndpointPattern) -> Bool { coversTenants(of: other) && name.covers(other.name) }
+
+    /// The names that this pattern takes from a later one, unless it is just an exception to it. That is all of them, or the name that
+    /// the later one spells out at some of its tenants: "acme/*" hides "admin", but "acme/admin" is an exception.
+    public func hiddenPart(of later: EndpointPattern) -> EndpointPattern? {
+        guard name.covers(later.name) else { return nil }
+        if coversTenants(of: later) { return later }
+        guard later.name.isExact, !name.isExact, later.coversTenants(of: self) else { return nil }
+        return EndpointPattern(tenant: tenant, name: later.name)
+    }
+
+    private func coversTenants(of other: EndpointPattern) -> Bool { tenant?.covers(other.tenant ?? Self.anyTenant) ?? true }
+
+    private static func split(_ text: String) -> (tenant: ArraySlice<UInt8>?, name: ArraySlice<UInt8>) {
+        let bytes = text.utf8.map { $0 &- 0x41 < 26 ? $0 | 0x20 : $0 }
+        guard let slash = bytes.firstIndex(of: UInt8(ascii: "/")) else { return (nil, bytes[...]) }
+        return (bytes[..<slash], bytes[(slash + 1)...])
+    }
+}

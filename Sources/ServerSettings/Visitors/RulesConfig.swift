@@ -1,0 +1,223 @@
+// The server's settings for who may visit endpoints: the login host, its keys and providers, and the operator's rules (docs/visitors.md).
+
+internal import PikoBase
+public import PikoConfig
+
+/// An OpenID Connect provider.
+public struct LoginProvider: Equatable, Sendable {
+    public var id = ""
+    public var issuer = ""
+    public var clientID = ""
+    public var clientSecret = ""
+    public var clientSecretFile = ""
+    /// Empty: the usual ones.
+    public var scopes: [String] = []
+    public var groupsClaim = "groups"
+    /// Whether an address counts although the provider does not say that it has verified it.
+    public var trustsEmail = false
+
+    public init() {}
+
+    public var scope: String {
+        scopes.isEmpty ? "openid email profile" : (["openid"] + scopes.filter { $0 != "openid" }).joined(separator: " ")
+    }
+    public var isGoogle: Bool { issuer == "https://accounts.google.com" }
+
+    /// Whether secrets may be sent to the URL: it has TLS, or stays on this machine.
+    public static func isSafe(_ text: String) -> Bool {
+        guard let server = FetchURL(text)?.server else { return false }
+        return server.isSecure || ["localhost", "::1"].contains(server.host) || IPAddress(text: server.host)?.ipv4.map { $0 >> 24 } == 127
+    }
+
+    static let settings: [Setting<LoginProvider>] = [
+        Setting("id", \.id, isRequired: true, check: VisitorRule.providerID, "The name by which rules refer to the provider."),
+        Setting(
+            "issuer", \.issuer, placeholder: "URL", isRequired: true,
+            check: { isSafe($0) && !$0.contains("?") ? nil : "is not an https URL (for example https://accounts.google.com)" },
+            "The provider's issuer, exactly as its tokens state it."),
+        Setting(
+            "client_id", \.clientID, isRequired: true, check: { $0.isEmpty ? "is empty" : VisitorRule.line($0) },
+            "The client ID that the provider gave to Piko."),
+        Setting(
+            "client_secret", \.clientSecret, placeholder: "SECRET", check: VisitorRule.line, isSecret: true,
+            "The client secret. A public client has none."),
+        Setting("client_secret_file", \.clientSecretFile, placeholder: "FILE", "A file that contains client_secret."),
+        Setting(
+            "scopes", list: \.scopes, placeholder: "SCOPE", check: { $0.contains(" ") ? "contains a space" : VisitorRule.line($0) },
+            "The scopes to request. Defaults to openid, email and profile."),
+        Setting("groups_claim", \.groupsClaim, check: VisitorRule.line, "The claim that lists a visitor's groups, such as roles."),
+        Setting(
+            "trust_email", \.trustsEmail,
+            "Accept email addresses that come without email_verified. Set it only if users can't choose their address at the provider."),
+    ]
+}
+
+/// Login and rules.
+public struct RulesConfig: Equatable, Sendable {
+    /// The login host, with a port if it needs one. Empty: there is no login.
+    public var host = ""
+    public var keys: [String] = []
+    public var keyFiles: [String] = []
+    public var sessionLifetime = Duration.seconds(12 * 3_600)
+    public var providers: [LoginProvider] = []
+    public var endpoints: [EndpointRule] = []
+
+    public init() {}
+
+    /// The login host in lower case, without its port.
+    public var hostName: String { host.prefix { $0 != ":" }.lowercased() }
+    public var callbackURL: String { "https://\(host)/_piko/callback" }
+
+    /// Workers never talk to providers.
+    var withoutClientSecrets: RulesConfig {
+        var rest = self
+        for index in providers.indices { rest.providers[index].clientSecret = "" }
+        return rest
+    }
+
+    static let settings: [Setting<RulesConfig>] = [
+        Setting(
+            "login.host", \.host, placeholder: "HOST", check: checkHost,
+            "The host that logs visitors in (docs/visitors.md). It must reach the proxy port over HTTPS. No agent can serve it."),
+        Setting(
+            "login.keys", list: \.keys, placeholder: "SECRET", check: checkKey, isSecret: true,
+            "Secrets that encrypt login cookies, the same on every node. The first encrypts and all decrypt. piko token key creates one."),
+        Setting("login.key_files", list: \.keyFiles, placeholder: "FILE", "Files that each contain one of login.keys."),
+        Setting(
+            "login.session_lifetime", \.sessionLifetime,
+            check: { (.seconds(1)...Duration.seconds(90 * 86_400)).contains($0) ? nil : "is not between 1s and 90 days" },
+            "How long a login lasts. A change of a visitor's groups at the provider takes effect at the next login."),
+        EndpointRule.setting(
+            \.endpoints,
+            """
+            Rules for endpoints (docs/visitors.md); the first entry that matches applies. In a file, each has match and any of login, \
+            forward_auth, access, token, max_body_bytes, max_request_rate, timeout, request_headers and response_headers. As a flag, \
+            write match=NAME&KEY=VALUE.
+            """),
+    ]
+
+    static let list = SettingList<ServerConfig>(
+        "login.providers", \.rules.providers, new: { LoginProvider() }, LoginProvider.settings,
+        "OpenID Connect providers. An agent's --allow-email and --allow-domain use the first one.")
+
+    @Sendable private static func checkHost(_ text: String) -> String? {
+        let parts = text.split(separator: ":", omittingEmptySubsequences: false)
+        let isHost = TenantRule.domain(String(parts[0])) == nil && IPAddress(text: String(parts[0])) == nil
+        return text.isEmpty || isHost && (parts.count == 1 || parts.count == 2 && UInt16(parts[1]) != nil)
+            ? nil : "is not a host name (for example login.piko.example.com)"
+    }
+
+    @Sendable private static func checkKey(_ text: String) -> String? {
+        text.utf8.count >= 32 ? VisitorRule.line(text) : "is shorter than 32 characters; create one with piko token key"
+    }
+
+    mutating func readFiles<Failure: Error>(_ read: (_ path: String, _ bytesMax: Int) throws(Failure) -> [UInt8]) throws(ConfigError) {
+        for path in keyFiles {
+            let key = try SecretFile.read(path, "login.key_files", read)
+            if let problem = Self.checkKey(key) { throw ConfigError("login.key_files: \(path): the key \(problem)") }
+            keys.append(key)
+        }
+        if keys.count > 8 { throw ConfigError("login.key_files: has more than 8 keys; remove old ones") }
+        for (index, provider) in providers.enumerated() where !provider.clientSecretFile.isEmpty {
+            let key = "login.providers.\(index).client_secret_file"
+            guard provider.clientSecret.isEmpty else { throw ConfigError("\(key): client_secret is set too; remove one of them") }
+            providers[index].clientSecret = try SecretFile.read(provider.clientSecretFile, key, read)
+            if let problem = VisitorRule.line(providers[index].clientSecret) { throw ConfigError("\(key): the secret \(problem)") }
+        }
+    }
+
+    static func validate(_ config: ServerConfig) throws(ConfigError) {
+        let rules = config.rules
+        if !rules.host.isEmpty || !rules.providers.isEmpty || !rules.keys.isEmpty || !rules.keyFiles.isEmpty {
+            if rules.host.isEmpty { throw ConfigError("login.host: is missing; name the host that logs visitors in") }
+            if rules.providers.isEmpty { throw ConfigError("login.providers: is missing; add an OpenID Connect provider") }
+            if rules.keys.isEmpty, rules.keyFiles.isEmpty {
+                throw ConfigError("login.key_files: is missing; create a key with piko token key")
+            }
+            if rules.hostName == config.upstream.host.lowercased() {
+                throw ConfigError("login.host: is upstream.host; choose another name")
+            }
+            // Browsers send a host's cookies to all its ports.
+            if let index = config.proxy.ports.firstIndex(where: { $0.route == .agents && $0.tls.isEnabled }) {
+                throw ConfigError("proxy.ports.\(index).tls: an agent that claims this port could read visitors' login cookies; remove tls")
+            }
+        }
+        for (index, provider) in rules.providers.enumerated() where rules.providers[..<index].contains(where: { $0.id == provider.id }) {
+            throw ConfigError("login.providers.\(index).id: \"\(provider.id)\" is there twice")
+        }
+        if let problem = problem(rules.endpoints, of: nil, config) { throw ConfigError("endpoints: \(problem)") }
+    }
+
+    private static let clusterKeyProblem =
+        "rules need a cluster key, so that nodes can prove their checks; set cluster.gossip.secret_key_files"
+
+    private static func lacksClusterKey(_ config: ServerConfig) -> Bool {
+        !config.cluster.join.isEmpty && config.cluster.gossip.secretKeys.isEmpty && config.cluster.gossip.secretKeyFiles.isEmpty
+    }
+
+    /// A start goes on with these. Without a cluster key, the node refuses other nodes' requests for protected endpoints.
+    static func mistakes(_ config: ServerConfig) -> [ToleratedError] {
+        let isUnproven = !config.rules.endpoints.isEmpty && lacksClusterKey(config)
+        return (isUnproven ? [ToleratedError("endpoints", "endpoints: \(clusterKeyProblem)")] : [])
+            + lists(config).flatMap { RuleMistakes($0.rules, key: $0.key).errors }
+    }
+
+    /// Rules that probably don't do what was meant.
+    static func warnings(_ config: ServerConfig) -> [ConfigWarning] {
+        lists(config).flatMap { warnings(config, tenant: $0.tenant, key: $0.key) }
+    }
+
+    /// The same for one tenant's list, or for the operator's. `key`: what messages call the list.
+    public static func warnings(_ config: ServerConfig, tenant: TenantConfig?, key: String) -> [ConfigWarning] {
+        HostPatternWarnings.warnings(config, tenant: tenant, key: key)
+            + RuleMistakes(tenant?.endpoints ?? config.rules.endpoints, key: key).warnings
+    }
+
+    /// The operator's list and those of the tenants.
+    private static func lists(_ config: ServerConfig) -> [(key: String, rules: [EndpointRule], tenant: TenantConfig?)] {
+        [("endpoints", config.rules.endpoints, nil)]
+            + config.upstream.tenants.enumerated().filter { !$1.endpoints.isEmpty }.map { index, tenant in
+                ("upstream.tenants.\(tenant.isFromFile ? tenant.id : String(index)).endpoints", tenant.endpoints, tenant)
+            }
+    }
+
+    /// At a start: a list that came out empty admits nobody, because it is unknown what it should have guarded.
+    static func closeEmptyLists(_ config: inout ServerConfig) {
+        func close(_ rules: inout [EndpointRule], _ key: String, _ errors: inout [ToleratedError]) {
+            guard rules.isEmpty, let index = errors.firstIndex(where: { $0.key == key }) else { return }
+            rules = [.closed]
+            errors[index].closesPort = true
+        }
+        var errors = config.tolerated
+        close(&config.rules.endpoints, "endpoints", &errors)
+        for index in config.upstream.tenants.indices {
+            close(&config.upstream.tenants[index].endpoints, "upstream.tenants.\(index).endpoints", &errors)
+        }
+        config.tolerated = errors
+    }
+
+    /// What keeps the operator's or a tenant's rules from working with the rest of the configuration.
+    static func problem(_ rules: [EndpointRule], of tenant: TenantConfig?, _ config: ServerConfig) -> String? {
+        if rules.isEmpty { return nil }
+        if rules.count > EndpointRule.countMax { return "has more than \(EndpointRule.countMax) entries; merge some with *" }
+        if tenant != nil, lacksClusterKey(config) { return clusterKeyProblem }
+        for rule in rules {
+            if rule.hasLogin, !config.rules.providers.contains(where: { $0.id == rule.login.provider }) {
+                return "\"\(rule.match)\" names the provider \"\(rule.login.provider)\", which is not in login.providers"
+            }
+            if tenant != nil, rule.match.contains("/") || rule.forwardAuth.endpointID.contains("/") {
+                return "\"\(rule.match)\" can only name the tenant's own endpoints; write them without a tenant"
+            }
+            // Workers get the tenants separately, so the operator's rule can't depend on them here.
+            if rule.requiresToken, !config.proxy.auth.isEnabled, tenant?.proxyAuth.isEnabled == false {
+                return "\"\(rule.match)\" requires a token, but no key could check it; set proxy_auth"
+            }
+        }
+        return nil
+    }
+
+    /// Whether the operator or a tenant has rules.
+    public static func areUsed(by config: ServerConfig) -> Bool {
+        !config.rules.endpoints.isEmpty || config.upstream.tenants.contains { !$0.endpoints.isEmpty }
+    }
+}

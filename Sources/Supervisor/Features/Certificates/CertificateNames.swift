@@ -1,0 +1,90 @@
+// Which names a configuration wants certificates for, and how the server can prove that they are its own. Pure.
+
+import PikoBase
+import PikoConfig
+import PikoControl
+import PikoHelperJobs
+import PikoServerSettings
+
+/// The rules of one configuration.
+struct CertificateNames {
+    /// The names that need no agent, each with its owner in the ledger.
+    private(set) var configured: [String: String] = [:]
+    /// The name for clients that send none.
+    private(set) var main = ""
+    /// The pattern of endpoints' hosts for each tenant ("" for none).
+    private var patterns: [String: String] = [:]
+    /// The names of the certificates in `proxy.tls`.
+    private let covered: Set<String>
+    private let hasRedirect: Bool
+    private let hasDNS: Bool
+
+    init(_ config: ServerConfig, covered: Set<String>) {
+        self.covered = covered
+        hasRedirect = config.proxy.ports.contains { $0.route == .redirect }
+        hasDNS = config.acme.hasDNS
+        guard config.acme.isEnabled else { return }
+        let host = PublicHost(url: config.proxy.publicURL)
+        let nodeName = config.cluster.join.isEmpty ? "" : config.proxy.nodeTLS.serverName
+        let own =
+            [host.domain ?? host.name, config.agentHost] + config.acme.names + [nodeName, config.rules.hostName]
+            + config.proxy.routes.map(\.host)
+        for name in own { add(name, OrderLedger.operatorName) }
+        addPattern(host, tenant: "", OrderLedger.operatorName)
+        for tenant in config.upstream.tenants where !tenant.isSuspended {
+            let owner = Self.owner(tenant: tenant.id)
+            for route in tenant.routes { add(route.host, owner) }
+            let url = tenant.publicURL.isEmpty ? tenant.domains.first.map { "https://*.\($0)" } ?? "" : tenant.publicURL
+            addPattern(PublicHost(url: url), tenant: tenant.id, owner)
+        }
+    }
+
+    private mutating func add(_ text: String, _ owner: String) {
+        guard let name = usable(text), hasDNS || !name.hasPrefix("*") else { return }
+        if configured[name] == nil { configured[name] = owner }
+        if main.isEmpty { main = name }
+    }
+
+    private mutating func addPattern(_ host: PublicHost, tenant: String, _ owner: String) {
+        guard let domain = host.domain else { return add(host.name, owner) }
+        patterns[tenant] = host.name
+        if host.startsWithEndpoint { add("*.\(domain)", owner) }
+    }
+
+    static func wildcard(of name: String) -> String { "*." + DomainName.parent(name) }
+
+    static func host(of name: String) -> String { name.hasPrefix("*.") ? String(name.dropFirst(2)) : name }
+
+    static func owner(tenant: String) -> String { "tenant:\(tenant)" }
+
+    /// All of a tenant's tokens count as one, because a tenant can make more.
+    static func owner(of endpoint: String, token: UInt64) -> String {
+        let tenant = NameSearch.tenant(endpoint)
+        return tenant.isEmpty ? "token:\(String(token, radix: 16))" : owner(tenant: tenant)
+    }
+
+    /// Nil if the name can't have a certificate, or has one from a file.
+    func usable(_ text: String) -> String? {
+        ACMEConfig.certificateName(text).flatMap { covered.contains($0) || covered.contains(Self.wildcard(of: $0)) ? nil : $0 }
+    }
+
+    /// The endpoint's usual host, if it needs a certificate.
+    func name(of endpoint: String) -> String? {
+        let tenant = NameSearch.tenant(endpoint)
+        let label = tenant.isEmpty ? endpoint[...] : endpoint.dropFirst(tenant.count + 1)
+        guard let pattern = patterns[tenant], !label.contains("."), !label.contains("*") else { return nil }
+        return usable(pattern.split(separator: "*", omittingEmptySubsequences: false).joined(separator: String(label)))
+    }
+
+    /// The domains of the wildcards.
+    var zones: [String] { configured.keys.filter { $0.hasPrefix("*.") }.map(Self.host).sorted() }
+
+    /// The challenges to use, the first one first. `method` rotates them.
+    func challenges(for name: String, method: Int64, hasHook: Bool) -> [ChallengeKind] {
+        if name.hasPrefix("*.") { return [.dns] }
+        var kinds: [ChallengeKind] = hasRedirect ? [.http, .tls] : [.tls]
+        if configured["*.\(name)"] != nil { kinds.insert(.dns, at: 0) } else if hasHook { kinds.append(.dns) }
+        let first = Int(method) % kinds.count
+        return Array(kinds[first...] + kinds[..<first])
+    }
+}

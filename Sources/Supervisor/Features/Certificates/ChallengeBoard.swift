@@ -1,0 +1,175 @@
+// The open challenges of the whole cluster, and the notes by which nodes tell each other about them and about new certificates.
+//
+// A note is a small file in the shared storage, which anyone may delete after six minutes. A node confirms that it can answer
+// a challenge by creating NOTE.NODE beside it.
+
+import PikoBase
+import PikoConfig
+import PikoControl
+import PikoCrypto
+import PikoHelperJobs
+import PikoJSON
+import PikoMemory
+import PikoReactor
+import PikoServerSettings
+import PikoTelemetry
+
+/// One challenge of the CA.
+struct Challenge {
+    let kind: ChallengeKind
+    let host: String
+    /// The key authorization: the token, a dot and the account's thumbprint.
+    let answer: String
+
+    /// The value of the TXT record.
+    var digest: String { String(decoding: Base64.url.encode(ACMECrypto.digest(answer)), as: UTF8.self) }
+
+    /// What workers need for it. Each node makes its own key for tls-alpn-01.
+    var item: CertificateFeed.Item? {
+        switch kind {
+        case .http:
+            var bytes = Array(answer.utf8)
+            return .init(kind: .httpChallenge, name: "\(host)/\(answer.prefix { $0 != "." })", value: SecretBytes(taking: &bytes))
+        case .tls:
+            guard var pem = ACMECrypto.challengeCertificate(for: host, authorization: answer) else { return nil }
+            return .init(kind: .tlsChallenge, name: host, value: SecretBytes(taking: &pem))
+        case .dns: return nil
+        }
+    }
+
+    init?(_ json: JSONValue, host: String) {
+        guard let kind = ChallengeKind(rawValue: json.text("challenge")), (1...512).contains(json.text("answer").utf8.count),
+            host.utf8.count <= DomainName.bytesMax
+        else { return nil }
+        (self.kind, self.host, answer) = (kind, host, json.text("answer"))
+    }
+}
+
+/// Publishes challenges on this node and reads those of the others.
+final class ChallengeBoard {
+    enum News: String {
+        case ordering, changed
+    }
+
+    let dns: ChallengeDNS
+    let gate: StorageGate
+    /// Called with another node's news about a name.
+    var heard: (News, String) -> Void = { _, _ in }
+    private let feed: CertificateFeed
+    private let registry: Registry
+    private var zones: [String] = []
+    private var server = ""
+    private var open: [String: (challenge: Challenge, item: CertificateFeed.Item?)] = [:]
+    private var own: Set<String> = []
+    private var seen: Set<String> = []
+    /// False until the notes were read. After an upgrade, the workers keep the challenges that they have until then.
+    private var isInformed = false
+    /// When each file first appeared. Nodes' clocks may differ, so the files' own times don't count.
+    private var appeared: [String: Instant] = [:]
+
+    private static let noteLife = ACMEHelper.timeMax + .seconds(60)
+
+    init(_ dns: ChallengeDNS, gate: StorageGate, feed: CertificateFeed, registry: Registry) {
+        self.dns = dns
+        self.gate = gate
+        self.feed = feed
+        self.registry = registry
+    }
+
+    private var folder: String { gate.folder }
+    var peers: [String] { registry.routes.remote.nodes.filter { $0.status == .active }.map(\.id) }
+
+    /// The later of two challenges for one name wins.
+    var items: [CertificateFeed.Item] {
+        (isInformed ? [.init(kind: .noChallenges)] : []) + open.sorted { $0.key < $1.key }.compactMap(\.value.item)
+    }
+
+    var hasDNSChallenge: Bool { open.values.contains { $0.challenge.kind == .dns } }
+
+    func configure(zones: [String], server: String) {
+        (self.zones, self.server) = (zones, server)
+        serveDNS()
+    }
+
+    private func serveDNS() {
+        var values = Dictionary(uniqueKeysWithValues: zones.map { ($0, [String]()) })
+        for (challenge, _) in open.values where challenge.kind == .dns && values[challenge.host]?.contains(challenge.digest) != true {
+            values[challenge.host, default: []].append(challenge.digest)
+        }
+        dns.serve(values.mapValues { $0.sorted() }, server: server)
+    }
+
+    private func publish() {
+        feed.send(items)
+        serveDNS()
+    }
+
+    /// If the note can't be written, the other nodes find out when they next read the name's files.
+    @discardableResult
+    private func write(_ note: JSONValue) -> String {
+        let id = "\(UInt64(OrderDesk.clock))-\(String(Random.number(), radix: 16))"
+        seen.insert(id)
+        try? FileContents.replace("\(folder)/\(id)", with: note.documentBytes, isDurable: false)
+        return id
+    }
+
+    func announce(_ news: News, _ name: String) {
+        write(JSONValue(fields: ["news": .string(news.rawValue), "name": .string(name)]))
+    }
+
+    /// Returns the challenge's ID.
+    func post(_ challenge: Challenge) -> String {
+        let note = JSONValue(fields: [
+            "challenge": .string(challenge.kind.rawValue), "name": .string(challenge.host), "answer": .string(challenge.answer),
+        ])
+        let id = write(note)
+        own.insert(id)
+        open[id] = (challenge, challenge.item)
+        publish()
+        return id
+    }
+
+    func withdraw(_ id: String) {
+        own.remove(id)
+        open[id] = nil
+        for file in [id] + peers.map({ "\(id).\($0)" }) where !gate.isStalled { FileContents.remove("\(folder)/\(file)") }
+        publish()
+    }
+
+    /// The nodes that can't answer the challenge yet.
+    func unconfirmed(_ id: String) -> [String] {
+        // Unlike a failed look-up of a name, a listing is not cached by NFS clients.
+        let files = Set((try? FileContents.names(in: folder)) ?? [])
+        return peers.filter { !files.contains("\(id).\($0)") }
+    }
+
+    /// Reads the other nodes' notes.
+    func poll(now: Instant) {
+        guard !folder.isEmpty, let listing = try? FileContents.names(in: folder) else { return }
+        let files = Set(listing)
+        let gone = open.keys.filter { !files.contains($0) && !own.contains($0) }
+        var hasChanged = !gone.isEmpty || !isInformed
+        isInformed = true
+        for id in gone { open[id] = nil }
+        seen.formIntersection(files)
+        appeared = Dictionary(uniqueKeysWithValues: files.map { ($0, appeared[$0] ?? now) })
+        var news: [(News, String)] = []
+        for id in listing {
+            if now - (appeared[id] ?? now) > Self.noteLife { FileContents.remove("\(folder)/\(id)") }
+            guard !id.contains("."), !seen.contains(id), let bytes = try? FileContents.readFile("\(folder)/\(id)", bytesMax: 4_096),
+                let note = try? JSONValue.parse(bytes.span), let name = ACMEConfig.certificateName(note.text("name"))
+            else { continue }
+            seen.insert(id)
+            if let kind = News(rawValue: note.text("news")) { news.append((kind, name)) }
+            guard let challenge = Challenge(note, host: name) else { continue }
+            open[id] = (challenge, challenge.item)
+            hasChanged = true
+        }
+        if hasChanged { publish() }
+        for (kind, name) in news { heard(kind, name) }
+        for (id, entry) in open where !own.contains(id) && !files.contains("\(id).\(registry.nodeID)") {
+            guard entry.challenge.kind != .dns || dns.isCurrent else { continue }
+            try? FileContents.replace("\(folder)/\(id).\(registry.nodeID)", with: [], isDurable: false)
+        }
+    }
+}

@@ -1,0 +1,385 @@
+// Answers agents' claims, takes them away again, and keeps every worker's table of hosts, ports and kinds up to date.
+//
+// Workers know what each tunnel has claimed, and repeat it after an upgrade. So the handover state holds nothing about claims.
+
+import PikoBase
+import PikoConfig
+import PikoControl
+import PikoGossip
+import PikoReactor
+import PikoServerSettings
+import PikoTelemetry
+
+/// The node's part in claims of hosts and ports.
+final class LeaseKeeper {
+    /// What one tunnel has announced and been granted.
+    private struct Holding {
+        let endpoint: ExactName
+        let kind: EndpointKind?
+        let names: [ClaimName]
+        /// Whether the answer to its agent waits for the disk.
+        var isWaiting = false
+
+        var facts: [AgentFact] { names.map(AgentFact.use) + (kind == .http ? [] : kind.map { [.kind(endpoint, $0)] } ?? []) }
+    }
+
+    let store: LeaseStore
+    let oldNodes: OldNodes
+    private(set) var facts = AgentFacts()
+    private let loop: Loop
+    private let log: Logger
+    private let counters: Counters
+    private let lifecycle: Lifecycle
+    private let registry: Registry
+    private let cluster: () -> Cluster?
+    private var holdings: [UInt32: [UInt64: Holding]] = [:]
+    private var knownPolicy: ClaimPolicy?
+    /// Names that workers have to be told about.
+    private var changedNames: Set<ClaimName> = []
+    /// Whether a lease has changed hands, so that a tunnel may have lost it.
+    private var hasLosses = false
+    private var hasKey = false
+    /// Released nodes would count the notes of ordinary TCP endpoints as endpoints.
+    private var withholdsTCP = false
+    private lazy var flusher = CallbackTimer(loop) { [unowned self] in flush() }
+    private lazy var fader = CallbackTimer(loop) { [unowned self] in fade() }
+    private lazy var ticker = CallbackTimer(loop) { [unowned self] in tick() }
+    private lazy var settler = CallbackTimer(loop) { [unowned self] in settle() }
+
+    /// The source of the facts that this node published before an upgrade, until the workers have repeated theirs.
+    private static let formerSelf = ""
+
+    init(_ parts: NodeParts, lifecycle: Lifecycle, registry: Registry, counters: Counters, cluster: @escaping () -> Cluster?) {
+        loop = parts.loop
+        log = parts.log
+        self.counters = counters
+        self.lifecycle = lifecycle
+        self.registry = registry
+        self.cluster = cluster
+        store = LeaseStore(in: parts.state, cluster: cluster)
+        oldNodes = OldNodes(log: parts.log)
+        store.changed = { [unowned self] change in
+            guard change.isLoss || change.old?.granted != change.new?.granted else { return }
+            changedNames.insert(change.name)
+            hasLosses = hasLosses || change.isLoss
+            flushSoon()
+        }
+    }
+
+    var config: ServerConfig { lifecycle.setup.config }
+
+    /// Made when it is first needed: most servers have no claims.
+    var policy: ClaimPolicy {
+        let policy = knownPolicy ?? ClaimPolicy(config)
+        knownPolicy = policy
+        return policy
+    }
+
+    var hasLeases: Bool { store.book.records.values.contains { !$0.isReleased } }
+
+    // MARK: Life
+
+    /// Reads the stored leases. After an upgrade, the gossip state still has this node's previous notes.
+    func start() {
+        for note in cluster()?.ownNotes ?? [] {
+            switch note {
+            case .lease(let lease): store.merge([lease])
+            case .fact(let fact): facts.set(fact, at: Self.formerSelf, isPresent: true, now: loop.now)
+            }
+        }
+        if cluster()?.ownNotes.isEmpty == false { settler.schedule(after: .seconds(3)) }
+        configurationChanged()
+        tick()
+        for process in registry.processes.workers { fill(process) }
+    }
+
+    /// Another program takes over, or the node ends.
+    func stop() {
+        for timer in [fader, ticker, settler] { timer.cancel() }
+        flush()
+        store.saveRenewals()
+    }
+
+    func configurationChanged() {
+        knownPolicy = nil
+        store.file.refresh()
+        if hasKey == config.cluster.gossip.keyBytes.isEmpty {
+            hasKey.toggle()
+            cluster()?.repeatNotes()
+        }
+        changedNames.formUnion(store.book.records.keys)
+        hasLosses = !store.book.records.isEmpty
+        membersChanged()
+        flush()
+    }
+
+    private func tick() {
+        let used: [ClaimName] = facts.local.keys.compactMap { if case .use(let name) = $0 { name } else { nil } }
+        let hasExpired = store.change { book, now in
+            for name in used { book.renew(name, now: now) }
+            return book.expire(now: now)
+        }
+        if hasExpired { cluster()?.repeatNotes() }
+        store.saveRenewals()
+        ticker.schedule(after: .seconds(30))
+    }
+
+    /// Withdraws the notes from before an upgrade that no longer apply.
+    private func settle() {
+        forget(node: Self.formerSelf)
+        for case .kind(let endpoint, .tls) in facts.all { facts.agentsChanged(of: endpoint) }
+        for note in cluster()?.ownNotes ?? [] {
+            switch note {
+            case .lease(let lease): cluster()?.publish(note, isPresent: store.book.records[lease.name] == lease)
+            case .fact(let fact): publish(fact)
+            }
+        }
+    }
+
+    // MARK: Tunnels
+
+    /// Why nothing new can be granted now.
+    private var hindrance: ClaimRefusal.Reason? {
+        let others = cluster()?.known.values.filter { $0.status != .left } ?? []
+        if config.stateFolder.isEmpty { return .noStateFolder }
+        if !hasKey, !others.isEmpty || !config.cluster.join.isEmpty { return .noClusterKey }
+        if !oldNodes.names.isEmpty { return .oldNode }
+        if cluster()?.join.state != .joined || others.contains(where: { $0.status == .active && $0.version.isEmpty }) { return .joining }
+        if lifecycle.isFrozen { return .upgrading }
+        return store.file.failure == nil ? nil : .cannotSave
+    }
+
+    private func decide(_ line: OfferLine, grants: Bool) -> Result<[Lease], ClaimRefusal> {
+        guard line.offer.offer.hasClaims else { return .success([]) }
+        let reason: ClaimRefusal.Reason? = grants ? hindrance : .upgrading
+        return Result { () throws(ClaimRefusal) in
+            try store.book.decide(line.offer, of: line.endpoint, rules: policy, hindrance: reason, now: LeaseStore.now)
+        }
+    }
+
+    /// Registers a tunnel if its claims are granted. Returns false if the worker already has a tunnel of that number.
+    func register(_ process: WorkerProcess, _ tunnel: UInt64, _ endpoint: String, _ kind: TunnelKind, _ quotas: TunnelQuotas) -> Bool {
+        if facts.isFading, kind != .dataConnections {
+            facts.cutShort(.kind(ExactName(endpoint), .tcp))
+            for port in store.book.ports(of: endpoint) { facts.cutShort(.use(.port(port))) }
+        }
+        guard let line = process.link.receivedFields.lines(.offers).first.flatMap(OfferLine.init), line.tunnel == tunnel,
+            ExactName(line.endpoint) == ExactName(endpoint)
+        else {
+            return registry.register(process, tunnel, endpoint, kind, quotas) {
+                facts.agentsChanged(of: ExactName(endpoint))
+                flushIfIdle()
+                return ControlFields()
+            }
+        }
+        if line.isGranted {
+            let isNew = registry.register(process, tunnel, endpoint, kind, quotas)
+            resume(line, of: process)
+            return isNew
+        }
+        // A volume with other leases may have been mounted since the last look.
+        if line.offer.offer.hasClaims { store.file.refresh() }
+        switch decide(line, grants: true) {
+        case .failure(let refusal):
+            counters.count(.refused)
+            process.link.send(.refused(tunnel: tunnel), fields: ControlFields(.verdict, line: ClaimVerdict(refusal).text))
+            flushSoon()
+            return true
+        case .success(let leases):
+            return registry.register(process, tunnel, endpoint, kind, quotas) {
+                grant(leases, line, at: process.worker)
+                let port: UInt16? = leases.lazy.compactMap { if case .port(let port) = $0.name { port } else { nil } }.first
+                return ControlFields(.verdict, line: ClaimVerdict.granted(port: port).text)
+            } answering: {
+                answerWhenSaved(leases, line, at: process.worker, $0)
+            }
+        }
+    }
+
+    /// An agent hears of a new claim only when it would survive a crash.
+    private func answerWhenSaved(_ leases: [Lease], _ line: OfferLine, at worker: UInt32, _ answer: @escaping () -> Void) {
+        holdings[worker]?[line.tunnel]?.isWaiting = true
+        store.whenSaved(leases) { [unowned self] isSaved in
+            guard holdings[worker]?[line.tunnel] != nil else { return }
+            if isSaved {
+                holdings[worker]?[line.tunnel]?.isWaiting = false
+                return answer()
+            }
+            counters.count(.refused)
+            refuse(line.tunnel, at: worker, line.endpoint, ClaimVerdict(ClaimRefusal(.cannotSave, leases.first?.name)))
+        }
+    }
+
+    /// Takes the offers that a worker repeats for a new supervisor.
+    func takeRepeatedOffers(of process: WorkerProcess) {
+        for line in process.link.receivedFields.lines(.offers).compactMap(OfferLine.init) { resume(line, of: process) }
+    }
+
+    private func resume(_ line: OfferLine, of process: WorkerProcess) {
+        guard registry.routes.contains(worker: process.worker, tunnel: line.tunnel) else { return flushSoon() }
+        switch decide(line, grants: false) {
+        case .success(let leases): hold(leases, line, at: process.worker)
+        case .failure(let refusal): takeAway(line.tunnel, at: process.worker, line.endpoint, refusal.name)
+        }
+        flushSoon()
+    }
+
+    private func grant(_ leases: [Lease], _ line: OfferLine, at worker: UInt32) {
+        for lease in leases where store.book[lease.name] == nil {
+            store.promise(lease.name)
+            counters.count(.granted)
+            log.info(.upstream, "claim granted") {
+                $0.field("claim", lease.name.phrase)
+                $0.field("endpoint-id", line.endpoint)
+            }
+        }
+        hold(leases, line, at: worker)
+        // The agent prints its address as soon as it has the answer, so every worker must know before.
+        if leases.isEmpty { flushIfIdle() } else { flush() }
+    }
+
+    private func hold(_ leases: [Lease], _ line: OfferLine, at worker: UInt32) {
+        store.merge(leases)
+        let holding = Holding(endpoint: ExactName(line.endpoint), kind: line.offer.offer.kind, names: leases.map(\.name))
+        count(holding, 1)
+        facts.agentsChanged(of: holding.endpoint)
+        if let former = holdings[worker, default: [:]].updateValue(holding, forKey: line.tunnel) { count(former, -1) }
+    }
+
+    func unregister(_ tunnel: UInt64, at worker: UInt32, _ endpoint: String) {
+        if let holding = holdings[worker]?.removeValue(forKey: tunnel) { count(holding, -1) }
+        facts.agentsChanged(of: ExactName(endpoint))
+        if !facts.changed.isEmpty { flushSoon() }
+    }
+
+    func workerEnded(_ worker: UInt32) {
+        for holding in (holdings.removeValue(forKey: worker) ?? [:]).values { count(holding, -1) }
+        for case .kind(let endpoint, .http) in facts.local.keys { facts.agentsChanged(of: endpoint) }
+        flushSoon()
+    }
+
+    private func count(_ holding: Holding, _ step: Int) {
+        for fact in holding.facts where facts.countLocal(fact, step, now: loop.now) { publish(fact) }
+        flushSoon()
+    }
+
+    /// Closes a tunnel. Its agent connects again, and the refusal then tells it the reason.
+    private func takeAway(_ tunnel: UInt64, at worker: UInt32, _ endpoint: String, _ name: ClaimName?) {
+        counters.count(.lost)
+        log.warn(.upstream, "claim lost; the tunnel is closed") {
+            $0.field("claim", name?.phrase ?? "port")
+            $0.field("endpoint-id", endpoint)
+            if let owner = name.flatMap({ store.book[$0] }) { $0.field("owner", owner.endpoint.text) }
+        }
+        let message = "\(ClaimRefusal.prefix)\(name?.phrase ?? "a port"): it was just lost"
+        refuse(tunnel, at: worker, endpoint, .refused(status: 503, message: message))
+    }
+
+    /// Refuses a tunnel that is registered already.
+    private func refuse(_ tunnel: UInt64, at worker: UInt32, _ endpoint: String, _ verdict: ClaimVerdict) {
+        let isWaiting = holdings[worker]?[tunnel]?.isWaiting == true
+        unregister(tunnel, at: worker, endpoint)
+        // A worker does not unregister a tunnel whose registration is refused.
+        if isWaiting, let process = registry.processes[worker] { registry.unregister(process, tunnel, endpoint) }
+        registry.processes[worker]?.link.send(.refused(tunnel: tunnel), fields: ControlFields(.verdict, line: verdict.text))
+    }
+
+    private func takeAwayLosses() {
+        hasLosses = false
+        for (worker, tunnels) in holdings {
+            for (tunnel, holding) in tunnels {
+                let lost = holding.names.first { store.book[$0].flatMap(policy.target).map(ExactName.init) != holding.endpoint }
+                if let lost { takeAway(tunnel, at: worker, holding.endpoint.text, lost) }
+            }
+        }
+    }
+
+    // MARK: Other nodes
+
+    private func publish(_ fact: AgentFact) {
+        var isPresent = facts.local[fact] != nil
+        if withholdsTCP, case .kind(_, .tcp) = fact { isPresent = false }
+        cluster()?.publish(.fact(fact), isPresent: isPresent)
+    }
+
+    /// Another node has published or withdrawn a note. Without a cluster key, a stranger could plant a lease that lasts for days.
+    func heard(_ note: GossipNote, from node: String, isPresent: Bool) {
+        switch note {
+        case .lease(let lease): if isPresent, hasKey { store.merge([lease]) }
+        case .fact(let fact): facts.set(fact, at: node, isPresent: isPresent, now: loop.now)
+        }
+        flushSoon()
+    }
+
+    func forget(node: String) {
+        facts.forget(node: node, now: loop.now)
+        flushSoon()
+    }
+
+    func membersChanged() {
+        let members = cluster().map { Array($0.known.values) } ?? []
+        oldNodes.follow(members, isHarmful: hasLeases || OldNodes.hasRoutes(config), hasRules: RulesConfig.areUsed(by: config))
+        guard withholdsTCP == oldNodes.names.isEmpty else { return }
+        withholdsTCP.toggle()
+        for fact in facts.local.keys { publish(fact) }
+    }
+
+    // MARK: Workers' tables
+
+    private func update(of name: ClaimName) -> LeaseUpdate {
+        // A port is open only while an agent claims it. An endpoint whose agents come back without --port must not stay exposed.
+        .owner(name, name.isPort && !facts.holds(.use(name)) ? nil : store.book[name].flatMap { policy.target(of: $0) })
+    }
+
+    private func update(of fact: AgentFact) -> LeaseUpdate {
+        switch fact {
+        case .use(let name): update(of: name)
+        case .kind(let endpoint, _): .kind(endpoint.text, facts.kind(of: endpoint))
+        }
+    }
+
+    /// Sends the whole table to a worker that is new, or new to this supervisor.
+    func fill(_ process: WorkerProcess) {
+        send([.begin] + store.book.records.keys.map(update(of:)) + facts.all.map(update(of:)) + [.end], to: [process])
+    }
+
+    private func flushSoon() {
+        if !flusher.isScheduled { flusher.schedule(after: .milliseconds(2)) }
+    }
+
+    /// When thousands of agents connect at once, their kinds are sent in batches.
+    private func flushIfIdle() {
+        if facts.changed.isEmpty { return }
+        if registry.processes.workers.allSatisfy({ $0.link.waitingCount < 64 }) { flush() } else { flushSoon() }
+    }
+
+    func flush() {
+        if hasLosses { takeAwayLosses() }
+        // Right after an upgrade, the workers may not have repeated their offers yet.
+        if !settler.isScheduled { for case .kind(let endpoint, .tls) in facts.changed { noteOtherAgents(of: endpoint) } }
+        if !changedNames.isEmpty, !oldNodes.names.isEmpty { membersChanged() }
+        send(changedNames.map(update(of:)) + facts.changed.map(update(of:)), to: registry.processes.workers)
+        (changedNames, facts.changed) = ([], [])
+        if facts.isFading, !fader.isScheduled { fader.schedule(after: .seconds(1)) }
+    }
+
+    /// Passing TLS through asks for no token, so it stops while the endpoint has any agent that has not announced `tls`.
+    private func noteOtherAgents(of endpoint: ExactName) {
+        let sessions = registry.routes.lookup(endpoint.text).entries.reduce(0) { $0 + Int($1.tunnels) }
+        let (tls, other) = (AgentFact.kind(endpoint, .tls), AgentFact.kind(endpoint, .http))
+        let isMixed = facts.holds(tls) && sessions > facts.local[tls, default: 0]
+        if isMixed != (facts.local[other] != nil), facts.countLocal(other, isMixed ? 1 : -1, now: loop.now) { publish(other) }
+    }
+
+    private func fade() {
+        facts.fade(after: config.proxy.reconnectWait + .seconds(1), now: loop.now)
+        flush()
+    }
+
+    private func send(_ updates: [LeaseUpdate], to workers: [WorkerProcess]) {
+        let pages = ControlFields.pages(.leases, lines: updates.map(\.text))
+        for process in workers where process.link.features.contains(ControlFeatures(field: .leases)) {
+            for page in pages { process.link.send(.leases, fields: page) }
+        }
+    }
+}

@@ -1,0 +1,139 @@
+// The rules that apply to one endpoint: the operator's first matching entry, and its tenant's. A request must pass all of them.
+
+import PikoBase
+import PikoConfig
+import PikoCrypto
+import PikoServerSettings
+import PikoText
+import PikoWire
+
+/// One entry of `endpoints`, in the form that requests need.
+final class PreparedRule {
+    /// Changes to the fields of a message.
+    struct Headers {
+        /// As `FieldEdits.name` returns them. Fields that are set are dropped first.
+        let dropped: [[UInt8]]
+        let lines: [(name: [UInt8], line: [UInt8])]
+
+        init(_ config: EndpointRule.Headers) {
+            lines = config.set.map { (FieldEdits.name($0.prefix { $0 != ":" }), Array("\($0)\r\n".utf8)) }
+            dropped = config.remove.map(FieldEdits.name) + lines.map(\.name)
+        }
+    }
+
+    let config: EndpointRule
+    let isOperators: Bool
+    let hasLogin: Bool
+    let hasForwardAuth: Bool
+    let access: AddressAccess
+    let request: Headers
+    let response: Headers
+    /// What forward auth supplies, so that no client may.
+    let copied: [[UInt8]]
+    let pattern: EndpointPattern
+    /// An earlier entry hides it. Such a guard only closes: it doesn't take the place of the port's token.
+    let isHidden: Bool
+
+    init(_ config: EndpointRule, isOperators: Bool, isHidden: Bool = false) {
+        self.config = config
+        self.isHidden = isHidden
+        self.isOperators = isOperators
+        (hasLogin, hasForwardAuth) = (config.hasLogin, config.hasForwardAuth)
+        access = AddressAccess(allow: AddressBlocks(checked: config.access.allow), deny: AddressBlocks(checked: config.access.deny))
+        (request, response) = (Headers(config.requestHeaders), Headers(config.responseHeaders))
+        copied = config.forwardAuth.copiedHeaders.map(FieldEdits.name)
+        pattern = EndpointPattern(config.match)
+    }
+
+    func matches(name whole: String) -> Bool { pattern.matches(whole) }
+
+    /// Whether the path needs no login. A path that a service could read as another one never qualifies.
+    func isPublic(path: [UInt8]) -> Bool {
+        let segments = path.split(separator: UInt8(ascii: "/"), omittingEmptySubsequences: false).dropFirst().dropLast()
+        guard path.allSatisfy({ $0 < 0x7f && !"%\\;#".utf8.contains($0) }), path.firstRange(of: "..".utf8) == nil,
+            !segments.contains(where: \.isEmpty)
+        else { return false }
+        return config.login.publicPaths.contains { $0.hasSuffix("*") ? path.starts(with: $0.utf8.dropLast()) : path.elementsEqual($0.utf8) }
+    }
+
+    func admits(_ visitor: Visitor) -> Bool {
+        config.login.people.admits(email: visitor.email, domain: visitor.domain) || group(among: visitor.groups) != nil
+    }
+
+    /// The first of the groups that this rule admits.
+    func group(among groups: [String]) -> String? {
+        groups.first { own in config.login.groups.contains { $0.utf8.elementsEqual(own.utf8) } }
+    }
+}
+
+/// Everything that one configuration says about one endpoint's visitors.
+final class EndpointPolicy {
+    /// The operator's comes first.
+    let rules: [PreparedRule]
+    /// Equal at all nodes that have the same rules; "-" without rules.
+    let digest: String
+    /// The provider that the rules name.
+    let provider: String?
+    /// A session holds only the groups that these rules named when it began.
+    let groupsDigest: String
+    /// Whether a login or forward auth takes the place of the port's token.
+    let waivesToken: Bool
+    let requiresToken: Bool
+    let restrictsAddresses: Bool
+    /// Whether a rule can only be enforced on HTTP requests.
+    let needsHTTP: Bool
+    /// Whether the next worker would repeat something that must happen once.
+    let pinsClient: Bool
+    let bodyBytesMax: Int?
+    let timeout: Duration?
+    /// The fields that a request loses, and those that it gains.
+    let droppedNames: [[UInt8]]
+    let addedLines: [UInt8]
+    /// The names of those lines, whose values no log shows.
+    let hiddenNames: [String]
+    let droppedResponseNames: [[UInt8]]
+    let addedResponseLines: [UInt8]
+    /// Whether a response may lose or gain fields.
+    let changesResponses: Bool
+    /// The name of the endpoint's session cookie. Endpoints that share a host each have their own.
+    let cookieName: [UInt8]
+    /// The `VisitorRules.version` that it was made from.
+    let version: Int
+
+    init(_ rules: [PreparedRule], endpoint: String, version: Int) {
+        let configs = rules.map(\.config)
+        self.rules = rules
+        self.version = version
+        digest = rules.isEmpty ? "-" : Self.digest(configs.map(\.settingText))
+        provider = configs.first(where: \.hasLogin)?.login.provider
+        groupsDigest = Self.digest(configs.flatMap(\.login.groups))
+        requiresToken = configs.contains(where: \.requiresToken)
+        restrictsAddresses = rules.contains { !$0.access.isOpen }
+        waivesToken = !requiresToken && rules.contains { !$0.isHidden && ($0.hasLogin || $0.hasForwardAuth) }
+        needsHTTP = configs.contains {
+            $0.hasLogin || $0.hasForwardAuth || $0.bodyBytesMax > 0 || !$0.requestHeaders.isEmpty || !$0.responseHeaders.isEmpty
+        }
+        pinsClient = configs.contains { $0.hasForwardAuth || $0.requestRateMax > 0 }
+        bodyBytesMax = configs.map(\.bodyBytesMax).filter { $0 > 0 }.min()
+        timeout = configs.map(\.timeout).first { $0 > .zero }
+        droppedNames = rules.flatMap { $0.request.dropped + $0.copied }
+        addedLines = Self.lines(rules.map(\.request))
+        hiddenNames = configs.flatMap(\.requestHeaders.setNames)
+        droppedResponseNames = rules.flatMap(\.response.dropped)
+        addedResponseLines = Self.lines(rules.map(\.response))
+        changesResponses = configs.contains { $0.hasForwardAuth || !$0.responseHeaders.isEmpty }
+        cookieName = Array(LoginCookie.sessionName(endpoint).utf8)
+    }
+
+    /// The operator has the last word on a field.
+    private static func lines(_ all: [PreparedRule.Headers]) -> [UInt8] {
+        all.indices.flatMap { index in
+            all[index].lines.filter { line in !all[..<index].contains { $0.dropped.contains(line.name) } }.flatMap(\.line)
+        }
+    }
+
+    /// 16 hexadecimal digits.
+    static func digest(_ lines: [String]) -> String { hexadecimal(SealedBox.digest(Array(lines.joined(separator: "\n").utf8)).prefix(8)) }
+
+    static func hexadecimal(_ bytes: some Sequence<UInt8>) -> String { bytes.map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined() }
+}

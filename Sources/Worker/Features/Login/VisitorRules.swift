@@ -1,0 +1,73 @@
+// A worker's copy of the operator's rules and of the login settings.
+
+import PikoBase
+import PikoConfig
+import PikoControl
+import PikoCrypto
+import PikoServerSettings
+
+/// Finds the policy of each endpoint.
+final class VisitorRules {
+    /// Nil if no login is configured. Headers, cookies and paths are only reserved with one.
+    private(set) var login: LoginKeys?
+    /// Whether the operator has configured a login or any rule.
+    private(set) var isUsed = false
+    let questions: LoginQuestions
+    private let tenants: TenantTable
+    private var rules: [PreparedRule] = []
+    private var next: RulesConfig?
+    /// Changes with every configuration, which outdates the policies that endpoints have cached.
+    private var version = 0
+    private let nodeKey: MessageAuthentication
+
+    /// `nodeKey` lasts for the node's life, upgrades included.
+    init(_ config: RulesConfig, nodeKey: [UInt8], tenants: TenantTable, questions: LoginQuestions) {
+        self.tenants = tenants
+        self.questions = questions
+        self.nodeKey = MessageAuthentication(key: Array("piko: key of an endpoint's agents".utf8) + nodeKey)
+        next = config
+        apply()
+    }
+
+    func prepare(_ config: RulesConfig) { next = config }
+
+    /// Call it after any change of the configuration or of a tenant.
+    func apply() {
+        version += 1
+        guard let config = next.take() else { return }
+        rules = config.endpoints.map { PreparedRule($0, isOperators: true) }
+        login = LoginKeys(config)
+        isUsed = login != nil || !rules.isEmpty
+    }
+
+    /// Nil, at almost no cost, if nothing is configured that could concern the endpoint.
+    func policy(of endpoint: Endpoint?, _ tenant: Tenant?) -> EndpointPolicy? {
+        guard isUsed || tenant?.rules.isEmpty == false, let endpoint else { return nil }
+        if let known = endpoint.policy, known.version == version { return known }
+        // A request that has waited may hold an outdated tenant, so the table's counts.
+        let policy = policy(named: endpoint.name)
+        endpoint.policy = policy
+        return policy
+    }
+
+    /// `name`: the whole name.
+    func policy(named name: String) -> EndpointPolicy {
+        let tenant = tenants.named(NameSearch.tenant(name))
+        let names = [name] + [tenants.hosts.wildcard(above: name)].compactMap(\.self)
+        let found = [rules, tenant?.rules ?? []].flatMap { RuleList.entries(of: $0, for: names) }
+        return EndpointPolicy(found, endpoint: name, version: version)
+    }
+
+    /// Whether the operator's rules restrict who reaches the endpoint of that whole name.
+    func isRestricted(_ name: String) -> Bool { RuleList.entries(of: rules, for: [name]).contains(where: \.config.isGuard) }
+
+    /// The secret by which an endpoint's agents tell our word about a visitor from a client's. A client can send any bytes to an agent
+    /// through a TCP stream, or through a server that knows no logins.
+    func agentKey(of endpoint: Endpoint) -> String {
+        if let key = endpoint.visitorKey { return key }
+        let name = endpoint.bytes
+        let key = EndpointPolicy.hexadecimal(nodeKey.code(for: name.span).prefix(16))
+        endpoint.visitorKey = key
+        return key
+    }
+}
