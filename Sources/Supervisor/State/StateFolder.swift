@@ -93,7 +93,7 @@ final class StateFolder {
     }
 
     private static func advice(_ file: String) -> String {
-        let name = String((file.split(separator: "/").last ?? "").split(separator: lossMark).first ?? "")
+        let name = String((file.split(separator: "/").last ?? "").pieces(between: lossMark).first ?? "")
         let what =
             switch name {
             case "agents.key", "clients.key": "was missing and has been created anew, so earlier invites may no longer work"
