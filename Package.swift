@@ -131,6 +131,7 @@ let package = Package(
 
         // Layer 5: tests.
         optimisedLibrary("TestKit", ["Reactor", "Wire", "Control", "Memory", "Base"]),
+        tests("TextTests", ["Text"]),
         tests("BaseTests", ["Base"]),
         tests("MemoryTests", ["Memory", "Base"]),
         tests("WireTests", ["Wire", "TestKit", "Memory", "Base"]),

@@ -1,5 +1,7 @@
 // Where a request carries its token: the value of an authorization field (RFC 6750 section 2.1), taken apart.
 
+import PikoText
+
 /// The `Bearer TOKEN` of an authorization field.
 public enum BearerToken {
     /// The place of the token in the field's value. The scheme's letters may be of either case (RFC 9110 section 11.1).
@@ -20,7 +22,7 @@ public enum BearerToken {
 
     private static func isBearer(_ scheme: Span<UInt8>) -> Bool {
         guard scheme.count == 6 else { return false }
-        for (index, letter) in [UInt8]("bearer".utf8).enumerated() where scheme[index] | 0x20 != letter { return false }
+        for (index, letter) in [UInt8]("bearer".utf8).enumerated() where ASCII.lowercased(scheme[index]) != letter { return false }
         return true
     }
 }

@@ -2,6 +2,7 @@
 
 public import PikoBase
 import PikoCrypto
+import PikoText
 
 /// Whom a token stands for.
 public struct TokenIdentity: Equatable, Sendable {
@@ -44,7 +45,7 @@ public enum TokenDigest {
 
     /// Of a `sub` that is an email address, whatever its case. Only visitors have this digest, so tokens still match exactly.
     public static func address(_ value: [UInt8]) -> UInt64? {
-        value.contains(UInt8(ascii: "@")) ? digest(5, value.map { $0 &- 0x41 < 26 ? $0 | 0x20 : $0 }) : nil
+        value.contains(UInt8(ascii: "@")) ? digest(5, ASCII.lowercased(value)) : nil
     }
 
     /// The digests by which a revocation or `disconnect` looks for a `sub`. A visitor also has `subject` of the address in lower case.

@@ -36,9 +36,7 @@ public struct NewToken: Equatable, Sendable {
     }
 
     private static func encoded(_ value: JSONValue) -> [UInt8] {
-        var text = ByteBuffer()
-        value.write(into: &text)
-        return Base64.url.encode([UInt8](copying: text.span))
+        Base64.url.encode(value.documentBytes)
     }
 
     private var claims: JSONValue {

@@ -1,16 +1,18 @@
 // Host names in configurations, tokens and claims. They are compared in one spelling, so that "Shop.Example.com." can't pass for a
 // second name.
 
+import PikoText
+
 /// The one spelling of a host name.
 public enum DomainName {
     public static let bytesMax = 253
 
     /// The name in lower case and without a final dot. Nil if it is no ASCII host name, or if it is an IPv4 address.
     public static func normalised(_ text: some StringProtocol) -> String? {
-        var bytes = text.utf8.map { (0x41...0x5A).contains($0) ? $0 | 0x20 : $0 }
+        var bytes = ASCII.lowercased(text.utf8)
         if bytes.last == dot { bytes.removeLast() }
         let labels = bytes.split(separator: dot, omittingEmptySubsequences: false)
-        guard bytes.count <= bytesMax, labels.allSatisfy(isLabel), labels.last?.allSatisfy(isDigit) == false else { return nil }
+        guard bytes.count <= bytesMax, labels.allSatisfy(isLabel), labels.last?.allSatisfy(ASCII.isDigit) == false else { return nil }
         return String(decoding: bytes, as: UTF8.self)
     }
 
@@ -20,8 +22,6 @@ public enum DomainName {
     private static let dot = UInt8(ascii: ".")
 
     private static func isLabel(_ label: ArraySlice<UInt8>) -> Bool {
-        (1...63).contains(label.count) && label.allSatisfy { isDigit($0) || (0x61...0x7A).contains($0) || $0 == 0x2D || $0 == 0x5F }
+        (1...63).contains(label.count) && label.allSatisfy { ASCII.isAlphanumeric($0) || $0 == 0x2D || $0 == 0x5F }
     }
-
-    private static func isDigit(_ byte: UInt8) -> Bool { (0x30...0x39).contains(byte) }
 }

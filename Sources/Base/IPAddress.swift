@@ -4,6 +4,8 @@
 // An IPv4 address is held mapped into IPv6 (::ffff:a.b.c.d), however it was written, so that a client that comes to a dual-stack
 // port is the same client. A zone has no place here: an address with one is refused.
 
+import PikoText
+
 /// An IPv4 or IPv6 address.
 public struct IPAddress: Equatable, Hashable, Sendable, CustomStringConvertible {
     /// The sixteen bytes, big-endian.
@@ -108,7 +110,7 @@ public struct IPAddress: Equatable, Hashable, Sendable, CustomStringConvertible 
             guard end - index <= 4, end > index else { return nil }
             var group: UInt16 = 0
             for position in index..<end {
-                guard let digit = hexadecimal(text[position]) else { return nil }
+                guard let digit = Hex.value(text[position]) else { return nil }
                 group = group << 4 | UInt16(digit)
             }
             groups.append(group)
@@ -129,15 +131,6 @@ public struct IPAddress: Equatable, Hashable, Sendable, CustomStringConvertible 
         guard groups.count == 8 else { return nil }
         let high = groups[..<4].reduce(UInt64(0)) { $0 << 16 | UInt64($1) }
         return (high, groups[4...].reduce(UInt64(0)) { $0 << 16 | UInt64($1) })
-    }
-
-    private static func hexadecimal(_ byte: UInt8) -> UInt8? {
-        switch byte {
-        case 0x30...0x39: byte - 0x30
-        case 0x41...0x46: byte - 0x37
-        case 0x61...0x66: byte - 0x57
-        default: nil
-        }
     }
 
     /// The text of an IPv4 address, without the heap; nil: it is an IPv6 one.

@@ -6,6 +6,7 @@ internal import PikoHelpers
 internal import PikoJSON
 internal import PikoReactor
 internal import PikoTelemetry
+internal import PikoText
 internal import PikoWire
 
 enum StatusCommand {
@@ -58,9 +59,7 @@ enum StatusCommand {
     }
 
     private static func name(_ text: String) throws(CommandFailure) -> String {
-        let isPlain = !text.isEmpty && text.utf8.allSatisfy { byte in
-            (48...57).contains(byte) || (97...122).contains(byte | 0x20) || "-._".utf8.contains(byte)
-        }
+        let isPlain = !text.isEmpty && text.utf8.allSatisfy { ASCII.isAlphanumeric($0, or: "-._") }
         if !isPlain { throw CommandFailure("piko: \"\(text)\" is not a node's name") }
         return text
     }

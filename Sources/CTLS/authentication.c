@@ -1,4 +1,4 @@
-/* Message authentication codes, by libcrypto. */
+/* Digests and message authentication codes, by libcrypto. */
 #include "ctls.h"
 
 #include <limits.h>
@@ -6,6 +6,10 @@
 #include <openssl/crypto.h>
 #include <openssl/evp.h>
 #include <openssl/hmac.h>
+
+bool ctls_sha256(const uint8_t *bytes, size_t length, uint8_t *digest) {
+    return EVP_Digest(bytes, length, digest, NULL, EVP_sha256(), NULL) == 1;
+}
 
 bool ctls_hmac_sha256(const uint8_t *key, size_t key_length, const uint8_t *bytes, size_t length, uint8_t *mac) {
     unsigned int made = 0;

@@ -26,9 +26,3 @@ bool ctls_device_sign(const uint8_t *seed, const uint8_t *message, size_t length
     ERR_clear_error();
     return is_made;
 }
-
-bool ctls_device_digest(const uint8_t *message, size_t length, uint8_t *digest) {
-    const bool is_made = EVP_Digest(message, length, digest, NULL, EVP_sha256(), NULL) == 1;
-    ERR_clear_error();
-    return is_made;
-}

@@ -1,6 +1,8 @@
 // Finds an endpoint when a request does not give its exact name: host names ignore case, and a client may not know the tenant.
 // ReleasedEncodings.swift has the encoding of a search.
 
+import PikoText
+
 /// Questions for endpoints by their names in small letters.
 public enum NameSearch {
     private static let separator = UInt8(ascii: "/")
@@ -9,7 +11,7 @@ public enum NameSearch {
     public static func folded(_ name: String) -> String {
         var bytes = Array(name.utf8)
         let start = bytes.firstIndex(of: separator) ?? 0
-        for index in start..<bytes.count where (0x41...0x5a).contains(bytes[index]) { bytes[index] |= 0x20 }
+        for index in start..<bytes.count { bytes[index] = ASCII.lowercased(bytes[index]) }
         return String(decoding: bytes, as: UTF8.self)
     }
 

@@ -25,12 +25,4 @@ public struct DeviceKey: Sendable {
         precondition(isMade, "libcrypto signs nothing")
         return signature
     }
-
-    /// SHA-256, for thumbprints of keys and digests of tokens and files.
-    public static func digest(of message: [UInt8]) -> [UInt8] {
-        var digest = [UInt8](repeating: 0, count: 32)
-        let isMade = unsafe ctls_device_digest(message, message.count, &digest)
-        precondition(isMade, "libcrypto makes no SHA-256")
-        return digest
-    }
 }

@@ -10,6 +10,7 @@
 
 internal import PikoBase
 internal import PikoCrypto
+internal import PikoText
 
 /// The envelope of one node's messages.
 struct GossipEnvelope {
@@ -45,7 +46,7 @@ struct GossipEnvelope {
     init(clusterID: String, keys: [[UInt8]], life: UInt64, sendersMax: Int) {
         self.clusterID = clusterID
         // FNV-1a: it only has to tell clusters apart that have no keys; with keys the proof does.
-        clusterTag = clusterID.utf8.reduce(2_166_136_261) { ($0 ^ UInt32($1)) &* 16_777_619 }
+        clusterTag = FNV.hash32(clusterID.utf8)
         self.life = life
         replayGuard = ReplayGuard(sendersMax: sendersMax)
         setKeys(keys)

@@ -3,6 +3,7 @@
 
 import PikoConfig
 public import PikoServerSettings
+import PikoText
 
 /// One job for that helper.
 public struct LoginHelper: Equatable, Sendable {

@@ -5,6 +5,7 @@
 
 internal import PikoBase
 public import PikoMemory
+internal import PikoText
 
 /// A JSON value. Objects keep the order of their members.
 public enum JSONValue: Equatable, Sendable {
@@ -222,7 +223,7 @@ private struct JSONParser {
             offset += 1
             guard digits(bytes) > 0 else { throw error("digits are missing") }
         }
-        if offset < bytes.count, bytes[offset] | 0x20 == UInt8(ascii: "e") {
+        if offset < bytes.count, ASCII.lowercased(bytes[offset]) == UInt8(ascii: "e") {
             isInteger = false
             offset += 1
             if offset < bytes.count, bytes[offset] == UInt8(ascii: "+") || bytes[offset] == UInt8(ascii: "-") { offset += 1 }
@@ -307,9 +308,7 @@ private struct JSONParser {
         guard offset + 4 <= bytes.count else { throw error("digits are missing") }
         var value: UInt32 = 0
         for index in offset..<(offset + 4) {
-            guard let digit = Character(Unicode.Scalar(bytes[index])).hexDigitValue, bytes[index] < 0x80 else {
-                throw error("digits are missing")
-            }
+            guard let digit = Hex.value(bytes[index]) else { throw error("digits are missing") }
             value = value << 4 | UInt32(digit)
         }
         offset += 4

@@ -21,6 +21,12 @@ extension JSONValue {
 
     public init(unsigned number: UInt64) { self = .integer(Int64(clamping: number)) }
 
+    /// Null for nil.
+    public static func count(_ number: (some BinaryInteger)?) -> JSONValue { number.map { .integer(Int64(clamping: $0)) } ?? .null }
+
+    /// Null for nil.
+    public static func text(_ text: String?) -> JSONValue { text.map { .string($0) } ?? .null }
+
     /// The value as text on one line.
     public var documentBytes: [UInt8] {
         var text = ByteBuffer()
@@ -39,6 +45,9 @@ extension JSONValue {
     /// A member's number, limited so that sums of such numbers can't overflow; 0 if it has none.
     public func number(_ name: String) -> Int64 { min(max(self[name]?.integer ?? 0, 0), 1 << 40) }
 
+    /// The elements of a member that is an array; none if it is missing.
+    public func items(_ name: String) -> [JSONValue] { self[name]?.array ?? [] }
+
     /// The strings in an array.
     public var allStrings: [String] { array?.compactMap(\.string) ?? [] }
 
@@ -46,4 +55,6 @@ extension JSONValue {
     public func updating(_ members: [JSONMember]) -> JSONValue {
         .object(allMembers.filter { old in !members.contains { $0.name == old.name } } + members)
     }
+
+    public func updating(fields: KeyValuePairs<String, JSONValue?>) -> JSONValue { updating(JSONValue(fields: fields).allMembers) }
 }

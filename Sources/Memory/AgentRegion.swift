@@ -10,6 +10,7 @@
 //
 // Workers can write to this memory: a wild one can make agents seem busy or idle. Places are checked, so it leads nobody out of it.
 
+import PikoText
 import Synchronization
 
 /// An agent's slot, and how to see that it is still its own.
@@ -145,8 +146,7 @@ public final class AgentRegion {
 
     /// The key of an endpoint.
     public static func key(_ endpoint: Span<UInt8>) -> UInt64 {
-        var hash: UInt64 = 0xcbf2_9ce4_8422_2325
-        for index in endpoint.indices { hash = (hash ^ UInt64(endpoint[index])) &* 0x100_0000_01b3 }
+        var hash = FNV.hash64(endpoint)
         hash = (hash ^ hash >> 33) &* 0xff51_afd7_ed55_8ccd
         return max(hash ^ hash >> 33, 2)
     }

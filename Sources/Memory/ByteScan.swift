@@ -1,6 +1,8 @@
 // Searching and comparing bytes, eight at a time where that pays. Parsers live on these few loops; they are here because
 // wide loads need unsafe reads, and Memory is where those are kept and audited.
 
+public import PikoText
+
 /// The index of the first `byte` in `range`, or `range.upperBound` when there is none. Traps when `range` is out of bounds.
 public func firstIndex(of byte: UInt8, in bytes: Span<UInt8>, range: Range<Int>) -> Int {
     precondition(range.lowerBound >= 0 && range.upperBound <= bytes.count, "firstIndex out of range")
@@ -58,8 +60,7 @@ public func equalsIgnoringCase(
     guard range.count == literal.utf8CodeUnitCount else { return false }
     let text = unsafe literal.utf8Start
     for offset in 0..<range.count {
-        var byte = bytes[range.lowerBound + offset]
-        if byte >= 0x41 && byte <= 0x5a { byte |= 0x20 }
+        var byte = ASCII.lowercased(bytes[range.lowerBound + offset])
         if byte == 0x5f && foldingUnderscores { byte = 0x2d }
         if unsafe byte != text[offset] { return false }
     }
@@ -78,16 +79,7 @@ public func equals(_ bytes: Span<UInt8>, _ range: Range<Int>, _ literal: StaticS
 
 /// Whether two ranges of `bytes` hold the same ASCII text, in any case of letters. Traps when one is out of bounds.
 public func equalIgnoringCase(_ bytes: Span<UInt8>, _ left: Range<Int>, _ right: Range<Int>) -> Bool {
-    guard left.count == right.count else { return false }
-    for offset in 0..<left.count {
-        var one = bytes[left.lowerBound + offset]
-        var other = bytes[right.lowerBound + offset]
-        if one == other { continue }
-        if one >= 0x41 && one <= 0x5a { one |= 0x20 }
-        if other >= 0x41 && other <= 0x5a { other |= 0x20 }
-        if one != other { return false }
-    }
-    return true
+    left.count == right.count && ASCII.equalIgnoringCase(bytes.extracting(left), bytes.extracting(right))
 }
 
 /// A set high bit in each zero byte of `word`; exact for the lowest one, and zero when there is none.

@@ -13,6 +13,7 @@
 //
 // Workers can write to this memory: a wild one can make numbers wrong. Lengths and places are checked, so it leads nobody out of it.
 
+import PikoText
 import Synchronization
 
 /// The numbers of one endpoint.
@@ -281,8 +282,7 @@ public final class TrafficRegion {
 
     /// FNV-1a, mixed, and never one of the two numbers that are no key. Names that collide are told apart by their bytes.
     private static func key(_ name: Span<UInt8>) -> UInt64 {
-        var hash: UInt64 = 0xcbf2_9ce4_8422_2325
-        for index in name.indices { hash = (hash ^ UInt64(name[index])) &* 0x100_0000_01b3 }
+        var hash = FNV.hash64(name)
         // All bits of a key depend on all of the name's: numbered names differ in their last bytes alone (MurmurHash3's finalizer).
         hash = (hash ^ hash >> 33) &* 0xff51_afd7_ed55_8ccd
         hash = (hash ^ hash >> 33) &* 0xc4ce_b9fe_1a85_ec53

@@ -6,6 +6,7 @@
 // never those by which our own programs prove themselves to each other.
 
 public import PikoBase
+import PikoText
 
 /// Which headers are logged.
 public struct HeaderFilter: Equatable, Sendable {
@@ -20,7 +21,7 @@ public struct HeaderFilter: Equatable, Sendable {
     public init(allow: [String] = [], block: [String] = [], showsSecrets: Bool = false) {
         self.showsSecrets = showsSecrets
         rule = !allow.isEmpty ? .allow : !block.isEmpty ? .block : .all
-        names = (allow.isEmpty ? block : allow).map { $0.utf8.map(HeaderFilter.lowercased) }
+        names = (allow.isEmpty ? block : allow).map { ASCII.lowercased($0.utf8) }
     }
 
     /// Whether the header of that name is logged.
@@ -39,7 +40,7 @@ public struct HeaderFilter: Equatable, Sendable {
     }
 
     /// Keeps the values of these headers out of the log, even with `showsSecrets`.
-    public mutating func hide(_ names: [String]) { hidden += names.map { $0.utf8.map(HeaderFilter.lowercased) } }
+    public mutating func hide(_ names: [String]) { hidden += names.map { ASCII.lowercased($0.utf8) } }
 
     private func isHidden(_ name: Span<UInt8>) -> Bool { hidden.contains { HeaderFilter.equal($0, name) } }
 
@@ -63,16 +64,7 @@ public struct HeaderFilter: Equatable, Sendable {
             || !showsSecrets && HeaderFilter.secrets.contains { HeaderFilter.equal($0, name) }
     }
 
-    static func lowercased(_ byte: UInt8) -> UInt8 {
-        byte >= 65 && byte <= 90 ? byte | 0x20 : byte
-    }
-
-    /// `lower` is in lower case already.
-    static func equal(_ lower: [UInt8], _ name: Span<UInt8>) -> Bool {
-        guard lower.count == name.count else { return false }
-        for index in lower.indices where lower[index] != lowercased(name[index]) { return false }
-        return true
-    }
+    static func equal(_ known: [UInt8], _ name: Span<UInt8>) -> Bool { ASCII.equalIgnoringCase(known.span, name) }
 }
 
 /// What the access log of a port is to hold.
@@ -164,7 +156,7 @@ extension LogLine {
         var isFirst = true
         for index in first..<count {
             let header = place(index)
-            guard LogLine.sameName(bytes.extracting(header.name), name) else { continue }
+            guard ASCII.equalIgnoringCase(bytes.extracting(header.name), name) else { continue }
             let added =
                 isSecret
                 ? listItem(LogLine.redacted.span, isFirst: isFirst)
@@ -180,14 +172,7 @@ extension LogLine {
     private func isRepeated(
         _ name: Span<UInt8>, before index: Int, in bytes: Span<UInt8>, at place: (Int) -> LoggedHeader
     ) -> Bool {
-        for earlier in 0..<index where LogLine.sameName(bytes.extracting(place(earlier).name), name) { return true }
+        for earlier in 0..<index where ASCII.equalIgnoringCase(bytes.extracting(place(earlier).name), name) { return true }
         return false
-    }
-
-    private static func sameName(_ left: Span<UInt8>, _ right: Span<UInt8>) -> Bool {
-        guard left.count == right.count else { return false }
-        for index in 0..<left.count
-        where HeaderFilter.lowercased(left[index]) != HeaderFilter.lowercased(right[index]) { return false }
-        return true
     }
 }

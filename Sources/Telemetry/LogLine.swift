@@ -9,6 +9,7 @@
 public import PikoBase
 import PikoJSON
 import PikoMemory
+import PikoText
 
 /// How log lines look.
 public enum LogFormat: Sendable {
@@ -284,8 +285,8 @@ public struct LogLine: ~Copyable {
         var text = buffer.mutableSpan
         var isStart = true
         for index in start..<text.count {
-            let byte = HeaderFilter.lowercased(text[index])
-            text[index] = isStart && byte >= 97 && byte <= 122 ? byte - 32 : byte
+            let byte = ASCII.lowercased(text[index])
+            text[index] = isStart ? ASCII.uppercased(byte) : byte
             isStart = byte == 0x2d
         }
         endName()

@@ -1,6 +1,7 @@
 // The paths that are ours: `/_piko/…` on the proxy port, `/piko/v1/upstream/…` and `/piko/v1/data/…` on the upstream port. An
 // endpoint's name is the path's last segment, percent-decoded once (RFC 3986 section 2.1).
 
+import PikoText
 import PikoWire
 
 /// Reading our own paths.
@@ -45,9 +46,8 @@ enum ReservedPath {
             index += 1
             if byte == 0x2F { throw HTTPError(status: 404, reason: "not found") }
             if byte == 0x25 {
-                guard index + 2 <= path.count, let high = hexadecimal(path[index]), let low = hexadecimal(path[index + 1])
-                else { throw HTTPError(status: 400, reason: "invalid endpoint id") }
-                byte = high << 4 | low
+                guard let escaped = PercentText.escape(in: path, at: index - 1) else { throw HTTPError(status: 400, reason: "invalid endpoint id") }
+                byte = escaped
                 index += 2
             }
             guard byte > 0x20, byte != 0x7F, byte != EndpointName.separator, name.count < endpointBytesMax else {
@@ -72,14 +72,5 @@ enum ReservedPath {
         guard bytes.count >= prefix.count else { return false }
         for index in prefix.indices where bytes[index] != prefix[index] { return false }
         return true
-    }
-
-    private static func hexadecimal(_ byte: UInt8) -> UInt8? {
-        switch byte {
-        case 0x30...0x39: byte - 0x30
-        case 0x41...0x46: byte - 0x41 + 10
-        case 0x61...0x66: byte - 0x61 + 10
-        default: nil
-        }
     }
 }

@@ -11,6 +11,7 @@ import PikoCrypto
 import PikoMemory
 import PikoReactor
 import PikoServerSettings
+import PikoText
 import PikoTransport
 
 /// What a worker knows of TLS.
@@ -72,7 +73,7 @@ final class WorkerTLS {
     func beginning(_ port: ListenerKind, name asked: String?, mayWait: Bool) -> Beginning? {
         if asked == nil, contexts[port] != nil { return beginning(port) }
         let name = asked ?? automatic.mainName
-        if let own = fileNames[port], own.contains(name) || own.contains(AutomaticCertificates.wildcard(of: name)) { return beginning(port) }
+        if let own = fileNames[port], own.contains(name) || own.contains(Wildcard.oneLabel(covering: name)) { return beginning(port) }
         switch automatic.choice(for: name, mayWait: mayWait) {
         case .ordering: return nil
         case .nothing: return beginning(port)

@@ -114,7 +114,7 @@ import Testing
         let refused = [
             "//x/admin", #"/\x/admin"#, "/%2fx/admin", "///x/y/admin/z", "//x/one", "/.//x/admin", "/;%2fx/admin", #"/;\x/admin"#,
             "/admin%00", "/one%00/x", "/two/%00x/y", "/two/;%2fx", "/admin;x/%2fpublic", "/admin%2fpublic;x",
-            "/" + String(repeating: "/x", count: RequestPath.readingsMax),
+            "/" + String(repeating: "/x", count: PathReadings.readingsMax), "/admin%23", "/one%23/x",
         ]
         for target in refused { #expect(ask(table, target) == "400", "\(target)") }
         let rows = [

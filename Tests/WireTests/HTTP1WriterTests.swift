@@ -189,7 +189,12 @@ import PikoWire
         #expect(HTTPDate.seconds(of: written) == min(max(seconds, 0), 253_402_300_799))
     }
 
-    @Test(arguments: ["", "Sun, 06 Nov 1994 08:49:37", "Sunday, 06-Nov-94 08:49:37 GMT", "Sun, 06 Nov 1994 24:49:37 GMT", "Sun, 32 Nov 1994 08:49:37 GMT"])
+    @Test(arguments: ["Sunday, 06-Nov-94 08:49:37 GMT", "Sun Nov  6 08:49:37 1994"])
+    func obsoleteDates(_ text: String) {
+        #expect(HTTPDate.seconds(of: text) == 784_111_777)
+    }
+
+    @Test(arguments: ["", "Sun, 06 Nov 1994 08:49:37", "Mon, 30 Feb 2026 08:49:37 GMT", "Sun, 06 Nov 1994 24:49:37 GMT", "Sun, 32 Nov 1994 08:49:37 GMT"])
     func noDates(_ text: String) {
         #expect(HTTPDate.seconds(of: text) == nil)
     }

@@ -10,7 +10,7 @@ extension Capture {
     /// One row of a list.
     var summaryJSON: JSONValue {
         let line: [String] = MessageText(request.head, skipsHeaders: true).words
-        return .of([
+        return JSONValue(fields: [
             "id": .string("\(id)"), "kind": .string(kind.rawValue), "tunnel_name": .string(listener.endpoint),
             "start": .string(Timestamp.text(unixNanoseconds: unixNanoseconds)), "duration": .count(duration?.clampedNanoseconds),
             "method": .string(line[0]), "path": .string(String(line[1].prefix(300))), "status_code": .count(status),
@@ -25,13 +25,13 @@ extension Capture {
             response.head.isEmpty ? "HTTP/1.1 \(status) \(HeadWriter.reasonPhrase(status))".latin1 : response.head)
         let forwarded: String? = asked.headers.last { $0.key == "x-forwarded-for" }?.value
         let client: Substring? = forwarded?.split { $0 == "," || $0 == " " }.last
-        let requestJSON: JSONValue = json(request, asked, revealsSecrets).merging([
+        let requestJSON: JSONValue = json(request, asked, revealsSecrets).updating(fields: [
             "method": .string(asked.words[0]), "uri": .string(asked.words[1]), "proto": .string(asked.words[2]),
         ])
-        let responseJSON: JSONValue = json(response, answered, revealsSecrets).merging([
+        let responseJSON: JSONValue = json(response, answered, revealsSecrets).updating(fields: [
             "status": .string("\(status) \(answered.words[2])"), "status_code": .count(status), "proto": .string(answered.words[0]),
         ])
-        return summaryJSON.merging([
+        return summaryJSON.updating(fields: [
             "uri": .string("/api/requests/http/\(id)"), "remote_addr": .string(String(client ?? "")),
             "request": kind == .tunnel ? .null : requestJSON, "response": status == 0 ? .null : responseJSON,
         ])
@@ -49,7 +49,7 @@ extension Capture {
         let groups: [String: [HeaderLine]] = Dictionary(grouping: text.headers) { Self.canonical($0.key) }
         let headers: [JSONMember] = groups.map { JSONMember($0.key, .array($0.value.map { .string($0.value) })) }
         let pieces: [JSONValue] = message.pieces.map { .array([.count($0.bytes.count), .count(($0.time - started).clampedNanoseconds)]) }
-        return .of([
+        return JSONValue(fields: [
             "headers": .object(headers.sorted { $0.name < $1.name }), "header_list": pairs(text.headers),
             "trailers": pairs(shown(HeaderLine.parse(lines: message.trailers[...]))), "raw": .string((text.bytes + message.body).base64),
             "body_size": .count(message.size), "body_kept": .count(message.keptBytes), "truncated": .bool(message.isTruncated),

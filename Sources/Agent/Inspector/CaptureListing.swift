@@ -68,11 +68,11 @@ final class CaptureListing {
 
     private func document(hasMore: Bool) -> [UInt8] {
         let next: [String: String] = request.query.merging(["before": "\(nextID + 1)", "limit": "\(remaining)"]) { $1 }
-        let envelope: JSONValue = .of([
+        let envelope = JSONValue(fields: [
             "uri": .string(request.path), "next_page_uri": .text(hasMore ? "\(request.path)?\(URLQuery.text(next))" : nil),
             "revision": .count(revision), "oldest_id": .count(store.oldestID), "requests": .array([]),
         ])
-        var bytes: [UInt8] = envelope.bytes
+        var bytes: [UInt8] = envelope.documentBytes
         bytes.insert(contentsOf: items.withSpan(0..<items.count) { [UInt8](copying: $0) }, at: bytes.count - "]}".count)
         return bytes
     }

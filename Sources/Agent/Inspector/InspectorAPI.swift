@@ -43,7 +43,7 @@ final class InspectorAPI {
     func answer(_ request: APIRequest) throws(APIError) -> Answer {
         let requests: String = "/api/requests/http"
         switch (request.method, request.path) {
-        case ("GET", "/api/session"): return .json(.of(["token": .string(token), "ask_for_gzip": .bool(store.asksForGzip)]))
+        case ("GET", "/api/session"): return .json(JSONValue(fields: ["token": .string(token), "ask_for_gzip": .bool(store.asksForGzip)]))
         case ("POST", "/api/settings"):
             guard case .bool(let isOn)? = try request.json()["ask_for_gzip"] else {
                 throw APIError(400, "ask_for_gzip must be true or false")
@@ -51,7 +51,8 @@ final class InspectorAPI {
             store.asksForGzip = isOn
             return .empty
         case ("GET", "/api/status"): return .json(status)
-        case ("GET", "/api/tunnels"): return .json(.of(["tunnels": .array(listeners().map(Self.json)), "uri": .string(request.path)]))
+        case ("GET", "/api/tunnels"):
+            return .json(JSONValue(fields: ["tunnels": .array(listeners().map(Self.json)), "uri": .string(request.path)]))
         case ("GET", requests): return .listing(try CaptureListing(store, .full, request))
         case ("GET", "/api/entries"): return .listing(try CaptureListing(store, .summaries, request))
         case ("GET", "/api/matches"): return .listing(try CaptureListing(store, .ids, request))
@@ -59,7 +60,7 @@ final class InspectorAPI {
             return .json(try find(String(path.dropFirst(requests.count + 1))).fullJSON(revealsSecrets: request.revealsSecrets))
         case ("POST", requests), ("POST", "/api/replays"):
             let id: Int = try replay(request.json())
-            return request.path == requests ? .empty : .json(.of(["id": .string("\(id)")]))
+            return request.path == requests ? .empty : .json(JSONValue(fields: ["id": .string("\(id)")]))
         case ("POST", "/api/entries"):
             let entry: JSONValue = try request.json()
             return .json(try store.addImported(entry, listener: listener(named: entry["tunnel_name"]?.string)).summaryJSON)
@@ -113,7 +114,7 @@ final class InspectorAPI {
     }
 
     private var status: JSONValue {
-        .of([
+        JSONValue(fields: [
             "status": .string(listeners().allSatisfy { $0.isConnected() } ? "online" : "reconnecting"), "uri": .string("/api/status"),
             "agent_version": .string("\(BuildInfo.version)"), "captured": .count(store.count), "captured_bytes": .count(store.bytes),
             "max_bytes": .count(store.bytesMax), "evicted": .count(store.evictedCount), "refused": .count(refusedCount),
@@ -123,15 +124,15 @@ final class InspectorAPI {
 
     private static func json(_ listener: ListenerWatch) -> JSONValue {
         let scheme: String = listener.publicURL?.hasPrefix("https") == true ? "https" : "http"
-        return .of([
+        return JSONValue(fields: [
             "name": .string(listener.endpoint), "public_url": .string(listener.publicURL ?? ""),
             "proto": .string(listener.isHTTP ? scheme : "tcp"), "connected": .bool(listener.isConnected()),
             "server": .string(listener.server),
-            "config": .of([
+            "config": JSONValue(fields: [
                 "addr": .string(listener.target), "inspect": .bool(listener.store != nil),
                 "host_header": .string(listener.service?.settings.hostHeader ?? ""),
                 "http_version": .string(listener.service?.settings.version.rawValue ?? ""),
-                "tls": .of([
+                "tls": JSONValue(fields: [
                     "cert": .string(listener.tls.certificate), "key": .string(listener.tls.key),
                     "root_cas": .string(listener.tls.rootAuthorities), "insecure_skip_verify": .bool(listener.tls.skipsVerification),
                 ]),

@@ -62,14 +62,14 @@ struct InspectorCommand {
             }
             headers.append(.array([.string(header.name), .string(header.value)]))
         }
-        let edits: JSONValue = .of([
+        let edits = JSONValue(fields: [
             "id": .string(invocation.arguments[0]), "set_headers": .array(headers),
             "allow_truncated": .bool(flags["allow-truncated"]?.lowercased() == "true"),
             "sign": .bool(flags["sign"]?.lowercased() == "true"),
         ])
         guard let path: String = flags["body-file"] else { return edits }
         do {
-            return edits.merging(["body": .string(try FileContents.read(path, bytesMax: 716_800).base64)])
+            return edits.updating(fields: ["body": .string(try FileContents.read(path, bytesMax: 716_800).base64)])
         } catch {
             throw ProgramError("--body-file: \(error); name a readable file of at most 700 KiB")
         }

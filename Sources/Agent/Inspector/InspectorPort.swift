@@ -103,7 +103,7 @@ private final class InspectorConnection: SingleRequestConnection {
         do {
             switch try port.api.answer(request) {
             case .empty: respond(204, [])
-            case .json(let value): respond(200, value.bytes)
+            case .json(let value): respond(200, value.documentBytes)
             case .file(let bytes, let type): respond(200, bytes, type: type)
             case .listing(let listing): run(listing)
             }
@@ -114,7 +114,7 @@ private final class InspectorConnection: SingleRequestConnection {
 
     private func reject(_ error: APIError) {
         if [401, 403, 413, 429].contains(error.status) { port.api.refusedCount += 1 }
-        respond(error.status, JSONValue.of(["status_code": .count(error.status), "msg": .string(error.message)]).bytes)
+        respond(error.status, JSONValue(fields: ["status_code": .count(error.status), "msg": .string(error.message)]).documentBytes)
     }
 
     private func run(_ listing: CaptureListing) {

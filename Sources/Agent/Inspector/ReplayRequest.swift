@@ -4,6 +4,7 @@ internal import PikoJSON
 internal import PikoMemory
 internal import PikoReactor
 internal import PikoTelemetry
+internal import PikoText
 internal import PikoWire
 
 /// The request of a replay.
@@ -17,7 +18,7 @@ enum ReplayRequest {
         let body: [UInt8] = try body(of: original, edits)
         text.words[0] = try string(edits, "method") ?? text.words[0]
         if let uri: String = try string(edits, "uri"), uri != text.words[1] {
-            text.words[1] = uri.utf8.map { $0 < 0x80 ? String(Unicode.Scalar($0)) : "%" + String($0, radix: 16, uppercase: true) }.joined()
+            text.words[1] = PercentText.encode(bytes: Array(uri.utf8)) { $0 < 0x80 }
         }
         if let list: [HeaderLine] = try headers(edits, "header_list") { text.headers = unmask(list, from: text.headers) }
         for header in try headers(edits, "set_headers") ?? [] { text.set(header) }

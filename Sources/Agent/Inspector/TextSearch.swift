@@ -1,5 +1,7 @@
 // Finds text in captures, ignoring ASCII case. Uses Knuth-Morris-Pratt, so no body can make a search slow.
 
+import PikoText
+
 /// A search term.
 struct TextSearch {
     private let needle: [UInt8]
@@ -9,7 +11,7 @@ struct TextSearch {
     /// Fails for an empty text.
     init?(_ text: String) {
         guard !text.isEmpty else { return nil }
-        needle = text.utf8.map(Self.fold)
+        needle = ASCII.lowercased(text.utf8)
         fallback = [0]
         for byte in needle.dropFirst() { fallback.append(advance(fallback[fallback.count - 1], byte)) }
     }
@@ -29,9 +31,9 @@ struct TextSearch {
     }
 
     private func scan(_ bytes: [UInt8], _ matched: inout Int) -> Bool {
-        let first: UInt8 = needle[0] | 0x20
-        for byte in bytes where matched > 0 || byte | 0x20 == first {
-            matched = advance(matched, Self.fold(byte))
+        let first = needle[0]
+        for byte in bytes where matched > 0 || ASCII.lowercased(byte) == first {
+            matched = advance(matched, ASCII.lowercased(byte))
             if matched == needle.count { return true }
         }
         return false
@@ -42,6 +44,4 @@ struct TextSearch {
         while length > 0, needle[length] != byte { length = fallback[length - 1] }
         return needle[length] == byte ? length + 1 : 0
     }
-
-    private static func fold(_ byte: UInt8) -> UInt8 { byte &- 0x41 < 26 ? byte | 0x20 : byte }
 }

@@ -23,11 +23,11 @@ public struct DeviceProof: Sendable {
             let point = header["jwk"]?["x"]?.string.flatMap({ Self.decode(Array($0.utf8)) }),
             let key = try? VerificationKey(ed25519: point), CompactToken.isSigned(text.span, by: key),
             let claims = JSONValue(document: parts[1]), claims["htm"] == .string("POST"), claims["htu"] == .string(Self.path),
-            claims["ath"] == .string(Self.encode(DeviceKey.digest(of: credential))), let nonce = claims["nonce"]?.string
+            claims["ath"] == .string(Self.encode(SHA256.hash(credential))), let nonce = claims["nonce"]?.string
         else { return nil }
         publicKey = point
         self.nonce = nonce
-        digest = DeviceKey.digest(of: point + parts[1]).prefix(8).reduce(0) { $0 << 8 | UInt64($1) }
+        digest = SHA256.hash(point + parts[1]).prefix(8).reduce(0) { $0 << 8 | UInt64($1) }
     }
 
     /// Makes a proof. `id` is unique, and `now` is in seconds since 1970.
@@ -35,7 +35,7 @@ public struct DeviceProof: Sendable {
         let header = JSONValue(fields: ["typ": .string("dpop+jwt"), "alg": .string("EdDSA"), "jwk": webKey(key.publicKey)])
         let claims = JSONValue(fields: [
             "jti": .string(id), "htm": .string("POST"), "htu": .string(path), "iat": JSONValue(unsigned: now), "nonce": .string(nonce),
-            "ath": .string(encode(DeviceKey.digest(of: Array(credential.utf8)))),
+            "ath": .string(encode(SHA256.hash(credential))),
         ])
         let signed = encode(header.documentBytes) + "." + encode(claims.documentBytes)
         return signed + "." + encode(key.signature(of: Array(signed.utf8)))
@@ -47,7 +47,7 @@ public struct DeviceProof: Sendable {
     }
 
     /// RFC 7638.
-    static func thumbprint(_ publicKey: [UInt8]) -> [UInt8] { DeviceKey.digest(of: webKey(publicKey).documentBytes) }
+    static func thumbprint(_ publicKey: [UInt8]) -> [UInt8] { SHA256.hash(webKey(publicKey).documentBytes) }
 
     /// The prefix, a hyphen and 100 bits of the key's thumbprint.
     public static func name(prefix: String, publicKey: [UInt8]) -> String {

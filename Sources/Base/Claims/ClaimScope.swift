@@ -1,5 +1,7 @@
 // Which hosts and ports may be claimed. A token has such a scope, and so has a tenant.
 
+import PikoText
+
 /// Permitted hosts and ports. The default permits nothing.
 public struct ClaimScope: Equatable, Sendable {
     /// A host, `*.DOMAIN` for every host below the domain, or `*` for all hosts.
@@ -23,7 +25,7 @@ public struct ClaimScope: Equatable, Sendable {
 
     public func permits(_ name: ClaimName) -> Bool {
         switch name {
-        case .host(let host): hosts.contains { $0 == host || $0.hasPrefix("*") && host.hasSuffix($0.dropFirst()) }
+        case .host(let host): hosts.contains { Wildcard.matchesSubdomains($0, host) }
         case .port(let port): ports.contains { $0.contains(port) }
         }
     }

@@ -11,6 +11,9 @@
 
 #define CTLS_SHA256_BYTES 32
 
+/* Writes the CTLS_SHA256_BYTES of the digest. False when the library refuses. */
+bool ctls_sha256(const uint8_t *bytes, size_t length, uint8_t *digest);
+
 /* HMAC-SHA-256 (RFC 2104) of `bytes` under `key` into `mac`, which has room for CTLS_SHA256_BYTES. False when the
  * library refuses (no memory, or a policy that forbids the digest). */
 bool ctls_hmac_sha256(const uint8_t *key, size_t key_length, const uint8_t *bytes, size_t length, uint8_t *mac);

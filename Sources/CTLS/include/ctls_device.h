@@ -15,7 +15,4 @@ bool ctls_device_public_key(const uint8_t *seed, uint8_t *public_key);
 /* Writes the 64 bytes of the message's signature. */
 bool ctls_device_sign(const uint8_t *seed, const uint8_t *message, size_t length, uint8_t *signature);
 
-/* Writes the 32 bytes of the message's SHA-256. */
-bool ctls_device_digest(const uint8_t *message, size_t length, uint8_t *digest);
-
 #endif

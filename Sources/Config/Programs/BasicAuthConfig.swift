@@ -1,5 +1,7 @@
 // The users who may visit an HTTP listener, and the format of the file with their password hashes.
 
+import PikoText
+
 /// One line of a password file: `USER:hmac-sha256:SALT:HASH`, with the hash in hexadecimal.
 public struct PasswordHash: Equatable, Sendable {
     public let user: String
@@ -17,13 +19,11 @@ public struct PasswordHash: Equatable, Sendable {
     public init?(line: String) {
         let parts: [String] = line.utf8.split(separator: UInt8(ascii: ":")).map { String(decoding: $0, as: UTF8.self) }
         guard parts.count == 4, Self.isUser(parts[0]), parts[1] == Self.scheme, parts[3].utf8.count == 64 else { return nil }
-        let digits: [Int] = parts[3].compactMap(\.hexDigitValue)
-        guard digits.count == 64 else { return nil }
-        self.init(
-            user: parts[0], salt: parts[2], code: (0..<32).map { (index: Int) in UInt8(digits[2 * index] * 16 + digits[2 * index + 1]) })
+        guard let code = Hex.decode(parts[3].utf8) else { return nil }
+        self.init(user: parts[0], salt: parts[2], code: code)
     }
 
-    public var line: String { "\(user):\(Self.scheme):\(salt):" + code.map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined() }
+    public var line: String { "\(user):\(Self.scheme):\(salt):" + Hex.encode(code) }
 
     /// Whether the name can be written to a password file.
     public static func isUser(_ name: String) -> Bool {

@@ -1,5 +1,7 @@
 // What an HTTP listener demands of its visitors: an email address, a network address, or a webhook's signature (docs/visitors.md).
 
+import PikoText
+
 /// How a sender signs its webhooks.
 public enum WebhookScheme: String, Sendable, SettingWord {
     case off, github, stripe, slack, shopify, standard
@@ -66,7 +68,7 @@ public struct ListenerRules: Equatable, Sendable {
         if webhookSecretFile.isEmpty { return }
         webhookSecret = try SecretFile.read(webhookSecretFile, "\(path).webhook_secret_file", read)
         let encoded = webhookSecret.utf8.dropFirst(webhookSecret.hasPrefix("whsec_") ? 6 : 0).prefix { $0 != UInt8(ascii: "=") }
-        let isBase64 = encoded.allSatisfy { (0x61...0x7a).contains($0 | 0x20) || (0x2f...0x39).contains($0) || $0 == UInt8(ascii: "+") }
+        let isBase64 = encoded.allSatisfy { ASCII.isAlphanumeric($0, or: "+/") }
         if webhook == .standard, !isBase64 || encoded.count < 2 || encoded.count % 4 == 1 {
             throw ConfigError("\(path).webhook_secret_file: \(webhookSecretFile): is not whsec_ and Base64; copy the secret again")
         }

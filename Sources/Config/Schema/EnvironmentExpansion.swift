@@ -1,6 +1,8 @@
 // Environment variables in a configuration file, replaced in its text before it is read, so that they can stand for any
 // part of it: a value, an item, several.
 
+import PikoText
+
 /// Replaces `$NAME`, `${NAME}` and `${NAME:default}` in a text.
 package enum EnvironmentExpansion {
     /// The text with its variables replaced. A variable that is not set, or is empty, gives its default, or nothing.
@@ -84,7 +86,7 @@ package enum EnvironmentExpansion {
     }
 
     private static func isNameStart(_ byte: UInt8) -> Bool {
-        byte == UInt8(ascii: "_") || (byte | 0x20 >= 97 && byte | 0x20 <= 122)
+        byte == UInt8(ascii: "_") || ASCII.isLetter(byte)
     }
 
     private static func isNamePart(_ byte: UInt8) -> Bool {

@@ -294,7 +294,7 @@ package enum AddressText {
         if text.contains(":") {
             let address = text.utf8.prefix { $0 != UInt8(ascii: "%") }
             let zone = text.utf8.dropFirst(address.count)
-            return address.allSatisfy { isHexadecimal($0) || $0 == UInt8(ascii: ":") || $0 == UInt8(ascii: ".") }
+            return address.allSatisfy { Hex.value($0) != nil || $0 == UInt8(ascii: ":") || $0 == UInt8(ascii: ".") }
                 && (zone.isEmpty || (zone.count > 1 && zone.dropFirst().allSatisfy(isNameByte)))
         }
         return text.utf8.allSatisfy(isNameByte)
@@ -304,24 +304,16 @@ package enum AddressText {
 
     package static func join(_ host: String, _ port: UInt16) -> String { "\(bracketed(host)):\(port)" }
 
-    private static func isHexadecimal(_ byte: UInt8) -> Bool {
-        (byte >= 48 && byte <= 57) || (byte | 0x20 >= 97 && byte | 0x20 <= 102)
-    }
-
-    private static func isAlphanumeric(_ byte: UInt8) -> Bool {
-        (byte >= 48 && byte <= 57) || (byte | 0x20 >= 97 && byte | 0x20 <= 122)
-    }
-
     /// Whether the byte may be in a node's name.
     package static func isPlainNameByte(_ byte: UInt8) -> Bool { isNameByte(byte) }
 
     private static func isNameByte(_ byte: UInt8) -> Bool {
-        isAlphanumeric(byte) || byte == UInt8(ascii: "-") || byte == UInt8(ascii: ".") || byte == UInt8(ascii: "_")
+        ASCII.isAlphanumeric(byte) || byte == UInt8(ascii: "-") || byte == UInt8(ascii: ".") || byte == UInt8(ascii: "_")
     }
 
     /// Whether the byte may be in a segment of a URL's path as it is (RFC 3986, section 3.3, `pchar`).
     static func isSegmentByte(_ byte: UInt8) -> Bool {
-        isAlphanumeric(byte) || "-._~!$&'()*+,;=:@".utf8.contains(byte)
+        ASCII.isAlphanumeric(byte) || "-._~!$&'()*+,;=:@".utf8.contains(byte)
     }
 
     /// Whether the byte may be in a URL's path.

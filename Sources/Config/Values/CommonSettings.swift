@@ -1,6 +1,7 @@
 // Values that several programs configure, each with its table of keys, and the rules that many keys share.
 
 public import PikoBase
+import PikoText
 
 /// Which of the kernel's interfaces the event loop uses.
 public enum IOBackend: String, Sendable, SettingWord {
@@ -169,7 +170,7 @@ package enum Rule {
     }
 
     private static func isTokenByte(_ byte: UInt8) -> Bool {
-        (byte >= 48 && byte <= 57) || (byte | 0x20 >= 97 && byte | 0x20 <= 122) || "!#$%&'*+-.^_`|~".utf8.contains(byte)
+        ASCII.isAlphanumeric(byte) || "!#$%&'*+-.^_`|~".utf8.contains(byte)
     }
 
     /// Shorter, an answer could be late; longer, routers forget the connection.

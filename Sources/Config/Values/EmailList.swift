@@ -1,5 +1,7 @@
 // The people whom a rule admits by their email address. The server's rules and the agent's flags share it.
 
+import PikoText
+
 /// Addresses and domains. Comparisons ignore the case of ASCII letters.
 public struct EmailList: Equatable, Sendable {
     public var emails: [String] = []
@@ -25,7 +27,6 @@ public struct EmailList: Equatable, Sendable {
     }
 
     private static func isSame(_ left: String, _ right: String) -> Bool {
-        func lower(_ byte: UInt8) -> UInt8 { byte &- 0x41 < 26 ? byte | 0x20 : byte }
-        return left.utf8.count == right.utf8.count && left.utf8.elementsEqual(right.utf8) { lower($0) == lower($1) }
+        ASCII.equalIgnoringCase(left.utf8Span.span, right.utf8Span.span)
     }
 }

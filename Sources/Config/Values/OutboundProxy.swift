@@ -81,8 +81,8 @@ public struct OutboundProxy: Hashable, Sendable, CustomStringConvertible, Custom
     }
 
     private static func decoded(_ text: Substring) throws(SettingError) -> String {
-        guard let bytes = PercentCoding.decode(text.utf8), let decoded = String(validating: bytes, as: UTF8.self),
-            bytes.allSatisfy({ $0 >= 0x20 && $0 != 0x7f })
+        guard let decoded = PercentText.decode(String(text)),
+            decoded.utf8.allSatisfy({ $0 >= 0x20 && $0 != 0x7f })
         else { throw malformed }
         return decoded
     }
@@ -92,7 +92,7 @@ public struct OutboundProxy: Hashable, Sendable, CustomStringConvertible, Custom
 
     /// The whole URL, with the password.
     var urlText: String {
-        let shown = credentials.map { "\(PercentCoding.encode($0.user)):\(PercentCoding.encode($0.password))@" } ?? ""
+        let shown = credentials.map { "\(PercentText.encode($0.user)):\(PercentText.encode($0.password))@" } ?? ""
         return "http://\(shown)\(authority)"
     }
 
@@ -155,45 +155,5 @@ public struct ProxyConfig: Equatable, Sendable {
 
     func validate() throws(ConfigError) {
         if setting != .environment, !file.isEmpty { throw ConfigError("\(Self.fileKey): \(Self.key) is set, too") }
-    }
-}
-
-/// Percent-encoding (RFC 3986 section 2.1).
-enum PercentCoding {
-    /// The bytes that the text stands for; nil where no two digits follow a `%`.
-    static func decode(_ text: Substring.UTF8View) -> [UInt8]? {
-        var output: [UInt8] = []
-        var rest = text[...]
-        while let byte = rest.popFirst() {
-            if byte != UInt8(ascii: "%") {
-                output.append(byte)
-                continue
-            }
-            guard let high = rest.popFirst().flatMap(digit), let low = rest.popFirst().flatMap(digit) else { return nil }
-            output.append(high << 4 | low)
-        }
-        return output
-    }
-
-    /// The text with everything encoded that means something in a URL.
-    static func encode(_ text: String) -> String {
-        var output = ""
-        for byte in text.utf8 {
-            if AddressText.isPlainNameByte(byte) {
-                output.unicodeScalars.append(UnicodeScalar(byte))
-            } else {
-                output += "%" + (byte < 16 ? "0" : "") + String(byte, radix: 16, uppercase: true)
-            }
-        }
-        return output
-    }
-
-    private static func digit(_ byte: UInt8) -> UInt8? {
-        switch byte {
-        case 0x30...0x39: byte - 0x30
-        case 0x41...0x46: byte - 0x37
-        case 0x61...0x66: byte - 0x57
-        default: nil
-        }
     }
 }

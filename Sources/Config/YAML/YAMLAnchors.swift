@@ -3,6 +3,8 @@
 // An alias counts as the values that it stands for, so that a short text can't become a large configuration, and it stands for a value
 // that is complete, so that none holds itself.
 
+import PikoText
+
 extension YAMLReader {
     var isAtAlias: Bool { byte == UInt8(ascii: "*") && !isBlank(at + 1) }
 
@@ -37,7 +39,7 @@ extension YAMLReader {
     private mutating func anchorName() throws(YAMLError) -> String {
         let start = at
         at += 1
-        while (byte >= 48 && byte <= 57) || (byte | 0x20 >= 97 && byte | 0x20 <= 122) || byte == UInt8(ascii: "_")
+        while ASCII.isAlphanumeric(byte) || byte == UInt8(ascii: "_")
             || byte == UInt8(ascii: "-")
         { at += 1 }
         guard at > start + 1, at - start <= limits.keyBytesMax, isBlank(at) || ",]}".utf8.contains(byte) else {

@@ -1,5 +1,7 @@
 // Keys and the scalars that end with their line: plain and quoted ones.
 
+import PikoText
+
 extension YAMLReader {
     // MARK: Keys
 
@@ -193,7 +195,7 @@ extension YAMLReader {
         var number: UInt32 = 0
         for offset in 0..<digits {
             // A digit that is missing is caught before the end mark is passed.
-            guard let digit = Character(Unicode.Scalar(bytes[index + offset])).hexDigitValue else {
+            guard let digit = Hex.value(bytes[index + offset]) else {
                 throw failure("the escape needs \(digits) hexadecimal digits")
             }
             number = number << 4 | UInt32(digit)

@@ -2,6 +2,7 @@
 // level; what is written is of the subset that the reader takes, and means the same to every other reader.
 
 internal import PikoBase
+internal import PikoText
 
 extension YAML {
     /// What stands in place of a secret.
@@ -73,7 +74,7 @@ extension YAML {
     }
 
     private static func isLetterOrDigit(_ byte: UInt8) -> Bool {
-        (byte >= 48 && byte <= 57) || (byte | 0x20 >= 97 && byte | 0x20 <= 122)
+        ASCII.isAlphanumeric(byte)
     }
 
     private static func quoted(_ text: String) -> String {

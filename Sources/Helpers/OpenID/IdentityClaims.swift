@@ -5,6 +5,7 @@ internal import PikoHelperJobs
 internal import PikoJSON
 internal import PikoServerSettings
 internal import PikoTelemetry
+internal import PikoText
 
 /// The claims of an ID token whose signature, issuer, audience and time are good.
 struct IdentityClaims {

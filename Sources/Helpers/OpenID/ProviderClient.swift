@@ -11,6 +11,7 @@ internal import PikoMemory
 internal import PikoReactor
 internal import PikoServerSettings
 internal import PikoTelemetry
+internal import PikoText
 internal import PikoWire
 
 /// One provider, whose discovery document has been read.

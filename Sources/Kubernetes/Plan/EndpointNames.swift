@@ -39,7 +39,7 @@ struct EndpointNames {
 /// A short name for a text that is the same in every replica and version (FNV-1a). It is no secret, and conflicts are checked anyway.
 enum Digest {
     static func text(_ text: String) -> String {
-        let hash = text.utf8.reduce(0xcbf2_9ce4_8422_2325 as UInt64) { ($0 ^ UInt64($1)) &* 0x100_0000_01b3 }
+        let hash = FNV.hash64(text.utf8)
         let digits = String(hash, radix: 16)
         return String(repeating: "0", count: 16 - digits.count) + digits
     }

@@ -3,6 +3,7 @@
 internal import PikoAgent
 internal import PikoConfig
 internal import PikoMemory
+internal import PikoText
 internal import PikoWire
 
 /// The routes of one endpoint.
@@ -91,11 +92,12 @@ struct IngressRoutes: Equatable, RequestRouter {
         if rules.first?.path.isEmpty == true { return .success(0) }
         if !path.isEmpty, RequestPath.isPlain(path) { return result(match(path)) }
         let written = path.isEmpty ? [RequestPath.slash] : [UInt8](copying: path)
-        let strict = RequestPath.decoded(written, keepingSlashes: true)
+        let strict = PathReadings.strict(written)
         let index = match(strict.span)
         let backend = index.map { backends[$0] }
-        guard let loose = RequestPath.loose(written), leads(RequestPath.Reading(path: loose), to: backend),
-            let others = RequestPath.partial(written, reach: rules.reduce(0) { max($0, $1.path.count) }),
+        // A rule that spells out "%23" says that its service takes it as a part of a name.
+        let keepsHashes = index.map { rules[$0].path.contains(UInt8(ascii: "#")) } ?? false
+        guard let others = PathReadings.lenient(written, reach: rules.reduce(0) { max($0, $1.path.count) }, keepsHashes: keepsHashes),
             others.allSatisfy({ leads($0, to: backend) })
         else {
             return .failure(Self.ambiguous)
@@ -103,7 +105,7 @@ struct IngressRoutes: Equatable, RequestRouter {
         return result(index)
     }
 
-    private func leads(_ reading: RequestPath.Reading, to backend: [ServiceAddress]?) -> Bool {
+    private func leads(_ reading: PathReadings.Reading, to backend: [ServiceAddress]?) -> Bool {
         let path = reading.path
         guard match(path.span).map({ backends[$0] }) == backend else { return false }
         guard reading.isOpen else { return true }
@@ -131,7 +133,7 @@ struct IngressRoutes: Equatable, RequestRouter {
 
     private func isExcluded(_ asked: Span<UInt8>) -> Bool {
         if excluded.isEmpty { return false }
-        var name = [UInt8](copying: asked).prefix { $0 != UInt8(ascii: ":") }.map { (65...90).contains($0) ? $0 | 0x20 : $0 }
+        var name = Array(ASCII.lowercased(asked).prefix { $0 != UInt8(ascii: ":") })
         while name.last == UInt8(ascii: ".") { name.removeLast() }
         return excluded.contains(name) || excluded.contains([UInt8(ascii: "*")] + name.drop { $0 != UInt8(ascii: ".") })
     }
@@ -148,11 +150,6 @@ struct IngressRoutes: Equatable, RequestRouter {
             while start < end, asked[start] != UInt8(ascii: ".") { start += 1 }
             if start == 0 { return false }
         }
-        guard end - start == host.count - skipped else { return false }
-        for offset in 0..<end - start {
-            let byte = asked[start + offset]
-            if ((65...90).contains(byte) ? byte | 0x20 : byte) != host[skipped + offset] { return false }
-        }
-        return true
+        return ASCII.equalIgnoringCase(asked.extracting(start..<end), host.span.extracting(droppingFirst: skipped))
     }
 }

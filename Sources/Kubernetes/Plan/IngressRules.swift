@@ -1,6 +1,7 @@
 // The rules of one Ingress, checked and with their backends looked up. Pure.
 
 internal import PikoConfig
+internal import PikoText
 
 /// An Ingress's rules, by host.
 struct IngressRules {
@@ -61,8 +62,8 @@ struct IngressRules {
         else {
             return nil
         }
-        var bytes = RequestPath.decoded(text, keepingSlashes: true)
-        guard RequestPath.loose(text) == bytes else { return nil }
+        var bytes = PathReadings.strict(text)
+        guard PathReadings.lenient(text, reach: 0, keepsHashes: true)?.last?.path == bytes else { return nil }
         while !path.isExact, bytes.last == RequestPath.slash { bytes.removeLast() }
         return bytes
     }

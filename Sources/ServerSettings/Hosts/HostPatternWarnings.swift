@@ -2,6 +2,7 @@
 
 internal import PikoBase
 internal import PikoConfig
+internal import PikoText
 
 /// Knows the endpoint that each host of a configuration leads to.
 struct HostPatternWarnings {
@@ -48,7 +49,7 @@ struct HostPatternWarnings {
         for part in match.lowercased().split(separator: "/") where part.contains(".") {
             var host = String(part.prefix { $0 != ":" })
             if host.hasSuffix(".") { host.removeLast() }
-            let (hosts, wildcard) = (EndpointPattern(host), "*." + DomainName.parent(host))
+            let (hosts, wildcard) = (EndpointPattern(host), Wildcard.oneLabel(covering: host))
             let routed = routes.filter { $0.host == wildcard || (host.contains("*") ? hosts.matches($0.host) : $0.host == host) }
             let named = routed.isEmpty ? publicHosts.compactMap { known in known.host.endpoint(of: host).map { known.prefix + $0 } } : []
             if let missed = (routed.map(\.endpointID) + named).first(where: { !pattern.matches($0) }) { return missed }

@@ -4,33 +4,6 @@ import PikoText
 
 /// Compares such a pattern with names and with other patterns. The case of ASCII letters is ignored.
 public struct EndpointPattern: Sendable {
-    /// Text with wildcards.
-    private struct Glob {
-        let text: [UInt8]
-        private let parts: [ArraySlice<UInt8>]
-
-        init(_ text: some Sequence<UInt8>) {
-            self.text = Array(text)
-            parts = self.text.split(separator: UInt8(ascii: "*"), omittingEmptySubsequences: false)
-        }
-
-        var isExact: Bool { parts.count == 1 }
-
-        func matches(_ name: ArraySlice<UInt8>) -> Bool {
-            guard !isExact else { return name.elementsEqual(text) }
-            guard name.starts(with: parts[0]) else { return false }
-            var rest = name.dropFirst(parts[0].count)
-            for part in parts.dropFirst().dropLast() where !part.isEmpty {
-                guard let found = rest.firstRange(of: part) else { return false }
-                rest = rest[found.upperBound...]
-            }
-            return rest.reversed().starts(with: parts[parts.count - 1].reversed())
-        }
-
-        /// Only a wildcard can match the other's "*", so the other's text stands for all of its names.
-        func covers(_ other: Glob) -> Bool { matches(other.text[...]) }
-    }
-
     /// Nil: the endpoints of all tenants, and those without one.
     private let tenant: Glob?
     private let name: Glob
@@ -69,7 +42,7 @@ public struct EndpointPattern: Sendable {
     private func coversTenants(of other: EndpointPattern) -> Bool { tenant?.covers(other.tenant ?? Self.anyTenant) ?? true }
 
     private static func split(_ text: String) -> (tenant: ArraySlice<UInt8>?, name: ArraySlice<UInt8>) {
-        let bytes = text.utf8.map { $0 &- 0x41 < 26 ? $0 | 0x20 : $0 }
+        let bytes = ASCII.lowercased(text.utf8)
         guard let slash = bytes.firstIndex(of: UInt8(ascii: "/")) else { return (nil, bytes[...]) }
         return (bytes[..<slash], bytes[(slash + 1)...])
     }

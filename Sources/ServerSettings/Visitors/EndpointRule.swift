@@ -1,6 +1,7 @@
 // One entry of `endpoints`: who may visit the endpoints that it matches, and how their requests are changed (docs/visitors.md).
 
 public import PikoConfig
+import PikoText
 
 /// The rules for some endpoints.
 public struct EndpointRule: SettingItem {

@@ -16,6 +16,7 @@ import PikoMemory
 import PikoReactor
 import PikoServerSettings
 import PikoTelemetry
+import PikoText
 
 /// Why a state can't be taken over.
 struct StateError: ByteReadError, Equatable, CustomStringConvertible {
@@ -238,7 +239,7 @@ struct TakenState {
 
     private var json: JSONValue {
         func number(_ value: some BinaryInteger) -> JSONValue { .integer(Int64(truncatingIfNeeded: value)) }
-        func hex(_ bytes: [UInt8]) -> JSONValue { .string(Hex.text(bytes)) }
+        func hex(_ bytes: [UInt8]) -> JSONValue { .string(Hex.encode(bytes)) }
         func program(_ program: Program) -> JSONValue {
             .object([JSONMember("path", .string(program.path)), JSONMember("descriptor", number(program.descriptor))])
         }
@@ -467,22 +468,7 @@ private struct Fields {
     }
 
     func hex(_ name: String) throws(StateError) -> [UInt8] {
-        guard let bytes = Hex.bytes(try text(name)) else { throw StateError("invalid upgrade state: \(name)") }
+        guard let bytes = Hex.decode(try text(name).utf8) else { throw StateError("invalid upgrade state: \(name)") }
         return bytes
-    }
-}
-
-/// Bytes as text of two digits each.
-enum Hex {
-    private static let digits = Array("0123456789abcdef".utf8)
-
-    static func text(_ bytes: [UInt8]) -> String {
-        String(decoding: bytes.flatMap { [digits[Int($0 >> 4)], digits[Int($0 & 15)]] }, as: UTF8.self)
-    }
-
-    static func bytes(_ text: String) -> [UInt8]? {
-        let values = text.utf8.map { digit in digits.firstIndex(of: digit) }
-        guard values.count % 2 == 0, !values.contains(nil) else { return nil }
-        return stride(from: 0, to: values.count, by: 2).map { UInt8(values[$0]! << 4 | values[$0 + 1]!) }
     }
 }

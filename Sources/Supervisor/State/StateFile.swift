@@ -9,6 +9,7 @@ import PikoConfig
 import PikoReactor
 import PikoServerSettings
 import PikoTelemetry
+import PikoText
 
 /// Keeps one file in step with its owner's memory. Without a state folder it does nothing.
 final class StateFile {
@@ -90,7 +91,7 @@ final class StateFile {
         }
         do throws(SystemError) {
             let bytes = try FileContents.readFile(path, bytesMax: Self.bytesMax)
-            found.checksum = InventoryPages.checksum(bytes[...])
+            found.checksum = FNV.hash64(bytes)
             if found.checksum != known?.checksum, let reason = take(bytes, at: path) { return fail(reason, isOfReading: true) }
         } catch {
             guard error.code == ENOENT || error.code == ENOTDIR else { return fail(error.description, isOfReading: true) }
@@ -173,7 +174,7 @@ final class StateFile {
     }
 
     private static func write(_ bytes: [UInt8], over old: Version) -> Result<Version, SystemError> {
-        let new = Version(path: old.path, checksum: InventoryPages.checksum(bytes[...]))
+        let new = Version(path: old.path, checksum: FNV.hash64(bytes))
         if new.checksum == old.checksum { return .success(old) }
         return Result { () throws(SystemError) in
             try FileContents.replace(old.path, with: bytes, if: { FileStamp(of: old.path) == old.stamp })

@@ -75,7 +75,7 @@ final class StateFolder {
     /// Keeps a copy of a file that is about to be replaced, and logs `message`. Returns why it can't, or nil.
     func setAside(_ bytes: [UInt8], of name: String, _ message: StaticString) -> String? {
         let file = "\(path())/\(name)"
-        let copy = file + Self.lossMark + String(InventoryPages.checksum(bytes[...]), radix: 36)
+        let copy = file + Self.lossMark + String(FNV.hash64(bytes), radix: 36)
         guard lossFiles().count(where: { $0.hasPrefix(file + Self.lossMark) && $0 != copy }) < Self.copiesMax else {
             return "\(file) keeps changing; give each node its own server.state_dir, and remove \(file)\(Self.lossMark)*"
         }

@@ -7,6 +7,7 @@ import PikoConfig
 import PikoReactor
 import PikoServerSettings
 import PikoTelemetry
+import PikoText
 
 /// The files of the folder, as they were when they were read.
 struct TenantFolder {
@@ -83,7 +84,7 @@ struct TenantFolder {
     private static func words(in path: String) -> Set<String> {
         let bytes = SavedText.withLineFeeds(SavedText.utf8((try? FileContents.readFile(path, bytesMax: TenantFile.bytesMax)) ?? []))
         func isInName(_ byte: UInt8) -> Bool {
-            (97...122).contains(byte | 0x20) || (48...57).contains(byte) || [45, 46, 95].contains(byte)
+            ASCII.isAlphanumeric(byte, or: "-._")
         }
         let words = bytes.split(separator: 10).flatMap { line in line.prefix { $0 != UInt8(ascii: "#") }.split { !isInName($0) } }
         return Set(words.filter { $0.contains(UInt8(ascii: ".")) }.map { String(decoding: $0, as: UTF8.self).lowercased() })

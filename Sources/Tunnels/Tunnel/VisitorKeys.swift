@@ -15,13 +15,13 @@ package final class VisitorKeys {
     package init() {}
 
     func add(_ key: String, of tunnel: AnyObject) {
-        let digest = SealedBox.digest(Array(key.utf8))
+        let digest = SHA256.hash(key)
         let others = digests[ObjectIdentifier(tunnel), default: []].filter { $0 != digest }
         digests[ObjectIdentifier(tunnel)] = [digest] + others.prefix(3)
     }
 
     package func contains(_ key: [UInt8]) -> Bool {
-        let digest = SealedBox.digest(key)
+        let digest = SHA256.hash(key)
         return digests.values.contains { $0.contains(digest) }
     }
 }

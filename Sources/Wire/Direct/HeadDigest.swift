@@ -4,6 +4,7 @@
 // the checksum no longer matches. This is not a security check: a client that lies only changes its own transport.
 
 public import PikoMemory
+import PikoText
 
 /// The `x-piko-head` field.
 public enum HeadDigest {
@@ -31,8 +32,6 @@ public enum HeadDigest {
 
     /// The checksum is 32-bit FNV-1a.
     private static func ending(after bytes: Span<UInt8>) -> [UInt8] {
-        var sum: UInt32 = 0x811c_9dc5
-        for index in bytes.indices { sum = (sum ^ UInt32(bytes[index])) &* 0x0100_0193 }
-        return Array("x-piko-head: \(sum)\r\n\r\n".utf8)
+        Array("x-piko-head: \(FNV.hash32(bytes))\r\n\r\n".utf8)
     }
 }

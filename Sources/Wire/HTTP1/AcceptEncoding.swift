@@ -1,6 +1,7 @@
 // Narrows a request's Accept-Encoding (RFC 9110 section 12.5.3), so that the inspector can read the response.
 
 public import PikoMemory
+import PikoText
 
 /// Edits the header in place.
 public enum AcceptEncoding {
@@ -10,7 +11,7 @@ public enum AcceptEncoding {
         for field in head.fields {
             guard equalsIgnoringCase(buffer.span, field.name, "accept-encoding") else { continue }
             let codings = [UInt8](copying: buffer.span.extracting(field.value)).filter { $0 != 0x20 && $0 != 0x09 }.split(separator: 0x2c)
-            let gzip = codings.first { coding in coding.prefix { $0 != 0x3b }.map { $0 | 0x20 }.elementsEqual("gzip".utf8) } ?? []
+            let gzip = codings.first { coding in ASCII.lowercased(coding.prefix { $0 != 0x3b }).elementsEqual("gzip".utf8) } ?? []
             let value = [UInt8](repeating: 0x20, count: field.value.count - gzip.count) + gzip
             var bytes = buffer.mutableSpan
             for (index, byte) in zip(field.value, value) { bytes[index] = byte }

@@ -17,17 +17,6 @@ enum CharacterClass {
     @inline(__always)
     static func isSpace(_ byte: UInt8) -> Bool { byte == 0x20 || byte == 0x09 }
 
-    /// The value of a hexadecimal digit of either case, or nil.
-    @inline(__always)
-    static func hexadecimal(_ byte: UInt8) -> UInt8? {
-        switch byte {
-        case 0x30...0x39: byte - 0x30
-        case 0x41...0x46: byte - 0x37
-        case 0x61...0x66: byte - 0x57
-        default: nil
-        }
-    }
-
     /// Whether `bytes[range]` is one token: not empty, and of token characters only.
     static func isToken(_ bytes: Span<UInt8>, _ range: Range<Int>) -> Bool {
         if range.isEmpty { return false }

@@ -10,6 +10,7 @@
 // Data is never copied; all that is kept between calls is the state, the rest of the chunk and the trailers so far.
 
 public import PikoMemory
+import PikoText
 
 /// Bounds of one chunked body beside its data.
 public struct ChunkLimits: Sendable {
@@ -156,7 +157,7 @@ public struct ChunkedDecoder: ~Copyable {
     }
 
     private mutating func stepSize(_ byte: UInt8) throws(HTTPError) {
-        if let digit = CharacterClass.hexadecimal(byte) {
+        if let digit = Hex.value(byte) {
             digits += 1
             if digits > 16 {
                 guard isTolerant, remaining >> 60 == 0 else { throw .malformed("chunk size too large") }

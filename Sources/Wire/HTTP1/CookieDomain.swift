@@ -1,6 +1,7 @@
 // The Domain attribute of a Set-Cookie field, read as browsers read it (RFC 6265 section 5.2).
 
 import PikoMemory
+import PikoText
 
 /// Finds and compares cookies' domains.
 public enum CookieDomain {
@@ -29,7 +30,7 @@ public enum CookieDomain {
 
     /// The name in lower case, without a final dot.
     static func normalised(_ name: Span<UInt8>) -> [UInt8] {
-        var text = [UInt8](copying: name).map { (0x41...0x5a).contains($0) ? $0 | 0x20 : $0 }
+        var text = ASCII.lowercased(name)
         if text.last == dot { text.removeLast() }
         return text
     }

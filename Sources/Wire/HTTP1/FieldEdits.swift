@@ -1,5 +1,7 @@
 // Changes that an endpoint's rules make to the fields of a request.
 
+import PikoText
+
 /// Fields to leave out, and fields to add.
 public struct FieldEdits: Sendable {
     /// The offsets of the fields' names in the head, in ascending order.
@@ -30,6 +32,6 @@ public struct FieldEdits: Sendable {
     static func name(bytes: Span<UInt8>) -> [UInt8] { bytes.indices.map { folded(bytes[$0]) } }
 
     private static func folded(_ byte: UInt8) -> UInt8 {
-        (byte | 0x20) &- 0x61 < 26 ? byte | 0x20 : byte &- 0x30 < 10 ? byte : 0x2d
+        ASCII.isAlphanumeric(byte) ? ASCII.lowercased(byte) : 0x2d
     }
 }

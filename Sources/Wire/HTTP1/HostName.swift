@@ -4,6 +4,8 @@
 // refused, because two parsers seldom agree on what they mean there. So every part of the gateway that looks at a host
 // (check, routing, log, forwarding) sees the same one.
 
+import PikoText
+
 /// The parts of a valid host.
 struct HostName {
     /// What kind of name it is.
@@ -89,7 +91,7 @@ struct HostName {
         }
         while index < range.upperBound {
             let start = index
-            while index < range.upperBound, CharacterClass.hexadecimal(bytes[index]) != nil { index += 1 }
+            while index < range.upperBound, Hex.value(bytes[index]) != nil { index += 1 }
             if index < range.upperBound, bytes[index] == 0x2e {
                 guard isAddress4(bytes, start..<range.upperBound) else { return false }
                 groups += 2

@@ -1,6 +1,7 @@
 // Request lines and status lines (RFC 9112 sections 3 and 4).
 
 import PikoMemory
+import PikoText
 
 /// The rules of the first line of a head, and of the target that a request line carries.
 enum StartLine {
@@ -90,8 +91,7 @@ enum StartLine {
             guard byte > 0x20, byte != 0x7f, byte != 0x23 else { throw .malformed("invalid character in the request target") }
             if byte == 0x3f { isPath = false }
             guard byte == 0x25, isPath else { continue }
-            guard index + 2 < target.upperBound, CharacterClass.hexadecimal(bytes[index + 1]) != nil,
-                CharacterClass.hexadecimal(bytes[index + 2]) != nil
+            guard index + 2 < target.upperBound, PercentText.escape(in: bytes, at: index) != nil
             else { throw .malformed("invalid percent-encoding in the request target") }
         }
         if head.method == .connect {

@@ -7,6 +7,7 @@
 // processes can't say which fields had it.
 
 internal import PikoMemory
+internal import PikoText
 
 /// Writes fields into a field block.
 enum HPACKEncoder {
@@ -37,7 +38,7 @@ enum HPACKEncoder {
         writeInteger(index, prefixBits: 4, kind: neverIndexed, into: &block)
         if index == 0 {
             writeInteger(name.count, prefixBits: 7, into: &block)
-            for place in name.indices { block.append((0x41...0x5a).contains(name[place]) ? name[place] | 0x20 : name[place]) }
+            for place in name.indices { block.append(ASCII.lowercased(name[place])) }
         }
         writeString(value, into: &block)
     }

@@ -11,6 +11,7 @@
 // In a response the field has another meaning: `x-piko-node: declined`, with 502, says that the request was not tried here.
 
 public import PikoMemory
+import PikoText
 
 /// A proof, with its code still to be checked.
 public struct NodeProof: Equatable, Sendable {
@@ -80,8 +81,8 @@ public struct NodeProof: Equatable, Sendable {
         buffer.appendDecimal(time)
         buffer.append("; mac=")
         for index in code.indices {
-            buffer.append(digit(code[index] >> 4))
-            buffer.append(digit(code[index] & 15))
+            buffer.append(Hex.digit(code[index] >> 4))
+            buffer.append(Hex.digit(code[index] & 15))
         }
         buffer.append("\r\n")
     }
@@ -93,13 +94,11 @@ public struct NodeProof: Equatable, Sendable {
             if CharacterClass.isToken(byte), byte != 0x25 {
                 text.append(byte)
             } else {
-                text += [0x25, digit(byte >> 4), digit(byte & 15)]
+                text += [0x25, Hex.digit(byte >> 4), Hex.digit(byte & 15)]
             }
         }
         return text
     }
-
-    private static func digit(_ value: UInt8) -> UInt8 { value < 10 ? 0x30 + value : 0x61 + value - 10 }
 
     private static func parameter(_ text: Span<UInt8>, _ part: Range<Int>, _ name: StaticString) -> Range<Int>? {
         let length = name.utf8CodeUnitCount
@@ -118,20 +117,6 @@ public struct NodeProof: Equatable, Sendable {
     }
 
     private static func hexadecimal(_ text: Span<UInt8>, _ range: Range<Int>) -> [UInt8]? {
-        guard range.count == 2 * codeBytes else { return nil }
-        var bytes: [UInt8] = []
-        for index in stride(from: range.lowerBound, to: range.upperBound, by: 2) {
-            guard let high = nibble(text[index]), let low = nibble(text[index + 1]) else { return nil }
-            bytes.append(high << 4 | low)
-        }
-        return bytes
-    }
-
-    private static func nibble(_ byte: UInt8) -> UInt8? {
-        switch byte {
-        case 0x30...0x39: byte - 0x30
-        case 0x61...0x66: byte - 0x61 + 10
-        default: nil
-        }
+        range.count == 2 * codeBytes ? Hex.decode(text.extracting(range), lowercaseOnly: true) : nil
     }
 }

@@ -1,6 +1,7 @@
 // Reads the server name from a TLS ClientHello (RFC 8446 section 4.1.2, RFC 6066 section 3), across records and segments.
 
 import PikoMemory
+import PikoText
 
 /// Why a connection's first bytes are not a usable ClientHello.
 public enum ClientHelloError: Error, Equatable, Sendable {
@@ -58,7 +59,7 @@ public struct ClientHello: Equatable, Sendable {
     }
 
     private static func hostName(_ bytes: Span<UInt8>) -> String? {
-        var name: [UInt8] = [UInt8](copying: bytes).map { (0x41...0x5a).contains($0) ? $0 | 0x20 : $0 }
+        var name = ASCII.lowercased(bytes)
         if name.last == UInt8(ascii: ".") { name.removeLast() }
         let isHost = name.allSatisfy { (0x61...0x7a).contains($0) || CharacterClass.isDigit($0) || "-._".utf8.contains($0) }
         return isHost && (1...253).contains(name.count) ? String(decoding: name, as: UTF8.self) : nil

@@ -5,6 +5,7 @@
 // We speak no extension and no subprotocol: offers of a client are passed over, a server that selects one is refused.
 
 public import PikoMemory
+import PikoText
 
 /// The opening handshake of a WebSocket.
 public enum WebSocketHandshake {
@@ -105,7 +106,7 @@ public enum WebSocketHandshake {
         guard start > 0, start + 3 + host.count == origin.count, origin[start + 1] == UInt8(ascii: "/"),
             origin[start + 2] == UInt8(ascii: "/")
         else { return false }
-        for index in 0..<host.count where lowercase(origin[start + 3 + index]) != lowercase(host[index]) { return false }
+        for index in 0..<host.count where ASCII.lowercased(origin[start + 3 + index]) != ASCII.lowercased(host[index]) { return false }
         return true
     }
 
@@ -125,13 +126,8 @@ public enum WebSocketHandshake {
     }
 
     private static func isEqualIgnoringCase(_ text: Span<UInt8>, _ name: String) -> Bool {
-        let wanted = name.utf8Span.span
-        guard text.count == wanted.count else { return false }
-        for index in 0..<wanted.count where lowercase(text[index]) != wanted[index] { return false }
-        return true
+        ASCII.equalIgnoringCase(text, name.utf8Span.span)
     }
 
     private static func isSpace(_ byte: UInt8) -> Bool { byte == 32 || byte == 9 }
-
-    private static func lowercase(_ byte: UInt8) -> UInt8 { byte >= 65 && byte <= 90 ? byte + 32 : byte }
 }

@@ -3,6 +3,7 @@
 import PikoBase
 import PikoConfig
 import PikoServerSettings
+import PikoText
 import PikoTransport
 import PikoWire
 
@@ -25,10 +26,7 @@ struct PortRoles {
     /// Whether the request's host is the agents', with any port and in any case. Allocates nothing.
     func isForAgents(_ head: borrowing Head, _ bytes: Span<UInt8>) -> Bool {
         guard isShared, let range = head.hostRange, range.count >= hostBytes.count else { return false }
-        for index in hostBytes.indices {
-            let byte: UInt8 = bytes[range.lowerBound + index]
-            guard hostBytes[index] == ((0x41...0x5a).contains(byte) ? byte | 0x20 : byte) else { return false }
-        }
+        guard ASCII.equalIgnoringCase(bytes.extracting(range.prefix(hostBytes.count)), hostBytes.span) else { return false }
         var end = range.lowerBound + hostBytes.count
         if end < range.upperBound, bytes[end] == UInt8(ascii: ".") { end += 1 }
         return end == range.upperBound || bytes[end] == UInt8(ascii: ":")

@@ -3,6 +3,7 @@
 
 import PikoConfig
 import PikoServerSettings
+import PikoText
 import PikoWire
 
 /// The server's own names and domains.
@@ -35,11 +36,6 @@ struct UsualHosts {
     }
 
     private static func ends(_ host: Span<UInt8>, with end: [UInt8]) -> Bool {
-        guard host.count >= end.count else { return false }
-        for index in end.indices {
-            let byte = host[host.count - end.count + index]
-            if end[index] != (byte &- 0x41 < 26 ? byte | 0x20 : byte) { return false }
-        }
-        return true
+        ASCII.equalIgnoringCase(host.extracting(last: end.count), end.span)
     }
 }

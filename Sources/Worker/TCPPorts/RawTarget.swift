@@ -1,6 +1,7 @@
 // Where a client without HTTP goes, and how that is told to a sibling or another node.
 
 import PikoMemory
+import PikoText
 import PikoWire
 
 /// The outcome of a port's or a TLS name's lookup.
@@ -44,11 +45,7 @@ enum RawHop {
 
     /// `name`: without the tenant. `fields`: whole lines.
     static func request(_ name: [UInt8], fields: [UInt8]) -> [UInt8] {
-        var text = "GET /_piko/v1/tcp/"
-        for byte in name {
-            let isPlain = (0x61...0x7a).contains(byte | 0x20) || (0x30...0x39).contains(byte) || "-_".utf8.contains(byte)
-            text += isPlain ? String(UnicodeScalar(byte)) : (byte < 16 ? "%0" : "%") + String(byte, radix: 16)
-        }
+        var text = "GET /_piko/v1/tcp/" + PercentText.encode(bytes: name) { ASCII.isAlphanumeric($0, or: "-_") }
         text += " HTTP/1.1\r\nHost: 0.0.0.0\r\nConnection: Upgrade\r\nUpgrade: \(Direct.rawProtocol)\r\n"
         return Array(text.utf8) + fields + [0x0D, 0x0A]
     }

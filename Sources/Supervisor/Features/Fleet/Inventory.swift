@@ -6,6 +6,7 @@
 import PikoBase
 import PikoJSON
 import PikoTelemetry
+import PikoText
 
 /// A tunnel at a worker.
 struct TunnelPlace: Hashable {
@@ -158,7 +159,7 @@ struct InventoryPage {
         for (key, entry) in entries {
             let kind = entry.enrolment.map { "device " + $0 } ?? "agent"
             let line = Array("\(key)\t\(kind)\t\(entry.tunnels.isEmpty ? entry.seen : now)\t".utf8) + entry.facts
-            text += "\(InventoryPages.checksum(line[...]))\t".utf8
+            text += "\(FNV.hash64(line))\t".utf8
             text += line
             text.append(UInt8(ascii: "\n"))
         }
@@ -171,7 +172,7 @@ struct InventoryPage {
         for line in text.split(separator: UInt8(ascii: "\n")).dropFirst() {
             let parts = line.split(separator: UInt8(ascii: "\t"), maxSplits: 4)
             func word(_ index: Int) -> String { String(decoding: parts[index], as: UTF8.self) }
-            guard parts.count == 5, UInt64(word(0)) == InventoryPages.checksum(line[parts[1].startIndex...]), let seen = UInt64(word(3))
+            guard parts.count == 5, UInt64(word(0)) == FNV.hash64(line[parts[1].startIndex...]), let seen = UInt64(word(3))
             else {
                 damaged += 1
                 continue

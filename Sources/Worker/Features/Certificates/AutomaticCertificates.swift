@@ -6,6 +6,7 @@ import PikoControl
 import PikoCrypto
 import PikoMemory
 import PikoReactor
+import PikoText
 
 /// A worker's table of managed names.
 final class AutomaticCertificates {
@@ -67,14 +68,12 @@ final class AutomaticCertificates {
         }
     }
 
-    static func wildcard(of name: String) -> String { "*." + DomainName.parent(name) }
-
-    func manages(_ name: String) -> Bool { entries[name] != nil || entries[Self.wildcard(of: name)] != nil }
+    func manages(_ name: String) -> Bool { entries[name] != nil || entries[Wildcard.oneLabel(covering: name)] != nil }
 
     /// An expired certificate is the last resort: the client can then say what is wrong, and our own clock may be the wrong one.
     func choice(for name: String, mayWait: Bool) -> Choice {
         let now = Int64(SystemClock.unixSeconds)
-        let candidates = [name, Self.wildcard(of: name)].compactMap { key in entries[key].map { (key: key, entry: $0) } }
+        let candidates = [name, Wildcard.oneLabel(covering: name)].compactMap { key in entries[key].map { (key: key, entry: $0) } }
         if let valid = candidates.first(where: { $0.entry.notAfter > now }) { return .certificate(valid.key) }
         if mayWait, candidates.contains(where: { $0.entry.orderingUntil > now }) { return .ordering }
         return candidates.first { $0.entry.pem != nil }.map { .certificate($0.key) } ?? .nothing

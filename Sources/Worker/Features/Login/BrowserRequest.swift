@@ -2,6 +2,7 @@
 
 import PikoConfig
 import PikoMemory
+import PikoText
 import PikoWire
 
 /// Reads those fields.

@@ -47,13 +47,12 @@ final class PreparedRule {
 
     func matches(name whole: String) -> Bool { pattern.matches(whole) }
 
-    /// Whether the path needs no login. A path that a service could read as another one never qualifies.
+    /// Whether the path needs no login. A path that a service could read as lying elsewhere never qualifies.
     func isPublic(path: [UInt8]) -> Bool {
-        let segments = path.split(separator: UInt8(ascii: "/"), omittingEmptySubsequences: false).dropFirst().dropLast()
-        guard path.allSatisfy({ $0 < 0x7f && !"%\\;#".utf8.contains($0) }), path.firstRange(of: "..".utf8) == nil,
-            !segments.contains(where: \.isEmpty)
-        else { return false }
-        return config.login.publicPaths.contains { $0.hasSuffix("*") ? path.starts(with: $0.utf8.dropLast()) : path.elementsEqual($0.utf8) }
+        config.login.publicPaths.contains { pattern in
+            let folder = Wildcard.prefix(of: pattern)
+            return (folder != nil || path.count == pattern.utf8.count) && RequestPath.isWithin(path, folder: (folder ?? pattern).utf8)
+        }
     }
 
     func admits(_ visitor: Visitor) -> Bool {
@@ -133,7 +132,7 @@ final class EndpointPolicy {
     }
 
     /// 16 hexadecimal digits.
-    static func digest(_ lines: [String]) -> String { hexadecimal(SealedBox.digest(Array(lines.joined(separator: "\n").utf8)).prefix(8)) }
+    static func digest(_ lines: [String]) -> String { Hex.encode(SHA256.hash(lines.joined(separator: "\n")).prefix(8)) }
 
-    static func hexadecimal(_ bytes: some Sequence<UInt8>) -> String { bytes.map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined() }
+    static func hexadecimal(_ bytes: some Sequence<UInt8>) -> String { Hex.encode(bytes) }
 }

@@ -14,6 +14,7 @@ import PikoHelperJobs
 import PikoMemory
 import PikoReactor
 import PikoServerSettings
+import PikoText
 import PikoTransport
 import PikoWire
 
