@@ -9,7 +9,6 @@
 
 import PikoCrypto
 import PikoJSON
-import PikoTelemetry
 
 @testable import PikoAuthentication
 
