@@ -80,7 +80,7 @@ public enum FailureCause: UInt8, CaseIterable, Sendable {
     case webhookSignature = 48
 
     /// How many causes there is room for in shared memory.
-    public static let countMax = 49
+    public static let countMax = 99
 
     /// The word for programs.
     public var name: StaticString {

@@ -9,7 +9,8 @@
 //  - `fixedSlots` words, one for each counter or gauge;
 //  - a table of `rows` rows (a power of two) and one more, for series that are known only when they happen: word 0 of a row
 //    is its key, 0 while the row is free, and `columns` words of numbers follow. A key whose row can't be had, because the
-//    table is full, is counted in the last row, whose key is `CounterRegion.otherKey`.
+//    table is full, is counted in the last row, whose key is `CounterRegion.otherKey`;
+//  - more slots, up to the end of the page. Versions up to 0.3.0 leave these words alone, so a running node gains them by an upgrade.
 //
 // The layout is written in front of the slabs, so that a newer binary reads an older one's memory: slots and columns that
 // it does not find there count as zero. Everything is read from that header once, and checked against the region's size:
@@ -33,11 +34,15 @@ public struct CounterLayout: Equatable, Sendable {
     }
 
     var rowWords: Int { 1 + columns }
+    var tableWords: Int { (rows + 1) * rowWords }
     var slabWords: Int {
         // Whole pages of 4 KiB, so that no two processes write into one cache line or page.
-        let words = CounterRegion.slabHeaderWords + fixedSlots + (rows + 1) * rowWords
+        let words = CounterRegion.slabHeaderWords + fixedSlots + tableWords
         return (words + 511) / 512 * 512
     }
+
+    /// The slots before and behind the table.
+    public var slotCount: Int { slabWords - CounterRegion.slabHeaderWords - tableWords }
 
     var isSane: Bool {
         fixedSlots >= 0 && fixedSlots <= 65_536 && columns >= 0 && columns <= 256 && rows >= 1 && rows <= 4_096
@@ -151,7 +156,7 @@ public final class CounterRegion {
         let before = unsafe sequence.pointee.load(ordering: .relaxed)
         unsafe sequence.pointee.store(before | 1, ordering: .relaxed)
         atomicMemoryFence(ordering: .sequentiallyConsistent)
-        for slot in 0..<layout.fixedSlots where !isGauge(slot) {
+        for slot in 0..<layout.slotCount where !isGauge(slot) {
             let value = source.value(slot)
             if value != 0 { sum.add(slot, value) }
         }
@@ -184,12 +189,12 @@ public final class CounterRegion {
     }
 
     private func sumOfSlabs() -> CounterSnapshot {
-        var fixed = [UInt64](repeating: 0, count: layout.fixedSlots)
+        var fixed = [UInt64](repeating: 0, count: layout.slotCount)
         var rows: [UInt64: [UInt64]] = [:]
         for index in 0..<slabCount {
             let slab = slab(index)
             guard slab.owner != nil else { continue }
-            for slot in 0..<layout.fixedSlots { fixed[slot] &+= slab.value(slot) }
+            for slot in fixed.indices { fixed[slot] &+= slab.value(slot) }
             for row in 0...layout.rows {
                 let key = slab.key(ofRow: row)
                 if key == 0 { continue }
@@ -241,20 +246,17 @@ public final class CounterSlab {
 
     /// Adds to a slot. A negative amount (a gauge that falls) is added as its two's complement.
     public func add(_ slot: Int, _ amount: UInt64 = 1) {
-        precondition(slot >= 0 && slot < layout.fixedSlots, "no such counter")
-        unsafe CounterSlab.add(fixed + slot, amount)
+        unsafe CounterSlab.add(word(slot), amount)
     }
 
     /// Sets a slot.
     public func set(_ slot: Int, _ value: UInt64) {
-        precondition(slot >= 0 && slot < layout.fixedSlots, "no such counter")
-        unsafe fixed[slot].store(value, ordering: .relaxed)
+        unsafe word(slot).pointee.store(value, ordering: .relaxed)
     }
 
     /// A slot's value.
     public func value(_ slot: Int) -> UInt64 {
-        precondition(slot >= 0 && slot < layout.fixedSlots, "no such counter")
-        return unsafe fixed[slot].load(ordering: .relaxed)
+        unsafe word(slot).pointee.load(ordering: .relaxed)
     }
 
     /// The row of a series, taken when it is new. A full table gives the row of all others. `key` is not 0.
@@ -298,9 +300,15 @@ public final class CounterSlab {
 
     /// Sets everything to zero and frees the slab. Its writer must be gone.
     func clear() {
-        for index in 0..<layout.fixedSlots { unsafe fixed[index].store(0, ordering: .relaxed) }
-        for index in 0..<(layout.rows + 1) * layout.rowWords { unsafe table[index].store(0, ordering: .relaxed) }
+        for index in 0..<layout.slotCount + layout.tableWords { unsafe fixed[index].store(0, ordering: .relaxed) }
         owner = nil
+    }
+
+    @inline(__always)
+    private func word(_ slot: Int) -> UnsafeMutablePointer<Atomic<UInt64>> {
+        if slot >= 0 && slot < layout.fixedSlots { return unsafe fixed + slot }
+        precondition(slot >= 0 && slot < layout.slotCount, "no such counter")
+        return unsafe fixed + (slot + layout.tableWords)
     }
 
     private func word(_ row: Int, _ column: Int) -> UnsafeMutablePointer<Atomic<UInt64>> {

@@ -3,7 +3,7 @@
 public import PikoMemory
 
 /// The raw value is the slot.
-public enum CertificateCounter: Int, Sendable {
+public enum CertificateCounter: Int, CaseIterable, Sendable {
     case ordersIssued = 74
     case ordersFailed = 75
     case ordersDeferred = 76

@@ -3,7 +3,7 @@
 import PikoMemory
 
 /// A counter of claimed hosts and ports. The raw value is the slot.
-public enum ClaimCounter: Int, Sendable {
+public enum ClaimCounter: Int, CaseIterable, Sendable {
     case granted = 244
     case refused = 245
     case lost = 246

@@ -1,7 +1,7 @@
 // The counters of a process, over its slab: fixed counters and gauges, the histograms of body sizes, and the table of
 // requests by status and method. Counting allocates nothing and takes no lock.
 //
-// Slots: 0 ..< 192 are `Counter`s; from 192 the histograms follow, of sizes and then of durations, each as its buckets, the bucket of
+// `CounterSlots` lists the slots. A histogram has one for each of its buckets, the bucket of
 // all larger values, and the sum. A row of the table holds the latency buckets, the one of all longer, and the sum in nanoseconds; its key is
 // status << 8 | method.
 

@@ -3,7 +3,7 @@
 import PikoMemory
 
 /// A counter of enrolments, renewals and the inventory. The raw value is the slot.
-public enum FleetCounter: Int, Sendable {
+public enum FleetCounter: Int, CaseIterable, Sendable {
     case enrolments = 107
     case tokensIssued = 108
     case tokensRefused = 109

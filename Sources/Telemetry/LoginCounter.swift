@@ -3,7 +3,7 @@
 import PikoMemory
 
 /// A counter of logins. Refusals are counted as failures, by their cause.
-public enum LoginCounter: Int, Sendable {
+public enum LoginCounter: Int, CaseIterable, Sendable {
     case completed = 252
     case shed = 253
 }

@@ -3,7 +3,7 @@
 import PikoMemory
 
 /// A counter of connections that a port or a TLS name routes. The raw value is its slot.
-public enum PortCounter: Int, Sendable {
+public enum PortCounter: Int, CaseIterable, Sendable {
     case tcp = 238
     case passedThrough, redirected, unknown, invalid, timedOut
 }
@@ -13,11 +13,9 @@ extension Counters {
 
     /// How many of the proxy port's open connections came to `proxy.ports`. Only the worker's own slab is meaningful.
     public var openAtTCPPorts: UInt64 {
-        get { slab.value(Self.openAtTCPPortsSlot) }
-        set { slab.set(Self.openAtTCPPortsSlot, newValue) }
+        get { slab.value(CounterSlots.openAtTCPPorts) }
+        set { slab.set(CounterSlots.openAtTCPPorts, newValue) }
     }
-
-    private static let openAtTCPPortsSlot = 255
 }
 
 extension MetricsText {

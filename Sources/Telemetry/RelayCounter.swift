@@ -3,7 +3,7 @@
 import PikoMemory
 
 /// A counter of relays between workers. The raw value is its slot.
-public enum RelayCounter: Int, Sendable {
+public enum RelayCounter: Int, CaseIterable, Sendable {
     case requests = 247
     case socketPairs = 248
 }

@@ -23,7 +23,7 @@ private func region(slabs: Int) -> (SharedRegion, CounterRegion) {
             slab.add(row: slab.row(forKey: 7), column: 1, 5)
         }
         let snapshot = other.read()
-        #expect(snapshot.fixed == [0, 20, 1, 0])
+        #expect(snapshot.fixed == [0, 20, 1] + repeatElement(0, count: layout.slotCount - 3))
         #expect(snapshot.rows.map(\.key) == [7])
         #expect(snapshot.rows[0].columns == [0, 10])
     }
