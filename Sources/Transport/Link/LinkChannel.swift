@@ -1,4 +1,4 @@
-// One slot of a `WorkerLink` as a channel. It carries one exchange after another, for any client, like a kept HTTP/1.1 connection.
+// One slot of a `RelayLink` as a channel. It carries one exchange after another, for any client, like a kept HTTP/1.1 connection.
 //
 // Writes go to the link at once, so the channel holds no bytes. The window only tells the writer when to stop: a reader that has paused
 // gets at most one window more, plus what the writer's own source had in flight. It therefore never holds up the link.
@@ -14,7 +14,7 @@ public final class LinkChannel: Channel {
     /// A writer may send this much while the link is congested.
     private static let smallBytes = 16_384
 
-    private let link: WorkerLink
+    private let link: RelayLink
     let isOpener: Bool
     let slot: UInt16
     #if !DEBUG
@@ -38,7 +38,7 @@ public final class LinkChannel: Channel {
         var isDead = false
     }
 
-    init(_ link: WorkerLink, slot: UInt16, isOpener: Bool) {
+    init(_ link: RelayLink, slot: UInt16, isOpener: Bool) {
         self.link = link
         self.slot = slot
         self.isOpener = isOpener
@@ -49,7 +49,7 @@ public final class LinkChannel: Channel {
     /// Whether both directions are still open.
     var isReusable: Bool { !state.isFinished && !state.peerHasFinished }
 
-    /// Makes the next write the start of a new exchange. `describe` writes 1 to 256 bytes for the peer's `WorkerLinkDelegate`.
+    /// Makes the next write the start of a new exchange. `describe` writes 1 to 256 bytes for the peer's `RelayLinkDelegate`.
     public func begin(_ describe: (inout ByteBuffer) -> Void) {
         introduction.removeAll()
         describe(&introduction)

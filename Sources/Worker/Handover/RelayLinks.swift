@@ -35,7 +35,7 @@ extension RelayedClient {
 }
 
 /// The links to one sibling. There are two if both workers made one at the same time.
-final class RelayLinks: WorkerLinkDelegate {
+final class RelayLinks: RelayLinkDelegate {
     /// An idle channel holds memory at both workers, and keeps a retiring sibling alive.
     private static let idleTime = Duration.seconds(1)
     private static let idleMax = 1_024
@@ -45,7 +45,7 @@ final class RelayLinks: WorkerLinkDelegate {
     private unowned let receiver: any SiblingReceiver
     private let pool: UpstreamPool
     /// The first one carries new exchanges.
-    private var links: [WorkerLink] = []
+    private var links: [RelayLink] = []
     private var isParted = false
 
     init(_ loop: Loop, sibling: UInt32, telemetry: WorkerTelemetry, receiver: any SiblingReceiver) {
@@ -62,7 +62,7 @@ final class RelayLinks: WorkerLinkDelegate {
     /// `isPreferred`: the worker with the lower number made it. Both workers use that link, so that their frames share writes.
     func add(_ stream: Stream, isPreferred: Bool) {
         guard links.count < 2 else { return stream.abort() }
-        let link = WorkerLink(stream, delegate: self)
+        let link = RelayLink(stream, delegate: self)
         links.insert(link, at: isPreferred ? 0 : links.count)
         if isParted { link.sayLast() }
     }
@@ -82,19 +82,19 @@ final class RelayLinks: WorkerLinkDelegate {
 
     // MARK: From the links
 
-    func link(_ link: WorkerLink, accepted channel: LinkChannel, introduction: Span<UInt8>) {
+    func link(_ link: RelayLink, accepted channel: LinkChannel, introduction: Span<UInt8>) {
         guard let client = RelayedClient(introduction) else { return telemetry.controlMessageRefused() }
         receiver.serve(channel, Arrival(listener: .proxy, peer: client.peer, moves: client.moves, sibling: sibling))
     }
 
-    func link(_ link: WorkerLink, reuses channel: LinkChannel, introduction: Span<UInt8>) -> Bool {
+    func link(_ link: RelayLink, reuses channel: LinkChannel, introduction: Span<UInt8>) -> Bool {
         guard let client = RelayedClient(introduction), let connection = channel.delegate as? ProxyConnection else { return false }
         return connection.serveNext(client, host: introduction.extracting(RelayedClient.hostOffset...))
     }
 
-    func linkFellQuiet(_ link: WorkerLink) { receiver.siblingIsQuiet() }
+    func linkFellQuiet(_ link: RelayLink) { receiver.siblingIsQuiet() }
 
-    func linkEnded(_ link: WorkerLink, isMalformed: Bool) {
+    func linkEnded(_ link: RelayLink, isMalformed: Bool) {
         links.removeAll { $0 === link }
         pool.close { _ in true }
         if isMalformed { telemetry.controlMessageRefused() }

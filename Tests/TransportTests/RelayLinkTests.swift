@@ -8,33 +8,33 @@ import Testing
 @testable import PikoTransport
 
 /// Writes down what a link says, and gives each accepted channel a recorder.
-private final class LinkUser: WorkerLinkDelegate {
+private final class LinkUser: RelayLinkDelegate {
     var accepted: [(channel: LinkChannel, user: RecordingDelegate)] = []
     var introductions: [String] = []
     var reuses = true
     var wasMalformed: Bool?
 
-    func link(_ link: WorkerLink, accepted channel: LinkChannel, introduction: Span<UInt8>) {
+    func link(_ link: RelayLink, accepted channel: LinkChannel, introduction: Span<UInt8>) {
         let user = RecordingDelegate()
         channel.delegate = user
         accepted.append((channel, user))
         introductions.append(String(decoding: [UInt8](copying: introduction), as: UTF8.self))
     }
 
-    func link(_ link: WorkerLink, reuses channel: LinkChannel, introduction: Span<UInt8>) -> Bool {
+    func link(_ link: RelayLink, reuses channel: LinkChannel, introduction: Span<UInt8>) -> Bool {
         if reuses { introductions.append(String(decoding: [UInt8](copying: introduction), as: UTF8.self)) }
         return reuses
     }
 
-    func linkFellQuiet(_ link: WorkerLink) {}
-    func linkEnded(_ link: WorkerLink, isMalformed: Bool) { wasMalformed = isMalformed }
+    func linkFellQuiet(_ link: RelayLink) {}
+    func linkEnded(_ link: RelayLink, isMalformed: Bool) { wasMalformed = isMalformed }
 }
 
 /// Both ends of a link.
 private struct LinkPair {
     let loop: Loop
-    let near: WorkerLink
-    let far: WorkerLink
+    let near: RelayLink
+    let far: RelayLink
     let farSocket: Stream
     let nearUser = LinkUser()
     let farUser = LinkUser()
@@ -42,8 +42,8 @@ private struct LinkPair {
     init() throws {
         loop = try Loop(backend: .epoll)
         let (left, right) = try streamPair(loop)
-        near = WorkerLink(left, delegate: nearUser)
-        far = WorkerLink(right, delegate: farUser)
+        near = RelayLink(left, delegate: nearUser)
+        far = RelayLink(right, delegate: farUser)
         farSocket = right
     }
 
@@ -66,7 +66,7 @@ extension LinkChannel {
     }
 }
 
-@Suite struct WorkerLinkTests {
+@Suite struct RelayLinkTests {
     @Test func bothSidesOpenTheSameSlotNumber() throws {
         let pair = try LinkPair()
         let (_, user) = try pair.open()

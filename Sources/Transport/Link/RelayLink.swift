@@ -6,19 +6,19 @@ internal import PikoMemory
 public import PikoReactor
 
 /// Serves the exchanges that the other worker begins.
-public protocol WorkerLinkDelegate: AnyObject {
+public protocol RelayLinkDelegate: AnyObject {
     /// An exchange begins on a new channel. Set the channel's delegate, or the exchange is reset. Its first bytes follow at once.
-    func link(_ link: WorkerLink, accepted channel: LinkChannel, introduction: Span<UInt8>)
+    func link(_ link: RelayLink, accepted channel: LinkChannel, introduction: Span<UInt8>)
     /// An exchange begins where an earlier one ran. Return false if that channel's user can't serve it; `accepted` then follows.
-    func link(_ link: WorkerLink, reuses channel: LinkChannel, introduction: Span<UInt8>) -> Bool
+    func link(_ link: RelayLink, reuses channel: LinkChannel, introduction: Span<UInt8>) -> Bool
     /// The other worker begins no more exchanges.
-    func linkFellQuiet(_ link: WorkerLink)
+    func linkFellQuiet(_ link: RelayLink)
     /// The link is over. Its channels fail next.
-    func linkEnded(_ link: WorkerLink, isMalformed: Bool)
+    func linkEnded(_ link: RelayLink, isMalformed: Bool)
 }
 
 /// A link and its channels.
-public final class WorkerLink: ChannelDelegate {
+public final class RelayLink: ChannelDelegate {
     /// What the next bytes are.
     private enum Expecting {
         case header
@@ -28,7 +28,7 @@ public final class WorkerLink: ChannelDelegate {
     }
 
     private let stream: Stream
-    private var delegate: (any WorkerLinkDelegate)?
+    private var delegate: (any RelayLinkDelegate)?
     /// By slot: the channels that this side has opened, and those that the peer has.
     private var opened: [LinkChannel?] = []
     private var accepted: [LinkChannel?] = []
@@ -49,7 +49,7 @@ public final class WorkerLink: ChannelDelegate {
     public private(set) var isQuiet = false
 
     /// Takes over the stream and starts to read it.
-    public init(_ stream: Stream, delegate: any WorkerLinkDelegate) {
+    public init(_ stream: Stream, delegate: any RelayLinkDelegate) {
         self.stream = stream
         self.delegate = delegate
         super.init()
