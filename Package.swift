@@ -104,7 +104,8 @@ let package = Package(
 
         // Layer 2: pure. Bytes, events and the time go in, values come out.
         library("Wire", ["Base", "Memory"]),
-        library("Control", ["Base", "Memory"]),
+        library("Fleet", ["JSON"]),
+        library("Control", ["Fleet", "Base", "Memory"]),
         library("Config", ["Base"]),
         library("ServerSettings", ["Config", "Base"]),
         library("HelperJobs", ["ServerSettings", "Config", "JSON", "Base"]),
@@ -123,10 +124,10 @@ let package = Package(
         library("Piko", ["Tunnels", "Transport", "Reactor", "Config", "Telemetry", "Memory", "Base"]),
         program("Supervisor", ["HelperJobs", "Reactor", "Gossip", "Authentication", "Crypto", "Control", "Config", "Telemetry", "Memory", "Base"]),
         program("Worker", ["HelperJobs", "CAssets", "Transport", "Reactor", "Wire", "Control", "Authentication", "Crypto", "Config", "Telemetry", "Memory", "Base"]),
-        library("Agent", ["CAssets", "Tunnels", "Transport", "Authentication", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"]),
+        library("Agent", ["Fleet", "CAssets", "Tunnels", "Transport", "Authentication", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"]),
         program("AgentEntry", ["Agent"], linking: agentLinking),
         program("Kubernetes", ["Agent", "Tunnels", "Transport", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"], linking: agentLinking),
-        program("CLI", ["Helpers", "Transport", "Authentication", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"]),
+        program("CLI", ["Fleet", "Helpers", "Transport", "Authentication", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"]),
         program("DemoService", ["Reactor", "Wire", "Memory", "Base"]),
 
         // Layer 5: tests.

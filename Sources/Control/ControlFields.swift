@@ -23,9 +23,9 @@ public enum ControlField: UInt8, CaseIterable, Sendable {
     case otherTunnels = 28
     /// A `LoginQuestion` or `LoginAnswer`, in `login`. A worker that knows this field enforces the rules for endpoints.
     case login = 16
-    /// In `reportRequest` number 0, which gets no answer: lines of JSON about agents that came, changed or went.
-    case sightings = 22
-    /// An admin's order for devices, as JSON: in `reportRequest` from the admin port, and in `inquire` number 0 for one tunnel.
+    /// `InventoryUpdate`s, in `FeatureRequest.inventory`.
+    case inventory = 22
+    /// A `FleetOrder`, from the admin port or for one tunnel.
     case orders = 23
     /// In `credentials`, without a value: the memory file holds `CertificateUpdate`s, and not a bundle.
     case certificates = 10

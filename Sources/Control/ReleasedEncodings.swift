@@ -1,5 +1,9 @@
-// Protocols 6 and 7 had no tagged fields, so they put three meanings into fields that were made for something else. Released processes
-// depend on these encodings. Do not add more; use `ControlFields`.
+// Wire forms that released processes depend on. Many put a meaning into a message that was made for something else, and only this file
+// knows that. Do not add more of those: a new message gets its own type and a `ControlField` that announces it.
+
+import PikoBase
+import PikoFleet
+import PikoJSON
 
 /// A search is a `lookup` whose name starts with a space. Its `routes` answer lists endpoints in place of nodes.
 extension NameSearch {
@@ -52,5 +56,91 @@ public enum RelayMark {
     /// The count for relaying a connection that arrived with `moves`.
     public static func next(_ moves: UInt8, isSecure: Bool) -> UInt8 {
         isRelayed(moves) ? moves - 1 : (isSecure ? secure : plain).upperBound
+    }
+}
+
+/// The fleet's messages are reports and inquiries with this path. Number 0 gets no answer.
+private let fleetPath = "devices"
+private let proofPrefix = "devices/proof/"
+/// This bit of a report's number tells proofs from the admin port's reports.
+private let proofBit: UInt64 = 1 << 62
+
+extension FeatureRequest {
+    /// Returns nil if the message belongs to no feature.
+    public init?(_ message: ControlMessage, _ fields: ControlFields) {
+        switch message {
+        case .offers: self = .offers(fields.lines(.offers).compactMap(OfferLine.init))
+        case .login:
+            guard let question = fields.lines(.login).first.flatMap(LoginQuestion.init) else { return nil }
+            self = .login(question)
+        case .reportRequest(0, fleetPath): self = .inventory(fields.lines(.inventory).compactMap(InventoryUpdate.init))
+        case .reportRequest(let request, fleetPath):
+            guard let order = fields.bytes(.orders) else { return nil }
+            self = .fleetOrder(request: request, JSONValue(document: order).flatMap(FleetOrder.init(json:)))
+        case .reportRequest(let request, let path) where request & proofBit != 0 && path.hasPrefix(proofPrefix):
+            let parts = String(path.dropFirst(proofPrefix.count)).parts(between: "/")
+            guard parts.count == 2, let digest = UInt64(parts[0]), let time = UInt64(parts[1]) else { return nil }
+            self = .spendProof(request: request & ~proofBit, digest: digest, time: Instant(nanoseconds: time))
+        default: return nil
+        }
+    }
+
+    /// A long list takes several packets, and an empty one takes none.
+    public var packets: [ControlPacket] {
+        switch self {
+        case .offers(let lines): ControlFields.pages(.offers, lines: lines.map(\.text)).map { ControlPacket(.offers, $0) }
+        case .login(let question): [ControlPacket(.login, ControlFields(.login, line: question.text))]
+        case .inventory(let updates):
+            ControlFields.pages(.inventory, lines: updates.map(\.text)).map {
+                ControlPacket(.reportRequest(request: 0, path: fleetPath), $0)
+            }
+        case .fleetOrder(let request, let order):
+            [
+                ControlPacket(
+                    .reportRequest(request: request, path: fleetPath), ControlFields(.orders, line: order?.json.documentText ?? "{}"))
+            ]
+        case .spendProof(let request, let digest, let time):
+            [ControlPacket(.reportRequest(request: request | proofBit, path: "\(proofPrefix)\(digest)/\(time.nanoseconds)"))]
+        }
+    }
+}
+
+extension FeatureUpdate {
+    /// Returns nil if the message belongs to no feature.
+    public init?(_ message: ControlMessage, _ fields: ControlFields) {
+        switch message {
+        case .leases: self = .leases(fields.lines(.leases).compactMap(LeaseUpdate.init))
+        case .login:
+            guard let answer = LoginAnswer(fields.lines(.login).joined(separator: "\n")) else { return nil }
+            self = .login(answer)
+        case .credentials(let bytes) where fields.bytes(.certificates) != nil: self = .certificates(bytes: bytes)
+        case .inquire(0, fleetPath):
+            guard let line = fields.bytes(.orders).flatMap(JSONValue.init(document:)), let number = line["tunnel"]?.integer else {
+                return nil
+            }
+            let tunnel = UInt64(clamping: number)
+            self = line["order"].flatMap(FleetOrder.init(json:)).map { .fleetOrder(tunnel: tunnel, $0) } ?? .pingDevice(tunnel: tunnel)
+        case .reportPage(let request, let status, _, _) where request & proofBit != 0:
+            self = .proofSpent(request: request & ~proofBit, ProofVerdict(rawValue: status) ?? .replayed)
+        default: return nil
+        }
+    }
+
+    /// A long list takes several packets, and an empty one takes none.
+    public var packets: [ControlPacket] {
+        switch self {
+        case .leases(let updates): ControlFields.pages(.leases, lines: updates.map(\.text)).map { ControlPacket(.leases, $0) }
+        case .login(let answer): [ControlPacket(.login, ControlFields(.login, line: answer.text))]
+        case .certificates(let bytes): [ControlPacket(.credentials(bytes: bytes), ControlFields(.certificates, line: ""))]
+        case .fleetOrder(let tunnel, let order): [Self.packet(tunnel: tunnel, order: order)]
+        case .pingDevice(let tunnel): [Self.packet(tunnel: tunnel, order: nil)]
+        case .proofSpent(let request, let verdict):
+            [ControlPacket(.reportPage(request: request | proofBit, status: verdict.rawValue, bytes: [], last: true))]
+        }
+    }
+
+    private static func packet(tunnel: UInt64, order: FleetOrder?) -> ControlPacket {
+        let line = JSONValue(fields: ["tunnel": JSONValue(unsigned: tunnel), "order": order?.json])
+        return ControlPacket(.inquire(request: 0, path: fleetPath), ControlFields(.orders, line: line.documentText))
     }
 }

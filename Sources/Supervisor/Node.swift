@@ -1,7 +1,7 @@
 // One server node. Creates the node's parts, performs the `SupervisorMachine`'s actions and routes the workers' messages.
 //
 // Workers are in Workers/, who serves which endpoint in Routes/, the ports in Ports/, the cluster in Cluster/, changes of configuration and
-// program in Reload/. Everything runs on one loop, and touches no byte of a client or an agent.
+// program in Reload/, features in Features/. Everything runs on one loop, and touches no byte of a client or an agent.
 
 import PikoBase
 import PikoConfig
@@ -34,7 +34,6 @@ final class Node {
     private(set) lazy var keySets = KeySets(loop, log: log) { [unowned self] in ("\(parts.folder)/piko", processes.confinement.user) }
     private(set) lazy var readiness = Readiness(parts, processes: processes, cluster: currentCluster)
     private(set) lazy var dials = NodeDialer(loop, lifecycle: lifecycle, registry: registry, cluster: currentCluster)
-    private lazy var logins = LoginService(parts, lifecycle: lifecycle, counters: counters, helper: keySets.helper)
     private lazy var tls = NodeTLS(loop, log: log, lifecycle: lifecycle, processes: processes)
     private lazy var keys = TokenKeyWatcher(log: log, lifecycle: lifecycle, processes: processes, keySets: keySets)
     private lazy var revocations = RevocationWatcher(parts, lifecycle: lifecycle, processes: processes)
@@ -44,13 +43,22 @@ final class Node {
     private lazy var configurator = WorkerConfigurator(
         lifecycle: lifecycle, identity: identity, memory: memory, registry: registry, tls: tls, keySets: keySets, revocations: revocations,
         log: parts.log)
-    private(set) lazy var leases = LeaseKeeper(parts, lifecycle: lifecycle, registry: registry, counters: counters, cluster: currentCluster)
-    private lazy var certificates = CertificateKeeper(parts, lifecycle: lifecycle, registry: registry, leases: leases, counters: counters)
+    private lazy var oldNodes = OldNodes(log: log)
+    /// The one feature that the node calls by name: it decides whether a tunnel registers.
+    private lazy var leases = LeaseKeeper(
+        parts, lifecycle: lifecycle, registry: registry, oldNodes: oldNodes, counters: counters, cluster: currentCluster)
+    /// They get each event in this order, and stop in reverse.
+    private lazy var features: [any NodeFeature] = [
+        leases,
+        FleetFeature(parts, registry: registry, oldNodes: oldNodes, counters: counters, cluster: currentCluster),
+        CertificateFeature(parts, lifecycle: lifecycle, registry: registry, leases: leases, counters: counters, memory: memory),
+        LoginService(parts, lifecycle: lifecycle, counters: counters, helper: keySets.helper),
+    ]
     private(set) lazy var tenants = TenantStore(
-        parts, lifecycle: lifecycle, keySets: keySets, configurator: configurator, oldNodes: leases.oldNodes)
+        parts, lifecycle: lifecycle, keySets: keySets, configurator: configurator, oldNodes: oldNodes)
     private lazy var reloader = Reloader(
         parts, lifecycle: lifecycle, pool: pool, registry: registry, ports: portUpdater, tenants: tenants, keySets: keySets,
-        revocations: revocations, configurator: configurator, cluster: currentCluster,
+        revocations: revocations, configurator: configurator, oldNodes: oldNodes, cluster: currentCluster,
         portsMoved: { [unowned self] in logServing("server ports") })
     private lazy var handover = Handover(
         parts, lifecycle: lifecycle, identity: identity, memory: memory, registry: registry, pool: pool, keySets: keySets,
@@ -58,19 +66,18 @@ final class Node {
         stopClocks: { [unowned self] in stopClocks() })
     private(set) lazy var upgrader = Upgrader(
         parts, lifecycle: lifecycle, handover: handover, reloader: reloader, tenants: tenants, keys: keys, revocations: revocations,
-        work: RunningWork(parts, logins: logins, certificates: certificates, disconnects: disconnects), cluster: currentCluster)
+        work: RunningWork(parts, features: features, disconnects: disconnects), features: features, cluster: currentCluster)
     private lazy var status = StatusService(
         parts, lifecycle: lifecycle, identity: identity, memory: memory, traffic: traffic, registry: registry, inquiries: inquiries,
         readiness: readiness,
         problems: ProblemWatch(
-            parts, lifecycle: lifecycle, memory: memory, registry: registry, pool: pool, oldNodes: leases.oldNodes, certificates: certificates),
-        cluster: currentCluster)
+            parts, lifecycle: lifecycle, memory: memory, registry: registry, pool: pool, oldNodes: oldNodes, features: features),
+        features: features, cluster: currentCluster)
     private lazy var disconnects = DisconnectService(
         log: log, lifecycle: lifecycle, processes: processes, inquiries: inquiries, cluster: currentCluster)
-    private lazy var fleet = FleetKeeper(parts, lifecycle: lifecycle, processes: processes, counters: counters)
     private(set) lazy var commands = ControlCommands(
         lifecycle: lifecycle, readiness: readiness, status: status, reloader: reloader, upgrader: upgrader, disconnects: disconnects,
-        fleet: fleet, leases: LeaseCommands(leases: leases, lifecycle: lifecycle, log: log), certificates: certificates)
+        features: features)
 
     /// How often the loop's counters are copied to where they are read.
     private static let publishEvery = Duration.seconds(5)
@@ -110,8 +117,7 @@ final class Node {
             },
             current: state.currentGeneration, nextGeneration: state.nextGeneration, nextWorker: state.nextWorker,
             workers: state.setup.workers, policy: state.setup.policy, now: parts.loop.now)
-        var setup = state.setup
-        setup.credentials = try? NodeCredentials(reading: setup.config)
+        let setup = state.setup.with(credentials: try? NodeCredentials(reading: state.setup.config))
         // Workers of all generations have the current configuration, if they can apply one.
         let setups = Dictionary(([state.currentGeneration] + state.workers.map(\.generation)).map { ($0, setup) }) { first, _ in first }
         lifecycle = Lifecycle(parts.loop, machine, setups: setups)
@@ -131,10 +137,7 @@ final class Node {
             pool.dispatcher.gate.clients.nodes = Set(nodes.compactMap { $0.proxyAddress?.ip })
         }
         pool.configureLimits(setup.config)
-        configurator.changed = { [unowned self] in
-            leases.configurationChanged()
-            certificates.configurationChanged()
-        }
+        configurator.changed = { [unowned self] in for feature in features { feature.configurationChanged() } }
         keySets.changed = { [unowned self] in if !lifecycle.isFrozen { keys.refresh() } }
         lifecycle.startWorker = { [unowned pool] in pool.start($0, $1, $2, backend: $3.config.server.ioBackend.rawValue) }
         lifecycle.perform = { [unowned self] in perform($0) }
@@ -178,9 +181,7 @@ final class Node {
         tls.start()
         pool.watch()
         revocations.start()
-        leases.start()
-        fleet.start()
-        certificates.start()
+        for feature in features { feature.start() }
         portUpdater.chooseCongestionControl()
         keyTimer?.schedule(after: TokenKeyring.refreshEvery)
         lifecycle.clock.schedule(at: machine.nextDeadline)
@@ -194,9 +195,7 @@ final class Node {
         publisher?.cancel()
         keyTimer?.cancel()
         revocations.stop()
-        fleet.stop()
-        certificates.stop()
-        leases.stop()
+        for feature in features.reversed() { feature.stop() }
         parts.state.stop()
     }
 
@@ -258,9 +257,7 @@ final class Node {
 
     private func ended() {
         usage.update()
-        fleet.stop()
-        certificates.stop()
-        leases.stop()
+        for feature in features.reversed() { feature.stop() }
         parts.state.stop()
         log.info(.server, "server ended")
         loop.stop()
@@ -329,6 +326,7 @@ extension Node: ClusterOwner {
     var isReady: Bool { readiness.isReady }
     var isLeaving: Bool { readiness.isLeaving }
     func announceReadiness() { readiness.announce() }
+    func clusterChanged(_ event: ClusterEvent) { for feature in features { feature.clusterChanged(event) } }
     func carryOut(_ order: String, from other: String) { disconnects.carryOut(order, from: other) }
 }
 
@@ -338,8 +336,7 @@ extension Node: WorkerPoolOwner {
     func workerEnded(_ process: WorkerProcess, _ status: ExitStatus) {
         let worker = process.worker
         dials.workerEnded(worker)
-        leases.workerEnded(worker)
-        fleet.workerEnded(worker)
+        for feature in features { feature.workerEnded(worker) }
         inquiries.workerEnded(worker)
         reloader.workerEnded(worker, status)
         if case .adapting(let task) = lifecycle.change { task.settled(worker) }
@@ -354,8 +351,7 @@ extension Node: WorkerPoolOwner {
     func linkGreeted(_ link: WorkerLink) {
         configurator.configure(link)
         guard let process = processes[link.worker] else { return }
-        leases.fill(process)
-        certificates.fill(process)
+        for feature in features { feature.workerJoined(process) }
     }
 
     func linkFailed(_ link: WorkerLink, reason: String) {
@@ -387,16 +383,20 @@ extension Node: WorkerPoolOwner {
         guard let process = processes[link.worker] else { return }
         // Any message shows that the worker runs. In a burst, our ping may wait behind thousands of others.
         process.ponged = process.pinged
-        if fleet.takes(message, from: link) { return }
+        if let request = FeatureRequest(message, link.receivedFields) {
+            for feature in features { feature.receive(request, from: process) }
+            return
+        }
         switch message {
         case .workerReady: becameReady(process)
         case .register(let tunnel, let endpoint, let kind, let quotas):
             if !leases.register(process, tunnel, endpoint, kind, quotas) { linkFailed(link, reason: "registered tunnel \(tunnel) twice") }
-            certificates.registered(endpoint, tunnel: tunnel, at: process)
+            guard registry.routes.contains(worker: process.worker, tunnel: tunnel) else { return }
+            for feature in features { feature.tunnelRegistered(tunnel, endpoint: endpoint, at: process) }
         case .release(let tunnel): registry.routes.release(worker: process.worker, tunnel: tunnel)
         case .unregister(let tunnel, let endpoint):
             registry.unregister(process, tunnel, endpoint)
-            leases.unregister(tunnel, at: process.worker, endpoint)
+            for feature in features { feature.tunnelUnregistered(tunnel, endpoint: endpoint, at: process) }
         case .lookup(let endpoint): registry.answer(link, lookup: endpoint)
         case .dial(let request, let id): dials.dial(link, request, id)
         case .dialAdmin(let request, let id): dials.dialAdmin(link, request, id)
@@ -405,9 +405,7 @@ extension Node: WorkerPoolOwner {
         case .inquiryPage(let request, let bytes, let last): inquiries.page(from: process.worker, request, bytes, isLast: last)
         case .drained:
             if lifecycle.isFrozen { process.hasDrained = true } else { lifecycle.handle(.workerDrained(process.worker)) }
-        case .offers: leases.takeRepeatedOffers(of: process)
-        case .login: logins.ask(link)
-        case .pong: break
+        case .pong, .offers, .login: break
         case .applied(let generation):
             if case .adapting(let task) = lifecycle.change, generation == process.generation { task.settled(process.worker) }
         case .keyMissing(let port): keys.keyIsMissing(at: port)

@@ -7,7 +7,7 @@ import PikoServerSettings
 import PikoTelemetry
 
 /// Made before the node.
-struct NodeParts {
+final class NodeParts {
     let loop: Loop
     let log: Logger
     let ports: ListenerTable

@@ -16,6 +16,7 @@ public struct Problem: Equatable, Sendable {
         case logDropped = "log_dropped"
         case nodeLost = "node_lost"
         case oldNode = "old_node"
+        case duplicateDevice = "duplicate_device"
         case nodeUnreachable = "node_unreachable"
         case serviceStalled = "service_stalled"
         case agentStalled = "agent_stalled"

@@ -60,7 +60,6 @@ final class ControlClient: MessageDelegate {
         if case .hello(let version, let binary) = message {
             supervisor.features = fields.features
             worker?.tunnels.repeatOffers()
-            worker?.tunnels.desk?.repeatSightings()
             // A supervisor greets again around an upgrade, possibly with another version.
             hasGreeted = hasGreeted || version == ControlLimits.protocolVersion
             if !hasGreeted { end("the supervisor (\(binary)) speaks control protocol \(version), not \(ControlLimits.protocolVersion)") }
@@ -77,11 +76,11 @@ final class ControlClient: MessageDelegate {
             configure(setup, counters, quotas, agents, descriptors.take(.file))
             return
         }
-        if case .credentials(let length) = message {
-            guard fields.bytes(.certificates) != nil else { return takeCredentials(descriptors.take(.file), length) }
-            worker?.tls.automatic.take(descriptors.take(.file), length)
+        if let update = FeatureUpdate(message, fields) {
+            worker?.receive(update, &descriptors)
             return
         }
+        if case .credentials(let length) = message { return takeCredentials(descriptors.take(.file), length) }
         if case .shutdown = message {
             // Perhaps before there was a configuration.
             worker?.drain.finish()
@@ -151,13 +150,10 @@ final class ControlClient: MessageDelegate {
             if id == worker.setup.worker { worker.retirement.part() } else { worker.siblings.part(id) }
         case .admitTunnels(let admits): worker.admitTunnels(admits)
         case .ping(let number): supervisor.send(.pong(number))
-        case .leases: for update in fields.lines(.leases).compactMap(LeaseUpdate.init) { worker.leases.apply(update) }
-        case .login: worker.authentications.visitors.questions.answered(fields)
+        case .leases, .login: break
         case .shed(let count): worker.tunnels.shed(Int(count))
-        case .reportPage(let request, let status, _, _) where ProofDesk.isOwn(request): worker.proofs.answered(request, status: status)
         case .reportPage(let request, let status, let bytes, let last):
             worker.questions.reportPage(request, status, bytes, isLast: last)
-        case .inquire where fields.bytes(.orders) != nil: worker.tunnels.desk?.take(orders: fields.lines(.orders))
         case .inquire(let request, let path): worker.answers.answer(request, path)
         case .tokenKeys(let port, let kind, let bytes): worker.told(port, kind, bytes)
         case .revoked(let tokens, let last): worker.told(revoked: tokens, isLast: last)
@@ -187,12 +183,12 @@ final class ControlClient: MessageDelegate {
                 worker.prepare(setup, config)
                 noteRead("server", config.flattened, worker)
             case .tenant(let id, let settings):
-                worker.authentications.prepare(tenant: id, settings.isEmpty ? nil : readTenant(id, settings, worker))
+                worker.prepare(tenant: id, settings.isEmpty ? nil : readTenant(id, settings, worker))
             case .hostRoutes(let texts):
-                let routes = worker.authentications.tenants.hosts.add(page: texts)
+                let routes = worker.hosts.add(page: texts)
                 noteRead("routes", routes.map { ("routes", $0.settingText) }, worker)
             case .apply(let generation):
-                if fields.bytes(.hostRoutes) != nil { worker.authentications.tenants.hosts.finishPages() }
+                if fields.bytes(.hostRoutes) != nil { worker.hosts.finishPages() }
                 worker.apply(generation)
                 supervisor.send(.applied(generation: generation))
             default: preconditionFailure("no part of a configuration")

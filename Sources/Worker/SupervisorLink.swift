@@ -34,6 +34,11 @@ final class SupervisorLink {
         }
     }
 
+    /// Sends a feature's request, if the supervisor understands it.
+    func send(_ request: FeatureRequest) {
+        for packet in request.packets where packet.isUnderstood(by: features) { send(packet.message, fields: packet.fields) }
+    }
+
     /// The number of a tunnel, or of an endpoint's pool of data connections: they share one series.
     func newNumber() -> UInt64 {
         defer { nextNumber += 1 }

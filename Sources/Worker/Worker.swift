@@ -19,6 +19,9 @@ final class Worker {
     let admission = Admission()
     let authentications: Authentications
     let routes: RouteTable
+    let hosts = HostTable()
+    private let leases = LeaseTable()
+    private var fleet: WorkerFleet!
     let nodes: NodeTable
     private(set) var siblings: SiblingTable!
     private(set) var data: DataTable!
@@ -49,7 +52,8 @@ final class Worker {
         self.telemetry = telemetry
         proxyContext = HTTPContext(loop, settings: HTTPSettings(proxy: config))
         tls = WorkerTLS(loop, config: config, telemetry: telemetry)
-        authentications = Authentications(loop, config, subjectKey: setup.directKey, telemetry: telemetry, supervisor: supervisor)
+        authentications = Authentications(
+            loop, config, subjectKey: setup.directKey, hosts: hosts, telemetry: telemetry, supervisor: supervisor)
         routes = RouteTable(worker: setup.worker)
         waitingRoom = WaitingRoom(config.proxy)
         nodes = NodeTable(loop, config, telemetry: telemetry, tls: tls, supervisor: supervisor)
@@ -97,7 +101,7 @@ final class Worker {
         let proxy = ProxyPort(
             proxyContext, config.proxy, telemetry: telemetry, admission: admission, entrances: entrances, authentications: authentications,
             quotas: quotas, hopProof: hopProof, routes: routes, agents: agents, waitingRoom: waitingRoom, data: data, siblings: siblings, nodes: nodes,
-            connections: connections, supervisor: supervisor)
+            connections: connections, hosts: hosts, leases: leases, supervisor: supervisor)
         let upstream = UpstreamPort(
             HTTPContext(loop, settings: .own), telemetry: telemetry, admission: admission, authentications: authentications,
             credentials: DataCredentials(setup), routes: routes, tunnels: tunnels, data: data,
@@ -106,8 +110,10 @@ final class Worker {
             HTTPContext(loop, settings: .own), nodeID: setup.nodeID, telemetry: telemetry, admission: admission,
             authentications: authentications, hopProof: hopProof, nodes: nodes, tls: tls, questions: questions, connections: connections)
         ports = (proxy, upstream, admin)
-        upstream.proofs = proxy.proofs
-        tunnels.desk = FleetDesk(upstream, supervisor: supervisor)
+        fleet = WorkerFleet(proxy: proxy, upstream: upstream, supervisor: supervisor)
+        proxy.fleet = fleet
+        upstream.fleet = fleet
+        tunnels.observer = fleet
         connections.ports = [proxy, upstream, admin]
         connections.reception = Reception(proxy, tls: tls, config)
         answers = WorkerAnswers(
@@ -123,9 +129,16 @@ final class Worker {
         authentications.prepare(config)
     }
 
+    /// Stores a new or changed tenant until `apply`; nil removes it.
+    func prepare(tenant id: String, _ config: TenantConfig?) {
+        authentications.prepare(tenant: id, config)
+        hosts.prepare(tenant: id, config?.routes ?? [])
+    }
+
     /// Puts the prepared configuration into effect, starting with the next request. Open connections stay.
     func apply(_ generation: UInt32) {
         succession.generation = generation
+        hosts.apply()
         disconnector.end(tenants: authentications.apply())
         disconnector.keysChanged()
         guard let (setup, config) = next else { return }
@@ -150,8 +163,15 @@ final class Worker {
         ports.admin.hopProof = hopProof
     }
 
-    var leases: LeaseTable { ports.proxy.leases }
-    var proofs: ProofDesk { ports.proxy.proofs }
+    /// Passes the supervisor's message to its feature.
+    func receive(_ update: FeatureUpdate, _ descriptors: inout DescriptorList) {
+        switch update {
+        case .leases(let changes): for change in changes { leases.apply(change) }
+        case .login(let answer): authentications.visitors.questions.answered(answer)
+        case .certificates(let bytes): tls.automatic.take(descriptors.take(.file), bytes)
+        case .fleetOrder, .pingDevice, .proofSpent: fleet.receive(update)
+        }
+    }
 
     /// A key for tokens, or a piece of one.
     func told(_ port: TokenPort, _ kind: TokenKeyKind, _ bytes: [UInt8]) {

@@ -19,11 +19,11 @@ extension LeaseBook {
     /// The granted names, or the reason for the refusal.
     fileprivate mutating func claim(
         _ offer: String, _ endpoint: String, holder: UInt64 = 1, countMax: Int = 10, rules: Rules = Rules(),
-        hindrance: ClaimRefusal.Reason? = nil, now: UInt64 = start
+        blocker: ClaimRefusal.Reason? = nil, now: UInt64 = start
     ) -> String {
         let request = TunnelOffer(EndpointOffer(offer)!, holder: holder, countMax: countMax, ports: [1...65_535])
         do {
-            let leases = try decide(request, of: endpoint, rules: rules, hindrance: hindrance, now: now)
+            let leases = try decide(request, of: endpoint, rules: rules, blocker: blocker, now: now)
             for lease in leases { merge(lease, now: now) }
             return leases.map(\.name.text).joined(separator: " ")
         } catch {
@@ -69,11 +69,11 @@ private func lease(_ endpoint: String, round: UInt32 = 0, granted: UInt64 = 5, u
         #expect(book.records.count == 1)
     }
 
-    @Test func aHindranceStopsOnlyNewClaims() {
+    @Test func aBlockerStopsOnlyNewClaims() {
         var book = LeaseBook()
         let port = book.claim("port=any", "a")
-        #expect(book.claim("port=any", "a", countMax: 0, hindrance: .oldNode) == port)
-        #expect(book.claim("port=any", "b", hindrance: .oldNode) == "oldNode")
+        #expect(book.claim("port=any", "a", countMax: 0, blocker: .oldNode) == port)
+        #expect(book.claim("port=any", "b", blocker: .oldNode) == "oldNode")
     }
 
     @Test func anyPortIsSteadyAndRunsOut() {

@@ -88,7 +88,7 @@ private final class ClaimScenario {
         let endpoint = "\(cluster.random.chance(500) ? "a" : "b")/e\(cluster.random.below(3))"
         let texts = ["host=h\(cluster.random.below(6)).test", "port=\(100 + cluster.random.below(6))", "port=any"]
         let request = TunnelOffer(EndpointOffer(texts[cluster.random.below(3)])!, countMax: 100, ports: [1...65_535])
-        for lease in (try? books[node].decide(request, of: endpoint, rules: TenantRules(), hindrance: nil, now: now(node))) ?? [] {
+        for lease in (try? books[node].decide(request, of: endpoint, rules: TenantRules(), blocker: nil, now: now(node))) ?? [] {
             books[node].merge(lease, now: now(node))
             grants.append(lease)
             agents.append(Agent(node: node, endpoint: lease.endpoint, name: lease.name))

@@ -11,6 +11,7 @@ internal import PikoAuthentication
 internal import PikoBase
 internal import PikoConfig
 internal import PikoCrypto
+internal import PikoFleet
 internal import PikoJSON
 internal import PikoReactor
 internal import PikoTelemetry
@@ -99,12 +100,18 @@ final class RemoteControl {
             $0.field("action", String(action.prefix(32)))
             $0.field("author", String((order["author"]?.string ?? "").prefix(400)))
         }
-        let right = action == "apply" ? "listeners" : "diagnose"
-        guard action == "apply" || action == "diagnose" else { return finish(failure: "this agent does not know the order; update it") }
-        guard own.device.allowed.contains(right) else { return finish(failure: "the device's control.allow does not include \(right)") }
-        report("running", "")
-        guard action == "apply" else { return diagnose() }
-        begin(order["file"]?.string ?? "", trial: .seconds(min(max(order["trial"]?.integer ?? 30, 1), 600)))
+        switch FleetOrder(json: order)?.action {
+        case .apply(let file, _, let trial): if start(needing: "listeners") { begin(file, trial: .seconds(min(max(trial, 1), 600))) }
+        case .diagnose: if start(needing: "diagnose") { diagnose() }
+        case .forget, nil: finish(failure: "this agent does not know the order; update it")
+        }
+    }
+
+    /// Reports the order as running, or fails it if the device does not allow it.
+    private func start(needing right: String) -> Bool {
+        let isAllowed = own.device.allowed.contains(right)
+        if isAllowed { report("running", "") } else { finish(failure: "the device's control.allow does not include \(right)") }
+        return isAllowed
     }
 
     private func report(_ state: String, _ detail: String) {

@@ -39,8 +39,6 @@ public struct ProofMark: Equatable, Sendable {
 /// The proofs that were spent lately. It refuses every nonce that is older than its memory, so neither a restart nor a flood of other
 /// proofs lets one pass twice. The device then asks for another nonce.
 public struct ProofLedger: Sendable {
-    /// The report by which a worker asks the supervisor's ledger.
-    public static let reportPrefix = "devices/proof/"
     /// The proofs in each of the two generations.
     static let proofsMax = 16_384
 

@@ -4,6 +4,7 @@ internal import Glibc
 internal import PikoAuthentication
 internal import PikoBase
 internal import PikoConfig
+internal import PikoFleet
 internal import PikoHelpers
 internal import PikoJSON
 internal import PikoTelemetry
@@ -85,15 +86,17 @@ final class FleetClient {
     }
 
     /// Gives the order for these devices to a node. Returns the devices that it reached.
-    func give(_ order: JSONValue, for keys: [String], at node: String) throws(CommandFailure) -> [String] {
+    func give(_ order: FleetOrder, for keys: [String], at node: String) throws(CommandFailure) -> [String] {
         var (reached, rest) = ([String](), keys[...])
         while !rest.isEmpty {
-            var room = Self.orderBytesMax - order.documentBytes.count
+            var room = Self.orderBytesMax - order.json.documentBytes.count
             let count = rest.prefix(100).count { key in
                 room -= key.utf8.count + 3
                 return room >= 0
             }
-            let request = order.updating([JSONMember("devices", JSONValue(strings: Array(rest.prefix(max(count, 1)))))])
+            var batch = order
+            batch.devices = Array(rest.prefix(max(count, 1)))
+            let request = batch.json
             rest = rest.dropFirst(max(count, 1))
             var asked = config.status
             asked.forward = node

@@ -3,6 +3,7 @@
 internal import PikoAuthentication
 internal import PikoBase
 internal import PikoConfig
+internal import PikoFleet
 internal import PikoHelpers
 internal import PikoJSON
 internal import PikoReactor
@@ -55,7 +56,7 @@ enum FleetCommand {
         case .fleetForget:
             let device = try find(invocation, client, config)
             if device.isOnline { throw CommandFailure("the device is online; stop or revoke it first") }
-            for node in client.nodes { _ = try client.give(JSONValue(fields: ["action": .string("forget")]), for: [device.key], at: node) }
+            for node in client.nodes { _ = try client.give(FleetOrder(.forget), for: [device.key], at: node) }
             guard try client.devices(onPages: [InventoryPages.page(of: device.key)])[device.key] == nil else {
                 throw CommandFailure("the device has just returned; stop or revoke it first")
             }
@@ -97,8 +98,8 @@ enum FleetCommand {
     ) {
         guard device.isEnrolled else { throw CommandFailure("only enrolled devices take orders; run piko agent diagnose on that machine") }
         guard device.isOnline else { throw CommandFailure("the device is offline; piko fleet show tells when it was last seen") }
-        let run = OrderRun(client: client, order: JSONValue(fields: ["action": .string("diagnose")]), time: .seconds(10))
-        let outcome = try run.run([device])[device.key] ?? (false, "")
+        let delivery = OrderDelivery(client: client, action: .diagnose, time: .seconds(10))
+        let outcome = try delivery.run([device])[device.key] ?? (false, "")
         let lines = outcome.detail.split(separator: "\n").map { String($0) }
         if format == .table { return (lines.map { Diagnosis.plain($0) + "\n" }.joined(), outcome.isDone) }
         return (

@@ -5,17 +5,18 @@ internal import Glibc
 internal import PikoAuthentication
 internal import PikoBase
 internal import PikoConfig
+internal import PikoFleet
 internal import PikoHelpers
 internal import PikoJSON
 internal import PikoReactor
 internal import PikoTelemetry
 
 /// Gives one order to devices and waits for their results.
-struct OrderRun {
+struct OrderDelivery {
     typealias Outcome = (isDone: Bool, detail: String)
 
     let client: FleetClient
-    let order: JSONValue
+    let action: FleetOrder.Action
     /// How long a device may need for the order.
     let time: Duration
 
@@ -25,7 +26,8 @@ struct OrderRun {
     /// Returns each device's outcome. `progress` gets the number of devices that have finished.
     func run(_ devices: [FleetDevice], progress: (Int) -> Void = { _ in }) throws(CommandFailure) -> [String: Outcome] {
         let id = String(Random.number(), radix: 16)
-        let order = order.updating([JSONMember("id", .string(id))])
+        var order = FleetOrder(action)
+        order.id = id
         var (outcomes, waiting, unaware) = ([String: Outcome](), Set(devices.map(\.key)), devices)
         var (deadline, nextSend, isFirst) = (Instant.never, SystemClock.now, true)
         while !waiting.isEmpty, SystemClock.now < deadline {
@@ -63,7 +65,7 @@ struct Rollout {
     private let config: FleetToolConfig
     private let client: FleetClient
     private let digest: String
-    private let run: OrderRun
+    private let delivery: OrderDelivery
     /// What became of each device so far.
     private var results: [String: (result: String, detail: String)] = [:]
 
@@ -84,11 +86,8 @@ struct Rollout {
         self.config = config
         client = FleetClient(config)
         digest = ListenerDigest.of(Array(text.utf8))
-        let order = JSONValue(fields: [
-            "action": .string("apply"), "config": .string(digest), "file": .string(text),
-            "trial": .integer(config.trial.components.seconds),
-        ])
-        run = OrderRun(client: client, order: order, time: config.trial)
+        let action = FleetOrder.Action.apply(file: text, digest: digest, trialSeconds: config.trial.components.seconds)
+        delivery = OrderDelivery(client: client, action: action, time: config.trial)
     }
 
     /// Returns a row for each device, and whether all went well.
@@ -169,7 +168,7 @@ struct Rollout {
             guard end > done else { continue }
             let (devices, title) = (Array(ready[done..<end]), "step \(index + 1) of \(steps.count)")
             Output.complain("\(title): \(devices.count) devices\n")
-            let outcomes = try run.run(devices) { Output.complain("\(title): \($0) of \(devices.count) finished\n") }
+            let outcomes = try delivery.run(devices) { Output.complain("\(title): \($0) of \(devices.count) finished\n") }
             for (key, outcome) in outcomes { results[key] = (outcome.isDone ? "applied" : "failed", outcome.detail) }
             if count("failed") > 0 {
                 Output.complain("\(title) failed; the rollout stops here\n")

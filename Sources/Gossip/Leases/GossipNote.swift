@@ -11,10 +11,26 @@ public enum AgentFact: Hashable, Sendable {
     case use(ClaimName)
 }
 
+/// A device runs at a node.
+public struct DeviceNote: Hashable, Sendable {
+    /// TENANT/NAME or NAME.
+    public let device: String
+    /// Tells the agent's process from others with the same key.
+    public let instance: UInt64
+
+    /// Returns nil if the name does not fit into a note.
+    public init?(device: String, instance: UInt64) {
+        guard (1...200).contains(device.utf8.count), device.utf8.allSatisfy({ $0 > 0x20 }) else { return nil }
+        self.device = device
+        self.instance = instance
+    }
+}
+
 /// One entry of a node that is not an endpoint.
 public enum GossipNote: Equatable, Sendable {
     case lease(Lease)
     case fact(AgentFact)
+    case device(DeviceNote)
 
     /// A node appends this to its version if it knows routes and claims. A rollback rewrites the version and so removes it.
     public static let versionMark = "+claims"
@@ -27,6 +43,7 @@ public enum GossipNote: Equatable, Sendable {
         case .lease(let lease): "//l \(lease.text)"
         case .fact(.kind(let endpoint, let kind)): "//\(kind.rawValue) \(endpoint.text)"
         case .fact(.use(let name)): "//use \(name.text)"
+        case .device(let note): "//device \(note.device) \(note.instance)"
         }
     }
 
@@ -39,6 +56,9 @@ public enum GossipNote: Equatable, Sendable {
             self = .fact(.use(name))
         } else if words.count == 2, let kind = EndpointKind(rawValue: words[0]) {
             self = .fact(.kind(ExactName(words[1]), kind))
+        } else if words.count == 3, words[0] == "device", let instance = UInt64(words[2]) {
+            guard let note = DeviceNote(device: words[1], instance: instance) else { return nil }
+            self = .device(note)
         } else {
             return nil
         }

@@ -56,9 +56,9 @@ public struct LeaseBook {
     // MARK: Claims
 
     /// Decides on all claims of an offer together and changes nothing. Pass the result to `merge` to grant it.
-    /// `hindrance` is a reason to grant nothing new. It does not affect the leases that the endpoint already has.
+    /// `blocker` is a reason to grant nothing new. It does not affect the leases that the endpoint already has.
     public func decide(
-        _ request: TunnelOffer, of endpoint: String, rules: some ClaimRules, hindrance: ClaimRefusal.Reason?, now: UInt64
+        _ request: TunnelOffer, of endpoint: String, rules: some ClaimRules, blocker: ClaimRefusal.Reason?, now: UInt64
     ) throws(ClaimRefusal) -> [Lease] {
         var names = request.offer.names
         if request.offer.port == .any { names.append(.port(try choosePort(request, endpoint, rules))) }
@@ -81,7 +81,7 @@ public struct LeaseBook {
                 (counts[Holder(tenant: tenant, subject: nil), default: 0] + added > rules.countMax(of: endpoint), .tenantLimit),
                 (records[name] == nil && records.count + added > countMax, .full),
             ]
-            if let reason = hindrance ?? limits.first(where: \.isReached)?.reason { throw ClaimRefusal(reason, name) }
+            if let reason = blocker ?? limits.first(where: \.isReached)?.reason { throw ClaimRefusal(reason, name) }
             let round = records[name].map { $0.round &+ 1 } ?? 0
             let lease = Lease(name: name, endpoint: endpoint, holder: request.holder, round: round, granted: now, heldUntil: 0)
             leases.append(Self.renewed(lease, now))

@@ -17,13 +17,12 @@ import PikoTelemetry
 protocol ClusterOwner: AnyObject {
     var setup: GenerationSetup { get }
     var counters: Counters { get }
-    var leases: LeaseKeeper { get }
-    var commands: ControlCommands { get }
     var isReady: Bool { get }
     /// Whether other nodes should choose others.
     var isLeaving: Bool { get }
     /// Whether the node is ready may depend on the cluster, and has changed.
     func announceReadiness()
+    func clusterChanged(_ event: ClusterEvent)
     /// Ends the node, as one that failed.
     func end(status: Int32)
     /// Another node was asked to disconnect agents or clients.
@@ -192,7 +191,7 @@ final class Cluster {
             tellEndpoints(of: other.node)
         }
         takeUpEndpoints()
-        owner.leases.membersChanged()
+        owner.clusterChanged(.membersChanged)
         registry.localCountChanged = { [weak self] endpoint, count in self?.handle(.setEndpoint(endpoint, count: count)) }
         takeUpAttributes(config)
         _ = orders
@@ -360,8 +359,8 @@ final class Cluster {
         case .nodeRemoved(let id, _):
             known[id] = nil
             registry.removeNode(id)
-            owner.leases.forget(node: id)
-            owner.leases.membersChanged()
+            owner.clusterChanged(.nodeGone(id))
+            owner.clusterChanged(.membersChanged)
             log.info(.cluster, "a node is forgotten") { $0.field("other_node", id) }
         case .endpoint(let id, let endpoint, let count):
             guard let other = known[id], other.status != .left else { return }
@@ -396,8 +395,8 @@ final class Cluster {
         // Of a node that has just appeared, they may be old. It appears before what it says of itself is known.
         if let before, !before.version.isEmpty { for order in other.orders where !before.orders.contains(order) { owner.carryOut(order, from: other.id) } }
         tell(other)
-        if other.status == .left { owner.leases.forget(node: other.id) }
-        if before?.status != other.status || before?.version != other.version { owner.leases.membersChanged() }
+        if other.status == .left { owner.clusterChanged(.nodeGone(other.id)) }
+        if before?.status != other.status || before?.version != other.version { owner.clusterChanged(.membersChanged) }
         if before?.status == .left, other.status != .left { tellEndpoints(of: other) }
     }
 
@@ -423,7 +422,7 @@ final class Cluster {
 
     private func tell(_ entry: String, of node: String, count: UInt32) {
         guard GossipNote.isNote(entry) else { return registry.setRemote(entry, node: node, count: count) }
-        if let note = GossipNote(entry) { owner.leases.heard(note, from: node, isPresent: count > 0) }
+        if let note = GossipNote(entry) { owner.clusterChanged(.note(note, node: node, isPresent: count > 0)) }
     }
 
     // MARK: Notes

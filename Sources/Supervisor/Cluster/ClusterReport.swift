@@ -9,41 +9,12 @@ import PikoMemory
 import PikoReactor
 import PikoTelemetry
 
-/// An answer to a worker that asks for a report.
-struct Report {
-    var status: UInt16
-    var body: [UInt8] = []
-
-    /// A body that is longer is not sent.
-    static let bodyBytesMax = 16 << 20
-    /// A report on a node with more entries is not even made: the node's whole work would wait for it.
-    static let entriesMax = 100_000
-    /// Messages that wait for a worker beyond which it gets no report.
-    static let waitingMax = 1_024
-
-    init(status: UInt16) { self.status = status }
-
-    init(status: UInt16 = 200, _ value: JSONValue) {
-        self.status = status
-        var text = ByteBuffer()
-        value.write(into: &text)
-        body = [UInt8](copying: text.span)
-    }
-
-    static let tooLong = failure(507, "the report is too long")
-
-    static func failure(_ status: UInt16, _ text: String) -> Report {
-        Report(status: status, .object([JSONMember("error", .string(text))]))
-    }
-}
-
 extension Cluster {
     /// The report at the path; status 404 without a body when there is none.
     func report(_ path: String) -> Report {
         let parts = path.split(separator: "/", maxSplits: 2, omittingEmptySubsequences: false).map { String($0) }
         switch parts.count {
         case 1 where path == "metrics": return metrics
-        case 1 where path == "routes": return Report(owner.commands.leases.report)
         case 2 where path == "cluster/nodes": return Report(.array(sortedNodes.map(summary)))
         case 2 where path == "gossip/nodes": return Report(.array(sortedNodes.map { .object(gossipMembers($0)) }))
         case 3 where parts[0] == "cluster" && parts[1] == "nodes":

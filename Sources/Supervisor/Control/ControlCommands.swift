@@ -11,9 +11,7 @@ struct ControlCommands {
     let reloader: Reloader
     let upgrader: Upgrader
     let disconnects: DisconnectService
-    let fleet: FleetKeeper
-    let leases: LeaseCommands
-    let certificates: CertificateKeeper
+    let features: [any NodeFeature]
 
     /// Makes the reply to a request, and gives it to `reply` now or when it is done.
     func answer(_ request: JSONValue, _ reply: @escaping (JSONValue) -> Void) {
@@ -30,13 +28,10 @@ struct ControlCommands {
             } else {
                 reply(failure("the node is \(lifecycle.machine.stateName)"))
             }
-        case "devices": reply(fleet.answer(request))
         case "disconnect": disconnects.disconnect(request, reply)
-        case "release": reply(leases.release(request))
-        case "certificates":
-            if request["retry"] == .bool(true) { certificates.retry() }
-            reply(CertificateReport(certificates).json)
-        default: reply(failure("unknown command \"\(command)\""))
+        default:
+            for feature in features { if let run = feature.commands[command] { return run(request, reply) } }
+            reply(failure("unknown command \"\(command)\""))
         }
     }
 

@@ -20,12 +20,13 @@ final class StatusService {
     private let inquiries: Inquiries
     private let readiness: Readiness
     private let problems: ProblemWatch
+    private let features: [any NodeFeature]
     private let cluster: () -> Cluster?
     private var history = LoadHistory()
 
     init(
         _ parts: NodeParts, lifecycle: Lifecycle, identity: NodeIdentity, memory: NodeMemory, traffic: NamedTraffic?, registry: Registry,
-        inquiries: Inquiries, readiness: Readiness, problems: ProblemWatch, cluster: @escaping () -> Cluster?
+        inquiries: Inquiries, readiness: Readiness, problems: ProblemWatch, features: [any NodeFeature], cluster: @escaping () -> Cluster?
     ) {
         self.parts = parts
         self.lifecycle = lifecycle
@@ -36,21 +37,20 @@ final class StatusService {
         self.inquiries = inquiries
         self.readiness = readiness
         self.problems = problems
+        self.features = features
         self.cluster = cluster
     }
 
     /// Sends the report at the path ("cluster/nodes", say) to the worker, now or when the workers have answered.
     func report(_ link: WorkerLink, _ request: UInt64, _ path: String) {
-        if link.waitingCount > Report.waitingMax {
-            return send(.failure(503, "too many status requests at once; try again"), to: link, request)
-        }
+        if link.isBacklogged { return send(.busy, to: link, request) }
+        for feature in features { if let report = feature.report(at: path) { return send(report, to: link, request) } }
         switch path {
         case "node": send(Report(.object(status)), to: link, request)
         case "workers": ask("loop", "loops", [JSONMember("workers", workers)], link, request)
         case "upstream/tunnels":
             ask("tunnels", "tunnels", [], isShort: registry.routes.tunnelCount > ControlLimits.tunnelsToldMax, link, request)
         case "ports": send(Report(PortReport.json(lifecycle.setup.config, parts.ports, registry.routes)), to: link, request)
-        case "certificates": send(Report(CertificateReport(problems.automatic).json), to: link, request)
         case "upstream/traffic": send(Report(trafficReport), to: link, request)
         case "endpoints": send(Report(EndpointReport.json(registry, traffic, now: parts.loop.now)), to: link, request)
         case "failures": ask("failures", "failures", [], link, request)
@@ -93,21 +93,12 @@ final class StatusService {
             report.body += answer.elements + Array("]}".utf8)
             send(report, to: process.link, request)
         }
-        if !isAsked { send(.failure(503, "too many status requests at once; try again"), to: link, request) }
+        if !isAsked { send(.busy, to: link, request) }
     }
 
-    /// Sends it in pages.
     private func send(_ report: Report, to link: WorkerLink, _ request: UInt64) {
-        var report = report.body.count > Report.bodyBytesMax ? .tooLong : report
         // Others may have been answered since it was asked for.
-        if link.waitingCount > Report.waitingMax { report = .failure(503, "too many status requests at once; try again") }
-        var start = 0
-        repeat {
-            let end = min(start + ControlLimits.reportBytesMax, report.body.count)
-            let page = Array(report.body[start..<end])
-            link.send(.reportPage(request: request, status: report.status, bytes: page, last: end == report.body.count))
-            start = end
-        } while start < report.body.count
+        (link.isBacklogged ? Report.busy : report).send(to: link, request: request)
     }
 
     /// Answers a worker's question about numbers, in pages.
@@ -281,6 +272,7 @@ final class StatusService {
         metrics.family("process_start_time_seconds", .gauge, "When the node started, in seconds since 1970.")
         metrics.seconds(identity.started)
         problems.render(into: &metrics)
+        for feature in features { feature.render(into: &metrics) }
         MetricsText.render(usageTotals, into: &metrics)
         metrics.family("piko_generation", .gauge, "The generation that gets new connections.")
         metrics.value(UInt64(lifecycle.machine.currentGeneration))

@@ -221,7 +221,7 @@ final class NodeTLS {
         do throws(ConfigError) {
             guard let fresh = try NodeCredentials(reading: lifecycle.setup.config) else { return }
             if let old = lifecycle.setup.credentials, fresh.isSame(as: old) { return }
-            lifecycle.setups[lifecycle.machine.currentGeneration]?.credentials = fresh
+            lifecycle.setups[lifecycle.machine.currentGeneration] = lifecycle.setup.with(credentials: fresh)
             giveAll()
             log.info(.server, "certificates read again")
         } catch {

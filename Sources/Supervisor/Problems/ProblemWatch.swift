@@ -1,4 +1,4 @@
-// Watches the node's own health: certificates, disk, descriptors, workers and lost nodes. The status route, the log and the metrics all
+// Watches the node's own health: features, disk, descriptors, workers and lost nodes. The status route, the log and the metrics all
 // report from this one list.
 
 import PikoBase
@@ -16,9 +16,7 @@ final class ProblemWatch {
     private let registry: Registry
     private let pool: WorkerPool
     private let oldNodes: OldNodes
-    let automatic: CertificateKeeper
-    private var files: [CertificateFile] = []
-    private var certificates: [CertificateDates] = []
+    private let features: [any NodeFeature]
     private var shortages = Episode(endingAfter: .seconds(60))
     private var droppedLines = Episode(endingAfter: .seconds(60))
     private var failedStarts = Episode(endingAfter: .seconds(60))
@@ -33,13 +31,15 @@ final class ProblemWatch {
     /// Other problems get a log line where they happen.
     private static let loggedKinds: Set<Problem.Kind> = [.certificate, .stateFolder, .descriptorLimit, .workerStalled]
     /// Only workers know the other kinds.
-    private static let ownKinds = loggedKinds.union([.workerFailed, .logDropped, .nodeLost, .oldNode, .configuration, .stateLost])
+    private static let ownKinds = loggedKinds.union([
+        .workerFailed, .logDropped, .nodeLost, .oldNode, .configuration, .stateLost, .duplicateDevice,
+    ])
 
     init(
         _ parts: NodeParts, lifecycle: Lifecycle, memory: NodeMemory, registry: Registry, pool: WorkerPool, oldNodes: OldNodes,
-        certificates: CertificateKeeper
+        features: [any NodeFeature]
     ) {
-        automatic = certificates
+        self.features = features
         self.oldNodes = oldNodes
         self.parts = parts
         self.lifecycle = lifecycle
@@ -51,9 +51,9 @@ final class ProblemWatch {
     /// Returns the current problems, and logs those that are new or over.
     @discardableResult
     func check() -> [Problem] {
-        let problems =
-            certificateProblems() + diskProblems() + counterProblems() + workerProblems() + lostNodes() + oldNodes.problems
-            + configurationProblems() + lostState()
+        var problems = features.flatMap { $0.problems }
+        problems += diskProblems() + counterProblems() + workerProblems() + lostNodes()
+        problems += oldNodes.problems + configurationProblems() + parts.state.problems
         var current: [[String]: Problem.Kind] = [:]
         for problem in problems where Self.loggedKinds.contains(problem.kind) {
             // A text may hold a time, so it does not identify its problem.
@@ -81,14 +81,6 @@ final class ProblemWatch {
                 metrics.value(UInt64(count), [("problem", kind.rawValue), ("severity", severity.rawValue)])
             }
         }
-        metrics.family("piko_tls_certificate_expiry_seconds", .gauge, "When a setting's first certificate expires, in seconds since 1970.")
-        let report = CertificateReport(automatic)
-        let ends = certificates.map { ($0.setting, $0.notAfter) } + (report.firstEnd.map { [("acme", $0)] } ?? [])
-        for (setting, end) in Dictionary(ends, uniquingKeysWith: min).sorted(by: <) {
-            metrics.value(UInt64(clamping: end), [("setting", setting)])
-        }
-        report.render(into: &metrics)
-        CertificateCounter.render(memory.region.read(), into: &metrics)
     }
 
     private var now: Instant { parts.loop.now }
@@ -100,16 +92,6 @@ final class ProblemWatch {
 
     private func file(of problem: Problem) -> String { String(problem.text.prefix { $0 != "(" }) }
 
-    private func certificateProblems() -> [Problem] {
-        let used = CertificateFile.all(lifecycle.setup)
-        if used != files { (files, certificates) = (used, used.compactMap(\.dates)) }
-        // Several ports often share one file.
-        var seen: Set<String> = []
-        let time = Int64(unixSeconds(now))
-        return certificates.compactMap { dates in dates.problem(at: time).flatMap { seen.insert(dates.file).inserted ? $0 : nil } }
-            + CertificateReport(automatic, isBrief: true).problems
-    }
-
     /// The mistakes that the start went on with. Those that deny access come first.
     private func configurationProblems() -> [Problem] {
         let all = lifecycle.setup.config.tolerated.map { mistake in
@@ -118,13 +100,6 @@ final class ProblemWatch {
             return Problem(.configuration, effect.isEmpty ? .warning : .critical, since: started, effect + mistake.message)
         }
         return Array((all.filter { $0.severity == .critical } + all.filter { $0.severity == .warning }).prefix(Self.mistakesMax))
-    }
-
-    private func lostState() -> [Problem] {
-        guard let loss = automatic.table?.loss, loss.since + UInt64(Self.lossMemory.components.seconds) > StateFolder.now else {
-            return parts.state.problems
-        }
-        return parts.state.problems + [loss]
     }
 
     private func diskProblems() -> [Problem] {

@@ -5,30 +5,41 @@ import PikoControl
 import PikoReactor
 import PikoServerSettings
 
-/// The configuration that a generation of workers runs with.
-struct GenerationSetup {
+/// The configuration that a generation of workers runs with. Generations share it, so it never changes.
+final class GenerationSetup {
     let config: ServerConfig
     /// Without the tenants and routes.
     let settings: [PikoControl.Setting]
     /// What tokens are checked with.
     let tokenKeys: TokenKeyring
     /// What its ports need for TLS; nil: none speaks it.
-    var credentials: NodeCredentials?
+    let credentials: NodeCredentials?
 
     /// `known`: the current setup, whose keys for tokens stay where `isKnown` is true and the settings are the same.
     init(_ config: ServerConfig, after known: GenerationSetup? = nil, where isKnown: (TokenPort) -> Bool = { _ in false }) {
         self.config = config
         tokenKeys = TokenKeyring(config, after: known?.tokenKeys, where: isKnown)
         settings = config.workerSettings.map { PikoControl.Setting(key: $0.0, value: $0.1) }
+        credentials = nil
+    }
+
+    private init(copying other: GenerationSetup, credentials: NodeCredentials?) {
+        config = other.config
+        tokenKeys = other.tokenKeys
+        settings = other.settings
+        self.credentials = credentials
     }
 
     /// With the files that it names.
-    init(reading config: ServerConfig, after known: GenerationSetup? = nil) throws(ConfigError) {
+    convenience init(reading config: ServerConfig, after known: GenerationSetup? = nil) throws(ConfigError) {
         // The folder's files are only read when they change, but their keys may have changed since.
         let inFolder = Set(config.upstream.tenants.filter(\.isFromFile).map(\.id))
-        self.init(config, after: known) { inFolder.contains($0.tenant) }
-        credentials = try NodeCredentials(reading: config)
+        let plain = GenerationSetup(config, after: known) { inFolder.contains($0.tenant) }
+        let credentials = try NodeCredentials(reading: config)
+        self.init(copying: plain, credentials: credentials)
     }
+
+    func with(credentials: NodeCredentials?) -> GenerationSetup { GenerationSetup(copying: self, credentials: credentials) }
 
     /// How many workers it has.
     var workers: Int { config.server.workers > 0 ? config.server.workers : System.processorCount }

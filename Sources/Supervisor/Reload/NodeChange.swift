@@ -23,7 +23,7 @@ enum NodeChange {
     var isUpgrade: Bool { if case .upgrading = self { true } else { false } }
 
     /// Why a reload, or an upgrade, can't begin; nil: it can.
-    func hindrance(forUpgrade isUpgrade: Bool) -> String? {
+    func conflict(forUpgrade isUpgrade: Bool) -> String? {
         switch self {
         case .none: nil
         case .preparing, .reloading, .adapting: isUpgrade ? "a reload is in progress" : "another reload is in progress"

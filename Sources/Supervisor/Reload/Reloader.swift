@@ -62,14 +62,15 @@ final class Reloader {
     private let keySets: KeySets
     private let revocations: RevocationWatcher
     private let configurator: WorkerConfigurator
+    private let oldNodes: OldNodes
     private let cluster: () -> Cluster?
     private let portsMoved: () -> Void
     private var pending: PendingReload?
 
     init(
         _ parts: NodeParts, lifecycle: Lifecycle, pool: WorkerPool, registry: Registry, ports: PortUpdater, tenants: TenantStore,
-        keySets: KeySets, revocations: RevocationWatcher, configurator: WorkerConfigurator, cluster: @escaping () -> Cluster?,
-        portsMoved: @escaping () -> Void
+        keySets: KeySets, revocations: RevocationWatcher, configurator: WorkerConfigurator, oldNodes: OldNodes,
+        cluster: @escaping () -> Cluster?, portsMoved: @escaping () -> Void
     ) {
         self.parts = parts
         self.lifecycle = lifecycle
@@ -80,6 +81,7 @@ final class Reloader {
         self.keySets = keySets
         self.revocations = revocations
         self.configurator = configurator
+        self.oldNodes = oldNodes
         self.cluster = cluster
         self.portsMoved = portsMoved
     }
@@ -88,7 +90,7 @@ final class Reloader {
     func reload(_ workers: NewWorkers = .ifNeeded, _ done: @escaping (ReloadOutcome) -> Void) {
         if tenants.isUpdating { return tenants.afterUpdate { [unowned self] in reload(workers, done) } }
         guard lifecycle.change.isNone, lifecycle.machine.mayReload else {
-            return refuse(lifecycle.change.hindrance(forUpgrade: false) ?? "the node is \(lifecycle.machine.stateName)", done)
+            return refuse(lifecycle.change.conflict(forUpgrade: false) ?? "the node is \(lifecycle.machine.stateName)", done)
         }
         parts.log.info(.server, "reloading")
         parts.services.reloading()
@@ -97,10 +99,9 @@ final class Reloader {
             var outcome = ReloadOutcome()
             outcome.changed = ServerConfig.changes(lifecycle.setup.config, config)
             if !outcome.changed.isEmpty { try refuseBlankFile() }
-            try cluster()?.owner.leases.oldNodes.check(config, after: lifecycle.setup.config)
-            let oldNodes = cluster()?.owner.leases.oldNodes.names ?? []
+            try oldNodes.check(config, after: lifecycle.setup.config)
             let features = registry.processes.workers.filter(\.link.hasGreeted).map { ($0.worker, $0.link.features) }
-            try RuleSupport.check(config, after: lifecycle.setup.config, oldNodes: oldNodes, workers: features)
+            try RuleSupport.check(config, after: lifecycle.setup.config, oldNodes: oldNodes.names, workers: features)
             outcome.kept = try fixedKeys(config)
             begin(config, workers, outcome, done)
         } catch {

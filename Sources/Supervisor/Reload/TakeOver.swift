@@ -199,9 +199,7 @@ extension Node {
             config.cluster = file.cluster
             var known = state.setup.config
             known.cluster = file.cluster
-            let credentials = lifecycle.setups[machine.currentGeneration]?.credentials
-            lifecycle.setups[machine.currentGeneration] = GenerationSetup(known)
-            lifecycle.setups[machine.currentGeneration]?.credentials = credentials
+            lifecycle.setups[machine.currentGeneration] = GenerationSetup(known).with(credentials: setup.credentials)
         }
         do {
             if let taken = state.cluster {

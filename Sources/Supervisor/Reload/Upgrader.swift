@@ -18,11 +18,12 @@ final class Upgrader {
     private let keys: TokenKeyWatcher
     private let revocations: RevocationWatcher
     private let work: RunningWork
+    private let features: [any NodeFeature]
     private let cluster: () -> Cluster?
 
     init(
         _ parts: NodeParts, lifecycle: Lifecycle, handover: Handover, reloader: Reloader, tenants: TenantStore, keys: TokenKeyWatcher,
-        revocations: RevocationWatcher, work: RunningWork, cluster: @escaping () -> Cluster?
+        revocations: RevocationWatcher, work: RunningWork, features: [any NodeFeature], cluster: @escaping () -> Cluster?
     ) {
         self.parts = parts
         self.lifecycle = lifecycle
@@ -32,6 +33,7 @@ final class Upgrader {
         self.keys = keys
         self.revocations = revocations
         self.work = work
+        self.features = features
         self.cluster = cluster
     }
 
@@ -40,7 +42,7 @@ final class Upgrader {
     func start(to path: String?, reply: @escaping (JSONValue) -> Void) {
         if tenants.isUpdating { return tenants.afterUpdate { [unowned self] in start(to: path, reply: reply) } }
         guard lifecycle.change.isNone, lifecycle.machine.mayReload else {
-            return sayNotUpgraded(lifecycle.change.hindrance(forUpgrade: true) ?? "the node is \(lifecycle.machine.stateName)", reply)
+            return sayNotUpgraded(lifecycle.change.conflict(forUpgrade: true) ?? "the node is \(lifecycle.machine.stateName)", reply)
         }
         do throws(StartError) {
             try reloader.checkRoom(lifecycle.setup.policy)
@@ -59,13 +61,10 @@ final class Upgrader {
                 case .success(let report) where report["ports"] != .bool(true) && !TCPPortConfig.socketKeys(lifecycle.setup.config).isEmpty:
                     let keys = TCPPortConfig.socketKeys(lifecycle.setup.config).joined(separator: " and ")
                     upgradeFailed("the other version does not know \(keys); reload without that setting first", reply)
-                case .success(let report) where report["ports"] != .bool(true) && cluster()?.owner.leases.hasLeases == true:
-                    upgradeFailed(
-                        "the other version does not know claims, and would send claimed hosts to other endpoints; "
-                            + "list them with piko server status routes, and free them with piko server release", reply)
                 case .success(let report) where report["ports"] != .bool(true) && RulesConfig.areUsed(by: lifecycle.setup.config):
                     upgradeFailed("the other version would leave the endpoints with rules unprotected; remove the rules first", reply)
                 case .success(let report):
+                    if let reason = features.compactMap({ $0.objection(toProgram: report) }).first { return upgradeFailed(reason, reply) }
                     handOver(to: supervisor, worker: worker, report: report, reply)
                 }
             }

@@ -93,9 +93,8 @@ final class TenantStore {
         keySets.want(lifecycle.setup.config, new)
         keySets.whenTried { [unowned self, new] in
             guard lifecycle.machine.mayReload, !lifecycle.isFrozen else { return endUpdate() }
-            var next = GenerationSetup(new, after: lifecycle.setup) { _ in true }
-            next.credentials = lifecycle.setup.credentials
-            apply(next)
+            let next = GenerationSetup(new, after: lifecycle.setup) { _ in true }
+            apply(next.with(credentials: lifecycle.setup.credentials))
         }
     }
 

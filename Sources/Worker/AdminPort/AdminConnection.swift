@@ -19,7 +19,7 @@ final class AdminConnection: HTTPConnection, TrackedConnection {
     /// What a request waits for, and how long.
     private var route = AdminRoute.health
     private var path = ""
-    private var order: FleetOrder?
+    private var order: OrderRequest?
     private var forward: AdminForward?
     private var forwardedTo = ""
     private var timer: CallbackTimer?
@@ -51,9 +51,9 @@ final class AdminConnection: HTTPConnection, TrackedConnection {
     override func requestArrived() {
         let target = AdminTarget(withHeadBytes { bytes in ReservedPath.text(bytes.extracting(head.originTarget)) ?? "" })
         do throws(HTTPError) {
-            if target.path != FleetOrder.path { try authorise(target) }
+            if target.path != OrderRequest.path { try authorise(target) }
             order = try withHeadBytes { bytes throws(HTTPError) in
-                target.path == FleetOrder.path ? try FleetOrder(head, bytes, for: target.forward, from: peer, port) : nil
+                target.path == OrderRequest.path ? try OrderRequest(head, bytes, for: target.forward, from: peer, port) : nil
             }
         } catch {
             respondError(status: error.status, error.reason)
@@ -118,7 +118,7 @@ final class AdminConnection: HTTPConnection, TrackedConnection {
     private func ask(_ report: String) {
         self.report.removeAll()
         waitFor(Self.reportTime)
-        statusRequest = port.questions.askReport(self, report, order: order)
+        statusRequest = port.questions.ask(self) { order?.packet(number: $0) ?? ControlPacket(.reportRequest(request: $0, path: report)) }
     }
 
     private func timeIsUp() {

@@ -39,12 +39,12 @@ final class AdminQuestions {
         pause.schedule(after: Self.pauseTime)
     }
 
-    private func ask(
-        _ connection: AdminConnection, mark: UInt64 = 0, fields: ControlFields = ControlFields(), _ message: (UInt64) -> ControlMessage
-    ) -> UInt64 {
+    /// Sends the question that `packet` makes from its number. Returns that number.
+    func ask(_ connection: AdminConnection, mark: UInt64 = 0, _ packet: (UInt64) -> ControlPacket) -> UInt64 {
         let request = next | mark
         next += 1
-        asking[request] = Question(connection: connection, message: message(request), fields: fields)
+        let packet = packet(request)
+        asking[request] = Question(connection: connection, message: packet.message, fields: packet.fields)
         if !isSettling { send(request) }
         return request
     }
@@ -69,19 +69,13 @@ final class AdminQuestions {
 
     /// Asks for what only the supervisor knows.
     func askStatus(_ connection: AdminConnection, kind: StatusKind) -> UInt64 {
-        ask(connection) { .statusRequest(request: $0, kind: kind) }
+        ask(connection) { ControlPacket(.statusRequest(request: $0, kind: kind)) }
     }
 
     func statusPage(_ request: UInt64, entries: [StatusEntry], isLast: Bool) {
         guard let connection = asking[request]?.connection else { return }
         if isLast { asking[request] = nil }
         connection.statusPage(entries, isLast: isLast)
-    }
-
-    /// Asks for a document about the node or the cluster.
-    func askReport(_ connection: AdminConnection, _ path: String, order: FleetOrder? = nil) -> UInt64 {
-        let fields = order.map { ControlFields(.orders, line: $0.line) } ?? ControlFields()
-        return ask(connection, fields: fields) { .reportRequest(request: $0, path: path) }
     }
 
     func reportPage(_ request: UInt64, _ status: UInt16, _ page: [UInt8], isLast: Bool) {
@@ -97,7 +91,7 @@ final class AdminQuestions {
 
     /// Asks for a connection to another node's admin port.
     func dial(_ connection: AdminConnection, node: String) -> UInt64 {
-        ask(connection, mark: Self.dialMark) { .dialAdmin(request: $0, node: node) }
+        ask(connection, mark: Self.dialMark) { ControlPacket(.dialAdmin(request: $0, node: node)) }
     }
 
     /// The connection came, or did not.

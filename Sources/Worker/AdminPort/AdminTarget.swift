@@ -34,7 +34,7 @@ enum AdminRoute: Equatable {
         case "/ready": self = .ready
         case "/metrics": self = .metrics
         case "/status/routes": self = .report("routes")
-        case FleetOrder.path, "/status/devices": self = .report("devices")
+        case OrderRequest.path, "/status/devices": self = .report("devices")
         case _ where path.hasPrefix("/status/devices/") && Self.isName(path.dropFirst("/status/devices/".count)):
             self = .report(String(path.dropFirst("/status/".count)))
         case "/status/upstream/endpoints": self = .endpoints

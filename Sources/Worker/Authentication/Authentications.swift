@@ -15,13 +15,13 @@ import PikoTelemetry
 final class Authentications {
     private struct Ports {
         private let all: [PortAuthentication]
-        let fleet: FleetGate
+        let devices: DeviceTokens
         let hasTenantsFolder: Bool
         let publicURL: String
 
         init(_ config: ServerConfig, subjectKey: [UInt8]) {
             all = PortSettings.table(config).map { PortAuthentication($0.kind, $0.auth, subjectKey: subjectKey) }
-            fleet = FleetGate(config.fleet, subjectKey: subjectKey)
+            devices = DeviceTokens(config.fleet, subjectKey: subjectKey)
             hasTenantsFolder = !config.upstream.tenantsFolder.isEmpty
             publicURL = config.proxy.publicURL
         }
@@ -44,14 +44,16 @@ final class Authentications {
     private let supervisor: SupervisorLink
 
     /// `subjectKey`: the node's, for the subjects of quotas.
-    init(_ loop: Loop, _ config: ServerConfig, subjectKey: [UInt8], telemetry: WorkerTelemetry, supervisor: SupervisorLink) {
+    init(
+        _ loop: Loop, _ config: ServerConfig, subjectKey: [UInt8], hosts: HostTable, telemetry: WorkerTelemetry, supervisor: SupervisorLink
+    ) {
         self.loop = loop
         self.subjectKey = subjectKey
         self.telemetry = telemetry
         self.supervisor = supervisor
         ports = Ports(config, subjectKey: subjectKey)
         let questions = LoginQuestions(loop, supervisor: supervisor)
-        visitors = VisitorRules(config.rules, nodeKey: subjectKey, tenants: tenants, questions: questions)
+        visitors = VisitorRules(config.rules, nodeKey: subjectKey, tenants: tenants, hosts: hosts, questions: questions)
         tenants.hasFolder = ports.hasTenantsFolder
         tenants.publicURL = ports.publicURL
     }
@@ -59,11 +61,11 @@ final class Authentications {
     var proxy: PortAuthentication { ports[.proxy] }
     var upstream: PortAuthentication { ports[.upstream] }
     var admin: PortAuthentication { ports[.admin] }
-    var fleet: FleetGate { ports.fleet }
+    var devices: DeviceTokens { ports.devices }
 
     /// Whether an agent's data connections end with its session, whatever ended that. Where agents need a token, what it opened is gone
     /// with it: a session that ended may be one that is not let in any more, and its quota is free for others.
-    var bindsDataToSessions: Bool { upstream.isEnabled || fleet.isEnabled || !tenants.isEmpty }
+    var bindsDataToSessions: Bool { upstream.isEnabled || devices.isEnabled || !tenants.isEmpty }
 
     // MARK: What the supervisor tells
 
@@ -76,7 +78,6 @@ final class Authentications {
     /// Stores a new or changed tenant until `apply`; nil removes it.
     func prepare(tenant id: String, _ config: TenantConfig?) {
         nextTenants[id] = .some(config.map { Tenant($0, subjectKey: subjectKey) })
-        tenants.hosts.prepare(tenant: id, config?.routes ?? [])
     }
 
     /// Adds a key to the port or tenant, preferably to the one that waits for `apply`.
@@ -104,7 +105,6 @@ final class Authentications {
         let changes = nextTenants
         nextTenants = [:]
         tenants.change(changes)
-        tenants.hosts.apply()
         visitors.apply()
         tenants.hasFolder = ports.hasTenantsFolder
         tenants.publicURL = ports.publicURL
@@ -121,10 +121,13 @@ final class Authentications {
     /// Whether the key that an agent's token was signed with is still there.
     func hasKey(_ mark: UInt64, of tenant: [UInt8]) -> Bool {
         let port = tenant.isEmpty ? upstream : tenants.named(String(decoding: tenant, as: UTF8.self))?.upstream
-        if fleet.hasKey(mark, of: tenant) { return true }
-        if fleet.isEnabled, port?.isEnabled == false { return false }
+        if devices.hasKey(mark, of: tenant) { return true }
+        if devices.isEnabled, port?.isEnabled == false { return false }
         return port?.keepsTunnels(ofKey: mark) ?? true
     }
+
+    /// Whether the tunnel's agent is an enrolled device.
+    func isDevice(_ tunnel: Tunnel) -> Bool { devices.hasKey(tunnel.token.marks.key, of: tunnel.endpoint.tenant) }
 
     /// Whom requests without a valid token are counted for.
     func subject(of address: IPAddress) -> QuotaSubject { TokenSubject(key: subjectKey).strangers(address) }

@@ -71,7 +71,6 @@ final class TenantTable {
     /// How many tenants have each `publicDomain`.
     private var publicDomains: [[UInt8]: Int] = [:]
     private(set) var domains = SharedDomains()
-    let hosts = HostTable()
 
     /// Replaces tenants by name; nil removes one.
     func change(_ changes: [String: Tenant?]) {

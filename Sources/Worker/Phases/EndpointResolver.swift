@@ -48,7 +48,7 @@ struct EndpointResolver {
     /// Reads the name. `isOurs`: a sibling or node sent the request, so only a header names the tenant. `last`: the endpoint of the
     /// connection's previous request, which saves a lookup.
     mutating func read(_ head: borrowing Head, _ bytes: Span<UInt8>, isOurs: Bool, last: Endpoint?, _ port: ProxyPort) throws(HTTPError) {
-        if !isOurs, !port.authentications.tenants.hosts.targets.isEmpty || port.leases.hasHosts, try readRoute(head, bytes, last, port) {
+        if !isOurs, !port.hosts.targets.isEmpty || port.leases.hasHosts, try readRoute(head, bytes, last, port) {
             return
         }
         let prefix = try readTenant(head, bytes, isOurs: isOurs, port.authentications.tenants)
@@ -96,9 +96,9 @@ struct EndpointResolver {
         let (tenants, path) = (port.authentications.tenants, bytes.extracting(head.path(in: bytes)))
         let target: HostTable.Target
         var strippedBytes = 0
-        switch tenants.hosts.tree.match(host: bytes.extracting(range), path: path) {
+        switch port.hosts.tree.match(host: bytes.extracting(range), path: path) {
         case .route(let index, let pathBytes):
-            let route = tenants.hosts.targets[index]
+            let route = port.hosts.targets[index]
             target = Self.exactIngress(below: route, head, bytes, port) ?? route
             if route.stripsPath { strippedBytes = pathBytes }
         case .otherHost:

@@ -88,7 +88,7 @@ final class ProxyConnection: HTTPConnection, TrackedConnection, EndpointClient, 
         delayed = nil
         router.reset()
         report.begin()
-        if !HTTPChallenge.answers(self), !ProofDesk.answers(self) { runPhases() }
+        if !HTTPChallenge.answers(self), !WorkerFleet.answers(self) { runPhases() }
     }
 
     private func runPhases() {

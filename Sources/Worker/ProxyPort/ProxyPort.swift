@@ -22,7 +22,8 @@ final class ProxyPort: Port {
     let quotas: QuotaAccount
     var hopProof: HopProof
     let routes: RouteTable
-    let leases = LeaseTable()
+    let hosts: HostTable
+    let leases: LeaseTable
     let agents: AgentTable
     let waitingRoom: WaitingRoom
     let data: DataTable
@@ -33,13 +34,13 @@ final class ProxyPort: Port {
     private var clockWarning = WarningLimit()
     var http2Warning = WarningLimit()
     var cookies = CookieGuard()
-    private(set) lazy var proofs = ProofDesk(self, supervisor: supervisor)
+    var fleet: WorkerFleet!
 
     init(
         _ context: HTTPContext, _ config: ServerConfig.Proxy, telemetry: WorkerTelemetry, admission: Admission, entrances: Entrances,
         authentications: Authentications, quotas: QuotaAccount, hopProof: HopProof, routes: RouteTable, agents: AgentTable,
         waitingRoom: WaitingRoom, data: DataTable, siblings: SiblingTable, nodes: NodeTable, connections: ConnectionTable,
-        supervisor: SupervisorLink
+        hosts: HostTable, leases: LeaseTable, supervisor: SupervisorLink
     ) {
         self.context = context
         self.config = config
@@ -50,6 +51,8 @@ final class ProxyPort: Port {
         self.quotas = quotas
         self.hopProof = hopProof
         self.routes = routes
+        self.hosts = hosts
+        self.leases = leases
         self.agents = agents
         self.waitingRoom = waitingRoom
         self.data = data

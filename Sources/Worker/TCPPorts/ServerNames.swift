@@ -36,8 +36,8 @@ struct ServerNames {
     /// The endpoint's whole name.
     private func endpoint(of name: String) -> String? {
         let tenants = port.authentications.tenants
-        switch tenants.hosts.tree.match(wholeHost: Array(name.utf8).span) {
-        case .route(let index, _): return tenants.hosts.targets[index].endpoint
+        switch port.hosts.tree.match(wholeHost: Array(name.utf8).span) {
+        case .route(let index, _): return port.hosts.targets[index].endpoint
         case .otherPath, .ambiguous: return nil
         case .otherHost: if let claimed = port.leases.endpoint(ofHost: name) { return claimed }
         }

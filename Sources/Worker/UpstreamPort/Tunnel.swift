@@ -76,7 +76,6 @@ final class Tunnel: MuxSessionDelegate {
     var quotas: [Quota]
     /// Whom its token stands for; nothing when it came without one.
     private(set) var token: TokenIdentity
-    var caller: Caller?
     /// What its agent has announced and claimed. Once granted, the port has a number.
     var offer: TunnelOffer?
     /// Why this node ended it; nil: it didn't.
@@ -261,7 +260,7 @@ final class Tunnel: MuxSessionDelegate {
     }
 
     override func session(_ session: MuxSession, accepted channel: YamuxChannel) {
-        if let desk = table.desk { desk.accept(channel, of: self) } else { channel.abort() }
+        if let observer = table.observer { observer.tunnel(self, accepted: channel) } else { channel.abort() }
     }
 
     override func sessionWentAway(_ session: MuxSession) {

@@ -55,7 +55,7 @@ final class TunnelTable {
     /// Bridges to sessions in other workers, of streams that are used here.
     let bridgesOut = BridgeCount()
     private lazy var departures = Departures(loop)
-    var desk: FleetDesk?
+    var observer: (any TunnelObserver)?
     /// Called when one opened, when one ended, and when anything did that a drain may wait for.
     var opened: () -> Void = {}
     var ended: (Tunnel) -> Void = { _ in }
@@ -104,10 +104,10 @@ final class TunnelTable {
 
     private func sendRegistration(of tunnel: Tunnel, _ quotas: TunnelQuotas) {
         let kind = tunnel.agent == nil ? TunnelKind.session : .directSession
-        var fields = offerLine(of: tunnel).map { ControlFields(.offers, line: $0) } ?? ControlFields()
+        var fields = offerLine(of: tunnel).map { ControlFields(.offers, line: $0.text) } ?? ControlFields()
         let marks = tunnel.token.marks
         // The devices of one enrolment token share their `jti`, and so one allowance of certificates.
-        let hasOwnSubject = marks.subject != 0 && desk?.isEnrolled(tunnel) != true
+        let hasOwnSubject = marks.subject != 0 && !authentications.isDevice(tunnel)
         if !marks.isEmpty { fields.set(.tokenOwner, number: hasOwnSubject ? marks.subject : marks.id) }
         supervisor.send(.register(tunnel: tunnel.id, endpoint: tunnel.endpoint.name, kind: kind, quotas: quotas), fields: fields)
     }
@@ -117,9 +117,9 @@ final class TunnelTable {
     /// False while the supervisor is being replaced, and after a rollback.
     var takesClaims: Bool { supervisor.features.contains(ControlFeatures(field: .offers)) }
 
-    private func offerLine(of tunnel: Tunnel) -> String? {
+    private func offerLine(of tunnel: Tunnel) -> OfferLine? {
         guard let offer = tunnel.offer, offer.isTracked else { return nil }
-        return OfferLine(tunnel: tunnel.id, endpoint: tunnel.endpoint.name, offer: offer, isGranted: registering[tunnel.id] == nil).text
+        return OfferLine(tunnel: tunnel.id, endpoint: tunnel.endpoint.name, offer: offer, isGranted: registering[tunnel.id] == nil)
     }
 
     /// Tells a supervisor that has just taken over what the tunnels have announced and claimed.
@@ -128,7 +128,7 @@ final class TunnelTable {
         let all =
             tunnels.values.filter { $0.session?.isGoingAway == false }
             + arriving.values.map(\.tunnel) + registering.values.compactMap(\.tunnel)
-        for page in ControlFields.pages(.offers, lines: all.compactMap(offerLine)) { supervisor.send(.offers, fields: page) }
+        supervisor.send(.offers(all.compactMap(offerLine)))
     }
 
     /// The supervisor has decided on a tunnel's claims, or has taken them away.
@@ -208,7 +208,7 @@ final class TunnelTable {
             return unregister(tunnel)
         }
         routes.add(tunnel)
-        desk?.arrived(tunnel, isMoved: isMoved)
+        observer?.tunnelOpened(tunnel, isMoved: isMoved)
         if let place = tunnel.place { agents.open(place) }
         tunnel.endpoint.serveWaiting()
         tunnel.endpoint.agentMayBeBack()
@@ -228,7 +228,7 @@ final class TunnelTable {
     /// The tunnel takes no new streams.
     func left(_ tunnel: Tunnel) {
         guard routes.remove(tunnel) else { return }
-        desk?.left(tunnel)
+        observer?.tunnelLeft(tunnel)
         freePlace(tunnel)
         unregister(tunnel)
         tunnel.endpoint.serveWaiting()

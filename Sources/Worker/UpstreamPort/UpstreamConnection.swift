@@ -6,7 +6,6 @@ import PikoAuthentication
 import PikoBase
 import PikoConfig
 import PikoControl
-import PikoJSON
 import PikoMemory
 import PikoReactor
 import PikoServerSettings
@@ -43,7 +42,7 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
         if PathProbeAnswer.takes(self, self, port.connections, port.telemetry) { return }
         do throws(HTTPError) {
             try withHeadBytes { bytes throws(HTTPError) in try port.connections.entrances.roles.checkAgent(head, bytes) }
-            if withHeadBytes({ bytes in FleetGate.isTokenRequest(head, bytes) }) { return issueToken() }
+            if port.fleet.answers(self, from: peer) { return }
             let path = try withHeadBytes { bytes throws(HTTPError) in try ReservedPath.upstream(bytes.extracting(head.path(in: bytes))) }
             switch path {
             case .session(let endpoint):
@@ -57,16 +56,6 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
             }
         } catch {
             respondError(error)
-        }
-    }
-
-    private func issueToken() {
-        // The answer may come at once, and must not change the connection's input while the head is read from it.
-        let bytes = withHeadBytes { [UInt8](copying: $0) }
-        let request = head
-        port.authentications.fleet.answer(request, bytes.span, from: peer, port) { [weak self] status, answer in
-            let body = answer.documentBytes
-            self?.respond(status: status, contentType: "application/json", fields: "Cache-Control: no-store\r\n", body: body.span)
         }
     }
 
@@ -95,7 +84,7 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
                 tokens = tenant.upstream
                 name = try Self.name(endpoint, ofTenant: tenant.id)
             }
-            tokens = port.authentications.fleet.keys(for: FleetGate.token("Bearer", head, bytes), beside: tokens)
+            tokens = port.authentications.devices.keys(for: head.credential("Bearer", in: bytes), beside: tokens)
             permission = try tokens.authorise(head, bytes, endpoint: Array(endpoint.utf8), port.authentications)
             if let tenant, !tenant.access.admits(peer.ip) { throw TenantTable.notAllowed }
             if tenant?.isSuspended == true { throw TenantTable.suspended(status: 503) }
@@ -192,7 +181,7 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
         if let url = publicURL(of: tunnel.endpoint) { answer.append("x-piko-public-url: \(url)\r\n") }
         if otherTunnels > 0, tunnel.origin.isOurs { answer.append("x-piko-other-tunnels: \(otherTunnels)\r\n") }
         if let offer = tunnel.offer { answer.append(OfferHeader.answer(offer.offer, for: tunnel.endpoint, port.authentications.visitors)) }
-        if tunnel.origin.isOurs, withHeadBytes({ bytes in FleetGate.field("x-piko-calls", head, bytes) != nil }) {
+        if tunnel.origin.isOurs, withHeadBytes({ bytes in head.value(named: "x-piko-calls", in: bytes) != nil }) {
             answer.append("x-piko-calls: \(tunnel.secondsLeft)\r\n")
         }
         if let agent = tunnel.agent { writeGrant(agent, tunnel, into: &answer) }

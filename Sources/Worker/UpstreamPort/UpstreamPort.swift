@@ -17,7 +17,7 @@ final class UpstreamPort: Port {
     let tunnels: TunnelTable
     let data: DataTable
     let connections: ConnectionTable
-    var proofs: ProofDesk!
+    var fleet: WorkerFleet!
 
     init(
         _ context: HTTPContext, telemetry: WorkerTelemetry, admission: Admission,

@@ -6,12 +6,13 @@ import PikoBase
 import PikoConfig
 import PikoControl
 import PikoGossip
+import PikoJSON
 import PikoReactor
 import PikoServerSettings
 import PikoTelemetry
 
 /// The node's part in claims of hosts and ports.
-final class LeaseKeeper {
+final class LeaseKeeper: NodeFeature {
     /// What one tunnel has announced and been granted.
     private struct Holding {
         let endpoint: ExactName
@@ -24,7 +25,7 @@ final class LeaseKeeper {
     }
 
     let store: LeaseStore
-    let oldNodes: OldNodes
+    private let oldNodes: OldNodes
     private(set) var facts = AgentFacts()
     private let loop: Loop
     private let log: Logger
@@ -49,7 +50,10 @@ final class LeaseKeeper {
     /// The source of the facts that this node published before an upgrade, until the workers have repeated theirs.
     private static let formerSelf = ""
 
-    init(_ parts: NodeParts, lifecycle: Lifecycle, registry: Registry, counters: Counters, cluster: @escaping () -> Cluster?) {
+    init(
+        _ parts: NodeParts, lifecycle: Lifecycle, registry: Registry, oldNodes: OldNodes, counters: Counters,
+        cluster: @escaping () -> Cluster?
+    ) {
         loop = parts.loop
         log = parts.log
         self.counters = counters
@@ -57,7 +61,7 @@ final class LeaseKeeper {
         self.registry = registry
         self.cluster = cluster
         store = LeaseStore(in: parts.state, cluster: cluster)
-        oldNodes = OldNodes(log: parts.log)
+        self.oldNodes = oldNodes
         store.changed = { [unowned self] change in
             guard change.isLoss || change.old?.granted != change.new?.granted else { return }
             changedNames.insert(change.name)
@@ -75,7 +79,7 @@ final class LeaseKeeper {
         return policy
     }
 
-    var hasLeases: Bool { store.book.records.values.contains { !$0.isReleased } }
+    private var hasLeases: Bool { store.book.records.values.contains { !$0.isReleased } }
 
     // MARK: Life
 
@@ -85,12 +89,13 @@ final class LeaseKeeper {
             switch note {
             case .lease(let lease): store.merge([lease])
             case .fact(let fact): facts.set(fact, at: Self.formerSelf, isPresent: true, now: loop.now)
+            case .device: break
             }
         }
         if cluster()?.ownNotes.isEmpty == false { settler.schedule(after: .seconds(3)) }
         configurationChanged()
         tick()
-        for process in registry.processes.workers { fill(process) }
+        for process in registry.processes.workers { workerJoined(process) }
     }
 
     /// Another program takes over, or the node ends.
@@ -132,14 +137,29 @@ final class LeaseKeeper {
             switch note {
             case .lease(let lease): cluster()?.publish(note, isPresent: store.book.records[lease.name] == lease)
             case .fact(let fact): publish(fact)
+            case .device: break
             }
         }
+    }
+
+    // MARK: Operators
+
+    private var operatorView: LeaseCommands { LeaseCommands(leases: self, lifecycle: lifecycle, log: log) }
+
+    var commands: [String: ControlCommand] { ["release": { [self] request, reply in reply(operatorView.release(request)) }] }
+
+    func report(at path: String) -> Report? { path == "routes" ? Report(operatorView.report) : nil }
+
+    func objection(toProgram report: JSONValue) -> String? {
+        guard report["ports"] != .bool(true), hasLeases else { return nil }
+        return "the other version does not know claims, and would send claimed hosts to other endpoints; "
+            + "list them with piko server status routes, and free them with piko server release"
     }
 
     // MARK: Tunnels
 
     /// Why nothing new can be granted now.
-    private var hindrance: ClaimRefusal.Reason? {
+    private var blocker: ClaimRefusal.Reason? {
         let others = cluster()?.known.values.filter { $0.status != .left } ?? []
         if config.stateFolder.isEmpty { return .noStateFolder }
         if !hasKey, !others.isEmpty || !config.cluster.join.isEmpty { return .noClusterKey }
@@ -151,9 +171,9 @@ final class LeaseKeeper {
 
     private func decide(_ line: OfferLine, grants: Bool) -> Result<[Lease], ClaimRefusal> {
         guard line.offer.offer.hasClaims else { return .success([]) }
-        let reason: ClaimRefusal.Reason? = grants ? hindrance : .upgrading
+        let reason: ClaimRefusal.Reason? = grants ? blocker : .upgrading
         return Result { () throws(ClaimRefusal) in
-            try store.book.decide(line.offer, of: line.endpoint, rules: policy, hindrance: reason, now: LeaseStore.now)
+            try store.book.decide(line.offer, of: line.endpoint, rules: policy, blocker: reason, now: LeaseStore.now)
         }
     }
 
@@ -211,8 +231,8 @@ final class LeaseKeeper {
     }
 
     /// Takes the offers that a worker repeats for a new supervisor.
-    func takeRepeatedOffers(of process: WorkerProcess) {
-        for line in process.link.receivedFields.lines(.offers).compactMap(OfferLine.init) { resume(line, of: process) }
+    func receive(_ request: FeatureRequest, from process: WorkerProcess) {
+        if case .offers(let lines) = request { for line in lines { resume(line, of: process) } }
     }
 
     private func resume(_ line: OfferLine, of process: WorkerProcess) {
@@ -246,7 +266,11 @@ final class LeaseKeeper {
         if let former = holdings[worker, default: [:]].updateValue(holding, forKey: line.tunnel) { count(former, -1) }
     }
 
-    func unregister(_ tunnel: UInt64, at worker: UInt32, _ endpoint: String) {
+    func tunnelUnregistered(_ tunnel: UInt64, endpoint: String, at process: WorkerProcess) {
+        unregister(tunnel, at: process.worker, endpoint)
+    }
+
+    private func unregister(_ tunnel: UInt64, at worker: UInt32, _ endpoint: String) {
         if let holding = holdings[worker]?.removeValue(forKey: tunnel) { count(holding, -1) }
         facts.agentsChanged(of: ExactName(endpoint))
         if !facts.changed.isEmpty { flushSoon() }
@@ -302,21 +326,24 @@ final class LeaseKeeper {
         cluster()?.publish(.fact(fact), isPresent: isPresent)
     }
 
-    /// Another node has published or withdrawn a note. Without a cluster key, a stranger could plant a lease that lasts for days.
-    func heard(_ note: GossipNote, from node: String, isPresent: Bool) {
-        switch note {
-        case .lease(let lease): if isPresent, hasKey { store.merge([lease]) }
-        case .fact(let fact): facts.set(fact, at: node, isPresent: isPresent, now: loop.now)
+    func clusterChanged(_ event: ClusterEvent) {
+        switch event {
+        case .membersChanged: return membersChanged()
+        case .nodeGone(let node): return forget(node: node)
+        // Without a cluster key, a stranger could plant a lease that lasts for days.
+        case .note(.lease(let lease), _, let isPresent): if isPresent, hasKey { store.merge([lease]) }
+        case .note(.fact(let fact), let node, let isPresent): facts.set(fact, at: node, isPresent: isPresent, now: loop.now)
+        case .note: return
         }
         flushSoon()
     }
 
-    func forget(node: String) {
+    private func forget(node: String) {
         facts.forget(node: node, now: loop.now)
         flushSoon()
     }
 
-    func membersChanged() {
+    private func membersChanged() {
         let members = cluster().map { Array($0.known.values) } ?? []
         oldNodes.follow(members, isHarmful: hasLeases || OldNodes.hasRoutes(config), hasRules: RulesConfig.areUsed(by: config))
         guard withholdsTCP == oldNodes.names.isEmpty else { return }
@@ -339,7 +366,7 @@ final class LeaseKeeper {
     }
 
     /// Sends the whole table to a worker that is new, or new to this supervisor.
-    func fill(_ process: WorkerProcess) {
+    func workerJoined(_ process: WorkerProcess) {
         send([.begin] + store.book.records.keys.map(update(of:)) + facts.all.map(update(of:)) + [.end], to: [process])
     }
 
@@ -377,9 +404,6 @@ final class LeaseKeeper {
     }
 
     private func send(_ updates: [LeaseUpdate], to workers: [WorkerProcess]) {
-        let pages = ControlFields.pages(.leases, lines: updates.map(\.text))
-        for process in workers where process.link.features.contains(ControlFeatures(field: .leases)) {
-            for page in pages { process.link.send(.leases, fields: page) }
-        }
+        FeatureUpdate.leases(updates).send(to: workers.map(\.link))
     }
 }

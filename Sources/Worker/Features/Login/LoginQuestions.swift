@@ -7,7 +7,7 @@ import PikoReactor
 final class LoginQuestions {
     private let loop: Loop
     private let supervisor: SupervisorLink
-    private var open: [UInt64: (text: String, timer: CallbackTimer, done: (String?) -> Void)] = [:]
+    private var open: [UInt64: (question: LoginQuestion, timer: CallbackTimer, done: (String?) -> Void)] = [:]
 
     /// Longer than the supervisor takes. After an upgrade, the time starts again.
     private static let timeout = Duration.seconds(25)
@@ -24,23 +24,21 @@ final class LoginQuestions {
         let number = supervisor.newNumber()
         question.number = number
         let timer = CallbackTimer(loop) { [unowned self] in finish(number, nil) }
-        open[number] = (question.text, timer, done)
+        open[number] = (question, timer, done)
         timer.schedule(after: Self.timeout)
-        send(question.text, timer)
+        send(question, timer)
     }
 
     /// The previous program has answered every question that it took to the provider, so no code is used twice.
-    private func repeatAll() { for (_, question) in open.sorted(by: { $0.key < $1.key }) { send(question.text, question.timer) } }
+    private func repeatAll() { for (_, entry) in open.sorted(by: { $0.key < $1.key }) { send(entry.question, entry.timer) } }
 
-    private func send(_ text: String, _ timer: CallbackTimer) {
+    private func send(_ question: LoginQuestion, _ timer: CallbackTimer) {
         guard supervisor.features.contains(ControlFeatures(field: .login)) else { return }
         timer.schedule(after: Self.timeout)
-        supervisor.send(.login, fields: ControlFields(.login, line: text))
+        supervisor.send(.login(question))
     }
 
-    func answered(_ fields: ControlFields) {
-        if let answer = fields.lines(.login).first.flatMap(LoginAnswer.init) { finish(answer.number, answer.value) }
-    }
+    func answered(_ answer: LoginAnswer) { finish(answer.number, answer.value) }
 
     private func finish(_ number: UInt64, _ value: String?) {
         guard let (_, timer, done) = open.removeValue(forKey: number) else { return }

@@ -14,6 +14,7 @@ final class VisitorRules {
     private(set) var isUsed = false
     let questions: LoginQuestions
     private let tenants: TenantTable
+    private let hosts: HostTable
     private var rules: [PreparedRule] = []
     private var next: RulesConfig?
     /// Changes with every configuration, which outdates the policies that endpoints have cached.
@@ -21,8 +22,9 @@ final class VisitorRules {
     private let nodeKey: MessageAuthentication
 
     /// `nodeKey` lasts for the node's life, upgrades included.
-    init(_ config: RulesConfig, nodeKey: [UInt8], tenants: TenantTable, questions: LoginQuestions) {
+    init(_ config: RulesConfig, nodeKey: [UInt8], tenants: TenantTable, hosts: HostTable, questions: LoginQuestions) {
         self.tenants = tenants
+        self.hosts = hosts
         self.questions = questions
         self.nodeKey = MessageAuthentication(key: Array("piko: key of an endpoint's agents".utf8) + nodeKey)
         next = config
@@ -53,7 +55,7 @@ final class VisitorRules {
     /// `name`: the whole name.
     func policy(named name: String) -> EndpointPolicy {
         let tenant = tenants.named(NameSearch.tenant(name))
-        let names = [name] + [tenants.hosts.wildcard(above: name)].compactMap(\.self)
+        let names = [name] + [hosts.wildcard(above: name)].compactMap(\.self)
         let found = [rules, tenant?.rules ?? []].flatMap { RuleList.entries(of: $0, for: names) }
         return EndpointPolicy(found, endpoint: name, version: version)
     }

@@ -11,7 +11,7 @@ import PikoTransport
 import PikoWire
 
 /// This worker's open questions about proofs.
-final class ProofDesk {
+final class ProofChecker {
     private struct Question {
         let mark: ProofMark
         let timer: CallbackTimer
@@ -27,8 +27,6 @@ final class ProofDesk {
     private var warning = WarningLimit()
 
     private static let nodePrefix = "/_piko/v1/proof/"
-    /// Tells these requests from the reports that the admin port asks for.
-    private static let requestMark: UInt64 = 1 << 62
     private static let openMax = 1_024
     private static let timeout = Duration.seconds(3)
 
@@ -47,12 +45,12 @@ final class ProofDesk {
             warn(origin.node, "too many proofs wait for their check")
             return done(false)
         }
-        let (request, mark) = (supervisor.newNumber() | Self.requestMark, ProofMark(digest: digest, time: origin.time))
+        let (request, mark) = (supervisor.newNumber(), ProofMark(digest: digest, time: origin.time))
         let timer = CallbackTimer(port.context.loop) { [unowned self] in fail(request, origin.node, "no answer in time") }
         timer.schedule(after: Self.timeout)
         open[request] = Question(mark: mark, timer: timer, done: done)
         if origin.node == port.hopProof.nodeID {
-            supervisor.send(.reportRequest(request: request, path: mark.path(after: ProofLedger.reportPrefix)))
+            supervisor.send(.spendProof(request: request, digest: digest, time: origin.time))
         } else {
             port.nodes.open(to: origin.node) { [unowned self] in ask(origin.node, over: $0, request) }
         }
@@ -69,12 +67,10 @@ final class ProofDesk {
         open[request]?.forward = forward
     }
 
-    static func isOwn(_ request: UInt64) -> Bool { request & requestMark != 0 }
-
     /// The supervisor has answered.
-    func answered(_ request: UInt64, status: UInt16) {
+    func answered(_ request: UInt64, _ verdict: ProofVerdict) {
         guard let mark = open[request]?.mark else { return }
-        finish(request, status == 404 ? ledger.spend(mark, now: SystemClock.now) : status == 200)
+        finish(request, verdict == .noLedger ? ledger.spend(mark, now: SystemClock.now) : verdict == .firstUse)
     }
 
     private func finish(_ request: UInt64, _ isFirstUse: Bool) {
@@ -97,10 +93,10 @@ final class ProofDesk {
         }
     }
 
-    /// Takes the request and returns true if another node asks about a proof. For anyone else the path does not exist.
-    static func answers(_ client: ProxyConnection) -> Bool {
+    /// The proof that another node asks about. For anyone else the path does not exist.
+    static func question(of client: ProxyConnection) -> ProofMark? {
         let port = client.port
-        let mark: ProofMark? = client.withHeadBytes { bytes in
+        return client.withHeadBytes { bytes in
             guard client.head.contains(.xPikoNode) || client.head.contains(.xPikoForward) else { return nil }
             let path = bytes.extracting(client.head.path(in: bytes))
             guard ReservedPath.isReserved(path), let mark = ProofMark(path: ReservedPath.text(path) ?? "", after: nodePrefix)
@@ -110,10 +106,11 @@ final class ProofDesk {
             }
             return verdict == .node ? mark : nil
         }
-        guard let mark else { return false }
-        port.proofs.spend(mark.digest, from: NonceOrigin(node: port.hopProof.nodeID, time: mark.time)) { [weak client] isFirstUse in
+    }
+
+    func answer(_ mark: ProofMark, to client: ProxyConnection) {
+        spend(mark.digest, from: NonceOrigin(node: port.hopProof.nodeID, time: mark.time)) { [weak client] isFirstUse in
             client?.respond(status: isFirstUse ? 200 : 409, contentType: "text/plain", body: Span())
         }
-        return true
     }
 }

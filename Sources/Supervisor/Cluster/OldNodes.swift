@@ -33,7 +33,7 @@ final class OldNodes {
         names = old.map(\.id).sorted()
         harmfulSince = harmfulSince.filter { isHarmful && names.contains($0.key) }
         for member in old where isHarmful && harmfulSince[member.id] == nil {
-            harmfulSince[member.id] = LeaseStore.now / 1_000
+            harmfulSince[member.id] = StateFolder.now
             let text: StaticString =
                 hasRules ? "a node is too old for this cluster's rules" : "a node is too old for this cluster's routes and claims"
             log.error(.cluster, text) {

@@ -1,0 +1,84 @@
+// Certificates as a feature of the node: automatic ones, and the expiry of those in files.
+
+import PikoControl
+import PikoJSON
+import PikoMemory
+import PikoReactor
+import PikoTelemetry
+
+/// Passes the node's events to the keeper, and reports on all certificates.
+final class CertificateFeature: NodeFeature {
+    private let keeper: CertificateKeeper
+    private let lifecycle: Lifecycle
+    private let memory: NodeMemory
+    private var files: [CertificateFile] = []
+    private var knownDates: [CertificateDates] = []
+
+    init(_ parts: NodeParts, lifecycle: Lifecycle, registry: Registry, leases: LeaseKeeper, counters: Counters, memory: NodeMemory) {
+        keeper = CertificateKeeper(parts, lifecycle: lifecycle, registry: registry, leases: leases, counters: counters)
+        self.lifecycle = lifecycle
+        self.memory = memory
+    }
+
+    func start() { keeper.start() }
+    func stop() { keeper.stop() }
+    func configurationChanged() { keeper.configurationChanged() }
+    func workerJoined(_ process: WorkerProcess) { keeper.fill(process) }
+
+    func tunnelRegistered(_ tunnel: UInt64, endpoint: String, at process: WorkerProcess) {
+        keeper.registered(endpoint, tunnel: tunnel, at: process)
+    }
+
+    // MARK: Operators
+
+    var commands: [String: ControlCommand] {
+        [
+            "certificates": { [keeper] request, reply in
+                if request["retry"] == .bool(true) { keeper.retry() }
+                reply(CertificateReport(keeper).json)
+            }
+        ]
+    }
+
+    func report(at path: String) -> Report? { path == "certificates" ? Report(CertificateReport(keeper).json) : nil }
+
+    private var fileDates: [CertificateDates] {
+        let used = CertificateFile.all(lifecycle.setup)
+        if used != files { (files, knownDates) = (used, used.compactMap(\.dates)) }
+        return knownDates
+    }
+
+    var problems: [Problem] {
+        let now = StateFolder.now
+        // Several ports often share one file.
+        var seen: Set<String> = []
+        var problems = fileDates.compactMap { dates in dates.problem(at: Int64(now)).flatMap { seen.insert(dates.file).inserted ? $0 : nil }
+        }
+        problems += CertificateReport(keeper, isBrief: true).problems
+        if let loss = keeper.table?.loss, loss.since + UInt64(ProblemWatch.lossMemory.components.seconds) > now { problems.append(loss) }
+        return problems
+    }
+
+    func render(into metrics: inout MetricsWriter) {
+        metrics.family("piko_tls_certificate_expiry_seconds", .gauge, "When a setting's first certificate expires, in seconds since 1970.")
+        let report = CertificateReport(keeper)
+        let ends = fileDates.map { ($0.setting, $0.notAfter) } + (report.firstEnd.map { [("acme", $0)] } ?? [])
+        for (setting, end) in Dictionary(ends, uniquingKeysWith: min).sorted(by: <) {
+            metrics.value(UInt64(clamping: end), [("setting", setting)])
+        }
+        report.render(into: &metrics)
+        CertificateCounter.render(memory.region.read(), into: &metrics)
+    }
+
+    // MARK: Upgrades
+
+    /// New orders wait in the storage.
+    func pause(_ scope: PauseScope) { keeper.isPaused = scope != .nothing }
+
+    /// A CA validates a challenge only once.
+    var unfinishedWork: UnfinishedWork? {
+        guard keeper.hasOwnChallenge || keeper.servesChallengeOverDNS else { return nil }
+        let refusal = "a certificate order still waits for its validation; see piko server certificates, and upgrade when it has ended"
+        return .slow(refusal: keeper.hasOperatorsChallenge ? refusal : nil)
+    }
+}

@@ -1,0 +1,104 @@
+// The fleet as a feature of the node: the inventory, orders for devices, and the ledger of their proofs.
+
+import PikoAuthentication
+import PikoBase
+import PikoConfig
+import PikoControl
+import PikoFleet
+import PikoJSON
+import PikoReactor
+import PikoTelemetry
+
+/// Answers workers and operators, and hands each order to the worker that has the device.
+final class FleetFeature: NodeFeature {
+    private let log: Logger
+    private let processes: ProcessTable
+    private let inventory: InventoryStore
+    private let duplicates: DuplicateWatch
+    /// All workers ask this one ledger.
+    private var proofs = ProofLedger(now: SystemClock.now)
+
+    private static let devicesPerOrderMax = 100
+    private static let instancesPerOrderMax = 4
+
+    init(_ parts: NodeParts, registry: Registry, oldNodes: OldNodes, counters: Counters, cluster: @escaping () -> Cluster?) {
+        log = parts.log
+        processes = registry.processes
+        inventory = InventoryStore(parts, counters: counters)
+        duplicates = DuplicateWatch(parts, inventory, registry: registry, oldNodes: oldNodes, counters: counters, cluster: cluster)
+    }
+
+    func start() {
+        inventory.start()
+        duplicates.start()
+    }
+
+    func stop() {
+        duplicates.stop()
+        inventory.stop()
+    }
+
+    func clusterChanged(_ event: ClusterEvent) { duplicates.clusterChanged(event) }
+
+    func workerEnded(_ worker: UInt32) { inventory.apply([.reset], from: worker) }
+
+    func receive(_ request: FeatureRequest, from process: WorkerProcess) {
+        let link = process.link
+        switch request {
+        case .inventory(let updates): inventory.apply(updates, from: process.worker)
+        case .fleetOrder(let number, let order): (link.isBacklogged ? Report.busy : carryOut(order)).send(to: link, request: number)
+        case .spendProof(let number, let digest, let time) where !link.isBacklogged:
+            let isFirstUse = proofs.spend(ProofMark(digest: digest, time: time), now: SystemClock.now)
+            FeatureUpdate.proofSpent(request: number, isFirstUse ? .firstUse : .replayed).send(to: [link])
+        default: break
+        }
+    }
+
+    var commands: [String: ControlCommand] { ["devices": { [self] request, reply in reply(answer(request)) }] }
+
+    func report(at path: String) -> Report? {
+        path == "devices" || path.hasPrefix("devices/") ? inventory.report(page: path.dropFirst("devices/".count)) : nil
+    }
+
+    var problems: [Problem] { duplicates.problems }
+
+    /// The answer is passed as text, so that the supervisor need not parse a long list.
+    private func answer(_ request: JSONValue) -> JSONValue {
+        var order = request["order"].flatMap(FleetOrder.init(json:))
+        order?.author = "control socket"
+        let report = request["order"] == nil ? inventory.report(page: request.text("page")[...]) : carryOut(order)
+        return JSONValue(fields: ["body": .string(String(decoding: report.body, as: UTF8.self))])
+    }
+
+    private func carryOut(_ order: FleetOrder?) -> Report {
+        guard var order else { return .failure(400, "unknown action; apply, diagnose and forget are known") }
+        let wanted = Array(exchange(&order.devices, with: []).prefix(Self.devicesPerOrderMax))
+        guard order.json.documentBytes.count <= PushedListeners.bytesMax + 2_048 else { return .failure(400, "the order is too large") }
+        guard inventory.isRunning else { return .failure(503, "the node is being upgraded; try again") }
+        let reached = wanted.filter { order.action == .forget ? inventory.forget($0) : send(order, to: $0) }
+        if !reached.isEmpty {
+            log.info(.server, "fleet order") {
+                $0.field("action", order.action.name)
+                $0.field("author", order.author ?? "")
+                if case .apply(_, let digest, _) = order.action { $0.field("config", digest) }
+                $0.field("devices", reached)
+            }
+        }
+        // A repeated order reaches no device, but must fail too. 503 would make the worker repeat it.
+        if order.action == .forget, let failure = inventory.saveNow(wanted) {
+            return .failure(500, "forgotten, but a restart could undo it: \(failure); fix server.state_dir")
+        }
+        return Report(JSONValue(fields: ["reached": JSONValue(strings: reached)]))
+    }
+
+    /// Sends the order through one tunnel of each agent that runs as this device.
+    private func send(_ order: FleetOrder, to device: String) -> Bool {
+        guard let entry = inventory[device], entry.isEnrolled else { return false }
+        var reached: Set<String> = []
+        for (place, tunnel) in entry.tunnels where !tunnel.instance.isEmpty && reached.count < Self.instancesPerOrderMax {
+            guard let link = processes[place.worker]?.link, !link.isBacklogged, reached.insert(tunnel.instance).inserted else { continue }
+            FeatureUpdate.fleetOrder(tunnel: place.tunnel, order).send(to: [link])
+        }
+        return !reached.isEmpty
+    }
+}

@@ -1,0 +1,15 @@
+// Visitors' logins as a feature of the node.
+
+import PikoControl
+
+extension LoginService: NodeFeature {
+    func receive(_ request: FeatureRequest, from process: WorkerProcess) {
+        if case .login = request { ask(process.link) }
+    }
+
+    /// New logins wait in the workers, which ask the next program.
+    func pause(_ scope: PauseScope) { isPaused = scope == .everything }
+
+    /// A provider redeems a login's code only once.
+    var unfinishedWork: UnfinishedWork? { isBusy ? .brief : nil }
+}

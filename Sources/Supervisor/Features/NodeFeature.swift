@@ -1,0 +1,94 @@
+// The seam between a node and its features. A feature is a folder beside this file, with one class in `Node.features`.
+
+import PikoControl
+import PikoGossip
+import PikoJSON
+import PikoTelemetry
+
+/// Every feature gets every event. By default it ignores them.
+protocol NodeFeature: AnyObject {
+    /// The node starts, or has been taken over with its workers. Cluster events may come earlier.
+    func start()
+    /// The node ends, or another program takes over. Save state and cancel timers.
+    func stop()
+    /// `Lifecycle.setup` has changed.
+    func configurationChanged()
+    func clusterChanged(_ event: ClusterEvent)
+
+    /// A new worker has its configuration, but no connections yet.
+    func workerJoined(_ process: WorkerProcess)
+    func workerEnded(_ worker: UInt32)
+    func receive(_ request: FeatureRequest, from process: WorkerProcess)
+    func tunnelRegistered(_ tunnel: UInt64, endpoint: String, at process: WorkerProcess)
+    func tunnelUnregistered(_ tunnel: UInt64, endpoint: String, at process: WorkerProcess)
+
+    /// The control socket's commands, by name.
+    var commands: [String: ControlCommand] { get }
+    /// The document at /status/PATH, or nil if the path is not the feature's.
+    func report(at path: String) -> Report?
+    var problems: [Problem] { get }
+    func render(into metrics: inout MetricsWriter)
+
+    /// Why the node must not change to the program whose trial run gave this report.
+    func objection(toProgram report: JSONValue) -> String?
+    /// Starts no new work of that scope. Running work goes on.
+    func pause(_ scope: PauseScope)
+    var unfinishedWork: UnfinishedWork? { get }
+}
+
+/// Calls `reply` once, now or later.
+typealias ControlCommand = (_ request: JSONValue, _ reply: @escaping (JSONValue) -> Void) -> Void
+
+/// What gossip has learnt about other nodes.
+enum ClusterEvent {
+    /// A member has appeared or gone, or has another status or version.
+    case membersChanged
+    /// A node has published or withdrawn a note.
+    case note(GossipNote, node: String, isPresent: Bool)
+    /// A node has left, so its notes no longer hold.
+    case nodeGone(String)
+}
+
+/// Which work waits for an upgrade.
+enum PauseScope {
+    case nothing
+    /// Work whose delay users hardly notice.
+    case background
+    case everything
+}
+
+/// Work that an upgrade's exec would destroy.
+enum UnfinishedWork: Equatable {
+    /// It has a short time limit of its own, so the upgrade always waits for it.
+    case brief
+    /// If it takes too long, the upgrade fails with `refusal`. Without a refusal, the work is given up.
+    case slow(refusal: String?)
+}
+
+extension NodeFeature {
+    func start() {}
+    func stop() {}
+    func configurationChanged() {}
+    func clusterChanged(_ event: ClusterEvent) {}
+    func workerJoined(_ process: WorkerProcess) {}
+    func workerEnded(_ worker: UInt32) {}
+    func receive(_ request: FeatureRequest, from process: WorkerProcess) {}
+    func tunnelRegistered(_ tunnel: UInt64, endpoint: String, at process: WorkerProcess) {}
+    func tunnelUnregistered(_ tunnel: UInt64, endpoint: String, at process: WorkerProcess) {}
+    var commands: [String: ControlCommand] { [:] }
+    func report(at path: String) -> Report? { nil }
+    var problems: [Problem] { [] }
+    func render(into metrics: inout MetricsWriter) {}
+    func objection(toProgram report: JSONValue) -> String? { nil }
+    func pause(_ scope: PauseScope) {}
+    var unfinishedWork: UnfinishedWork? { nil }
+}
+
+extension FeatureUpdate {
+    /// Sends the update to each of these workers that understands it.
+    func send(to links: [WorkerLink]) {
+        for packet in packets {
+            for link in links where packet.isUnderstood(by: link.features) { link.send(packet.message, fields: packet.fields) }
+        }
+    }
+}
