@@ -290,6 +290,13 @@ public final class UpgradeClient: ChannelDelegate {
         if message.hasPrefix(prefix), let end = message.dropFirst(prefix.count).firstIndex(of: "\"") {
             message = String(message.dropFirst(prefix.count)[..<end])
         }
+        input.withSpan(0..<head.length) { text in
+            for field in head.fields where field.value.count <= 256 && equalsIgnoringCase(text, field.name, "x-piko-hint") {
+                let hint = [UInt8](copying: text.extracting(field.value)).filter { $0 >= 0x20 && $0 < 0x7f }
+                message += " (\(String(decoding: hint, as: UTF8.self)))"
+                break
+            }
+        }
         fail(.refused(status: head.status, message: message))
     }
 
