@@ -33,7 +33,7 @@ PLAIN = ROOT / "operations/kubernetes"
 VERSIONS = ("1.25.16", "1.37.0")
 # Kinds that Kubernetes itself does not have: their group, and what their spec must have.
 FOREIGN = {"HTTPRoute": ("gateway.networking.k8s.io/v1", {"parentRefs", "hostnames", "rules"}),
-           "TCPRoute": ("gateway.networking.k8s.io/v1alpha2", {"parentRefs", "rules"}),
+           "TCPRoute": ("gateway.networking.k8s.io/v1", {"parentRefs", "rules"}),
            "ServiceMonitor": ("monitoring.coreos.com/v1", {"selector", "endpoints", "jobLabel"})}
 wrong = []
 

@@ -57,3 +57,5 @@
   says: can't have a servicePort
 - values: {server: {agentHost: piko.example.com}, networkPolicy: {upstreamFrom: [{podSelector: {}}]}}
   says: use networkPolicy.proxyFrom
+- values: {server: {publicUrl: "*.piko.example.com"}}
+  says: publicUrl

@@ -65,7 +65,7 @@ spec:
         request: 0s
 ---
 # Source: piko/templates/gateway.yaml
-apiVersion: gateway.networking.k8s.io/v1alpha2
+apiVersion: gateway.networking.k8s.io/v1
 kind: TCPRoute
 metadata:
   name: piko-upstream

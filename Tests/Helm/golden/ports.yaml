@@ -28,6 +28,7 @@ data:
     proxy:
       bind_addr: ":8000"
       ports: [{"bind_addr":":5432","endpoint_id":"database"},{"bind_addr":":8443","route":"sni"},{"bind_addr":":20000-20002","route":"agents"}]
+      public_url: "https://*.piko.example.com"
     server:
       control_socket: "/run/piko/server.sock"
       io_backend: "auto"
@@ -321,7 +322,7 @@ spec:
       annotations:
         # A ConfigMap's change is read on SIGHUP only, when somebody tells the server; so new pods read it instead. Secrets are not in
         # it: the server notices by itself when their files change (keys of gossip need a reload).
-        checksum/config: 51a282b4bb4cce7c97f0ef2ed42c63f87e6ac844436f4ecb135985409de500f1
+        checksum/config: 1bf65dc79e59909ae2ca2e234974d476a63852a202bc4118a07cf0f48857a894
     spec:
       serviceAccountName: piko
       automountServiceAccountToken: false

@@ -1,5 +1,6 @@
 # One port for clients and agents, and TCP ports beside it.
 server:
+  publicUrl: https://*.piko.example.com
   agentHost: piko.example.com
   ports:
     - {name: database, port: 5432, endpointId: database}

@@ -50,6 +50,9 @@ server:
   adminPort: 8002
   # -- The port for the nodes' gossip, by TCP and UDP.
   gossipPort: 8003
+  # -- The URL at which clients reach endpoints (proxy.public_url), such as https://*.piko.example.com. Agents show it, and nobody can
+  # claim these names.
+  publicUrl: ""
   # -- The host name at which agents connect. If set, the proxy port serves agents too, and upstreamPort stays closed.
   agentHost: ""
   # -- More ports for clients (docs/ports.md), which the proxy Service publishes. Each has a name, a port, and an endpointId or a route
@@ -224,7 +227,7 @@ gateway:
   upstream:
     # -- Whether agents come through a Gateway.
     enabled: false
-    # -- TCPRoute (carries everything, and is in the Gateway API's experimental channel) or HTTPRoute (for HTTP endpoints).
+    # -- TCPRoute (carries everything; before Gateway API 1.6, it needs the experimental channel) or HTTPRoute (for HTTP endpoints).
     kind: TCPRoute
     # -- The Gateways.
     parentRefs: []

@@ -193,6 +193,7 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- if $tls }}{{ $_ := set $keys "tls" $tls }}{{ end }}
 {{- $_ := set $config $port $keys }}
 {{- end }}
+{{- with $values.server.publicUrl }}{{ $_ := set $config.proxy "public_url" . }}{{ end }}
 {{- with $values.server.agentHost }}
 {{- $_ := set $config.upstream "host" . }}
 {{- $_ := set $config.upstream "bind_addr" $config.proxy.bind_addr }}

@@ -2,8 +2,13 @@
 {{- $route := index $.Values.gateway $port }}
 {{- if $route.enabled }}
 {{- $kind := default "HTTPRoute" $route.kind }}
+{{- /* TCPRoute has v1 since Gateway API 1.6, whose standard channel serves nothing else. */}}
+{{- $version := "v1" }}
+{{- range list "v1alpha2" "v1" }}
+{{- if $.Capabilities.APIVersions.Has (printf "gateway.networking.k8s.io/%s/%s" . $kind) }}{{ $version = . }}{{ end }}
+{{- end }}
 ---
-apiVersion: gateway.networking.k8s.io/{{ ternary "v1" "v1alpha2" (eq $kind "HTTPRoute") }}
+apiVersion: gateway.networking.k8s.io/{{ $version }}
 kind: {{ $kind }}
 metadata:
   name: {{ include "piko.fullname" $ }}-{{ $port }}
