@@ -1,4 +1,4 @@
-// The keys that an invite takes, and the sshd settings that it insists on.
+// The line that an invite writes, and the sshd settings that it insists on.
 
 import Testing
 
@@ -12,13 +12,13 @@ import Testing
         "trustedusercakeys none", "permitopen none", "disableforwarding no",
     ]
 
-    @Test func onlyOnePlainKeyIsTaken() {
-        #expect(SSHRules.publicKey(in: Self.key + " ada@laptop \"x\"\r\n") == Self.key)
-        for text in [
-            "", "ssh-ed25519", "no-pty \(Self.key)", "\(Self.key)\n\(Self.key)", Self.key + "\"", "-----BEGIN OPENSSH PRIVATE KEY-----",
-        ] {
-            #expect(SSHRules.publicKey(in: text) == nil, "\(text)")
-        }
+    @Test func theWidestListenerComesFirst() {
+        let output = "port 22\nlistenaddress [::1]:1\nlistenaddress 10.0.0.1:2 rdomain blue\nlistenaddress [::]:3\nlistenaddress 0.0.0.0:4"
+        #expect(
+            SSHRules.listeners(in: output).map { "\($0.address) \($0.port) \($0.routingDomain)" } == [
+                ":: 3 default", "0.0.0.0 4 default", "10.0.0.1 2 blue", "::1 1 default",
+            ])
+        #expect(SSHRules.listeners(in: "") == [.usual])
     }
 
     @Test func aLineNamesItsUserAndPort() {

@@ -93,7 +93,7 @@ struct InviteCommand {
             Added this line to \(SSHAccess.keysFile):
             \(line)
 
-            Invited \(name) \(expiry). This command shares \(name)'s port 3000 at \(address):
+            Invited \(name) \(expiry). This command shares \(name)'s port 3000 at \(address). With -N it would serve nothing:
 
             """)
         return command + "\n"

@@ -18,18 +18,17 @@ struct SSHAccess {
     private let key: String
     private let group: UInt32
     private let agent: String
-    private let settings: [String: String]
+    private let daemon: SSHDaemon
 
-    /// Checks the key, the machine and sshd's configuration. Changes nothing.
+    /// Checks the key, the machine and sshd's configuration. Installs nothing.
     init(keyFile: String, for name: String) throws(CommandFailure) {
-        let text: String
-        do throws(ConfigError) {
-            text = try SecretFile.read(keyFile, "--ssh-key", FileContents.read)
+        let key: String
+        do {
+            key = try SSHPublicKey(file: try FileContents.read(keyFile, bytesMax: 65_536)).text
+        } catch let problem as SSHPublicKey.Problem {
+            throw CommandFailure("piko: --ssh-key: \(keyFile): \(problem.rawValue)")
         } catch {
-            throw CommandFailure("piko: \(error.message)")
-        }
-        guard let key = SSHRules.publicKey(in: text) else {
-            throw CommandFailure("piko: --ssh-key: \(keyFile): is not one public SSH key; pass a file such as id_ed25519.pub")
+            throw CommandFailure("piko: --ssh-key: \(error)")
         }
         guard ProgramEnvironment.userIdentifier == 0, let group = FileAccess.group(ofUser: SSHRules.user) else {
             throw CommandFailure("piko: --ssh-key: needs root, and the user \(SSHRules.user) from the Debian package piko-server")
@@ -43,25 +42,7 @@ struct SSHAccess {
                 "piko: --ssh-key: \(SSHRules.name(of: other)) already uses this key; use another key, or revoke that invite")
         }
         (self.name, self.key, self.group, self.agent) = (name, key, group, agent)
-        settings = try Self.checkedSettings()
-    }
-
-    private static func checkedSettings() throws(CommandFailure) -> [String: String] {
-        // The address stands for any client (RFC 5737). sshd only matches it against its configuration.
-        let (succeeded, output) = Subprocess.run(["/usr/sbin/sshd", "-T", "-C", "user=\(SSHRules.user),host=client.invalid,addr=192.0.2.1"])
-        guard succeeded else {
-            throw CommandFailure("piko: --ssh-key: sshd -T failed: \(output.prefix { !$0.isNewline }); install and start openssh-server")
-        }
-        let settings = SSHRules.settings(in: output)
-        let missing = SSHRules.missing(in: settings, keysFile: keysFile)
-        guard missing.isEmpty else {
-            throw CommandFailure(
-                """
-                piko: --ssh-key: sshd does not confine the user \(SSHRules.user), so nobody was invited. It needs: \
-                \(missing.joined(separator: ", ")). Include /etc/ssh/sshd_config.d/00-piko.conf in sshd_config, before any other Match block.
-                """)
-        }
-        return settings
+        daemon = try SSHDaemon(keysFile: Self.keysFile)
     }
 
     private static func lines() throws(CommandFailure) -> [String] {
@@ -80,8 +61,9 @@ struct SSHAccess {
 
     /// What may keep the user from connecting, although the invite is sound.
     func warnings(url: String) -> [String] {
-        let lists = ["AllowUsers", "AllowGroups"].filter { settings[$0.lowercased()] != nil }
+        let lists = ["AllowUsers", "AllowGroups"].filter { daemon.settings[$0.lowercased()] != nil }
         var warnings = lists.map { "sshd has \($0); make sure that it includes \(SSHRules.user)" }
+        if daemon.listener.isLoopback { warnings.append("sshd takes this key only on loopback; add a public ListenAddress") }
         // The agent's login, without a token and without a place to store one. A server that it reaches asks for the token.
         let answer = Subprocess.run(["/usr/bin/env", "-i", "HOME=/dev/null", agent, "login", url]).output
         if !answer.contains("needs a token") {
@@ -92,7 +74,7 @@ struct SSHAccess {
 
     /// Adds the key. Returns its line, and the command for the user. A key that is invited again keeps its port.
     func install(token: String, id: String, server: ServerURL) throws(CommandFailure) -> (line: String, command: String) {
-        let (url, sshPort) = (server.settingText, settings["port"] ?? "22")
+        let (url, sshPort) = (server.settingText, daemon.listener.port)
         try Self.writing { () throws(SystemError) in
             try FileAccess.makeFolders(Self.folder)
             try FileAccess.share(Self.folder, mode: 0o750, group: group)
@@ -112,8 +94,9 @@ struct SSHAccess {
             try Self.write([token], to: Self.tokenFile(id), group: group)
             let line = Self.expiring(SSHRules.line(key: key, name: name, port: port, command: command))
             try Self.write(lines.filter { !$0.contains(" \(key) ") }.map(Self.expiring) + [line], to: Self.keysFile, group: group)
-            let options = "-o ExitOnForwardFailure=yes" + (sshPort == "22" ? "" : " -p \(sshPort)")
-            return (line, "ssh \(options) -R \(port):localhost:3000 \(SSHRules.user)@\(server.host)")
+            let options = "-o ExitOnForwardFailure=yes" + (sshPort == 22 ? "" : " -p \(sshPort)")
+            // With localhost, Windows' ssh tries only ::1.
+            return (line, "ssh \(options) -R \(port):127.0.0.1:3000 \(SSHRules.user)@\(server.host)")
         }
     }
 
@@ -127,7 +110,7 @@ struct SSHAccess {
         }
     }
 
-    private static let readsUTC = SSHRules.readsUTC(version: Subprocess.run(["/usr/sbin/sshd", "-V"]).output)
+    private static let readsUTC = SSHRules.readsUTC(version: Subprocess.run([SSHDaemon.program, "-V"]).output)
 
     /// The time as sshd reads it. Without an environment, `date` uses the machine's time zone, as sshd does.
     private static func expiryTime(_ unixSeconds: UInt64) -> String {

@@ -1,4 +1,4 @@
-// The texts of an invite by SSH key: the user's key, the line for authorized_keys, and the settings that sshd must have. Pure.
+// The texts of an invite by SSH key: the line for authorized_keys, and the settings that sshd must have. Pure.
 
 import PikoText
 
@@ -8,17 +8,32 @@ enum SSHRules {
     /// Above Linux's range for outgoing connections, so that nothing takes a user's port by chance.
     static let ports: ClosedRange<UInt16> = 61_001...65_000
 
-    /// The type and the data of the only public key in a file, without its comment. Nil for anything else, such as a line with options.
-    static func publicKey(in text: String) -> String? {
-        let lines = text.split(whereSeparator: \.isNewline)
-        let words = lines.first?.split(whereSeparator: \.isWhitespace) ?? []
-        func isPlain(_ word: Substring, _ extra: String) -> Bool {
-            word.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || extra.contains($0)) }
+    /// An address at which sshd listens.
+    struct Listener: Equatable {
+        static let usual = Listener(address: "0.0.0.0", port: 22)
+
+        var address: String
+        var port: UInt16
+        var routingDomain = "default"
+
+        var isLoopback: Bool { address == "::1" || address.hasPrefix("127.") }
+        /// Lower for an address that more clients reach.
+        fileprivate var rank: Int { ["0.0.0.0", "::"].contains(address) ? 0 : isLoopback ? 2 : 1 }
+    }
+
+    /// The addresses in the output of `sshd -T`, the most widely reachable first. Never empty. `port` says less, because a
+    /// ListenAddress can have a port of its own.
+    static func listeners(in output: String) -> [Listener] {
+        let found = output.split(whereSeparator: \.isNewline).compactMap { line -> Listener? in
+            let words = line.split(separator: " ")
+            guard words.count >= 2, words[0].lowercased() == "listenaddress", let colon = words[1].lastIndex(of: ":"),
+                let port = UInt16(words[1][colon...].dropFirst())
+            else { return nil }
+            var listener = Listener(address: String(words[1][..<colon].filter { $0 != "[" && $0 != "]" }), port: port)
+            if words.count == 4 { listener.routingDomain = String(words[3]) }
+            return listener
         }
-        guard lines.count == 1, words.count >= 2, ["ssh-", "ecdsa-", "sk-"].contains(where: words[0].hasPrefix), isPlain(words[0], "-@."),
-            !words[0].contains("-cert-"), words[1].hasPrefix("AAAA"), words[1].count >= 68, isPlain(words[1], "+/=")
-        else { return nil }
-        return "\(words[0]) \(words[1])"
+        return found.isEmpty ? [.usual] : found.sorted { $0.rank < $1.rank }
     }
 
     /// `command` must need no quoting. The comment at the end names the user. `port-forwarding` also permits -L and -W, so the line
