@@ -33,6 +33,9 @@ public enum AuthenticationError: Error, Equatable, Sendable {
         }
     }
 
+    /// For `x-piko-hint`. A token counts as revoked only after its signature was found good, so strangers learn nothing.
+    public var hint: StaticString? { self == .invalid(.revoked) ? "the token is revoked" : nil }
+
     /// The cause for logs and metrics.
     public var cause: FailureCause {
         switch self {

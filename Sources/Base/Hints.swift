@@ -111,6 +111,12 @@ public enum Hints {
     ]
 
     private static let statuses = [
+        Row(words: ["status 401", "your invite covers"], hint: "use such a name"),
+        Row(words: ["status 401", "your invite"], hint: "ask the operator for a new one from piko server invite"),
+        Row(words: ["your invite has a limit"], hint: "stop one of your agents, or ask the operator for piko server invite --max-endpoints"),
+        // Revoking an invite by SSH key removes its token.
+        Row(words: ["/var/lib/piko-ssh/", "No such file"], hint: "your invite is revoked; ask the operator for a new one"),
+        Row(words: ["status 401", "the token is revoked"], hint: "ask the operator for a new token"),
         Row(words: ["status 401", "expired token"], hint: "get a new token; connect.token_file is read again for each connection"),
         Row(words: ["status 401", "endpoint not permitted"], hint: "the token's claim piko.endpoints does not name this endpoint"),
         Row(words: ["status 401", "unknown tenant"], hint: "the server has no such tenant: check connect.tenant_id against its upstream.tenants"),

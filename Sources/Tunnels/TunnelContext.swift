@@ -16,6 +16,8 @@ package final class TunnelContext {
     let idleData = IdleBudget()
     /// For the sessions of connectors that are made from now on.
     package weak var keeper: (any SessionKeeper)?
+    /// See `ServerConnector.explain`.
+    package var explain: ((_ refusal: String, _ token: String) -> String)?
 
     package init(loop: Loop, logger: Logger) {
         self.loop = loop
@@ -37,6 +39,7 @@ package final class TunnelContext {
                 tls: target(url.isSecure ? credentials.server : nil, host: url.host))
             connector.keepAlive = connect.keepAlive
             connector.keeper = keeper
+            connector.explain = explain
             connector.congestionControl = connect.congestionControl
             logObstacles(of: connector)
             connector.congestionControlFailed = { [logger, unowned connector] error in

@@ -301,7 +301,8 @@ final class AgentDiagnosis {
         switch answer {
         case .success(let upgraded): return (upgraded, .ok, "the server accepted the tunnel", "")
         case .failure(let failure):
-            return (nil, .fail, failure.text, UpgradeHints.hint(.upstream, status: failure.status, message: failure.text) ?? "")
+            let text = Invite.explain(failure.text, token: token)
+            return (nil, .fail, text, UpgradeHints.hint(.upstream, status: failure.status, message: text) ?? "")
         }
     }
 

@@ -23,7 +23,9 @@ enum TokenReport {
                     ? .init("token endpoints", .ok, names.joined(separator: ", "))
                     : .init(
                         "token endpoints", .fail, "\(names.joined(separator: ", ")): not \(missing.joined(separator: ", "))",
-                        hint: "get a token that lists these endpoints in piko.endpoints, or change endpoint_id"))
+                        hint: Invite(token: token) == nil
+                            ? "get a token that lists these endpoints in piko.endpoints, or change endpoint_id"
+                            : "use a name that your invite covers"))
         } else {
             checks.append(.init("token endpoints", .ok, "every endpoint (it has no claim piko.endpoints)"))
         }

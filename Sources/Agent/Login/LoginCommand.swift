@@ -42,6 +42,10 @@ enum LoginCommand {
         guard let token = InviteToken(text: text) else {
             throw ProgramError("this is not a token; copy the whole word after --token from the output of piko server invite")
         }
+        let invite = Invite(token: token.agent)
+        if let invite, text.contains("~"), !invite.isCompleted(by: token.client) {
+            throw ProgramError("the token is cut short or damaged; copy all of it again, without line breaks")
+        }
         let bytes = Array(token.agent.utf8)
         let claims = try? TokenClaims.unproven(of: bytes.span)
         let names = claims?.endpoints?.names ?? []
@@ -53,6 +57,9 @@ enum LoginCommand {
         let end = claims?.expiry.map { " until " + Timestamp.text(unixSeconds: $0).prefix(10) } ?? ""
         var lines = ["Logged in to \(server.url)\(user)\(end)."]
         if !config.url.isSecure { lines.append("Warning: with http://, anyone on the network path can read your token.") }
+        if invite != nil, token.client.isEmpty {
+            lines.append("Warning: the token has no part for piko forward. If your invite has a \"~\", log in again with all of it.")
+        }
         if !names.isEmpty { lines.append("Your endpoints: \(names.prefix(5).joined(separator: ", "))\(names.count > 5 ? ", ..." : "")") }
         lines.append("Share a service: piko http 3000" + (profile.name == "default" ? "" : " --profile \(profile.name)"))
         return lines.map { TerminalText.safe($0) + "\n" }.joined()
@@ -60,19 +67,24 @@ enum LoginCommand {
 
     /// Asks for a tunnel without the WebSocket headers. A server checks the token first and then refuses, so no endpoint is registered.
     private static func check(_ login: LoginConfig, token: String, endpoint: String, environment: [String: String]) throws(ProgramError) {
-        let path = "\(login.url.pathPrefix)/piko/v1/upstream/\(FolderPath.encoded(endpoint))"
+        let path = "\(login.url.pathPrefix)/piko/v1/upstream/\(PercentText.encode(endpoint))"
         let fields = ["User-Agent: piko-login"] + (token.isEmpty ? [] : ["Authorization: Bearer \(token)"])
         let request = ClientRequest(.get, path, host: login.url.authority, fields: fields)
         let response = try send(request, login, environment: environment)
         let body = response.body
         let message = TerminalText.safe(String(((try? JSONValue.parse(body.span))?["error"]?.string ?? "").prefix(200)))
         let url = login.url.settingText
+        let text = String(decoding: response.headBytes + body, as: UTF8.self).lowercased()
         if response.status == 401 {
+            let isRevoked = text.split(whereSeparator: \.isNewline).contains("x-piko-hint: the token is revoked")
+            if isRevoked || message == "expired token" {
+                let reason = isRevoked ? "it is revoked" : message
+                throw ProgramError("\(url) refused the token (\(reason)); ask its operator for a new one from piko server invite")
+            }
             let reason = token.isEmpty ? "needs a token" : "refused the token (\(message))"
             throw ProgramError("\(url) \(reason); ask its operator for one from piko server invite, and copy all of it")
         }
         // The original Piko names the WebSocket version in a header, and says nothing else.
-        let text = String(decoding: response.headBytes + body, as: UTF8.self).lowercased()
         if [400, 426].contains(response.status), text.contains("websocket") { return }
         let hint = UpgradeHints.hint(.upstream, status: response.status, message: message) ?? "check the URL"
         throw ProgramError("\(url) does not take agents: it answered \(response.status)\(message.isEmpty ? "" : " \(message)"); \(hint)")

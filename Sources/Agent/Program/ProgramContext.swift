@@ -39,6 +39,7 @@ final class ProgramContext {
         let logger = Logger(settings: settings, clock: { SystemClock.unixNanoseconds }, sink: sink)
         do {
             tunnels = TunnelContext(loop: try Loop(backend: BackendChoice(backend)), logger: logger)
+            tunnels.explain = Invite.explain
         } catch {
             throw ProgramError("\(error)")
         }

@@ -100,6 +100,8 @@ package final class ServerConnector {
     /// Called when it can't be chosen.
     var congestionControlFailed: (SystemError) -> Void = { _ in }
     package var token: TokenConfig
+    /// Rewords a refusal for the holder of the token.
+    package var explain: ((_ refusal: String, _ token: String) -> String)?
     weak var keeper: (any SessionKeeper)?
     /// For connections to come.
     package var route: ProxyRoute
@@ -437,7 +439,7 @@ package final class ConnectAttempt {
                 if !hasFetched { return fetchToken(keeper) }
             }
             if mayRetry(after: failure), connector.loop.now < deadline { return startAnew() }
-            finish(.failure(ConnectError(status: failure.status, description: failure.text)))
+            finish(.failure(ConnectError(status: failure.status, description: connector.explain?(failure.text, token) ?? failure.text)))
         }
     }
 

@@ -136,7 +136,7 @@ extension PortAuthentication {
             return permission
         } catch {
             all.refused(error, by: self)
-            throw HTTPError(status: 401, reason: error.text, cause: error.cause)
+            throw HTTPError(status: 401, reason: error.text, cause: error.cause, hint: error.hint)
         }
     }
 
@@ -146,7 +146,7 @@ extension PortAuthentication {
             if let permission = try permission(head, bytes, now: SystemClock.unixSeconds) { try all.refuseRevoked(permission) }
         } catch {
             all.refused(error, by: self)
-            throw HTTPError(status: 401, reason: error.text, cause: error.cause)
+            throw HTTPError(status: 401, reason: error.text, cause: error.cause, hint: error.hint)
         }
     }
 }
