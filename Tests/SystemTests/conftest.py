@@ -6,6 +6,7 @@ node's descriptors are back where they were, its log holds no unexpected error.
 """
 
 import asyncio
+import functools
 import gc
 import inspect
 import itertools
@@ -46,9 +47,10 @@ ON_ONE_TRANSPORT = {
 }
 
 
-def chooses_transport(item):
+@functools.cache
+def chooses_transport(function):
     """Whether the test looks at its transport, so that it may skip one or assert something else."""
-    return "transport" in inspect.getsource(item.function)
+    return "transport" in inspect.getsource(function)
 
 
 def everyday_variant(item):
@@ -67,7 +69,7 @@ def everyday_variant(item):
     # These tests are long, and a node with TLS runs all that a plain one runs.
     if name == "test_cluster_rolling":
         values["security"] = "tls"
-    if name in ON_ONE_TRANSPORT and values.get("transport") == "mux" and "PIKO_TRANSPORTS" not in os.environ and not chooses_transport(item):
+    if name in ON_ONE_TRANSPORT and values.get("transport") == "mux" and "PIKO_TRANSPORTS" not in os.environ and not chooses_transport(item.function):
         values["transport"] = "direct"
     return values
 
@@ -91,9 +93,27 @@ def pytest_collection_modifyitems(config, items):
     items[:] = chosen
 
 
+def pytest_configure():
+    # Each receive allocates 256 KiB. By default, glibc would map and unmap that memory every time.
+    trim_threshold, mmap_threshold = -1, -3
+    programs.LIBC.mallopt(trim_threshold, 64 << 20)
+    programs.LIBC.mallopt(mmap_threshold, 16 << 20)
+
+
 def pytest_collection_finish():
     """Spares the garbage collector the thousands of collected tests, which live to the end anyway."""
     gc.freeze()
+
+
+@pytest.hookimpl(hookwrapper=True)
+def pytest_runtest_teardown(item):
+    """Deletes a test's copies of the programs before the kernel writes them to disk. They add up to gigabytes."""
+    yield
+    if folder := item.funcargs.get("tmp_path"):
+        for name in ("piko", "piko-agent", "piko-supervisor", "piko-worker"):
+            for copy in folder.glob(f"*/{name}"):
+                if copy.is_file() and not copy.parent.is_symlink() and not copy.samefile(BIN / name):
+                    copy.unlink()
 
 
 @pytest.hookimpl(hookwrapper=True)

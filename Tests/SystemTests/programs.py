@@ -4,9 +4,11 @@ Invariants: nothing that was started outlives its test (the kernel kills it when
 line of a program is kept, and must be one JSON object; a condition is waited for with a deadline, never slept for.
 """
 
+import contextlib
 import ctypes
 import errno
 import functools
+import glob
 import itertools
 import json
 import os
@@ -53,24 +55,24 @@ def scaled(soak, normal):
 LOAD_PAUSE = scaled(0, 0.01)
 
 
+def children_of(pid):
+    """From the kernel's list for each thread (CONFIG_PROC_CHILDREN), which is much cheaper than a scan of all processes."""
+    found = []
+    for thread in glob.glob(f"/proc/{pid}/task/*"):
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError), open(f"{thread}/children", "rb", buffering=0) as file:
+            found += map(int, file.read().split())
+    return sorted(found)
+
+
 def descendants(pid):
     """All living processes below a pid."""
-    children = {}
-    for entry in os.listdir("/proc"):
-        if entry.isdigit():
-            try:
-                with open(f"/proc/{entry}/stat", "rb", buffering=0) as file:
-                    fields = file.read(200).rsplit(b")", 1)[1].split(maxsplit=2)
-            except (FileNotFoundError, ProcessLookupError):
-                continue
-            if fields[0] != b"Z":
-                children.setdefault(int(fields[1]), []).append(int(entry))
-    found, queue = [], [pid]
-    while queue:
-        for child in children.get(queue.pop(), []):
-            found.append(child)
-            queue.append(child)
-    return found
+    assert os.path.exists("/proc/thread-self/children"), "the tests need a kernel with CONFIG_PROC_CHILDREN"
+    # The kernel may skip a child while another one is reaped, so two readings must agree.
+    children = children_of(pid)
+    while (again := children_of(pid)) != children:
+        children = again
+    living = [child for child in children if is_alive(child)]
+    return living + [below for child in living for below in descendants(child)]
 
 
 def command_of(pid):
@@ -388,7 +390,7 @@ def metric(node, name, **labels):
     """The sum of a metric's series that have the labels."""
     text = request(node.admin, target="/metrics", host="admin").body.decode()
     wanted = [f'{label}="{value}"' for label, value in labels.items()]
-    series = re.findall(rf"^{name}({{[^}}]*}})? (\S+)$", text, re.M)
+    series = re.findall(rf"\n{name}({{[^}}]*}})? (\S+)$", "\n" + text, re.M)
     return sum(float(value) for found, value in series if all(label in found for label in wanted))
 
 

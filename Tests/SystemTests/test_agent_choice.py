@@ -14,7 +14,7 @@ from clusters import status
 from peer import http1
 from peer.http1 import Connection, request, response, wait_until
 from programs import SLOW, scaled
-from support.certificates import certificates, client_context, port_tls, secure_request  # noqa: F401
+from support.certificates import SecureConnection, certificates, client_context, port_tls, secure_request  # noqa: F401
 from support.ports import closed_port, free_port
 from support.tokens import SECRET, token
 
@@ -155,7 +155,9 @@ def test_with_tls_expiring_tokens_and_both_transports(new_node, certificates, se
         assert_shared(three, REQUESTS)
 
     def are_renewed():
-        secure(10)
+        with SecureConnection(node.proxy, context) as client:
+            for _ in range(10):
+                assert client.request(host="x", headers=[("x-piko-endpoint", endpoint)]).status == 200
         return all(len(replica.agent.logged("^connected$")) > 1 for replica in three)
 
     wait_until(are_renewed, 60 * SLOW, "sessions with the new tokens")

@@ -116,7 +116,7 @@ def test_a_large_body_each_way(clusters, real_agent, endpoint, host):
         for block in blocks(SIZE):
             connection.send(block)
         assert connection.read_response().body.decode() == digest(SIZE)
-        state = hashlib.blake2b()
+        state = hashlib.sha256()
         connection.send(f"GET /down HTTP/1.1\r\nHost: {host}\r\n\r\n")
         connection.read_response(body_sink=state.update)
         assert state.hexdigest() == digest(SIZE)

@@ -70,7 +70,7 @@ def test_up(big, host, framing):
 @pytest.mark.parametrize("framing", ["length", "chunked"])
 def test_down(big, host, framing):
     node, agent = big
-    state = hashlib.blake2b()
+    state = hashlib.sha256()
     with Memory([agent.pid, *node.processes()]), Connection(node.proxy, timeout=300) as client:
         client.send(f"GET /{framing} HTTP/1.1\r\nHost: {host}\r\n\r\n")
         client.read_response(body_sink=state.update)
@@ -84,7 +84,7 @@ def test_through_forward(node, real_agent, real_forward, endpoint):
 
     def serve():
         accepted, _ = listener.accept()
-        state = hashlib.blake2b()
+        state = hashlib.sha256()
 
         def send():
             for block in blocks(SIZE):
@@ -106,7 +106,7 @@ def test_through_forward(node, real_agent, real_forward, endpoint):
             client.finish()
         sender = threading.Thread(target=send)
         sender.start()
-        state, left = hashlib.blake2b(), SIZE
+        state, left = hashlib.sha256(), SIZE
         while left:
             piece = client.read(left)
             assert piece, f"{left} bytes are missing"
@@ -122,13 +122,13 @@ def test_through_forward(node, real_agent, real_forward, endpoint):
 def test_reader_that_stops(big, host):
     """A reader that stops (for 30 s in soak) blocks only itself; then it gets everything."""
     node, agent = big
-    state = hashlib.blake2b()
+    state = hashlib.sha256()
     with Memory([agent.pid, *node.processes()]), Connection(node.proxy, timeout=300, receive_buffer=65536) as client:
         client.send(f"GET /length HTTP/1.1\r\nHost: {host}\r\n\r\n")
         client.socket.settimeout(30)
         end = time.monotonic() + scaled(30, 3)
         while time.monotonic() < end:
-            assert request(node.proxy, "POST", host=host, body=b"x").body.decode() == hashlib.blake2b(b"x").hexdigest()
+            assert request(node.proxy, "POST", host=host, body=b"x").body.decode() == hashlib.sha256(b"x").hexdigest()
             time.sleep(0.02)
         client.read_response(body_sink=state.update)
     assert state.hexdigest() == digest(SIZE)

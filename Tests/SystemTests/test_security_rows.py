@@ -16,7 +16,7 @@ import pytest
 from peer import agent as agents
 from peer import http1
 from peer.http1 import request, response, wait_until
-from programs import HEAVY, LIBC, SLOW, become, metric, resident_bytes
+from programs import HEAVY, LIBC, LOAD_PAUSE, SLOW, become, metric, resident_bytes
 
 
 def test_row_12_one_name_is_used_everywhere(node, tunnel, endpoint):
@@ -95,6 +95,7 @@ def test_row_28_slow_clients_are_cut_and_hurt_nobody(new_node, tunnel, host, kin
         end = time.monotonic() + seconds
         while time.monotonic() < end:
             assert request(node.proxy, host=host, timeout=20 * SLOW).status == 200
+            time.sleep(LOAD_PAUSE)
     served(0.2)
     clients, drip = slow_clients(kind, node, host, 30 if kind == "read" else 150)
     stop = threading.Event()

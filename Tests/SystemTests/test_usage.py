@@ -44,7 +44,7 @@ def test_totals_equal_what_clients_sent_and_got(new_node, agent, endpoint, host,
         assert client.request("POST", headers=of("acme"), host=host, body=b"y" * 70_000).status == 200
         expected = [expected[0] + 1, expected[1] + 70_000, expected[2] + 1_000]
         now = usage(node)["acme"]["tunnel_seconds"]
-        wait_until(lambda: usage(node)["acme"]["tunnel_seconds"] >= now + 11, 40 * SLOW, "the tunnel's time")
+        wait_until(lambda: usage(node)["acme"]["tunnel_seconds"] >= now + 11, 40 * SLOW, "the tunnel's time", every=0.5)
         assert [of_acme(node)[name] for name in ("requests", "bytes_in", "bytes_out")] == expected
 
 
@@ -62,7 +62,7 @@ def test_running_transfers_are_counted(new_node, tunnel, peers, endpoint, agent,
     for _ in range(3):
         client.send("z" * 50_000)
         assert client.read_exactly(50_000) == b"z" * 50_000
-    wait_until(lambda: (of_acme(node)["bytes_in"], of_acme(node)["bytes_out"]) == (150_000, 150_000), 20 * SLOW, lambda: of_acme(node))
+    wait_until(lambda: (of_acme(node)["bytes_in"], of_acme(node)["bytes_out"]) == (150_000, 150_000), 20 * SLOW, lambda: of_acme(node), 0.5)
     for pid in node.workers():
         os.kill(pid, signal.SIGKILL)
     assert client.ends(within=10 * SLOW)

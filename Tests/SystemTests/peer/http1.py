@@ -321,7 +321,7 @@ def response(status=200, reason="OK", headers=(), body=b"", length=True):
     return ("\r\n".join(lines) + "\r\n\r\n").encode("latin-1") + body
 
 
-def wait_until(condition, timeout=10.0, what="condition", every=0.01):
+def wait_until(condition, timeout=10.0, what="condition", every=0.01, slowest=0.1):
     """Waits for a condition with a deadline, and returns its value; the failure names what was waited for."""
     deadline = time.monotonic() + timeout
     while True:
@@ -332,4 +332,4 @@ def wait_until(condition, timeout=10.0, what="condition", every=0.01):
             raise AssertionError(f"not within {timeout:g} s: {what() if callable(what) else what}")
         # Polling takes processor time from other tests, so a long wait polls less often.
         waited = time.monotonic() - (deadline - timeout)
-        time.sleep(max(every, min(waited / 10, 0.1)))
+        time.sleep(max(every, min(waited / 10, slowest)))

@@ -7,6 +7,7 @@ No extension and no subprotocol is ever negotiated: the Piko protocol has none.
 
 import asyncio
 import base64
+import functools
 import hashlib
 import os
 import struct
@@ -37,13 +38,17 @@ def accept_key(key: bytes) -> bytes:
     return base64.b64encode(hashlib.sha1(key + GUID).digest())
 
 
+@functools.cache
+def xor_table(mask: int) -> bytes:
+    return bytes(byte ^ mask for byte in range(256))
+
+
 def apply_mask(payload: bytes, key: bytes) -> bytes:
-    """Section 5.3, over one big integer, which is fast enough to carry gigabytes."""
-    length = len(payload)
-    if length == 0:
-        return b""
-    mask = (key * (length // 4 + 1))[:length]
-    return (int.from_bytes(payload, "little") ^ int.from_bytes(mask, "little")).to_bytes(length, "little")
+    """Section 5.3. Every fourth byte has the same mask, so four table translations do it."""
+    masked = bytearray(payload)
+    for start, mask in enumerate(key):
+        masked[start::4] = masked[start::4].translate(xor_table(mask))
+    return bytes(masked)
 
 
 def encode_frame(opcode, payload=b"", mask=None, fin=True, rsv=0, declared_length=None, length_bytes=None):

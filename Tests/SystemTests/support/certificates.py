@@ -1,6 +1,7 @@
 """Certificates, TLS settings for ports, and TLS clients."""
 
 import datetime
+import functools
 import os
 import ssl
 import subprocess
@@ -32,7 +33,13 @@ def make_certificate(folder, name, names, authority="authority", days=10):
 
 @pytest.fixture(scope="session")
 def certificates(tmp_path_factory):
-    folder = tmp_path_factory.mktemp("certificates")
+    return shared_certificates(tmp_path_factory.getbasetemp() / "certificates")
+
+
+@functools.cache
+def shared_certificates(folder):
+    """Cached, because pytest runs an imported fixture again for each file that imports it."""
+    folder.mkdir(0o700)
     make_authority(folder, "authority")
     make_authority(folder, "stranger")
     make_certificate(folder, "server", "DNS:localhost,DNS:*.example.com,IP:127.0.0.1")

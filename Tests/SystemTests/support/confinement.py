@@ -1,6 +1,7 @@
 """Reads a process's privileges, and gives it its own /etc/hosts."""
 
 import ctypes
+import functools
 import os
 from pathlib import Path
 
@@ -31,6 +32,7 @@ def status(pid):
     return fields
 
 
+@functools.cache
 def is_sanitized():
     program = (programs.BIN / "piko-worker").read_bytes()
     return b"__asan_init" in program or b"__tsan_init" in program

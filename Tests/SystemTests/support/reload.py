@@ -35,7 +35,9 @@ def generations(node):
 
 
 def wait_for_generations(node, count, timeout=20):
-    wait_until(lambda: len(set(generations(node))) == count, timeout * SLOW, what=lambda: f"{count} generations alone: {command(node, 'workers')[1]}")
+    # Each poll starts a program.
+    wait_until(lambda: len(set(generations(node))) == count, timeout * SLOW, every=0.05, slowest=0.5,
+               what=lambda: f"{count} generations alone: {command(node, 'workers')[1]}")
 
 
 def compiled(path, source):

@@ -52,7 +52,7 @@ class BlockingService:
         accepted.settimeout(300)
         try:
             while True:
-                state = hashlib.blake2b()
+                state = hashlib.sha256()
                 machine = http1.parse_message(False, body_sink=state.update)
                 wish = next(machine)
                 try:

@@ -1,5 +1,6 @@
 """Pseudo-random bytes that both ends make for themselves, so that a gigabyte is compared without being kept."""
 
+import functools
 import hashlib
 import random
 
@@ -17,8 +18,9 @@ def blocks(total):
         index += 1
 
 
+@functools.cache
 def digest(total):
-    state = hashlib.blake2b()
+    state = hashlib.sha256()
     for block in blocks(total):
         state.update(block)
     return state.hexdigest()
