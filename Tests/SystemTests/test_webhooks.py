@@ -60,3 +60,14 @@ def test_long_and_chunked_bodies_are_held_up_to_a_limit(node, hooks, host):
         assert verdict(client.read_response()) == (413, "body_limit")
     assert verdict(request(node.proxy, headers=WEBSOCKET + signed("github", b""), host=host)) == REFUSED
     assert [one.body for one in seen] == [body] * 3
+
+
+def test_standard_also_has_the_header_names_of_svix(node, hooks, host):
+    inspector, seen = hooks("standard")
+    usual = signed("standard", BODY)
+    svix = [(name.replace("webhook", "svix"), value) for name, value in usual]
+    rows = [(svix, OK), (usual + svix, OK), (svix[:2], REFUSED), (svix[1:], REFUSED), ([*usual, ("svix-id", "other")], REFUSED),
+            ([*svix, ("svix-id", "other")], REFUSED), ([*svix, ("webhook-timestamp", "1")], REFUSED)]
+    assert [(headers, verdict(request(node.proxy, "POST", "/", headers, BODY, host=host))) for headers, _ in rows] == rows
+    assert inspector.replay(1, body=base64.b64encode(b"edited").decode())["response"]["status_code"] == 200
+    assert seen[-1].get("svix-signature") in signed("standard", b"edited", int(seen[-1].get("svix-timestamp")))[2][1].split()

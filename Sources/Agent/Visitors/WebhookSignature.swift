@@ -3,6 +3,7 @@
 internal import PikoConfig
 internal import PikoCrypto
 internal import PikoMemory
+internal import PikoText
 
 /// One scheme with its secret.
 struct WebhookSignature {
@@ -13,6 +14,8 @@ struct WebhookSignature {
     private static let secondsMax: UInt64 = 300
     /// Senders list a few signatures while they rotate a secret.
     private static let signaturesMax: Int = 16
+    /// Svix signs as Standard Webhooks does, under its own header names.
+    private static let spellings = ["webhook-", "svix-"]
 
     /// Nil if the listener verifies no webhooks.
     init?(_ scheme: WebhookScheme, secret: String) {
@@ -29,16 +32,23 @@ struct WebhookSignature {
     }
 
     /// Starts the code of a request. The caller adds the body.
-    func begin(_ message: MessageText) -> RunningCode { begin(time: claim(message).time ?? "", id: message["webhook-id"] ?? "") }
+    func begin(_ message: MessageText) -> RunningCode { begin(time: claim(message).time ?? "", id: Self.standard("id", message) ?? "") }
 
     /// Why the request is refused; nil if its signature is good. `now`: seconds since 1970.
     func problem(_ message: MessageText, code: RunningCode, now: UInt64) -> StaticString? {
         let (time, given) = claim(message)
-        guard !given.isEmpty, scheme != .standard || message["webhook-id"] != nil else { return "webhook signature missing" }
+        guard !given.isEmpty, scheme != .standard || Self.standard("id", message) != nil else { return "webhook signature missing" }
         guard let wanted: Secret = text(of: code).map({ Secret($0) }) else { return "webhook signature cannot be checked" }
         guard given.prefix(Self.signaturesMax).contains(where: { wanted.matches(Array($0.utf8)) }) else { return "webhook signature wrong" }
         guard let time else { return nil }
         return UInt64(time).map { max($0, now) - min($0, now) <= Self.secondsMax } == true ? nil : "webhook timestamp too old or too new"
+    }
+
+    /// A signed header of Standard Webhooks. Nil if its copies disagree, because the service might read one that was not checked.
+    private static func standard(_ name: String, _ message: MessageText) -> String? {
+        let names = spellings.map { $0 + name }
+        let values = message.headers.filter { names.contains($0.key) }.map { $0.value }
+        return values.allSatisfy { $0 == values[0] } ? values.first : nil
     }
 
     /// The signed time, if the scheme has one, and the signatures.
@@ -53,7 +63,7 @@ struct WebhookSignature {
         case .stripe: (items("stripe-signature", ",", "t=").first ?? "", items("stripe-signature", ",", "v1="))
         case .slack: (message["x-slack-request-timestamp"] ?? "", items("x-slack-signature", " ", "v0="))
         case .shopify: (nil, items("x-shopify-hmac-sha256", " ", "") + items("shopify-hmac-sha256", " ", ""))
-        case .standard: (message["webhook-timestamp"] ?? "", items("webhook-signature", " ", "v1,"))
+        case .standard: (Self.standard("timestamp", message) ?? "", Self.spellings.flatMap { items($0 + "signature", " ", "v1,") })
         }
     }
 
@@ -73,15 +83,16 @@ struct WebhookSignature {
 
     private func text(of running: RunningCode) -> String? {
         guard let code: [UInt8] = running.finish() else { return nil }
-        return scheme == .shopify || scheme == .standard ? code.base64 : code.map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }.joined()
+        return scheme == .shopify || scheme == .standard ? code.base64 : Hex.encode(code)
     }
 
     /// Replaces the request's signature and time, as its sender would write them now.
     func sign(_ message: inout MessageText, body: [UInt8], now: UInt64) {
-        let id: String = message["webhook-id"] ?? "msg_\(now)"
+        let id: String = Self.standard("id", message) ?? "msg_\(now)"
         let code: RunningCode = begin(time: "\(now)", id: id)
         code.add(body.span)
         let value: String = text(of: code) ?? ""
+        let used = Self.spellings.filter { spelling in message.headers.contains { $0.key.hasPrefix(spelling) } }
         let lines: [(String, String)] =
             switch scheme {
             case .off: []
@@ -90,7 +101,10 @@ struct WebhookSignature {
             case .stripe: [("Stripe-Signature", "t=\(now),v1=\(value)")]
             case .slack: [("X-Slack-Signature", "v0=\(value)"), ("X-Slack-Request-Timestamp", "\(now)")]
             case .shopify: [("X-Shopify-Hmac-SHA256", value), ("Shopify-Hmac-SHA256", message["shopify-hmac-sha256"] == nil ? "" : value)]
-            case .standard: [("webhook-id", id), ("webhook-timestamp", "\(now)"), ("webhook-signature", "v1,\(value)")]
+            case .standard:
+                (used.isEmpty ? ["webhook-"] : used).flatMap {
+                    [("\($0)id", id), ("\($0)timestamp", "\(now)"), ("\($0)signature", "v1,\(value)")]
+                }
             }
         for (name, text) in lines { message.set(HeaderLine(name, text)) }
     }
