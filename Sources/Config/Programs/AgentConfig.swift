@@ -170,6 +170,10 @@ public struct AgentConfig: Configuration {
             Setting("qr", \.showsQRCode, "Show the public address as a QR code, to open it on a phone. Needs the live or plain format."),
         ]
 
+    public mutating func deriveDefaults(_ given: GivenSettings) throws(ConfigError) {
+        if device.enrols, device.stateFolder.isEmpty { device.stateFolder = String(given.environment["STATE_DIRECTORY"]?.prefix { $0 != ":" } ?? "") }
+    }
+
     public func validate() throws(ConfigError) {
         if let emptyPasswordMessage { throw ConfigError(emptyPasswordMessage) }
         try inspect.validate()
@@ -306,8 +310,9 @@ public struct ListenerConfig: Equatable, Sendable {
             Setting(
                 "host_header", \.hostHeader, placeholder: "HOST", check: Rule.hostHeader,
                 """
-                The Host header to send to the service. Defaults to the client's. rewrite sends the service's address, which \
-                development servers expect; any other value is sent as is. Redirects and cookies are rewritten to the client's host.
+                The Host header to send to the service. Defaults to the client's. rewrite sends the service's address, also in \
+                the Origin and Referer of its own pages, as development servers expect. Any other value changes only Host. Redirects \
+                and cookies are rewritten to the client's host.
                 """),
             Setting(
                 "http_client.disable_compression", \.httpClient.isCompressionDisabled,

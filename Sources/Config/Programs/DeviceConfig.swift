@@ -29,7 +29,8 @@ public struct DeviceConfig: Equatable, Sendable {
             connect.token. {device} at the start of an endpoint's name stands for the device's name.
             """),
         Setting(
-            "state_dir", \.stateFolder, placeholder: "DIR", "The folder for the device's key, its grant and listeners from the server."),
+            "state_dir", \.stateFolder, placeholder: "DIR",
+            "The folder for the device's key, its grant and listeners from the server. Defaults to systemd's $STATE_DIRECTORY."),
         Setting(
             "label", list: \.labels, placeholder: "NAME=VALUE", check: labelProblem,
             "A label that helps to find this agent in piko fleet list. Labels grant nothing."),
