@@ -3,22 +3,10 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <linux/openat2.h>
-#include <sys/syscall.h>
-#include <unistd.h>
 
-int cio_open_beneath(int folder, const char *path) {
-    struct open_how how = {
-        .flags = O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOCTTY,
-        .resolve = RESOLVE_BENEATH | RESOLVE_NO_MAGICLINKS,
-    };
-    /* EAGAIN: a rename elsewhere kept the kernel from proving that ".." in a link stays inside. */
-    for (int attempt = 0; attempt < 8; attempt++) {
-        long result = syscall(SYS_openat2, folder, path, &how, sizeof how);
-        if (result >= 0) return (int)result;
-        if (errno != EAGAIN && errno != EINTR) break;
-    }
-    return -errno;
+int cio_open_child(int folder, const char *name, bool passes) {
+    int result = openat(folder, name, O_CLOEXEC | O_NOFOLLOW | (passes ? O_PATH | O_DIRECTORY : O_RDONLY | O_NONBLOCK | O_NOCTTY));
+    return result < 0 ? -errno : result;
 }
 
 int cio_open_name(const char *path) {

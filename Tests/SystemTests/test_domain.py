@@ -359,7 +359,7 @@ def test_a_folder_serves_nothing_outside_or_hidden(site, invited, folder):
         response = site.get(name, target)
         assert response.status in (400, 404) and b"secret" not in response.body, target
     assert site.get(name, "/sub/inside").body == b"open"
-    assert [site.get(name, target).body.count(b"<li>") for target in ("/", "/sub/")] == [2, 2]
+    assert [site.get(name, target).body.count(b"<a ") for target in ("/", "/sub/")] == [2, 2]
 
 
 def test_the_agent_can_end_with_its_output(site, invited, user):

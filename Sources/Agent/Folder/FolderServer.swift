@@ -7,38 +7,28 @@ internal import PikoMemory
 internal import PikoReactor
 internal import PikoWire
 
-/// Serves one folder.
+/// Serves one folder or file.
 final class FolderServer: ListenerDelegate {
     /// Files that are being sent at once. Further requests get 503.
     static let transfersMax = 1_024
 
-    let folder: ConfinedFolder
+    let files: SharedFiles
     fileprivate var transferCount = 0
     private let socket: PrivateSocket
     private var listener: Listener?
     private var resume: CallbackTimer?
 
-    /// Whether a command's ADDR means a folder. "3000" is a port, even if a folder has that name. For `piko agent http`, a bare
+    /// Whether a command's ADDR means a folder or a file. "3000" is a port, even if a folder has that name. For `piko agent http`, a bare
     /// word stays the error that it has always been.
     static func isMeant(by text: String, isShort: Bool) -> Bool {
         guard (try? ServiceAddress(settingText: text)) == nil else { return false }
-        return ["/", "./", "../"].contains(where: (text + "/").hasPrefix) && !text.isEmpty || isShort && FileContents.isDirectory(text)
+        if ["/", "./", "../"].contains(where: (text + "/").hasPrefix) { return !text.isEmpty }
+        // `piko http app` is more likely a forgotten port than a wish to publish the program "app".
+        return isShort && (FileContents.isDirectory(text) || text.contains { "./".contains($0) } && FileStamp(of: text) != nil)
     }
 
-    init(_ path: String, environment: [String: String]) throws(ProgramError) {
-        do throws(SystemError) {
-            folder = try ConfinedFolder(path)
-        } catch {
-            let hints = [
-                ENOSYS: "sharing a folder needs Linux 5.6 or newer", ENOTDIR: "name a folder, or write unix:PATH for a socket",
-            ]
-            throw ProgramError("cannot share \(path): \(error); \(hints[error.code] ?? "name a folder that you can read")")
-        }
-        // An unset variable or the wrong working directory must not publish everything.
-        if let home = HomeFolders.first(in: folder.path, environment: environment) {
-            throw ProgramError(
-                "cannot share \(folder.path): that would publish all of \(home); name a folder inside your home folder, such as ./dist")
-        }
+    init(_ path: String, isApplication: Bool = false, environment: [String: String]) throws(ProgramError) {
+        files = try SharedFiles(path, isApplication: isApplication, environment: environment)
         let places = [environment["XDG_RUNTIME_DIR"], environment["TMPDIR"], "/tmp", "/dev/shm"].compactMap(\.self)
         guard let socket = places.lazy.filter({ $0.hasPrefix("/") }).compactMap({ try? PrivateSocket(in: $0) }).first else {
             throw ProgramError("cannot share \(path): no temporary folder is writable; set TMPDIR to one")
@@ -53,7 +43,7 @@ final class FolderServer: ListenerDelegate {
         do throws(SystemError) {
             listener = try socket.listen(loop, delegate: self)
         } catch {
-            throw ProgramError("cannot share \(folder.path): \(error)")
+            throw ProgramError("cannot share \(files.path): \(error)")
         }
         resume = CallbackTimer(loop) { [unowned self] in listener?.resume() }
     }
@@ -103,13 +93,15 @@ private final class FolderConnection: ChannelDelegate {
 
     private func respond(to request: [UInt8], _ channel: Channel) {
         func text(_ range: Range<Int>) -> String { String(decoding: request[range], as: UTF8.self) }
-        let headers = Dictionary(head.fields.map { (text($0.name).lowercased(), text($0.value)) }) { first, _ in first }
+        var headers = Dictionary(head.fields.map { (text($0.name).lowercased(), text($0.value)) }) { "\($0), \($1)" }
+        // Only GET has ranges (RFC 9110 section 14.2).
+        if head.method != .get { headers["range"] = nil }
         let target = request[head.originTarget]
         let path = target.prefix { $0 != UInt8(ascii: "?") }
         let query = String(decoding: target.dropFirst(path.count).filter { $0 > 0x20 && $0 < 0x7f }, as: UTF8.self)
         let response: FolderResponse =
             server.transferCount < FolderServer.transfersMax
-            ? FolderResponse(server.folder, path: Array(path), query: query, headers: headers) : .busy
+            ? FolderResponse(server.files, path: Array(path), query: query, headers: headers) : .busy
         let bytes = Array(response.head(closes: false).utf8) + (head.method == .get ? response.body : [])
         channel.write(bytes.span)
         if head.method == .get { transfer = response.file }

@@ -16,9 +16,12 @@ struct AgentLaunch {
         invocation = given
         guard var service = given.arguments.last else { return }
         if given.command == .agentHTTP, FolderServer.isMeant(by: service, isShort: given.isShort) {
-            let server = try FolderServer(service, environment: environment)
-            (folder, service) = (server, server.folder.path)
+            let server = try FolderServer(service, isApplication: given.isSinglePage, environment: environment)
+            (folder, service) = (server, server.files.path)
             invocation.arguments[given.arguments.count - 1] = server.address
+        }
+        if given.isSinglePage, folder == nil || folder?.files.fileName != nil {
+            throw ProgramError("--spa needs a folder with an index.html, such as ./dist; \(service) is not a folder")
         }
         guard given.arguments.count == 1 else { return }
         // One port gets a different name for each protocol.

@@ -169,9 +169,12 @@ final class AgentProgram {
     func share(_ folder: FolderServer?) throws(ProgramError) {
         guard let folder else { return }
         self.folder = folder
+        folder.files.report = { [logger = context.logger] problem in
+            logger.warn(.main, "the link's new target is not served") { $0.field("err", problem) }
+        }
         try folder.start(context.loop)
-        for watch in listeners.watches { watch.target = folder.folder.path }
-        context.logger.info(.main, "sharing a folder") { $0.field("path", folder.folder.path) }
+        for watch in listeners.watches { watch.target = folder.files.path }
+        context.logger.info(.main, "sharing a folder") { $0.field("path", folder.files.path) }
     }
 
     /// Without a terminal, sshd sends no signal when the session ends.

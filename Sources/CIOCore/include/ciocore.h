@@ -424,9 +424,9 @@ int cio_stack_install(int signal, bool json, bool crashes);
  * was one, 0 when none is left; 2 when one of `own` is in the way, which its owner reaps: to be asked again then. */
 int cio_process_reap_other(const pid_t *own, uint32_t count, pid_t *pid);
 
-/* Opens a path for reading, without waiting. The kernel refuses every step that leaves the folder, by ".." or by a symbolic link.
- * Returns a descriptor or -errno; -ENOSYS before Linux 5.6. */
-int cio_open_beneath(int folder, const char *path);
+/* Opens a name in a folder for reading, without waiting and without following a link. With `passes`, it must be a folder on the way to
+ * another name, and needs no read permission. Returns a descriptor or -errno. */
+int cio_open_child(int folder, const char *name, bool passes);
 
 /* Opens a name in the file system, such as a socket's, without opening what it stands for. Returns a descriptor or -errno. */
 int cio_open_name(const char *path);

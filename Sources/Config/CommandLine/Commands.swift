@@ -78,7 +78,7 @@ public enum Commands {
 
     package static let endpointArguments = [
         ArgumentSpec(name: "ENDPOINT", help: "The endpoint's name at the server."),
-        ArgumentSpec(name: "ADDR", help: "The service: a port of this machine, host:port, unix:PATH or, for http, an http URL or a folder."),
+        ArgumentSpec(name: "ADDR", help: "The service: a port of this machine, host:port, unix:PATH or, for http, a URL, folder or file."),
     ]
 
     private static let agentHTTP = CommandSpec(
@@ -89,7 +89,7 @@ public enum Commands {
             """,
         command: .agentHTTP, arguments: endpointArguments,
         flags: CommonFlags.all + ListenerConfig.keys(ListenerConfig.optionSettings) + AgentConfig.keys.map(FlagSpec.init)
-            + [LoginCommands.profile, LoginCommands.untilHangup],
+            + [LoginCommands.profile, LoginCommands.untilHangup, LoginCommands.singlePage],
         commonFlags: CommandSpec.commonAgentFlags + ["host", "inspect", "host-header", "basic-auth", "qr", "log.format"],
         examples: [
             ExampleSpec("piko agent http 3000 --inspect", "Expose port 3000 under a generated name, and inspect its requests:"),

@@ -11,6 +11,9 @@ package enum LoginCommands {
         name: "until-hangup", placeholder: "BOOL", isTruth: true,
         help: "Exit when nobody reads standard output any more, as at the end of an SSH session.")
 
+    static let singlePage = FlagSpec(
+        name: "spa", placeholder: "BOOL", isTruth: true, help: "Serve a folder's index.html for missing pages.")
+
     private static let ownProfile = FlagSpec(
         name: profile.name, placeholder: "NAME", defaultText: "default", help: "The login's name. Use one for each server.")
 
@@ -38,7 +41,7 @@ package enum LoginCommands {
 
     private static let http = short(
         "http", "Share an HTTP service or a folder.", "Gives a local HTTP service or a folder a public address.",
-        address: ArgumentSpec(name: "ADDR", help: "A port of this machine, host:port, a URL, unix:PATH or a folder."),
+        address: ArgumentSpec(name: "ADDR", help: "A local port, host:port, a URL, unix:PATH, a folder or a file."),
         [
             ExampleSpec("piko http 3000", "Share port 3000:"),
             ExampleSpec("piko http ada-docs ./dist", "Share a folder under a name of your choice:"),
@@ -47,7 +50,8 @@ package enum LoginCommands {
             ArgumentSpec(name: "--basic-auth USER:PASSWORD", help: "Ask visitors for a password."),
             ArgumentSpec(name: "--allow-email EMAIL", help: "Admit only this person, after a login. Also: --allow-domain."),
             ArgumentSpec(name: "--allow-ip BLOCK", help: "Admit only these addresses."),
-            ArgumentSpec(name: "--host-header rewrite", help: "Send the service its own address as Host."),
+            ArgumentSpec(name: "--host-header rewrite", help: "Help a development server that refuses its public name."),
+            ArgumentSpec(name: "--spa", help: singlePage.help),
             ArgumentSpec(name: "--inspect", help: "Show and replay requests in a browser."),
             ArgumentSpec(name: "--qr", help: "Show the address as a QR code."),
         ])
@@ -85,6 +89,9 @@ extension Invocation {
 
     /// The value of `--profile`.
     public var profile: String? { flags.last { $0.name == LoginCommands.profile.name }?.value }
+
+    /// Whether the shared folder is a single-page application.
+    public var isSinglePage: Bool { flags.last { $0.name == LoginCommands.singlePage.name }?.value.lowercased() == "true" }
 
     /// Whether the agent ends when its standard output is closed.
     public var endsAtHangup: Bool { flags.last { $0.name == LoginCommands.untilHangup.name }?.value.lowercased() == "true" }

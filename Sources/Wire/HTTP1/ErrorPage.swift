@@ -2,6 +2,7 @@
 
 import PikoBase
 import PikoMemory
+import PikoText
 
 /// A template for that page.
 public struct ErrorPage: Sendable {
@@ -50,8 +51,8 @@ public struct ErrorPage: Sendable {
             case .status: page += "\(error.status)".utf8
             case .title: page += title.utf8
             case .message: page += message.utf8
-            case .detail: page += Self.escaped(Array((error.hint.map { "\(error.reason): \($0)" } ?? "\(error.reason)").utf8))
-            case .requestID: page += requestID.isEmpty ? Array("none".utf8) : Self.escaped(requestID)
+            case .detail: page += HTMLText.escape(error.hint.map { "\(error.reason): \($0)" } ?? "\(error.reason)").utf8
+            case .requestID: page += requestID.isEmpty ? Array("none".utf8) : HTMLText.escape(bytes: requestID)
             case nil: break
             }
         }
@@ -66,31 +67,14 @@ public struct ErrorPage: Sendable {
         case (504, _): ("This site took too long to answer", "Try again in a moment.")
         case (401, _), (403, _): ("You cannot open this site", "Ask the owner of the site for access.")
         case (429, _): ("This site is busy", "It gets too many requests. Try again in a moment.")
+        case (404, _): ("There is no site at this address", "The server is running. Check the address, or ask the owner of the site.")
         case (..<500, _): ("This request is not valid", "Check the address and try again.")
         default: ("This site is not available", "Try again in a moment. If the problem stays, tell the owner of the site.")
         }
     }
 
-    /// Safe in an element, a quoted attribute and a script's string.
-    private static func escaped(_ text: [UInt8]) -> [UInt8] {
-        text.flatMap { "&<>\"'`\\".utf8.contains($0) ? Array("&#\($0);".utf8) : [$0] }
-    }
-
     private static let builtIn: String = """
-        <!doctype html>
-        <html lang="en">
-        <meta charset="utf-8">
-        <meta name="viewport" content="width=device-width, initial-scale=1">
-        <link rel="icon" href="data:,">
-        <title>{{title}}</title>
-        <style>
-        :root { color-scheme: light dark }
-        body { font: 1.05rem/1.5 system-ui, sans-serif; max-width: 34rem; margin: 18vh auto 0; padding: 0 1.5rem }
-        h1 { font-size: 1.75rem; line-height: 1.2; margin: 0 }
-        footer { margin-top: 2rem; padding-top: 1rem; border-top: 1px solid #8885; font-size: .85rem; opacity: .75 }
-        code { overflow-wrap: anywhere; user-select: all }
-        </style>
-        <h1>{{title}}</h1>
+        \(OwnPage.start(title: "{{title}}", style: "code { overflow-wrap: anywhere; user-select: all }"))
         <p>{{message}}</p>
         <footer>Error {{status}}: {{detail}}<br>Request ID: <code>{{request_id}}</code></footer>
         </html>
