@@ -3,7 +3,8 @@
 import pytest
 
 from peer import agent as agents
-from peer.http1 import request, response
+from peer.http1 import request, response, wait_until
+from programs import SLOW
 
 
 @pytest.mark.parametrize("choice", ["rewrite", "dev.example:81"])
@@ -28,3 +29,25 @@ def test_host_is_the_clients_own_by_default(node, real_agent, service, endpoint,
     real_agent(node.upstream, "http", endpoint, service(recorder).port)
     assert request(node.proxy, host=host).get("location") == "http://localhost/next"
     assert recorder.requests[0].get("host") == host
+
+
+@pytest.mark.parametrize("choice", ["rewrite", "dev.example"])
+def test_rewrite_moves_only_the_own_origin(node, real_agent, service, endpoint, host, choice):
+    recorder = agents.Recorder()
+    port = service(recorder).port
+    real_agent(node.upstream, "http", endpoint, port, "--host-header", choice)
+    public = {"origin": f"https://{host}", "referer": f"https://{host}/a?b", "x-forwarded-host": host, "x-forwarded-proto": "https"}
+    local = {name: value.replace("https", "http").replace(host, f"localhost:{port}") for name, value in public.items()}
+    foreign = {**public, "origin": f"https://{host}.other.test", "referer": f"https://other.test/{host}"}
+    link = {name: value for name, value in public.items() if name != "origin"}
+    for sent, rewritten in ((public, local), (foreign, foreign), (link, {**link, "referer": local["referer"]})):
+        request(node.proxy, "POST", headers=sent.items(), body=b"x", host=host)
+        assert {name: ",".join(recorder.requests[-1].all(name)) for name in sent} == (rewritten if choice == "rewrite" else sent)
+
+
+def test_the_screen_suggests_the_flag(node, real_agent, service, endpoint, host):
+    port = service(agents.Recorder(lambda seen: response(400, "Bad Request"))).port
+    agent = real_agent(node.upstream, "http", endpoint, port, "--log.format", "plain", wait=False)
+    wait_until(lambda: "online" in agent.tail(), 20 * SLOW, agent.tail)
+    assert request(node.proxy, host=host).status == 400
+    wait_until(lambda: "add --host-header rewrite" in agent.tail(), 20 * SLOW, agent.tail)

@@ -28,6 +28,10 @@ struct HTTPServiceSettings {
     var pathPrefix = ""
     /// The `Host` that the service gets; empty: as it came.
     var hostHeader = ""
+    /// Set with `host_header: rewrite`.
+    var origin: OriginRewrite?
+    /// Whether `host_header: rewrite` could help this service.
+    var suggestsRewrite = false
     /// The `Host` in place of a missing one.
     var missingHost = ""
     var responseHeadLimits = HeadLimits()
@@ -55,6 +59,7 @@ final class HTTPService: TunnelService, ChecksVisitors {
     let pool: UpstreamPool
     fileprivate let context: HTTPContext
     fileprivate let dialer: Dialer
+    fileprivate var advice = HostAdvice()
     private var trial: ChannelDial?
     /// nil: without TLS.
     private var tls: TLSTarget?
@@ -270,6 +275,7 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
     }
 
     private func serve() {
+        if let origin = listener.settings.origin { ExchangeRules.edit(self, withHeadBytes { origin.edits(head, $0) }) }
         if let routes = listener.routes { return follow(routes) }
         sendToService()
     }
@@ -380,6 +386,18 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
         log.noteResponse(head, bytes)
         capture?.status = status
         capture?.setHead(bytes, of: .response)
+        // The agent's own answers have no first byte.
+        if listener.settings.suggestsRewrite, summary.firstByte != nil { adviseOnHost(status) }
+    }
+
+    private func adviseOnHost(_ status: Int) {
+        guard listener.advice.isDue(
+            status: status, isGet: head.method == .get, isSameOrigin: withHeadBytes { OriginRewrite.isSameOrigin(head, $0) })
+        else { return }
+        listener.logger.warn(.main, "the service may be refusing its public host name") {
+            $0.field("endpoint-id", listener.endpoint)
+            $0.field("hint", "it answered \(status); if it is a development server, add --host-header rewrite")
+        }
     }
 
     private func warnOfRefusedResponse() {

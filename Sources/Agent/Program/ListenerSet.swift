@@ -445,7 +445,11 @@ extension HTTPServiceSettings {
         pathPrefix = listener.address.pathPrefix
         responseHeadLimits = HeadLimits(
             bytesMax: listener.httpClient.responseHeadBytesMax, fieldsMax: listener.httpClient.responseHeadersMax)
-        hostHeader = listener.hostHeader.lowercased() == ListenerConfig.hostOfService ? listener.address.hostField : listener.hostHeader
+        let rewrites = listener.hostHeader.lowercased() == ListenerConfig.hostOfService
+        hostHeader = rewrites ? listener.address.hostField : listener.hostHeader
+        origin = rewrites ? OriginRewrite(host: hostHeader, isSecure: listener.address.isSecure) : nil
+        // Development servers accept only these names.
+        suggestsRewrite = hostHeader.isEmpty && ["localhost", "127.0.0.1", "::1"].contains(listener.address.host)
         // A Unix socket has no name that a service could expect.
         missingHost = listener.address.unixSocket == nil ? "" : "localhost"
         gate = VisitorGate(listener.basicAuth)

@@ -77,8 +77,7 @@ extension HTTPConnection {
         rewrite.keepsAuthorization = settings.keepsAuthorization
         rewrite.keepsEndpoint = settings.keepsEndpoint
         (rewrite.keepsReplay, rewrite.routed, rewrite.edits) = (isReplay, routed, exchange.edits)
-        rewrite.forwarding = forwarding
-        rewrite.isSecure = isSecure
+        (rewrite.forwarding, rewrite.isSecure, rewrite.comesFromOurs) = (forwarding, isSecure, comesFromOurs)
         if settings.makesTraces { rewrite.trace = trace }
         switch exchange.passage {
         case .service, .serviceAfterNode:
@@ -331,12 +330,15 @@ extension HTTPConnection {
         if !channel.isWritable { upstream.channel.pauseReading() }
     }
 
-    /// For responses of a service that got another `Host` than the client sent.
-    private var hostRestoration: HostRestoration? {
-        guard !context.settings.hostHeader.isEmpty, let host = head.hostRange else { return nil }
-        let settings = context.settings
-        return HostRestoration(
-            service: settings.hostHeader, client: input.withSpan(host) { [UInt8](copying: $0) }, isSecure: settings.isServiceSecure)
+    /// Also restores the client's host and path in redirects and cookies.
+    private func responseRewrite(_ response: borrowing Head) -> ResponseRewrite {
+        if !response.contains(.location), !response.contains(.setCookie) { return responseEdits }
+        var rewrite = responseEdits
+        rewrite.strippedPrefix = withHeadBytes { StrippedPrefix(routed, head, $0) }
+        guard !context.settings.hostHeader.isEmpty, let host = head.hostRange else { return rewrite }
+        let (settings, client) = (context.settings, input.withSpan(host) { [UInt8](copying: $0) })
+        rewrite.hostRestoration = HostRestoration(service: settings.hostHeader, client: client, isSecure: settings.isServiceSecure)
+        return rewrite
     }
 
     private func beginResponse(_ bytes: Span<UInt8>, _ upstream: HTTPUpstream) throws(HTTPError) {
@@ -366,11 +368,10 @@ extension HTTPConnection {
         summary.status = upstream.head.status
         summary.cause = summary.status < 400 ? nil : UpstreamVerdict.cause(upstream.head, bytes, exchange.passage)
         willRespond(status: upstream.head.status, head: upstream.head, bytes: bytes)
-        var rewrite = responseEdits
+        var rewrite = responseRewrite(upstream.head)
         rewrite.keepsCause = summary.cause != nil
         rewrite.framing = outgoing
         rewrite.connection = connectionMode
-        rewrite.hostRestoration = hostRestoration
         HeadWriter.writeResponse(upstream.head, bytes, rewrite: rewrite, into: &context.scratch)
         context.flush(to: channel)
         scheduleProgress()
@@ -588,9 +589,8 @@ extension HTTPConnection {
         summary.status = 101
         summary.wasUpgraded = true
         willRespond(status: 101, head: upstream.head, bytes: bytes)
-        var rewrite = responseEdits
+        var rewrite = responseRewrite(upstream.head)
         rewrite.connection = .upgrade
-        rewrite.hostRestoration = hostRestoration
         HeadWriter.writeResponse(upstream.head, bytes, rewrite: rewrite, into: &context.scratch)
         context.flush(to: channel)
         channel.write(leftover)

@@ -35,6 +35,8 @@ public struct RequestRewrite: Sendable {
     public var client: [UInt8] = []
     /// What becomes of what the request says about how it came.
     public var forwarding = Forwarding.append
+    /// Whether a sibling or node sent the request, and so has judged its X-Forwarded-Prefix.
+    public var comesFromOurs = false
     /// Whether the client came over TLS.
     public var isSecure = false
     /// Whether to say `x-piko-forward: true`.
@@ -70,6 +72,8 @@ public struct ResponseRewrite: Sendable {
     public var framing = BodyFraming.none
     /// For a service that got another `Host` than the client sent.
     public var hostRestoration: HostRestoration?
+    /// For a service behind a route that strips its path.
+    public var strippedPrefix: StrippedPrefix?
     /// Field lines of ours.
     public var fields: [UInt8] = []
     /// The Set-Cookie fields to leave out, by the offset of their names.
@@ -94,7 +98,8 @@ public enum HeadWriter {
     ) {
         output.append(bytes.extracting(head.methodRange))
         output.append(0x20)
-        writeTarget(head, bytes, prefix: rewrite.targetPrefix.span, stripping: rewrite.routed?.strippedBytes ?? 0, into: &output)
+        let stripped = rewrite.routed?.strippedBytes ?? 0
+        writeTarget(head, bytes, prefix: rewrite.targetPrefix.span, stripping: stripped, into: &output)
         output.append(" HTTP/1.1\r\n")
         let isHostKept = rewrite.host.isEmpty
         if !head.contains(.host) || !isHostKept {
@@ -111,6 +116,7 @@ public enum HeadWriter {
             case .xPikoForward, .xPikoNode: rewrite.keepsNode
             case .xForwardedFor, .xForwardedProto, .xForwardedHost, .forwarded, .xRealIP:
                 rewrite.client.isEmpty || rewrite.forwarding.keeps(field.known)
+            case .xForwardedPrefix: stripped == 0 && (rewrite.comesFromOurs || rewrite.forwarding != .replace)
             case .xPikoAuthorization: rewrite.keepsAuthorization
             case .xPikoEndpoint: rewrite.keepsEndpoint && rewrite.routed == nil
             case .xPikoReplay: rewrite.keepsReplay
@@ -121,6 +127,9 @@ public enum HeadWriter {
             }
         }
         if !rewrite.client.isEmpty { ForwardedFields.write(head, bytes, rewrite, into: &output) }
+        if stripped > 0 {
+            StrippedPrefix.writeField(bytes.extracting(head.originTarget.prefix(stripped)), beside: rewrite.edits, into: &output)
+        }
         if let edits = rewrite.edits {
             output.append(edits.added.span)
             output.append(edits.identity.span)
@@ -143,6 +152,7 @@ public enum HeadWriter {
         output.append(0x20)
         output.append(bytes.extracting(head.reason))
         output.append("\r\n")
+        let restores = rewrite.hostRestoration != nil || rewrite.strippedPrefix != nil
         copyFields(head, bytes, without: rewrite.droppedFields, into: &output) { field in
             switch field.known {
             case .other: !field.isConnectionNamed
@@ -150,12 +160,12 @@ public enum HeadWriter {
             case .contentLength, .xPikoNode: false
             case .xPikoCause: rewrite.keepsCause && !field.isConnectionNamed
             case .location, .setCookie:
-                rewrite.hostRestoration == nil && !field.isConnectionNamed && !rewrite.droppedCookies.contains(field.name.lowerBound)
+                !restores && !field.isConnectionNamed && !rewrite.droppedCookies.contains(field.name.lowerBound)
             case .upgrade: rewrite.connection == .upgrade
             default: !field.isConnectionNamed && !field.known.isHopByHop
             }
         }
-        if let restoration = rewrite.hostRestoration { writeRestored(head, bytes, restoration, into: &output) }
+        if restores { writeRestored(head, bytes, rewrite, into: &output) }
         if !rewrite.fields.isEmpty { output.append(rewrite.fields.span) }
         if rewrite.framing == .none, let length = head.contentLength, head.status >= 200, head.status != 204, !head.isChunked {
             writeFraming(.length(length), into: &output)
@@ -166,14 +176,19 @@ public enum HeadWriter {
         output.append("\r\n")
     }
 
-    /// Writes the fields that may name the host that only the service knows.
+    /// Writes the fields that may name a host or a path that only the service knows. Agents restore hosts, and workers restore paths.
     private static func writeRestored(
-        _ head: Head, _ bytes: Span<UInt8>, _ restoration: HostRestoration, into output: inout ByteBuffer
+        _ head: Head, _ bytes: Span<UInt8>, _ rewrite: ResponseRewrite, into output: inout ByteBuffer
     ) {
         for field in head.fields where HostRestoration.concerns(field.known) && !field.isConnectionNamed {
+            if rewrite.droppedCookies.contains(field.name.lowerBound) || rewrite.droppedFields.contains(field.name.lowerBound) { continue }
             output.append(bytes.extracting(field.name))
             output.append(": ")
-            restoration.write(field.known, bytes.extracting(field.value), into: &output)
+            if let host = rewrite.hostRestoration {
+                host.write(field.known, bytes.extracting(field.value), into: &output)
+            } else if let prefix = rewrite.strippedPrefix {
+                prefix.write(field.known, bytes.extracting(field.value), into: &output)
+            }
             output.append("\r\n")
         }
     }

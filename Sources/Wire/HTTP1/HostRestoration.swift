@@ -63,6 +63,13 @@ public struct HostRestoration: Sendable {
 
     /// Where the value of the attribute `Domain` lies, without the dot that it may begin with (RFC 6265 section 5.2.3).
     private static func domain(of cookie: Span<UInt8>) -> Range<Int>? {
+        guard let value = attribute("domain=", of: cookie) else { return nil }
+        return cookie[value.lowerBound] == UInt8(ascii: ".") ? value.dropFirst() : value
+    }
+
+    /// Where an attribute's value lies, if it has one. `name` is in lower case and ends with the equals sign.
+    static func attribute(_ name: StaticString, of cookie: Span<UInt8>) -> Range<Int>? {
+        let count = name.utf8CodeUnitCount
         var start = 0
         var isAttribute = false
         while start < cookie.count {
@@ -72,11 +79,7 @@ public struct HostRestoration: Sendable {
             var to = end
             while from < to, isBlank(cookie[from]) { from += 1 }
             while to > from, isBlank(cookie[to - 1]) { to -= 1 }
-            if isAttribute, to - from > 7, equalsIgnoringCase(cookie, from..<from + 7, "domain=") {
-                from += 7
-                if cookie[from] == UInt8(ascii: ".") { from += 1 }
-                return from..<to
-            }
+            if isAttribute, to - from > count, equalsIgnoringCase(cookie, from..<from + count, name) { return from + count..<to }
             isAttribute = true
             start = end + 1
         }
@@ -87,7 +90,7 @@ public struct HostRestoration: Sendable {
 }
 
 /// The parts of a URL that has an authority: `http://host:80/path` or `//host/path`.
-private struct AbsoluteURL {
+struct AbsoluteURL {
     /// nil: the URL names no scheme.
     let isSecure: Bool?
     let authority: Range<Int>
@@ -106,6 +109,13 @@ private struct AbsoluteURL {
         var end = start
         while end < url.count, url[end] != UInt8(ascii: "/"), url[end] != UInt8(ascii: "?"), url[end] != UInt8(ascii: "#") { end += 1 }
         authority = start..<end
+    }
+
+    /// Whether `url`, from which this was made, has the host and port of a Host header.
+    func names(_ host: Span<UInt8>, in url: Span<UInt8>) -> Bool {
+        let (own, other) = (HostAndPort(url.extracting(authority)), HostAndPort(host))
+        let usual = Array((isSecure == true ? "443" : "80").utf8)
+        return own.host == other.host && (own.port.isEmpty ? usual : own.port) == (other.port.isEmpty ? usual : other.port)
     }
 }
 

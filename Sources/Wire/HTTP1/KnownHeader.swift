@@ -9,7 +9,7 @@ public enum KnownHeader: UInt8, Sendable, CaseIterable {
     case keepAlive, proxyConnection, proxyAuthenticate, proxyAuthorization
     case date, server, contentType, origin, authorization, userAgent, referer
     case traceparent, tracestate, xRequestID
-    case forwarded, xForwardedFor, xForwardedHost, xForwardedProto, xRealIP
+    case forwarded, xForwardedFor, xForwardedHost, xForwardedProto, xForwardedPrefix, xRealIP
     case xPikoEndpoint, xPikoAuthorization, xPikoForward, xPikoTenant, xPikoNode, xPikoExpect, xPikoCause
     case xPikoTransport, xPikoPool, xPikoCredential, xPikoReplay, xPikoHide
     case secWebSocketKey, secWebSocketVersion, secWebSocketAccept, secWebSocketProtocol, secWebSocketExtensions
@@ -46,6 +46,7 @@ public enum KnownHeader: UInt8, Sendable, CaseIterable {
         case .xForwardedFor: "x-forwarded-for"
         case .xForwardedHost: "x-forwarded-host"
         case .xForwardedProto: "x-forwarded-proto"
+        case .xForwardedPrefix: "x-forwarded-prefix"
         case .xRealIP: "x-real-ip"
         case .xPikoEndpoint: "x-piko-endpoint"
         case .xPikoAuthorization: "x-piko-authorization"
@@ -132,6 +133,7 @@ public enum KnownHeader: UInt8, Sendable, CaseIterable {
         case 17 where matches(.xPikoCredential): self = .xPikoCredential
         case 17 where matches(.secWebSocketKey): self = .secWebSocketKey
         case 18 where matches(.proxyAuthenticate): self = .proxyAuthenticate
+        case 18 where matches(.xForwardedPrefix): self = .xForwardedPrefix
         case 19 where matches(.proxyAuthorization): self = .proxyAuthorization
         case 20 where matches(.xPikoAuthorization): self = .xPikoAuthorization
         case 20 where matches(.secWebSocketAccept): self = .secWebSocketAccept
@@ -158,7 +160,7 @@ public enum KnownHeader: UInt8, Sendable, CaseIterable {
         switch self {
         case .host, .contentLength, .authorization, .forwarded, .xForwardedFor, .xForwardedHost, .xForwardedProto, .xRealIP,
             .xPikoEndpoint, .xPikoAuthorization, .xPikoForward, .xPikoTenant, .xPikoNode, .xPikoExpect, .xPikoTransport, .xPikoPool,
-            .xPikoCredential, .xPikoReplay, .cacheControl, .expect, .date,
+            .xPikoCredential, .xPikoReplay, .xForwardedPrefix, .cacheControl, .expect, .date,
             .trailer, .contentType, .contentEncoding, .contentRange:
             true
         default: false

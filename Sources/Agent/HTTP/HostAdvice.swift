@@ -1,0 +1,21 @@
+// Notices a local service that seems to refuse its public host name, as development servers do. Pure.
+
+/// Decides when to suggest `--host-header rewrite`. It does so at most once.
+struct HostAdvice {
+    private var hasServed = false
+    private var isSettled = false
+
+    /// Whether this response of the service is a reason to suggest it. `isSameOrigin`: the request has the Origin of the service's own pages.
+    mutating func isDue(status: Int, isGet: Bool, isSameOrigin: @autoclosure () -> Bool) -> Bool {
+        if isSettled { return false }
+        // A redirect proves nothing, because some servers send one before they look at the host.
+        if status < 300 {
+            hasServed = true
+            // Browsers also send Origin for scripts and fonts, where services don't check it.
+            isSettled = (!isGet || status == 101) && isSameOrigin()
+            return false
+        }
+        isSettled = status == 403 && isSameOrigin() || isGet && !hasServed && (status == 400 || status == 403 || status == 421)
+        return isSettled
+    }
+}

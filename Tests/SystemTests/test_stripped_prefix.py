@@ -1,0 +1,55 @@
+"""An application behind `strip_path` stays inside its route, whichever worker or node has its agent."""
+
+import json
+
+import pytest
+
+from clusters import wait_all_active
+from peer import agent as agents
+from peer.http1 import request, response, wait_until
+from programs import SLOW, metric
+from support.logins import CLUSTER_KEY, PAGE
+
+HOST = "shop.test"
+CONFIG = json.dumps({
+    "trusted_proxies": ["none"],
+    "proxy": {"routes": [f"{HOST}/app=web/", f"{HOST}/whole=web", f"{HOST}/ruled=ruled/"]},
+    "endpoints": [{"match": "ruled", "request_headers": {"set": {"X-Forwarded-Prefix": "/own"}}, "response_headers": {"remove": ["Set-Cookie"]}}],
+})
+
+
+def redirect(seen):
+    return response(303, "See Other", [("Location", f"http://{seen.get('host')}/new"), ("Set-Cookie", "a=b; Path=/new")])
+
+
+@pytest.mark.parametrize("security, transport", [("tls", "mux")])
+def test_the_prefix_is_restored_once_on_every_way(clusters, real_agent, service):
+    entry = clusters.node(config=CONFIG, arguments=CLUSTER_KEY)
+    holder = clusters.node(join=[entry], config=CONFIG, arguments=CLUSTER_KEY)
+    wait_all_active([entry, holder])
+    recorder = agents.Recorder(redirect)
+    real_agent(holder.upstream, "http", "web", service(recorder).port, "--host-header", "rewrite")
+    real_agent(holder.upstream, "http", "ruled", service(recorder).port)
+
+    def ask(node, target, headers=(("X-Forwarded-Prefix", "/forged"),), method="GET"):
+        return request(node.proxy, method, target, headers, host=HOST)
+    wait_until(lambda: ask(entry, "/app/").status == ask(entry, "/ruled/").status == 303, 15 * SLOW, "gossip")
+    rows = [
+        ("/app/old", ["/app"], f"//{HOST}/app/new", "a=b; Path=/app/new"),
+        ("/app", ["/app"], f"//{HOST}/app/new", "a=b; Path=/app/new"),
+        ("/whole/old", [], f"//{HOST}/new", "a=b; Path=/new"),
+        ("/ruled/old", ["/own"], f"http://{HOST}/ruled/new", None),
+    ]
+    for target, *wanted in rows:
+        def is_relayed(target=target, wanted=wanted):
+            before = metric(holder, "piko_requests_relayed_total")
+            for node in (entry, holder, holder):
+                answer = ask(node, target)
+                assert [recorder.requests[-1].all("x-forwarded-prefix"), answer.get("location"), answer.get("set-cookie")] == wanted
+            return metric(holder, "piko_requests_relayed_total") > before
+        wait_until(is_relayed, 20 * SLOW, "a request through a sibling")
+    # Relative links need the final slash.
+    assert [ask(entry, target, PAGE).get("location") for target in ("/app", "/app?a=/b")] == ["/app/", "/app/?a=/b"]
+    assert {ask(entry, "/app/", PAGE).status, ask(entry, "/whole", PAGE).status, ask(entry, "/app", PAGE, "POST").status} == {303}
+    # The prefix is copied into headers, so no odd spelling may count as one.
+    assert {ask(entry, target, PAGE).status for target in ("//app", "/app;Domain=test/x", "/\\app", "/x/../app")} <= {400, 404}
