@@ -107,7 +107,7 @@ let package = Package(
         library("Fleet", ["JSON"]),
         library("Control", ["Fleet", "Base", "Memory"]),
         library("Config", ["Base"]),
-        library("ServerSettings", ["Config", "Base"]),
+        library("ServerSettings", ["Config", "JSON", "Memory", "Base"]),
         library("HelperJobs", ["ServerSettings", "Config", "JSON", "Base"]),
         library("Telemetry", ["JSON", "Base", "Memory"]),
         optimisedLibrary("Gossip", ["Crypto", "Base"]),

@@ -42,6 +42,7 @@ extension ServerCheck {
         if folder.isEmpty { return config }
         var whole = TenantSet(config)
         var errors: [String] = []
+        var (tenants, broken) = ([String: TenantConfig](), [String: Set<String>]())
         let home = HomeFolder(ProgramEnvironment.variables)
         do throws(SystemError) {
             for name in try FileContents.names(in: folder) {
@@ -53,15 +54,23 @@ extension ServerCheck {
                     if let error = RuleMistakes(tenant.endpoints, key: "\(path): endpoints").errors.first { throw ConfigError(error.message) }
                     try checkKeys(of: tenant.auth, "\(path): auth")
                     try checkKeys(of: tenant.proxyAuth, "\(path): proxy_auth")
-                    // This check reads the files in alphabetical order, and the server may have recorded another owner.
-                    if let error = whole.add(tenant, path) { throw ConfigError("\(error.message) (the server's log names the file that it rejects)") }
+                    tenants[name] = tenant
                 } catch {
                     errors.append(error.description)
+                    broken[name] = []
                 }
             }
         } catch {
             throw CommandFailure(ConfigError("upstream.tenants_dir: \(error)").description)
         }
+        let state = config.server.stateFolder(environment: ProgramEnvironment.variables)
+        let record = state.isEmpty ? nil : try? FileContents.readFile("\(state)/\(NameOwners.fileName)", bytesMax: 1 << 28)
+        var owners = NameOwners(record: record ?? [])
+        let refusals = owners.judge(tenants, broken: broken, config)
+        for (name, tenant) in tenants.sorted(by: { $0.key < $1.key }) {
+            if let problem = whole.add(tenant, "\(folder)/\(name)", refused: refusals[name] ?? []).problem { errors.append(ConfigError(problem).description) }
+        }
+        errors += whole.mistakes.map { ConfigError($0.message).description }
         guard errors.isEmpty else { throw CommandFailure(errors.joined(separator: "\n")) }
         return whole.config
     }

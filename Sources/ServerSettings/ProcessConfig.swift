@@ -22,6 +22,11 @@ public struct ProcessConfig: Equatable, Sendable {
 
     public init() {}
 
+    /// `server.state_dir`, or else the first folder that systemd gives the unit. Empty: nothing is stored.
+    public func stateFolder(environment: [String: String]) -> String {
+        stateFolder.isEmpty ? String(environment["STATE_DIRECTORY"]?.split(separator: ":").first ?? "") : stateFolder
+    }
+
     static let settings: [Setting<ProcessConfig>] = [
         Setting(
             "domain", \.domain, flag: "domain", placeholder: "NAME", check: ServerDomain.rule, isGuard: true,

@@ -53,7 +53,7 @@ enum Tree {
         "Fleet": ["JSON"],
         "Control": ["Fleet", "JSON", "Base", "Memory"],
         "Config": ["Base"],
-        "ServerSettings": ["Config", "Base"],
+        "ServerSettings": ["Config", "JSON", "Memory", "Base"],
         "HelperJobs": ["ServerSettings", "Config", "JSON", "Memory", "Base"],
         "Telemetry": ["JSON", "Base", "Memory"],
         "Reactor": ["CIOCore", "Base", "Memory"],

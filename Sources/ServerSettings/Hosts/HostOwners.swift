@@ -1,33 +1,103 @@
-// Rules that concern several routes. A host has one owner, the operator or one tenant: two tenants on one host could read each other's
-// cookies. A tenant also can't route a name by which clients reach other tenants.
+// The one table of who owns a host: the server itself, the operator or one tenant. `check`, tenants' files and claims all ask it.
+// Two tenants on one host could read each other's cookies. A tenant also can't have a name by which clients reach other tenants.
 
-internal import PikoBase
-internal import PikoConfig
+public import PikoBase
+import PikoConfig
 
-/// The owners of routed hosts.
-struct HostOwners {
+/// The owners of hosts and domains. An owner is a tenant's name, or empty for the operator.
+public struct HostOwners {
     static let operatorRoutesMax = 16_384
     static let tenantRoutesMax = 64
 
-    /// The tenant of each host; empty for the operator.
-    private var hosts: [String: String] = [:]
+    /// A domain in which the first label of a host selects an endpoint.
+    private struct Domain {
+        /// The first owner that named it.
+        let owner: String
+        /// Whether its deeper hosts belong to that owner alone.
+        var isExclusive: Bool
+    }
+
+    private let own: OwnHosts
+    private let agentHost: String
+    private let serverDomain: String
+    /// The owner of each routed host or wildcard.
+    private var routes: [String: String] = [:]
+    /// The endpoint of each wildcard's route for all paths.
+    private var wildcards: [String: String] = [:]
     /// For each host of a tenant's route, and for its parent, one such tenant.
     private var routers: [String: String] = [:]
-    /// For each domain whose names lead to a tenant, one such tenant; empty for the domain that all share.
-    private var domains: [String: String] = [:]
-    private let agentHost: String
+    private var domains: [String: Domain] = [:]
+    /// The hosts of public URLs without a "*".
+    private var publicHosts: Set<String> = []
 
-    /// Starts with the operator's names.
-    init(_ config: ServerConfig) {
-        agentHost = config.agentHost
-        for route in config.proxy.routes { hosts[route.host] = "" }
-        if let shared = PublicHost(url: config.proxy.publicURL).domain { domains[shared] = "" }
+    /// The names of the operator and of all tenants.
+    public init(_ config: ServerConfig) {
+        self.init(operatorOf: config)
+        for tenant in config.upstream.tenants { add(tenant) }
     }
+
+    private init(operatorOf config: ServerConfig) {
+        (own, agentHost, serverDomain) = (OwnHosts(config), config.agentHost, config.server.domain)
+        add(config.proxy.routes, url: config.proxy.publicURL, of: "")
+    }
+
+    mutating func add(_ tenant: TenantConfig) {
+        add(tenant.routes, url: tenant.publicURL, of: tenant.id)
+        for host in tenant.routes.map(\.host) { (routers[host], routers[DomainName.parent(host)]) = (tenant.id, tenant.id) }
+        for domain in tenant.domains { add(domain: domain.lowercased(), of: tenant.id, isExclusive: true) }
+    }
+
+    private mutating func add(_ list: [HostRoute], url: String, of owner: String) {
+        for route in list {
+            routes[route.host] = owner
+            if route.host.hasPrefix("*"), route.path.isEmpty {
+                wildcards[route.host] = (owner.isEmpty ? "" : owner + "/") + route.endpointID
+            }
+        }
+        let host = PublicHost(url: url)
+        if let domain = host.domain {
+            add(domain: domain, of: owner, isExclusive: host.startsWithEndpoint)
+        } else {
+            publicHosts.insert(host.name)
+        }
+    }
+
+    private mutating func add(domain name: String, of owner: String, isExclusive: Bool) {
+        var domain = domains[name] ?? Domain(owner: owner, isExclusive: true)
+        if domain.owner != owner || !isExclusive { domain.isExclusive = false }
+        domains[name] = domain
+    }
+
+    // MARK: Claims
+
+    /// Why an agent of the endpoint can't claim the host, or nil. The nearest domain above the host decides.
+    public func reservation(of host: String, against endpoint: String, of tenant: String) -> ClaimRefusal.Reason? {
+        if own.key(of: host) != nil || publicHosts.contains(host) { return .reserved }
+        if routes[host] != nil { return .routed }
+        let wildcard = "*." + DomainName.parent(host)
+        if routes[wildcard] != nil {
+            guard let ingress = IngressEndpoint(endpoint), ingress.host == host else { return .routed }
+            // The route already gives the host to this controller, so it is nobody's usual name, even in a reserved domain.
+            return ingress.wildcard == wildcards[wildcard] ? nil : .routed
+        }
+        var (name, depth) = (host, 0)
+        while !name.isEmpty {
+            if name == serverDomain { return .reserved }
+            // Not even its own usual name: clients may use that host with x-piko-endpoint, and a claim would override the header.
+            if let domain = domains[name] {
+                return domain.isExclusive && domain.owner == tenant && !tenant.isEmpty && depth != 1 ? nil : .reserved
+            }
+            (name, depth) = (DomainName.parent(name), depth + 1)
+        }
+        return nil
+    }
+
+    // MARK: Routes
 
     /// Checks the operator's routes and those of all tenants.
     static func validate(_ config: ServerConfig) throws(ConfigError) {
         try validate(config.proxy.routes, "proxy.routes", countMax: operatorRoutesMax)
-        var owners = HostOwners(config)
+        var owners = HostOwners(operatorOf: config)
         let hasTenants = !config.upstream.tenants.isEmpty || !config.upstream.tenantsFolder.isEmpty
         for (index, route) in config.proxy.routes.enumerated() {
             if route.host == owners.agentHost { throw ConfigError("proxy.routes.\(index): \(owners.takenByAgents)") }
@@ -54,11 +124,11 @@ struct HostOwners {
     func conflict(of tenant: TenantConfig) -> String? {
         for host in tenant.routes.map(\.host) {
             if host == agentHost { return "routes: \(takenByAgents)" }
-            if let owner = hosts[host] {
+            if let owner = routes[host] {
                 let name = owner.isEmpty ? "proxy.routes" : "tenant \"\(owner)\""
                 return "routes: \(name) has the host \"\(host)\"; remove it from one"
             }
-            if let owner = domains[host] ?? domains[DomainName.parent(host)] {
+            if let owner = owner(ofDomain: host) ?? owner(ofDomain: DomainName.parent(host)) {
                 let name = owner.isEmpty ? "proxy.public_url" : "tenant \"\(owner)\""
                 return "routes: \"\(host)\" is in a domain of \(name); choose another host"
             }
@@ -70,12 +140,34 @@ struct HostOwners {
         return nil
     }
 
-    mutating func add(_ tenant: TenantConfig) {
-        for host in tenant.routes.map(\.host) {
-            hosts[host] = tenant.id
-            (routers[host], routers[DomainName.parent(host)]) = (tenant.id, tenant.id)
+    /// A tenant's wildcard route counts as its domain. The operator's gives way to tenants' exact hosts.
+    private func owner(ofDomain name: String) -> String? { domains[name]?.owner ?? routers["*." + name] }
+
+    /// Removes the routes for the server's own names, and returns a mistake for each. 0.3.0 started with them.
+    static func removeOwnHosts(from config: inout ServerConfig) -> [ToleratedError] {
+        let (owners, login) = (HostOwners(operatorOf: config), config.rules.hostName)
+        // The operator may route the other names. The login host answers every request itself.
+        var mistakes = owners.remove(from: &config.proxy.routes, "proxy.routes") { $0 == login }
+        var tenants = config.upstream.tenants
+        for index in tenants.indices { mistakes += owners.remove(from: &tenants[index].routes, "upstream.tenants.\(index).routes") }
+        config.upstream.tenants = tenants
+        return mistakes
+    }
+
+    /// The same for one list, which messages call `key`.
+    func remove(from list: inout [HostRoute], _ key: @autoclosure () -> String, where applies: (String) -> Bool = { _ in true })
+        -> [ToleratedError]
+    {
+        var mistakes: [ToleratedError] = []
+        list.removeAll { route in
+            // `conflict` covers the server's domain only if a public URL names it.
+            let isUsual = !serverDomain.isEmpty && domains[serverDomain] == nil && DomainName.parent(route.host) == serverDomain
+            guard route.host != agentHost, applies(route.host), let setting = own.key(of: route.host) ?? (isUsual ? "server.domain" : nil)
+            else { return false }
+            mistakes.append(ToleratedError(key(), "\(key()): \"\(route.host)\" is the server's own name (\(setting)); choose another host"))
+            return true
         }
-        for domain in Self.domains(of: tenant) where domains[domain] == nil { domains[domain] = tenant.id }
+        return mistakes
     }
 
     private var takenByAgents: String { "\"\(agentHost)\" is upstream.host, where only agents connect; choose another host" }

@@ -86,7 +86,7 @@ extension ServerConfig {
 
 extension TenantConfig.Limits {
     /// Takes the limits that are not set from `defaults`.
-    fileprivate mutating func fill(from defaults: TenantConfig.Limits) {
+    mutating func fill(from defaults: TenantConfig.Limits) {
         if tunnelsMax.value == nil { tunnelsMax = defaults.tunnelsMax }
         if endpointsMax.value == nil { endpointsMax = defaults.endpointsMax }
         if streamsMax.value == nil { streamsMax = defaults.streamsMax }
@@ -97,44 +97,5 @@ extension TenantConfig.Limits {
     /// Whether one of them is 0.
     var hasZero: Bool {
         tunnelsMax.value == 0 || endpointsMax.value == 0 || streamsMax.value == 0 || requestRateMax.value == 0 || byteRateMax.value == 0
-    }
-}
-
-/// A configuration that gets more tenants from files.
-public struct TenantSet {
-    public private(set) var config: ServerConfig
-    private var ids: Set<String>
-    /// Domains in lower case, and their tenants.
-    private var domains: [String: String] = [:]
-    private var owners: HostOwners
-
-    public init(_ config: ServerConfig) {
-        self.config = config
-        ids = Set(config.upstream.tenants.map(\.id))
-        owners = HostOwners(config)
-        for tenant in config.upstream.tenants { owners.add(tenant) }
-        for tenant in config.upstream.tenants { for domain in tenant.domains { domains[domain.lowercased()] = tenant.id } }
-    }
-
-    /// Adds a tenant that `ServerConfig.check` accepts. Returns why it contradicts the others, or nil.
-    public mutating func add(_ tenant: TenantConfig, _ path: @autoclosure () -> String) -> ConfigError? {
-        guard config.upstream.tenants.count < TenantConfig.countMax else {
-            return ConfigError("\(path()): more than \(TenantConfig.countMax) tenants")
-        }
-        if ids.contains(tenant.id) { return ConfigError("\(path()): another tenant has the name \"\(tenant.id)\"") }
-        for domain in tenant.domains {
-            guard let other = domains[domain.lowercased()], other != tenant.id else { continue }
-            return ConfigError("\(path()): domains: tenant \"\(other)\" has the domain \"\(domain)\"")
-        }
-        if let conflict = owners.conflict(of: tenant) { return ConfigError("\(path()): \(conflict)") }
-        // The main file may have changed since the tenant was checked.
-        if let mistake = config.mistakes(of: tenant, "\(path()): \(tenant.id)").first { return ConfigError(mistake.message) }
-        ids.insert(tenant.id)
-        owners.add(tenant)
-        for domain in tenant.domains { domains[domain.lowercased()] = tenant.id }
-        var whole = tenant
-        whole.limits.fill(from: config.upstream.tenantLimits)
-        config.upstream.tenants.append(whole)
-        return nil
     }
 }

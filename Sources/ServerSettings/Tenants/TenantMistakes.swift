@@ -10,8 +10,9 @@ extension ServerConfig {
     }
 
     public var mistakes: [ToleratedError] {
-        upstream.tenants.enumerated().flatMap { mistakes(of: $1, "upstream.tenants.\($0)") } + RulesConfig.mistakes(self)
-            + DomainDefaults.mistakes(self)
+        var copy = self
+        return upstream.tenants.enumerated().flatMap { mistakes(of: $1, "upstream.tenants.\($0)") } + RulesConfig.mistakes(self)
+            + DomainDefaults.mistakes(self) + HostOwners.removeOwnHosts(from: &copy)
     }
 
     /// The mistakes of one tenant.

@@ -62,11 +62,7 @@ final class GenerationSetup {
 
 extension ServerConfig {
     /// Where the state is kept that survives a restart; empty: nowhere.
-    var stateFolder: String {
-        // Several folders of a unit are separated by colons.
-        server.stateFolder.isEmpty
-            ? String(ProgramEnvironment.variables["STATE_DIRECTORY"]?.split(separator: ":").first ?? "") : server.stateFolder
-    }
+    var stateFolder: String { server.stateFolder(environment: ProgramEnvironment.variables) }
 
     /// The settings that are not the default. A program that lacks a key understands the others, as long as the key is not used.
     var differing: [(String, String)] {

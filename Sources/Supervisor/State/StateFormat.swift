@@ -1,5 +1,7 @@
 // What `StateFile` has to know about one kind of file in `server.state_dir`. Pure.
 
+import PikoServerSettings
+
 /// A file's name, and the way in which it states its size.
 struct StateFormat {
     let name: String
@@ -13,7 +15,7 @@ struct StateFormat {
     static let leases = StateFormat(
         name: "leases", failure: "cannot use the file of claims; new claims are refused",
         frame: ("\(LeaseFile.header)\nsize.invalid - 0 0 ", " 0 r"))
-    static let tenantNames = StateFormat(name: "tenant-names.jsonl", frame: ("[\"size\",", "]"))
+    static let tenantNames = StateFormat(name: NameOwners.fileName, frame: ("[\"size\",", "]"))
     static let revocations = StateFormat(name: "revoked-tokens.last-good", frame: ("# size ", ""))
 
     static func devices(_ page: Int) -> StateFormat {

@@ -198,15 +198,11 @@ struct TenantFolder {
         }
         let refusals = judgeClaims(config)
         for name in names {
-            guard let entry = entries[name], var tenant = entry.tenant, tenant != entry.accepted else { continue }
-            let refused = refusals[name] ?? []
-            var problem = refused.first.map { "\(path(name)): \($0.message)" }
-            var isAdded = !refused.contains { $0.rejectsFile(config) }
-            tenant.domains.removeAll { domain in refused.contains { $0.name.text == domain.lowercased() } }
-            if isAdded, let error = whole.add(tenant, path(name)) { (problem, isAdded) = (error.message, false) }
+            guard let entry = entries[name], let tenant = entry.tenant, tenant != entry.accepted else { continue }
+            let (added, problem) = whole.add(tenant, path(name), refused: refusals[name] ?? [])
             if let problem { conflicts.append(Problem(tenant: tenant.id, text: problem)) }
-            if isAdded {
-                entries[name]?.accepted = tenant
+            if let added {
+                entries[name]?.accepted = added
             } else if let last = entry.accepted, whole.add(last, path(name)) != nil {
                 entries[name]?.accepted = nil
             }
@@ -216,6 +212,7 @@ struct TenantFolder {
         var result = whole.config
         result.tolerated.removeAll { $0.key == Self.key && !$0.isEmptyGuard }
         result.tolerated += names.compactMap { entries[$0]?.accepted == nil ? nil : entries[$0]?.mistake }
+        result.tolerated += whole.mistakes.map { ToleratedError(Self.key, $0.message) }
         return result
     }
 

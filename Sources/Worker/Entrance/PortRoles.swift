@@ -14,11 +14,13 @@ struct PortRoles {
     private let hostBytes: [UInt8]
     /// The names that clients use without a route or a claim.
     let clientHosts: UsualHosts
+    let ownHosts: OwnHosts
 
     init(_ config: ServerConfig) {
         agentHost = config.agentHost
         hostBytes = Array(agentHost.utf8)
         clientHosts = UsualHosts(config)
+        ownHosts = OwnHosts(config)
     }
 
     var isShared: Bool { !hostBytes.isEmpty }

@@ -21,8 +21,7 @@ struct ServerNames {
     /// Whether logins, agents, other nodes or `piko forward` connect to the name. Whoever got its connections could obtain a certificate for it,
     /// and then read their tokens and traffic.
     private func isOwn(_ name: String) -> Bool {
-        name == port.entrances.roles.agentHost || name == port.config.nodeTLS.serverName.lowercased() || name.hasPrefix("forward.")
-            || port.authentications.visitors.login?.hostName.elementsEqual(name.utf8) == true
+        port.entrances.roles.ownHosts.key(of: name) != nil || name.hasPrefix(ServerDomain.clientLabel + ".")
     }
 
     /// Throws if the request came on another name's connection. Browsers do that when our certificate covers both names.

@@ -4,11 +4,12 @@
 import PikoConfig
 import PikoJSON
 import PikoMemory
-import PikoServerSettings
-import PikoTelemetry
 
 /// The owners, and the verdicts that follow from them.
-struct NameOwners: Equatable {
+package struct NameOwners: Equatable {
+    /// The record in the state folder.
+    package static let fileName = "tenant-names.jsonl"
+
     enum Kind: String { case tenant, domain }
 
     struct Name: Hashable {
@@ -17,7 +18,7 @@ struct NameOwners: Equatable {
     }
 
     /// A name that a file claims and doesn't get.
-    struct Refusal: Equatable {
+    package struct Refusal: Equatable {
         var name: Name
         /// The file that owns it, or else another one that claims it.
         var other: String
@@ -37,20 +38,22 @@ struct NameOwners: Equatable {
 
     private var files: [Name: String] = [:]
 
-    init() {}
+    package init() {}
 
     static func names(of tenant: TenantConfig) -> [Name] {
         [Name(kind: .tenant, text: tenant.id)] + tenant.domains.map { Name(kind: .domain, text: $0.lowercased()) }
     }
 
     /// The file's tenant is in effect.
-    mutating func grant(_ tenant: TenantConfig, to file: String) { for name in Self.names(of: tenant) { files[name] = file } }
+    package mutating func grant(_ tenant: TenantConfig, to file: String) { for name in Self.names(of: tenant) { files[name] = file } }
 
-    func file(ofTenant id: String) -> String? { files[Name(kind: .tenant, text: id)] }
+    package func file(ofTenant id: String) -> String? { files[Name(kind: .tenant, text: id)] }
 
     /// Frees the names that their owners have given up, and returns what each file can't have. A rejected file gives up nothing.
     /// `claims`: the tenant in each file. `broken`: the words of each invalid file, which count as claims on domains. `config`: the main file.
-    mutating func judge(_ claims: [String: TenantConfig], broken: [String: Set<String>], _ config: ServerConfig) -> [String: [Refusal]] {
+    package mutating func judge(_ claims: [String: TenantConfig], broken: [String: Set<String>], _ config: ServerConfig) -> [String:
+        [Refusal]]
+    {
         var claimants: [Name: Set<String>] = [:]
         for (file, tenant) in claims { for name in Self.names(of: tenant) { claimants[name, default: []].insert(file) } }
         for (file, words) in broken { for word in words { claimants[Name(kind: .domain, text: word)]?.insert(file) } }
@@ -80,7 +83,7 @@ struct NameOwners: Equatable {
     // MARK: The record
 
     /// One line of JSON for each name: `["domain","acme.example.com","acme.yaml"]`.
-    var record: [UInt8] {
+    package var record: [UInt8] {
         var text = ByteBuffer()
         for (name, file) in files.sorted(by: { ($0.key.text, $0.key.kind.rawValue) < ($1.key.text, $1.key.kind.rawValue) }) {
             JSONValue.array([name.kind.rawValue, name.text, file].map { .string($0) }).write(into: &text)
@@ -90,10 +93,10 @@ struct NameOwners: Equatable {
     }
 
     /// A damaged line leaves its name without an owner.
-    init(record: [UInt8]) { _ = merge(record: record) }
+    package init(record: [UInt8]) { _ = merge(record: record) }
 
     /// Takes the recorded owners of names that have none. Returns false if a line is damaged or names another owner.
-    mutating func merge(record: [UInt8]) -> Bool {
+    package mutating func merge(record: [UInt8]) -> Bool {
         var isComplete = true
         for line in record.split(separator: UInt8(ascii: "\n")) {
             let words = (try? JSONValue.parse(line.span))?.array?.compactMap(\.string) ?? []

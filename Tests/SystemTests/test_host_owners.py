@@ -1,0 +1,76 @@
+"""`check`, a reload, a tenant's file and a claim give the same answer about a host, whoever owns it."""
+
+import json
+from pathlib import Path
+
+import pytest
+
+from peer.http1 import wait_until
+from programs import SLOW
+from support.claims import served, setup  # noqa: F401
+from support.commands import run
+from support.reload import command, configure
+from support.tenants import KEYS, folder  # noqa: F401
+
+FREE = "shop.free.test"
+OWN = ["agents.own.test", "login.own.test", "nodes.own.test", "advertised.own.test"]
+OTHERS = ["routed.operator.test", "usual.public.test", "routed.beta.test", "x.wild.test", "x.beta-domain.test", "x.beta-url.test"]
+
+@pytest.fixture
+def transport():
+    return "direct"
+
+def routes(*hosts):
+    return [{"host": host, "endpoint_id": "web"} for host in hosts]
+
+def tenant(name, **keys):
+    return {"id": name, "auth": {"hmac_secret_key": KEYS[name]}, "public": True, **keys}
+
+def config(tmp_path, *tenants, routed="routed.operator.test", **upstream):
+    (tmp_path / "key").write_text("k" * 44)
+    beta = tenant("beta", routes=routes("routed.beta.test", "*.wild.test"), domains=["beta-domain.test"], public_url="https://*.beta-url.test")
+    provider = {"id": "p", "issuer": "https://127.0.0.1:1", "client_id": "piko"}
+    return json.dumps({
+        "proxy": {"public_url": "https://*.public.test", "routes": [{"host": routed, "endpoint_id": "beta/web"}], "reconnect_wait": "0s",
+                  "advertise_addr": "advertised.own.test:8000", "tls": {"client": {"server_name": "Nodes.Own.Test"}}},
+        "server": {"state_dir": str(tmp_path)},
+        "upstream": {"host": "agents.own.test", "tenants": [beta, *tenants], **upstream},
+        "login": {"host": "login.own.test", "key_files": [str(tmp_path / "key")], "providers": [provider]},
+    })
+
+def check(node):
+    return run("server", "check", "--config.path", Path(node.folder.name) / "server.yaml")
+
+def test_check_a_reload_and_a_claim_agree(new_node, setup, tmp_path):  # noqa: F811
+    node = new_node(config=config(tmp_path, tenant("acme", claims={"hosts": ["*"]})))
+    node.expected_errors.append("routes")
+    for host in [*OWN, *OTHERS, FREE]:
+        claim = setup.offer(node, "web", f"host={host}", key=KEYS["acme"], tenant="acme")
+        assert claim.startswith("4") == (host != FREE), (host, claim)
+        configure(node, config(tmp_path, tenant("acme", routes=routes(host))))
+        checked, (status, said) = check(node), command(node, "reload")
+        assert checked.returncode == status == (host != FREE), (host, checked.stderr, said)
+        assert host == FREE or host in checked.stderr and host in said
+    configure(node, config(tmp_path, routed="login.own.test"))
+    assert "login.host" in check(node).stderr and "login.host" in command(node, "reload")[1]
+
+@pytest.mark.parametrize("in_file", [False, True])
+def test_a_start_drops_only_the_routes_for_own_names(new_node, setup, folder, tmp_path, in_file):  # noqa: F811
+    acme = tenant("acme", routes=routes(*OWN, FREE))
+    (folder.path / "acme.yaml").write_text(json.dumps(acme))
+    node = new_node(config=config(tmp_path, tenants_dir=str(folder.path)) if in_file else config(tmp_path, acme))
+    node.expected_errors.append("own name")
+    setup.offer(node, "web", "kind=http", key=KEYS["acme"], tenant="acme")
+    assert [host for host in [*OWN, FREE] if served(node.proxy, host) == "acme"] == [FREE]
+    for host in OWN:
+        assert any(line["level"] == "error" and host in line.get("err", "") for line in node.logged())
+    assert "own name" in check(node).stderr
+
+def test_check_rejects_the_file_that_the_server_rejects(new_node, folder, tmp_path):  # noqa: F811
+    folder.write("beta", "domains: [shop.test]")
+    (tmp_path / "state").mkdir()
+    node = new_node(config=f"upstream: {{tenants_dir: {folder.path}}}\nserver: {{state_dir: {tmp_path}/state}}\n")
+    node.expected_errors.append("has the domain")
+    wait_until((tmp_path / "state" / "tenant-names.jsonl").exists, 15 * SLOW, "the record of owners")
+    folder.write("acme", "domains: [shop.test]")
+    assert node.wait_log("file rejected", **{"tenant-id": "acme"})["err"] in check(node).stderr
