@@ -14,7 +14,21 @@ let swiftSettings: [SwiftSetting] = [
     .enableExperimentalFeature("Lifetimes"),
     // Keeps the regular expression engine out of the programs. `Text` has the searches that would link it.
     .unsafeFlags(["-Xfrontend", "-disable-implicit-string-processing-module-import"]),
+    // Otherwise LLVM optimises each specialised function once for every file that uses it.
+    .unsafeFlags(["-Xfrontend", "-enable-single-module-llvm-emission", "-Xfrontend", "-function-sections"], .when(configuration: .release)),
 ]
+
+/// Modules that no request passes through are compiled for size. Those without long loops also skip the specialisation of generic code,
+/// which takes half of the compiler's time.
+func settings(_ folder: String) -> [SwiftSetting] {
+    let flags: [String] =
+        switch folder {
+        case "CLI", "Helpers", "HelperJobs": ["-Osize", "-Xllvm", "-sil-disable-pass=generic-specializer"]
+        case "Config", "ServerSettings", "Kubernetes": ["-Osize"]
+        default: []
+        }
+    return swiftSettings + (flags.isEmpty ? [] : [.unsafeFlags(flags, .when(configuration: .release))])
+}
 
 /// Tests are as strict, but may touch memory through unsafe constructs without marking each of them.
 let testSettings: [SwiftSetting] = [
@@ -31,7 +45,7 @@ func modules(_ folders: [String]) -> [Target.Dependency] { folders.map { .byName
 
 /// A library of ours, with its own tests beside it.
 func library(_ name: String, _ dependencies: [String]) -> Target {
-    .target(name: module(name), dependencies: modules(dependencies), path: "Sources/\(name)", swiftSettings: swiftSettings)
+    .target(name: module(name), dependencies: modules(dependencies), path: "Sources/\(name)", swiftSettings: settings(name))
 }
 
 /// A library that is compiled with optimisation in debug builds too, because the everyday tests send many bytes through it or simulate
@@ -52,7 +66,7 @@ let agentLinking: [String] = ["-Xlinker", "--version-script=\(Context.packageDir
 /// A program: its target is imported by its tests with `@testable`.
 func program(_ name: String, _ dependencies: [String], linking: [String] = []) -> Target {
     .executableTarget(
-        name: module(name), dependencies: modules(dependencies), path: "Sources/\(name)", swiftSettings: swiftSettings,
+        name: module(name), dependencies: modules(dependencies), path: "Sources/\(name)", swiftSettings: settings(name),
         linkerSettings: [.unsafeFlags([releaseLinking] + linking, .when(configuration: .release))])
 }
 

@@ -3,6 +3,8 @@
 //
 // A group of keys that several places share (an access log, header lists) is a table of its own that is lifted to each
 // place with a path in front.
+//
+// The initialisers are never specialised: the compiler would otherwise make about 2,000 copies of them and their closures.
 
 /// A property of a configuration that can be read and set.
 package typealias Property<Root, Value> = any WritableKeyPath<Root, Value> & Sendable
@@ -58,6 +60,7 @@ public struct Setting<Root>: Sendable {
     private var addSecret: (@Sendable (inout Root, String) -> Void)?
 
     /// A key with one value. `check` says what is wrong with a value that its type allows, or nil.
+    @_semantics("optimize.sil.specialize.generic.never") @inline(never)
     package init<Value: SettingValue>(
         _ path: String, _ property: Property<Root, Value>, flag: String? = nil,
         placeholder: String? = nil, isRequired: Bool = false, check: @escaping @Sendable (Value) -> String? = { _ in nil },
@@ -84,6 +87,7 @@ public struct Setting<Root>: Sendable {
     }
 
     /// A key with a list of texts. `check` says what is wrong with an item, or nil.
+    @_semantics("optimize.sil.specialize.generic.never") @inline(never)
     package init(
         _ path: String, list property: Property<Root, [String]>, placeholder: String, keepsBlanks: Bool = false,
         check: @escaping @Sendable (String) -> String? = { _ in nil }, amend: @escaping @Sendable (String) -> Amendment? = { _ in nil },
@@ -112,6 +116,7 @@ public struct Setting<Root>: Sendable {
     }
 
     /// A key with a list of items that have several keys.
+    @_semantics("optimize.sil.specialize.generic.never") @inline(never)
     package init<Item: SettingItem>(_ path: String, items property: Property<Root, [Item]>, _ help: String) {
         (self.path, self.help, flag, form, placeholder) = (path, help, flagName(path), .list, Item.placeholder)
         (isRequired, isSecret, isGuard, isWord, isFlagChosen) = (false, false, false, false, false)
@@ -123,6 +128,7 @@ public struct Setting<Root>: Sendable {
     }
 
     /// The key of a part, as a key of the whole: `path` and a "." are put in front, unless `path` is empty.
+    @_semantics("optimize.sil.specialize.generic.never") @inline(never)
     package init<Part>(
         lifting setting: Setting<Part>, path: String, read: @escaping @Sendable (Root) -> Part,
         change: @escaping @Sendable (inout Root, (inout Part) throws(SettingError) -> Void) throws(SettingError) -> Void
@@ -190,6 +196,7 @@ public struct Setting<Root>: Sendable {
     }
 
     /// A table of a part's keys, lifted to the whole.
+    @_semantics("optimize.sil.specialize.generic.never") @inline(never)
     package static func group<Part>(
         _ path: String, _ property: Property<Root, Part>, _ settings: [Setting<Part>]
     ) -> [Setting<Root>] {
@@ -227,6 +234,7 @@ public struct SettingList<Root>: Sendable {
     /// The keys of the element at an index: "listeners.0.timeout".
     let settings: @Sendable (Int) -> [Setting<Root>]
 
+    @_semantics("optimize.sil.specialize.generic.never") @inline(never)
     package init<Element: Sendable>(
         _ path: String, _ property: Property<Root, [Element]>, new: @escaping @Sendable () -> Element,
         _ settings: [Setting<Element>], _ help: String
