@@ -26,8 +26,8 @@ public struct CompactToken: Sendable {
     let signature: Range<Int>
 
     /// Takes the token apart.
-    public init(_ text: Span<UInt8>) throws(AuthenticationError) {
-        guard text.count <= Self.bytesMax else { throw .invalid(.tooLarge) }
+    public init(_ text: Span<UInt8>, bytesMax: Int = CompactToken.bytesMax) throws(AuthenticationError) {
+        guard text.count <= bytesMax else { throw .invalid(.tooLarge) }
         let dot = UInt8(ascii: ".")
         let first = firstIndex(of: dot, in: text, range: 0..<text.count)
         guard first > 0, first < text.count else { throw .invalid(.form) }

@@ -19,6 +19,8 @@ public struct TokenPolicy: Equatable, Sendable {
     public var subjectKey: [UInt8] = []
     /// The tenant whose keys they are; empty: none.
     public var tenant: [UInt8] = []
+    /// The longest token.
+    public var bytesMax = CompactToken.bytesMax
 
     public init() {}
 }
@@ -84,7 +86,7 @@ public struct TokenVerifier: Sendable {
         guard !claims.limits.isNone else { return [] }
         let subjects = TokenSubject(key: policy.subjectKey)
         guard let subject = claims.subject else {
-            let signed = text.extracting(0..<(try CompactToken(text).signedCount))
+            let signed = text.extracting(0..<(try CompactToken(text, bytesMax: policy.bytesMax).signedCount))
             return [Quota(subject: subjects.token(signed, tenant: tenant, port: policy.port), limits: claims.limits)]
         }
         let named = subjects.named(subject, issuer: claims.issuer, tenant: tenant, port: policy.port)
@@ -93,7 +95,7 @@ public struct TokenVerifier: Sendable {
 
     /// What was signed, decoded, and the key whose signature it has.
     func signedBytes(of text: Span<UInt8>) throws(AuthenticationError) -> ([UInt8], TokenKey) {
-        let token = try CompactToken(text)
+        let token = try CompactToken(text, bytesMax: policy.bytesMax)
         let candidates = try keys.candidates(for: token)
         guard let signature = Base64.url.decode(text.extracting(token.signature)) else { throw .invalid(.form) }
         guard let key = Self.signer(of: text.extracting(0..<token.signedCount), signature, by: token.algorithm, candidates) else {

@@ -17,7 +17,7 @@ enum CLIMain {
 
     /// Does what the words say and returns the exit status. Does not return when another program takes over.
     static func run(_ words: [String]) -> Int32 {
-        if let status = KeySetFetchCommand.run(words) ?? ProviderCommand.run(words) ?? HelperLine.run(words) { return status }
+        if let status = HelperMain.run(words) { return status }
         if let answer = Completion.answer(words, in: Commands.piko) { return Output.print(answer) ? 0 : 1 }
         do throws(CommandLineError) {
             switch try CommandLineParser(Commands.piko).parse(words, home: HomeFolder(ProgramEnvironment.variables)) {

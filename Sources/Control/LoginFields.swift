@@ -1,4 +1,5 @@
-// The values of the tagged field `login`: a worker's question about a login, and the supervisor's answer. Each is one line of words.
+// The values of the tagged field `login`: a worker's question about a login, and the supervisor's answer. Each starts with a line of
+// words. Version 0.3.0 ignores further lines.
 
 /// A worker names a configured provider, never a URL.
 public struct LoginQuestion: Equatable, Sendable {
@@ -8,6 +9,10 @@ public struct LoginQuestion: Equatable, Sendable {
     public var code: String
     public var verifier: String
     public var nonce: String
+    /// The groups that the endpoint's rules name. Nil: the answer must list all of the visitor's.
+    public var groups: [String]?
+
+    private static let groupsBytesMax = 32_768
 
     public init(provider: String, code: String = "", verifier: String = "", nonce: String = "") {
         self.provider = provider
@@ -16,20 +21,25 @@ public struct LoginQuestion: Equatable, Sendable {
         self.nonce = nonce
     }
 
-    public var text: String { "\(number) \(provider) \(code) \(verifier) \(nonce)" }
+    public var text: String {
+        let list = groups.map { (["", "groups"] + $0).joined(separator: "\n") } ?? ""
+        return "\(number) \(provider) \(code) \(verifier) \(nonce)\(list.utf8.count <= Self.groupsBytesMax ? list : "")"
+    }
 
-    public init?(_ text: String) {
+    public init?(lines: [String]) {
+        let text = lines.first ?? ""
         let words = text.split(separator: " ", omittingEmptySubsequences: false).map(String.init)
         guard words.count == 5, text.utf8.count <= 8_192, let number = UInt64(words[0]) else { return nil }
         self.init(provider: words[1], code: words[2], verifier: words[3], nonce: words[4])
         self.number = number
+        if lines.dropFirst().first == "groups" { groups = Array(lines.dropFirst(2)) }
     }
 }
 
 /// The supervisor's answer.
 public struct LoginAnswer: Equatable, Sendable {
     public var number: UInt64
-    /// The URL or the identity; nil if the provider gave none. The supervisor logs why.
+    /// The result of the `LoginJob`; nil if the provider gave none. The supervisor logs why.
     public var value: String?
 
     public init(number: UInt64, value: String?) {

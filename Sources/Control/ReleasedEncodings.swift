@@ -71,7 +71,7 @@ extension FeatureRequest {
         switch message {
         case .offers: self = .offers(fields.lines(.offers).compactMap(OfferLine.init))
         case .login:
-            guard let question = fields.lines(.login).first.flatMap(LoginQuestion.init) else { return nil }
+            guard let question = LoginQuestion(lines: fields.lines(.login)) else { return nil }
             self = .login(question)
         case .reportRequest(0, fleetPath): self = .inventory(fields.lines(.inventory).compactMap(InventoryUpdate.init))
         case .reportRequest(let request, fleetPath):

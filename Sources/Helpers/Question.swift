@@ -5,7 +5,7 @@ package import PikoConfig
 package import PikoCrypto
 internal import PikoMemory
 package import PikoReactor
-internal import PikoTransport
+internal import PikoTunnels
 package import PikoWire
 
 /// Asks questions, each within the same time.
@@ -15,19 +15,18 @@ package struct Questioner {
     /// The longest answer.
     package static let answerBytesMax = 16_777_216
 
-    private let loop: Loop
-    private let deadline: Instant
+    private let client: BlockingClient
+    private var loop: Loop { client.loop }
+    private var deadline: Instant { client.deadline }
     private let answerBytesMax: Int
 
     package init(within time: Duration = Questioner.timeMax, answerBytesMax: Int = Questioner.answerBytesMax) throws(CommandFailure) {
         self.answerBytesMax = answerBytesMax
-        do throws(SystemError) {
-            // One connection needs no ring, and epoll can always be had.
-            loop = try Loop(backend: .epoll)
+        do throws(RequestFailure) {
+            client = try BlockingClient(within: time, bytesMax: answerBytesMax)
         } catch {
             throw CommandFailure("piko: \(error)")
         }
-        deadline = loop.now + time
     }
 
     /// Requests a JSON document, over TLS if `secure` is set.
@@ -39,23 +38,13 @@ package struct Questioner {
     }
 
     func send(_ request: ClientRequest, to server: ServerURL, secure: TLSContext?) throws(CommandFailure) -> ClientResponse {
-        let stream = try connect(server.host, server.port)
-        var tls: TLSChannel?
-        if let secure { tls = try handshake(stream, secure, secure.serverName(for: server.host)) }
-        defer { if let tls { tls.close() } else { stream.closeNow() } }
-        do throws(HTTPClient.Failure) {
-            return try HTTPClient(loop, deadline: deadline, bytesMax: answerBytesMax).wait(for: request, over: tls as Channel? ?? stream)
+        do throws(RequestFailure) {
+            return try client.send(request, to: server, tls: secure)
         } catch {
-            let code: Int32
             switch error {
-            case .endedEarly: throw CommandFailure("the answer is cut short")
-            case .invalid: throw CommandFailure(error.description)
-            case .timedOut: code = Self.timedOut
-            case .tooLarge: code = Self.messageTooLong
-            case .broken(let cause): code = cause.systemCode
+            case .dial(.failed), .dial(.timedOut): throw CommandFailure("\(error); does a server listen there?")
+            default: throw CommandFailure(error.description)
             }
-            if let tls, !tls.failure.isEmpty { throw CommandFailure(tls.failure) }
-            throw CommandFailure("\(SystemError(code: code, call: "read"))")
         }
     }
 
@@ -70,34 +59,6 @@ package struct Questioner {
         } catch {
             throw CommandFailure("\(error)")
         }
-    }
-
-    /// Tries each address in turn. A name often has an IPv6 and an IPv4 address, and the server listens on only one.
-    private func connect(_ host: String, _ port: UInt16) throws(CommandFailure) -> Stream {
-        var failure = SystemError(code: 0, call: "connect")
-        for address in try resolve(host, port) {
-            do throws(SystemError) {
-                let stream = try Stream(loop, connectTo: address)
-                _ = try wait(on: stream) { $0.isConnected }
-                return stream
-            } catch {
-                failure = error
-            }
-        }
-        throw CommandFailure("\(failure); does a server listen there?")
-    }
-
-    private func handshake(_ stream: Stream, _ secure: TLSContext, _ host: String) throws(CommandFailure) -> TLSChannel {
-        var made: TLSChannel?
-        var failure: String?
-        let start = TLSStart(TLSEngine(loop), over: stream, context: secure, name: host, limit: deadline - loop.now) { channel, text in
-            made = channel
-            failure = text
-        }
-        while failure == nil, loop.now < deadline { loop.runTurn(until: deadline) }
-        start.cancel()
-        guard let made else { throw CommandFailure(failure ?? "the TLS handshake took too long") }
-        return made
     }
 
     /// The addresses of a name, or the address itself.

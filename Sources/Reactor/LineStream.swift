@@ -6,7 +6,8 @@ package final class LineStream: ChannelDelegate {
     package var received: ([UInt8]?) -> Void = { _ in }
     private let stream: Stream
     private let bytesMax: Int
-    private var pending: [UInt8] = []
+    /// What has arrived after the last line feed.
+    package private(set) var pending: [UInt8] = []
     private var isOpen = true
 
     package init(_ loop: Loop, adopting descriptor: consuming OwnedDescriptor, bytesMax: Int) throws(SystemError) {

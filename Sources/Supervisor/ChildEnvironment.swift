@@ -19,6 +19,13 @@ enum ChildEnvironment {
     /// For the settings of a preloaded library.
     private static let prefix = "PIKO_CHILD_"
 
+    /// Only for helpers that connect to the outside, because a proxy's URL may contain a password.
+    static var proxies: [String] {
+        ["HTTPS_PROXY", "https_proxy", "NO_PROXY", "no_proxy"].compactMap { name in
+            ProgramEnvironment.variables[name].map { "\(name)=\($0)" }
+        }
+    }
+
     /// As `NAME=VALUE` strings.
     static var strings: [String] {
         ProgramEnvironment.strings.filter { entry in entry.hasPrefix(prefix) || names.contains(entry.prefix { $0 != "=" }) }

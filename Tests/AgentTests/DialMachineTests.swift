@@ -37,6 +37,12 @@ import Testing
             actions: [.attempt(index: 0, more: true), .cancel, .none, .none]),
     ]
 
+    @Test(arguments: [("", ""), ("abc", "abc"), ("abXYZ", "aXbYZ"), ("ABCDEFGHIxy", "AxByCDEF")])
+    func familiesTakeTurns(_ found: String, _ expected: String) {
+        let order = DialMachine.order(Array(found), family: \.isLowercase)
+        #expect(String(order) == expected)
+    }
+
     @Test(arguments: rows)
     func row(_ row: Row) {
         var machine = DialMachine(count: row.count)

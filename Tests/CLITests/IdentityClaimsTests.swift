@@ -14,7 +14,7 @@ import Testing
     private func identity(_ claims: String, issuer: String = "https://id.test", trustsEmail: Bool = false) throws -> LoginIdentity {
         var provider = LoginProvider()
         (provider.issuer, provider.trustsEmail) = (issuer, trustsEmail)
-        var job = LoginHelper(provider, callbackURL: "")
+        var job = LoginJob(provider, callbackURL: "")
         job.nonce = "n"
         let text = Array(#"{"sub": "a b", "nonce": "n", "exp": 1, "email": "ada@Example.com", \#(claims)}"#.utf8)
         let identity = try IdentityClaims(try JSONValue.parse(text.span), for: job).identity

@@ -29,7 +29,7 @@ struct Probe {
         let resolution = context.resolver.resolve(host: host, port: port) { answer = $0 }
         wait(limit) { answer != nil }
         switch answer {
-        case .success(let found): return .success(Array(found.prefix(DialMachine.addressesMax)))
+        case .success(let found): return .success(DialMachine.order(found, family: \.isIPv4))
         case .failure(let error): return .failure(.unresolved("lookup \(host): \(error)"))
         case nil:
             resolution.cancel()

@@ -96,7 +96,6 @@ enum LoginCommand {
         let url = login.url
         var config = AgentConfig()
         (config.connect.url, config.connect.tls.rootAuthorities) = (url, login.authorityFile)
-        let context = try ProgramContext(backend: .epoll, log: config.log)
         let credentials: AgentCredentials
         let proxy: NamedProxy?
         do throws(ConfigError) {
@@ -105,27 +104,12 @@ enum LoginCommand {
         } catch {
             throw ProgramError(error.message)
         }
-        let dialer = Dialer(
-            loop: context.loop, resolver: context.resolver, host: proxy?.proxy.host ?? url.host, port: proxy?.proxy.port ?? url.port)
-        let target = Dialer(loop: context.loop, resolver: context.resolver, host: url.host, port: url.port).target
-        var dialed: Result<Channel, DialError>?
-        let dial = ChannelDial(
-            dialer, tunnel: proxy.map { ProxyTunnel(proxy: $0, target: target) }, tls: context.target(credentials.server, host: url.host),
-            timeout: timeMax, prepare: { _ in }, completion: { dialed = $0 })
-        Probe(context: context, limit: timeMax).wait(timeMax) { dialed != nil }
-        dial.cancel()
-        let reason: String
-        switch dialed ?? .failure(.timedOut) {
-        case .failure(let error): reason = "\(error); \(advice(for: error, url))"
-        case .success(let channel):
-            defer { channel.close() }
-            do {
-                return try HTTPClient(context.loop, deadline: SystemClock.now + timeMax, bytesMax: 65_536).wait(for: request, over: channel)
-            } catch {
-                reason = "\(error); check the URL"
-            }
+        do throws(RequestFailure) {
+            return try BlockingClient(within: timeMax, bytesMax: 65_536).send(request, to: url, tls: credentials.server, through: proxy)
+        } catch {
+            let hint = if case .dial(let cause) = error { advice(for: cause, url) } else { "check the URL" }
+            throw ProgramError("cannot log in to \(url.settingText): \(error); \(hint)")
         }
-        throw ProgramError("cannot log in to \(url.settingText): \(reason)")
     }
 
     private static func advice(for error: DialError, _ url: ServerURL) -> String {

@@ -12,10 +12,12 @@ struct IdentityClaims {
     private let token: JSONValue
     private let provider: LoginProvider
     private let subject: String
+    private let wantedGroups: Set<String>?
     private var documents: [JSONValue]
+    var userinfoFailure: String?
 
     /// Checks the rest of OpenID Connect Core section 3.1.3.7.
-    init(_ token: JSONValue, for job: LoginHelper) throws(CommandFailure) {
+    init(_ token: JSONValue, for job: LoginJob) throws(CommandFailure) {
         guard token["nonce"]?.string == job.nonce else { throw CommandFailure("the ID token has the wrong nonce") }
         guard token["exp"] != nil else { throw CommandFailure("the ID token has no exp") }
         guard let subject = token["sub"]?.string, (1...255).contains(subject.utf8.count) else {
@@ -27,6 +29,7 @@ struct IdentityClaims {
         self.token = token
         self.subject = subject
         provider = job.provider
+        wantedGroups = job.groups.map { Set($0) }
         documents = [token]
     }
 
@@ -40,21 +43,28 @@ struct IdentityClaims {
         documents.append(userinfo)
     }
 
-    /// An address and its verification must come from the same document. Entra states the verification in `xms_edov`.
+    /// An address and its verification must come from the same document.
     private var email: String? {
-        for document in documents {
-            guard let email = document["email"]?.string, EmailList.domain(of: email) != nil else { continue }
-            guard let verdict = document["email_verified"] ?? document["xms_edov"] else {
-                let isDenied = documents.contains { ($0["email_verified"] ?? $0["xms_edov"]).map(Self.isTrue) == false }
-                if provider.trustsEmail, !isDenied { return email }
-                continue
-            }
-            if Self.isTrue(verdict) { return email }
-        }
-        return nil
+        let counting = withEmail.first { provider.trustsUnverifiedEmail || Self.isVerified($0) ?? (provider.trustsEmail && !isDenied) }
+        return counting?.text("email")
     }
 
-    private static func isTrue(_ value: JSONValue) -> Bool { value == .bool(true) || value == .string("true") }
+    private var withEmail: [JSONValue] { documents.filter { EmailList.domain(of: $0.text("email")) != nil } }
+    private var isDenied: Bool { documents.contains { Self.isVerified($0) == false } }
+
+    /// Nil if the document doesn't say. Cognito writes the value as text. Entra has its own claim, and also writes it as "1".
+    private static func isVerified(_ document: JSONValue) -> Bool? {
+        let truths: [JSONValue] = [.bool(true), .string("true"), .string("True"), .string("1"), .integer(1)]
+        return (document["email_verified"] ?? document["xms_edov"]).map { truths.contains($0) }
+    }
+
+    var details: LoginDetails {
+        var details = LoginDetails()
+        if email == nil { details.emailProblem = withEmail.isEmpty ? .missing : isDenied ? .unverified : .unconfirmed }
+        details.lacksGroupsClaim = documents.allSatisfy { $0[provider.groupsClaim] == nil }
+        details.userinfoFailure = userinfoFailure
+        return details
+    }
 
     var identity: LoginIdentity {
         var identity = LoginIdentity()
@@ -65,8 +75,9 @@ struct IdentityClaims {
         if provider.isGoogle, token["hd"]?.string?.lowercased() != identity.domain { identity.domain = "" }
         let groups = documents.lazy.compactMap { $0[provider.groupsClaim] }.first
         identity.groups = (groups?.array ?? groups.map { [$0] } ?? []).compactMap(\.string)
+        if let wantedGroups { identity.groups.removeAll { !wantedGroups.contains($0) } }
         identity.lacksGroups = groups == nil && token["_claim_names"]?[provider.groupsClaim] != nil
-        if identity.text.utf8.count > LoginHelper.bytesMax { (identity.groups, identity.lacksGroups) = ([], true) }
+        if identity.text.utf8.count > LoginIdentity.bytesMax { (identity.groups, identity.lacksGroups) = ([], true) }
         return identity
     }
 }

@@ -1,34 +1,59 @@
-// Talks to an OpenID Connect provider: discovery, keys, and the exchange of a code. Redirects are not followed. No error message contains
-// a token.
+// Talks to an OpenID Connect provider: discovery, keys, and the exchange of a code. No error message contains a token.
 
-internal import PikoAuthentication
-internal import PikoBase
-internal import PikoConfig
-internal import PikoCrypto
-internal import PikoHelperJobs
-internal import PikoJSON
-internal import PikoMemory
-internal import PikoReactor
-internal import PikoServerSettings
-internal import PikoTelemetry
-internal import PikoText
-internal import PikoWire
+import PikoAuthentication
+import PikoBase
+import PikoConfig
+import PikoHelperJobs
+import PikoJSON
+import PikoMemory
+import PikoReactor
+import PikoServerSettings
+import PikoText
+import PikoTunnels
+import PikoWire
 
 /// One provider, whose discovery document has been read.
-struct ProviderClient {
-    private let provider: LoginProvider
-    private let questioner: Questioner
+final class ProviderClient {
+    private let job: LoginJob
+    private let web: WebClient
+    private let deadline: Instant
     private var document = JSONValue.object([])
+    private var secrets: [String]
+
+    private var provider: LoginProvider { job.provider }
+
+    /// Reads the provider's `root_cas`.
+    static func web(for provider: LoginProvider) throws(CommandFailure) -> WebClient {
+        let (path, key) = (provider.rootAuthorities, "the provider's root_cas")
+        do throws(SystemError) {
+            let roots = path.isEmpty ? [] : try FileContents.read(path, bytesMax: LoginProvider.rootsBytesMax)
+            // An empty file must not bring back the system's CAs.
+            return WebClient(roots: path.isEmpty ? [] : roots + [0x0a], rootsKey: key, bytesMax: JSONValue.bytesMax)
+        } catch {
+            throw CommandFailure("\(key): \(error)")
+        }
+    }
 
     /// All requests together may take `time`.
-    init(_ provider: LoginProvider, within time: Duration) throws(CommandFailure) {
-        self.provider = provider
-        questioner = try Questioner(within: time, answerBytesMax: KeySetHelper.bytesMax)
+    init(_ job: LoginJob, _ web: WebClient, within time: Duration) throws(CommandFailure) {
+        self.job = job
+        self.web = web
+        deadline = SystemClock.now + time
+        secrets = [job.provider.clientSecret, job.code, job.verifier]
         let base = provider.issuer.hasSuffix("/") ? String(provider.issuer.dropLast()) : provider.issuer
         document = try json(base + "/.well-known/openid-configuration")
         guard document["issuer"]?.string == provider.issuer else {
-            throw CommandFailure("the provider calls itself \"\(Self.shown(document["issuer"]))\"; set issuer to exactly that")
+            throw CommandFailure("the provider calls itself \"\(ProviderText.shown(document.text("issuer")))\"; set issuer to exactly that")
         }
+    }
+
+    /// The job's result.
+    func answer() throws(CommandFailure) -> String {
+        let claims = job.code.isEmpty ? nil : try redeem()
+        let value = if let claims { claims.identity.text } else { try url("authorization_endpoint") }
+        var details = claims?.details ?? LoginDetails()
+        details.offersGroupsScope = document["scopes_supported"]?.array?.contains(.string("groups")) == true
+        return job.wantsDetails ? "\(value)\n\(details.text)" : value
     }
 
     /// A URL of the discovery document.
@@ -49,8 +74,7 @@ struct ProviderClient {
         return keys
     }
 
-    /// Exchanges the job's code for an identity.
-    func redeem(_ job: LoginHelper) throws(CommandFailure) -> LoginIdentity {
+    private func redeem() throws(CommandFailure) -> IdentityClaims {
         var form = [
             ("grant_type", "authorization_code"), ("code", job.code), ("redirect_uri", job.callbackURL), ("code_verifier", job.verifier),
         ]
@@ -59,25 +83,37 @@ struct ProviderClient {
         if !provider.clientSecret.isEmpty, methods.contains(.string("client_secret_basic")) {
             // RFC 6749 section 2.3.1.
             let pair = "\(PercentText.encode(provider.clientID)):\(PercentText.encode(provider.clientSecret))"
-            fields.append("Authorization: Basic \(String(decoding: Base64.standard.encode(Array(pair.utf8)), as: UTF8.self))")
+            let credentials = String(decoding: Base64.standard.encode(Array(pair.utf8)), as: UTF8.self)
+            secrets.append(credentials)
+            fields.append("Authorization: Basic \(credentials)")
         } else {
             form += [("client_id", provider.clientID)] + (provider.clientSecret.isEmpty ? [] : [("client_secret", provider.clientSecret)])
         }
         let answer = try json(try url("token_endpoint"), fields: fields, body: Array(PercentText.query(form).utf8))
         guard let token = answer["id_token"]?.string else { throw CommandFailure("the provider's answer has no ID token") }
+        let access = answer.text("access_token")
+        secrets += [token, access]
         var claims = try IdentityClaims(try verified(Array(token.utf8)), for: job)
-        // Without userinfo the visitor has fewer claims, and so fewer rights.
-        if claims.isIncomplete, let access = answer["access_token"]?.string, access.utf8.allSatisfy({ $0 > 0x20 && $0 < 0x7f }),
-            let more = try? json(try url("userinfo_endpoint"), fields: ["Authorization: Bearer \(access)"])
-        {
-            try claims.add(userinfo: more)
+        guard claims.isIncomplete, document["userinfo_endpoint"]?.string != nil, !access.isEmpty,
+            access.utf8.allSatisfy({ $0 > 0x20 && $0 < 0x7f })
+        else { return claims }
+        let userinfo: JSONValue
+        do throws(CommandFailure) {
+            userinfo = try json(try url("userinfo_endpoint"), fields: ["Authorization: Bearer \(access)"])
+        } catch {
+            // The worker knows whether the endpoint's rules need the missing claims.
+            claims.userinfoFailure = ProviderText.shown(error.message)
+            return claims
         }
-        return claims.identity
+        try claims.add(userinfo: userinfo)
+        return claims
     }
 
     private func verified(_ token: [UInt8]) throws(CommandFailure) -> JSONValue {
         var policy = TokenPolicy()
         (policy.issuer, policy.audience) = (Array(provider.issuer.utf8), Array(provider.clientID.utf8))
+        // An ID token may list all of a visitor's groups, and never travels in a header.
+        policy.bytesMax = JSONValue.bytesMax
         let verifier = TokenVerifier(keys: try keys(), policy: policy)
         do throws(AuthenticationError) {
             _ = try verifier.verify(token.span, now: SystemClock.unixNanoseconds / 1_000_000_000)
@@ -102,21 +138,30 @@ struct ProviderClient {
     private func fetch(_ text: String, fields: [String] = [], body: [UInt8]? = nil) throws(CommandFailure) -> [UInt8] {
         guard let url = FetchURL(text) else { throw CommandFailure("\(text): is not an http or https URL") }
         let answer: ClientResponse
-        do {
-            let secure = url.server.isSecure ? try TLSClientMaterial(trust: .system).context() : nil
-            let fields = ["User-Agent: piko/\(BuildInfo.version)", "Accept: application/json"] + fields
-            let request = ClientRequest(body == nil ? .get : .post, url.target, host: url.server.authority, fields: fields, body: body)
-            answer = try questioner.send(request, to: url.server, secure: secure)
+        do throws(RequestFailure) {
+            let fields = ["Accept: application/json"] + fields
+            answer = try web.send(body == nil ? .get : .post, url, fields: fields, body: body, within: deadline - SystemClock.now)
         } catch {
-            throw CommandFailure("\(text): \((error as? CommandFailure)?.message ?? "\(error)")")
+            throw CommandFailure("\(text): \(error)")
         }
-        guard answer.status != 200 else { return answer.body }
-        let bytes = answer.body
-        let code = (try? JSONValue.parse(bytes.span))?["error"].map { " (\(Self.shown($0)))" } ?? ""
-        throw CommandFailure("\(text): status \(answer.status)\(code)")
+        guard let reason = Self.refusal(in: answer) else { return answer.body }
+        throw CommandFailure(
+            "\(text): status \(answer.status)" + (reason.isEmpty ? "" : " (\(ProviderText.shown(reason, hiding: secrets)))"))
     }
 
-    private static func shown(_ value: JSONValue?) -> String {
-        PercentText.encode(String((value?.string ?? "").prefix(200)), keeping: ":/{} ")
+    /// The provider's own reason, which may be empty. Nil if the answer is a success. Some providers refuse with status 200.
+    private static func refusal(in answer: ClientResponse) -> String? {
+        let (body, head) = (answer.body, answer.headBytes)
+        let value = (try? JSONValue.parse(body.span)) ?? .null
+        if !value.text("error").isEmpty {
+            return [value.text("error"), value.text("error_description")].filter { !$0.isEmpty }.joined(separator: ": ")
+        }
+        if answer.status == 200 { return nil }
+        // RFC 6750 section 3.
+        for field in answer.head.fields where body.isEmpty && equalsIgnoringCase(head.span, field.name, "www-authenticate") {
+            return String(decoding: head[field.value], as: UTF8.self)
+        }
+        // Another 2xx could contain tokens.
+        return answer.status < 300 ? "" : String(decoding: body, as: UTF8.self)
     }
 }

@@ -15,6 +15,12 @@ public struct LoginProvider: Equatable, Sendable {
     public var groupsClaim = "groups"
     /// Whether an address counts although the provider does not say that it has verified it.
     public var trustsEmail = false
+    /// Whether it counts even if the provider calls it unverified.
+    public var trustsUnverifiedEmail = false
+    /// A file. Empty: the system's CAs.
+    public var rootAuthorities = ""
+
+    public static let rootsBytesMax = 1 << 20
 
     public init() {}
 
@@ -44,11 +50,17 @@ public struct LoginProvider: Equatable, Sendable {
         Setting("client_secret_file", \.clientSecretFile, placeholder: "FILE", "A file that contains client_secret."),
         Setting(
             "scopes", list: \.scopes, placeholder: "SCOPE", check: { $0.contains(" ") ? "contains a space" : VisitorRule.line($0) },
-            "The scopes to request. Defaults to openid, email and profile."),
+            "The scopes to request. Defaults to openid, email and profile, plus groups if the rule names groups and the provider offers it."
+        ),
         Setting("groups_claim", \.groupsClaim, check: VisitorRule.line, "The claim that lists a visitor's groups, such as roles."),
         Setting(
             "trust_email", \.trustsEmail,
             "Accept email addresses that come without email_verified. Set it only if users can't choose their address at the provider."),
+        Setting(
+            "trust_unverified_email", \.trustsUnverifiedEmail,
+            "Like trust_email, but also accept addresses that the provider calls unverified."),
+        Setting(
+            "root_cas", \.rootAuthorities, placeholder: "FILE", "The CAs (PEM) of the provider's certificates. Defaults to the system's."),
     ]
 }
 
@@ -118,6 +130,14 @@ public struct RulesConfig: Equatable, Sendable {
             keys.append(key)
         }
         if keys.count > 8 { throw ConfigError("login.key_files: has more than 8 keys; remove old ones") }
+        for (index, provider) in providers.enumerated() where !provider.rootAuthorities.isEmpty {
+            // Each helper reads the file anew.
+            do throws(Failure) {
+                _ = try read(provider.rootAuthorities, LoginProvider.rootsBytesMax)
+            } catch {
+                throw ConfigError("login.providers.\(index).root_cas: \(error)")
+            }
+        }
         for (index, provider) in providers.enumerated() where !provider.clientSecretFile.isEmpty {
             let key = "login.providers.\(index).client_secret_file"
             guard provider.clientSecret.isEmpty else { throw ConfigError("\(key): client_secret is set too; remove one of them") }

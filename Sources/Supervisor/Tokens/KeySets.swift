@@ -22,7 +22,7 @@ final class KeySets {
         /// The newest first; the others until their time.
         var documents: [(bytes: [UInt8], end: Instant)] = []
         var next: Instant
-        var fetch: HelperProcess?
+        var fetch: HelperCall?
         var hasTried = false
         /// Whether a port itself uses it, not just a tenant.
         var isOfPort = false
@@ -139,17 +139,15 @@ final class KeySets {
     private func start(_ entry: Entry) {
         entry.lastStart = loop.now
         entry.next = loop.now + min(Self.retryAfter, entry.life)
-        let job = HelperProcess.Job(
-            name: "fetch", arguments: [KeySetHelper.word, entry.url], timeout: entry.timeout, bytesMax: KeyDocument.bytesMax,
-            tooLarge: KeyDocument.Problem.tooLarge.text)
+        let job = KeySetJob(url: entry.url)
         do throws(SystemError) {
-            entry.fetch = try HelperProcess(loop, helper(), job) { [unowned self] result in ended(entry, result) }
+            entry.fetch = try HelperCall(loop, helper(), job, timeout: entry.timeout) { [unowned self] result in ended(entry, result) }
         } catch {
-            ended(entry, .failure(HelperProcess.Failure("\(error)")))
+            ended(entry, .failure(HelperCall.Failure("\(error)")))
         }
     }
 
-    private func ended(_ entry: Entry, _ result: Result<[UInt8], HelperProcess.Failure>) {
+    private func ended(_ entry: Entry, _ result: Result<[UInt8], HelperCall.Failure>) {
         entry.fetch = nil
         do {
             let bytes = try result.get()

@@ -11,6 +11,14 @@ package struct DialMachine {
     /// More addresses than these are not tried.
     package static let addressesMax = 8
 
+    /// The addresses to try. The families take turns (section 4), so that many dead addresses of one can't crowd out the other.
+    package static func order<Address>(_ found: [Address], family: (Address) -> Bool) -> [Address] {
+        let preferred = found.first.map(family)
+        let families = [found.filter { family($0) == preferred }, found.filter { family($0) != preferred }]
+        let mixed = found.indices.flatMap { index in families.compactMap { $0.dropFirst(index).first } }
+        return Array(mixed.prefix(addressesMax))
+    }
+
     enum Event: Equatable {
         case start
         /// An attempt that was running failed.

@@ -155,7 +155,7 @@ package final class Dialer {
 
     private func remember(_ found: [SocketAddress]) {
         let preferred = addresses.first
-        addresses = found.prefix(DialMachine.addressesMax).map { .network($0) }
+        addresses = DialMachine.order(found, family: \.isIPv4).map { .network($0) }
         resolvedAt = loop.now
         if let preferred { prefer(preferred) }
     }

@@ -18,6 +18,19 @@ def provider():
 
 
 @pytest.fixture
+def providers():
+    """A factory, for providers with other manners or addresses."""
+    made = []
+
+    def make(*arguments, **options):
+        made.append(Provider(*arguments, **options))
+        return made[-1]
+    yield make
+    for one in made:
+        one.stop()
+
+
+@pytest.fixture
 def site(new_node, tunnel, provider):
     """A factory: a node with the endpoint `app` behind a login, and what its service has seen."""
     def make(login=STAFF, handler=None, workers=1, **options):

@@ -4,7 +4,7 @@ import PikoControl
 
 extension LoginService: NodeFeature {
     func receive(_ request: FeatureRequest, from process: WorkerProcess) {
-        if case .login = request { ask(process.link) }
+        if case .login(let question) = request { ask(question, from: process.link) }
     }
 
     /// New logins wait in the workers, which ask the next program.

@@ -14,14 +14,13 @@ final class LoginService {
 
     private final class Queue {
         var running = 0
-        var waiting: [(job: LoginHelper, deadline: Instant, reply: Reply)] = []
+        var waiting: [(job: LoginJob, deadline: Instant, reply: Reply)] = []
         /// The authorization URL, and when it must be looked up again.
         var address: (issuer: String, url: String, end: Instant)?
         /// Everyone who waits for the running look-up of that URL.
         var askers: [Reply] = []
         /// That look-up, until it starts.
-        var lookUp: LoginHelper?
-        var warning = WarningLimit()
+        var lookUp: LoginJob?
     }
 
     private let loop: Loop
@@ -51,22 +50,20 @@ final class LoginService {
         self.helper = helper
     }
 
-    /// Takes the question that the link has just received.
-    func ask(_ link: WorkerLink) {
-        guard let question = link.receivedFields.lines(.login).first.flatMap(LoginQuestion.init) else { return }
+    func ask(_ question: LoginQuestion, from link: WorkerLink) {
         let key = [UInt64(link.worker), question.number]
         guard open.insert(key).inserted else { return }
         let reply: Reply = { [unowned self, weak link] value in
             open.remove(key)
-            link?.send(.login, fields: ControlFields(.login, line: LoginAnswer(number: question.number, value: value).text))
+            if let link { FeatureUpdate.login(LoginAnswer(number: question.number, value: value)).send(to: [link]) }
         }
         let rules = lifecycle.setup.config.rules
         guard let provider = rules.providers.first(where: { $0.id == question.provider }) else { return reply(nil) }
         let queue = queues[provider.id] ?? Queue()
         queues[provider.id] = queue
-        var job = LoginHelper(provider, callbackURL: rules.callbackURL)
+        var job = LoginJob(provider, callbackURL: rules.callbackURL)
         if question.code.isEmpty { return findAddress(job, queue, reply) }
-        (job.code, job.verifier, job.nonce) = (question.code, question.verifier, question.nonce)
+        (job.code, job.verifier, job.nonce, job.groups) = (question.code, question.verifier, question.nonce, question.groups)
         guard queue.waiting.count < Self.waitingMax else { return shed(reply) }
         queue.waiting.append((job, loop.now + Self.timeout, reply))
         advance(queue)
@@ -77,7 +74,7 @@ final class LoginService {
         reply(nil)
     }
 
-    private func findAddress(_ job: LoginHelper, _ queue: Queue, _ reply: @escaping Reply) {
+    private func findAddress(_ job: LoginJob, _ queue: Queue, _ reply: @escaping Reply) {
         if let known = queue.address, known.issuer == job.provider.issuer, loop.now < known.end { return reply(known.url) }
         guard queue.askers.count < Self.waitingMax else { return shed(reply) }
         queue.askers.append(reply)
@@ -110,24 +107,18 @@ final class LoginService {
         }
     }
 
-    private func run(_ job: LoginHelper, _ queue: Queue, done: @escaping Reply) {
-        var work = HelperProcess.Job(
-            name: "login", arguments: [LoginHelper.word], timeout: Self.timeout, bytesMax: LoginHelper.bytesMax,
-            tooLarge: "the provider's answer is too large")
-        work.environment = ["\(LoginHelper.variable)=\(job.text)"]
+    private func run(_ job: LoginJob, _ queue: Queue, done: @escaping Reply) {
         let failed = { [self] (reason: String) in
-            if queue.warning.isDue(loop.now) {
-                log.warn(.server, "a login failed at the provider") {
-                    $0.field("provider", job.provider.id)
-                    $0.field("err", reason)
-                    $0.field("hint", "check the provider with piko server diagnose")
-                }
+            log.warn(.server, "a login failed at the provider") {
+                $0.field("provider", job.provider.id)
+                $0.field("err", reason)
+                $0.field("hint", "check the provider with piko server diagnose")
             }
             done(nil)
         }
         do throws(SystemError) {
             // The helper keeps itself alive until it has ended.
-            _ = try HelperProcess(loop, helper(), work) { [self] result in
+            _ = try HelperCall(loop, helper(), job, timeout: Self.timeout) { [self] result in
                 helperCount -= 1
                 switch result {
                 case .success(let bytes): done(String(decoding: bytes, as: UTF8.self))

@@ -27,6 +27,15 @@ enum BrowserRequest {
         return head.count(of: .origin) > 1 || text(bytes, origin).lowercased() != "https://\(authority(head, bytes))"
     }
 
+    /// The URL of the page that sent the request, if it is on the same host.
+    static func ownReferrer(_ head: borrowing Head, _ bytes: Span<UInt8>) -> String? {
+        for field in head.fields where equalsIgnoringCase(bytes, field.name, "referer") && field.value.count <= 4_096 {
+            let url = text(bytes, field.value)
+            if url.utf8.starts(with: "https://\(authority(head, bytes))/".utf8) { return url }
+        }
+        return nil
+    }
+
     /// The host in lower case, with its port unless that is 443.
     static func authority(_ head: borrowing Head, _ bytes: Span<UInt8>) -> String {
         let whole = head.hostRange.map { text(bytes, $0).lowercased() } ?? ""
@@ -36,10 +45,7 @@ enum BrowserRequest {
     /// Whether the host's name is `name`, which is in lower case.
     static func hasHost(_ name: [UInt8], _ head: borrowing Head, _ bytes: Span<UInt8>) -> Bool {
         guard let host = head.hostRange, host.count >= name.count else { return false }
-        for index in name.indices {
-            let byte = bytes[host.lowerBound + index]
-            if (byte &- 0x41 < 26 ? byte | 0x20 : byte) != name[index] { return false }
-        }
+        guard ASCII.equalIgnoringCase(bytes.extracting(host.prefix(name.count)), name.span) else { return false }
         var rest = host.dropFirst(name.count)
         if let first = rest.first, bytes[first] == UInt8(ascii: ".") { rest = rest.dropFirst() }
         return rest.isEmpty || bytes[rest.lowerBound] == UInt8(ascii: ":")

@@ -90,7 +90,16 @@ final class ForwardCheck: Channel {
         [UInt8](copying: bytes.extracting(field.name.lowerBound..<field.value.upperBound)) + [0x0d, 0x0a]
     }
 
-    /// The request's fields as the service would get them. X-Forwarded-For is added when the question is sent on.
+    /// Whether the request loses the field only because this check or a later one may supply it. It may hold the client's credentials.
+    /// What an earlier check supplies stays hidden, because this one may rely on it. So does another spelling of the name.
+    private func isYetToBeCopied(_ field: HeaderField, _ bytes: Span<UInt8>) -> Bool {
+        let (rules, index) = (visit.policy.rules, visit.checkedRules - 1)
+        let name = BrowserRequest.text(bytes, field.name).lowercased()
+        return rules[index...].contains { $0.config.forwardAuth.copiedHeaders.contains { $0.lowercased() == name } }
+            && !FieldEdits.isNamed(field, bytes, anyOf: rules[..<index].flatMap(\.copied) + rules.flatMap(\.request.dropped))
+    }
+
+    /// The client's fields after the header rules. X-Forwarded-For is added when the question is sent on.
     private func question(to name: String, _ head: borrowing Head, _ bytes: Span<UInt8>, isSecure: Bool) -> ByteBuffer {
         let (host, tenant) = (head.hostRange.map { BrowserRequest.text(bytes, $0) } ?? "", NameSearch.tenant(name))
         var text = ByteBuffer()
@@ -102,11 +111,19 @@ final class ForwardCheck: Channel {
         text.append("\r\n")
         var dropped = visit.edits.dropped[...]
         for field in head.fields {
-            if dropped.first == field.name.lowerBound {
+            let isDropped = dropped.first == field.name.lowerBound
+            if isDropped {
                 dropped.removeFirst()
-            } else if !field.isConnectionNamed, !Self.isOwn(field, bytes), !FieldEdits.isNamed(field, bytes, anyOf: Self.withheld) {
-                text.append(Self.line(field, bytes).span)
+                guard isYetToBeCopied(field, bytes) else { continue }
             }
+            if field.isConnectionNamed || Self.isOwn(field, bytes) || FieldEdits.isNamed(field, bytes, anyOf: Self.withheld) { continue }
+            var line: [UInt8] = []
+            if isDropped, field.known == .cookie {
+                LoginCookie.appendOthers(in: field.value, bytes, to: &line)
+            } else {
+                line = Self.line(field, bytes)
+            }
+            text.append(line.span)
         }
         let added = visit.edits.added + HiddenFields.field(visit.policy.hiddenNames)
         text.append(added.span)

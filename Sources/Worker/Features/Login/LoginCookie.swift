@@ -1,19 +1,16 @@
 // The cookies of a login. The `__Host-` prefix keeps sibling hosts from setting them, and services can neither see nor set them.
 
 import PikoMemory
+import PikoText
 import PikoWire
 
 /// Reads and writes those cookies.
 enum LoginCookie {
-    /// Binds a ticket to the browser that asked for it, at the endpoint's host.
-    static let visit = "__Host-piko-visit"
-    /// Binds `state` to the browser, at the login host.
-    static let browser = "__Host-piko-login"
     /// Set by a logout, so that the provider asks again who the visitor is.
     static let loggedOut = "__Host-piko-logout"
-    private static let sessionPrefix = "__Host-piko-session-"
+    private static let sessionPrefix: StaticString = "__Host-piko-session-"
 
-    static func sessionName(_ endpoint: String) -> String { sessionPrefix + EndpointPolicy.digest([endpoint]) }
+    static func sessionName(_ endpoint: String) -> String { sessionPrefix.description + EndpointPolicy.digest([endpoint]) }
 
     /// The field line. Zero seconds delete the cookie, which needs the same attributes.
     static func line(_ name: String, _ value: String, seconds: UInt64) -> String {
@@ -38,7 +35,7 @@ enum LoginCookie {
         }
     }
 
-    /// Appends a Cookie field line with those cookies of `field` that are not ours.
+    /// Appends a Cookie field line with those cookies of `field` that are not ours, if there are any.
     static func appendOthers(in field: Range<Int>, _ bytes: Span<UInt8>, to lines: inout [UInt8]) {
         var isFirst = true
         // At worst, every second byte is a separator and gains a space.
@@ -49,6 +46,7 @@ enum LoginCookie {
                 for index in pair { line.append(bytes[index]) }
                 isFirst = false
             }
+            if isFirst { return }
             line.append(0x0d)
             line.append(0x0a)
         }
@@ -61,12 +59,18 @@ enum LoginCookie {
         return pair.dropFirst(name.count + 1)
     }
 
+    /// The value of a `name=value`, if it is any endpoint's session cookie.
+    static func sessionValue(in pair: Range<Int>, _ bytes: Span<UInt8>) -> Range<Int>? {
+        guard equals(bytes, pair.prefix(sessionPrefix.utf8CodeUnitCount), sessionPrefix) else { return nil }
+        return (firstIndex(of: UInt8(ascii: "="), in: bytes, range: pair)..<pair.upperBound).dropFirst()
+    }
+
     /// Our cookies in a request, by name.
     static func all(_ head: borrowing Head, _ bytes: Span<UInt8>) -> [String: String] {
         var found: [String: String] = [:]
         for field in head.fields where field.known == .cookie {
             forEach(in: field.value, bytes) { pair in
-                guard found.count < 64, isOurs(bytes, pair) else { return }
+                guard found.count < 256, isOurs(bytes, pair) else { return }
                 let parts = [UInt8](copying: bytes.extracting(pair)).split(separator: UInt8(ascii: "="), maxSplits: 1)
                 guard parts.count == 2, parts.allSatisfy({ $0.allSatisfy(isPlain) }) else { return }
                 found[String(decoding: parts[0], as: UTF8.self)] = String(decoding: parts[1], as: UTF8.self)
@@ -75,9 +79,9 @@ enum LoginCookie {
         return found
     }
 
-    static func isSession(_ name: String) -> Bool { name.hasPrefix(sessionPrefix) }
+    static func isSession(_ name: String) -> Bool { name.hasPrefix(sessionPrefix.description) }
 
     private static func isPlain(_ byte: UInt8) -> Bool {
-        (byte | 0x20) &- 0x61 < 26 || byte &- 0x30 < 10 || byte == UInt8(ascii: "-") || byte == UInt8(ascii: "_")
+        ASCII.isAlphanumeric(byte) || byte == UInt8(ascii: "-") || byte == UInt8(ascii: "_")
     }
 }

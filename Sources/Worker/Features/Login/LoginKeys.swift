@@ -14,6 +14,7 @@ final class LoginKeys {
     enum Purpose: String, CaseIterable {
         case request = "piko login request 1"
         case state = "piko login state 1"
+        case target = "piko login target 1"
         case ticket = "piko login ticket 1"
         case session = "piko login session 1"
     }

@@ -1,7 +1,9 @@
 // The pages and redirects that a visitor gets during a login.
 
 import PikoBase
+import PikoText
 import PikoTransport
+import PikoWire
 
 /// Makes those answers. Every text is escaped, and nothing from a provider's error appears.
 enum LoginPage {
@@ -29,6 +31,18 @@ enum LoginPage {
         page(403, .loginFailed, "The login did not work", message, url.map { .link("Try again", to: $0) })
     }
 
+    static func expired(again url: String? = nil) -> OwnAnswer {
+        failed("It took too long, or it began in another browser. Open the site again.", again: url)
+    }
+
+    /// A redirect would lose the form's contents without a word.
+    static func formNotSent(from url: String) -> OwnAnswer {
+        page(
+            401, .loginRequired, "Your form was not sent",
+            "You are not logged in, or your session has ended. To keep your entries, open the link in a new tab and then reload this page.",
+            .link("Log in", to: url))
+    }
+
     static func unavailable(again url: String) -> OwnAnswer {
         page(
             503, .loginUnavailable, "The login is not available",
@@ -41,36 +55,19 @@ enum LoginPage {
     {
         let next =
             switch action {
-            case .link(let text, let url): "<p><a href=\"\(escaped(url))\">\(text)</a></p>"
+            case .link(let text, let url): "<p><a href=\"\(HTMLText.escape(url))\">\(text)</a></p>"
             case .logOut(let text): "<form method=\"post\" action=\"/_piko/logout\"><button>\(text)</button></form>"
             case nil: ""
             }
         let html = """
-            <!doctype html>
-            <html lang="en">
-            <meta charset="utf-8">
-            <meta name="viewport" content="width=device-width, initial-scale=1">
-            <link rel="icon" href="data:,">
-            <title>\(title)</title>
-            <style>
-            :root { color-scheme: light dark }
-            body { font: 1.05rem/1.5 system-ui, sans-serif; max-width: 34rem; margin: 18vh auto 0; padding: 0 1.5rem }
-            h1 { font-size: 1.75rem; line-height: 1.2; margin: 0 }
-            p { overflow-wrap: anywhere }
-            button { font: inherit; padding: .4rem 1rem }
-            </style>
-            <h1>\(title)</h1>
-            <p>\(escaped(message))</p>
+            \(OwnPage.start(title: title, style: "p { overflow-wrap: anywhere } button { font: inherit; padding: .4rem 1rem }"))
+            <p>\(HTMLText.escape(message))</p>
             \(next)
             </html>
 
             """
-        let policy = "Content-Security-Policy: default-src 'none'; style-src 'unsafe-inline'; img-src data:; frame-ancestors 'none'\r\n"
+        let policy = "Content-Security-Policy: \(OwnPage.securityPolicy); frame-ancestors 'none'\r\n"
         let fields = "Content-Type: text/html; charset=utf-8\r\n\(policy)\(common)\(cookies)"
         return OwnAnswer(status: status, fields: Array(fields.utf8), body: Array(html.utf8), cause: cause)
-    }
-
-    private static func escaped(_ text: String) -> String {
-        String(decoding: text.utf8.flatMap { "&<>\"'".utf8.contains($0) ? Array("&#\($0);".utf8) : [$0] }, as: UTF8.self)
     }
 }

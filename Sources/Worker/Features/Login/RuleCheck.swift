@@ -9,6 +9,7 @@ import PikoMemory
 import PikoReactor
 import PikoServerSettings
 import PikoTelemetry
+import PikoText
 import PikoTransport
 import PikoWire
 
@@ -64,7 +65,7 @@ struct RuleCheck {
         if policy.restrictsAddresses {
             for rule in policy.rules where !rule.access.admits(visit.address) { throw TenantTable.notAllowed }
         }
-        let session = cookie.flatMap { self.session(in: $0, policy, head, bytes) }
+        let session = login.flatMap { SessionLookup(keys: $0, policy: policy, target: target, port: port).find(own: cookie, head, bytes) }
         if let outcome = try checkLogin(visit, session, head, bytes) { return outcome }
         if let bytesMax = policy.bodyBytesMax {
             if head.contentLength ?? 0 > UInt64(bytesMax) { throw ExchangeRules.bodyTooLarge }
@@ -115,25 +116,10 @@ struct RuleCheck {
     }
 
     private static func isIdentity(_ field: HeaderField, _ bytes: Span<UInt8>) -> Bool {
-        bytes[field.name.lowerBound] | 0x20 == UInt8(ascii: "x") && FieldEdits.isNamed(field, bytes, anyOf: identityNames)
+        ASCII.lowercased(bytes[field.name.lowerBound]) == UInt8(ascii: "x") && FieldEdits.isNamed(field, bytes, anyOf: identityNames)
     }
 
     // MARK: Login
-
-    /// The cookie's session, if it was made for this provider, host and endpoint.
-    private func session(in cookie: Range<Int>, _ policy: EndpointPolicy, _ head: borrowing Head, _ bytes: Span<UInt8>) -> Session? {
-        guard let login, let session = login.session(in: bytes.extracting(cookie), now: SystemClock.unixSeconds),
-            BrowserRequest.hasHost(session.host, head, bytes)
-        else { return nil }
-        // Each endpoint has a policy of its own, and gets a new one with each configuration.
-        if session.admittingPolicy === policy { return session }
-        guard session.provider == login.mark(ofProvider: policy.provider), session.endpoint == target.endpoint?.bytes else { return nil }
-        let isAdmitted = policy.rules.allSatisfy {
-            !$0.hasLogin || $0.config.login.provider == policy.provider && $0.admits(session.visitor)
-        }
-        if isAdmitted { session.admittingPolicy = policy }
-        return session
-    }
 
     private func checkLogin(_ visit: Visit, _ session: Session?, _ head: borrowing Head, _ bytes: Span<UInt8>) throws(HTTPError)
         -> RequestPhases.Outcome?
@@ -142,7 +128,7 @@ struct RuleCheck {
         if isForgeable { visit.isForgeable = true }
         let isRevoked = session?.visitor.isRevoked(port.authentications.revoked, tenant: target.endpoint?.tenant ?? []) ?? false
         var isKnown = !isForgeable && !isRevoked
-        if isKnown, let session, session.admittingPolicy === visit.policy {
+        if isKnown, let session, session.verdict(of: visit.policy) == true {
             visit.visitor = session.visitor
             return nil
         }
@@ -177,6 +163,9 @@ struct RuleCheck {
 
     private func demandLogin(_ provider: String?, _ head: borrowing Head, _ bytes: Span<UInt8>) -> RequestPhases.Outcome {
         guard let login, let provider = login.provider(named: provider) else { return .refuse(Self.noProvider) }
+        if head.method == .post, ErrorPage.isWanted(head, bytes) {
+            return .answer(LoginPage.formNotSent(from: BrowserRequest.ownReferrer(head, bytes) ?? "/"))
+        }
         guard BrowserRequest.isPageLoad(head, bytes) else { return .refuse(Self.loginRequired) }
         return .answer(LoginSteps(login, port).begin(head, bytes, target, provider: provider))
     }

@@ -50,8 +50,10 @@ final class Session {
     let began: UInt64
     let groupsDigest: String
     let visitor: Visitor
-    /// A policy that this session was made for, and whose rules all admit the visitor. Further requests need not ask again.
-    var admittingPolicy: EndpointPolicy?
+    /// Which policies accept the session, so that further requests need not ask. Each endpoint gets a new policy with each configuration.
+    private var verdicts: [(policy: EndpointPolicy, isAdmitted: Bool)] = []
+
+    private static let verdictsMax = 8
 
     init(provider: String, host: [UInt8], endpoint: [UInt8], began: UInt64, groupsDigest: String, visitor: Visitor) {
         self.provider = provider
@@ -60,6 +62,13 @@ final class Session {
         self.began = began
         self.groupsDigest = groupsDigest
         self.visitor = visitor
+    }
+
+    func verdict(of policy: EndpointPolicy) -> Bool? { verdicts.last { $0.policy === policy }?.isAdmitted }
+
+    func remember(_ isAdmitted: Bool, of policy: EndpointPolicy) {
+        if verdicts.count == Self.verdictsMax { verdicts.removeFirst() }
+        verdicts.append((policy, isAdmitted))
     }
 
     var fields: [String] {

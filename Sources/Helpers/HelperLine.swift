@@ -1,5 +1,4 @@
-// Starts the helpers for certificates, and connects them to the supervisor. They parse what strangers send, so they drop their privileges
-// first.
+// Lines of JSON between a long-running helper and the supervisor.
 
 internal import Glibc
 internal import PikoBase
@@ -10,27 +9,12 @@ internal import PikoReactor
 internal import PikoTelemetry
 
 /// A helper's conversation with the supervisor. The helper exits when the supervisor hangs up.
-package final class HelperLine {
+final class HelperLine {
     let loop: Loop
     private let lines: LineStream
     private var waiting: [JSONValue] = []
 
-    /// Runs a helper and returns its exit status. Nil if the words name none.
-    package static func run(_ words: [String]) -> Int32? {
-        guard words.count == 2, [ACMEHelper.orderWord, ACMEHelper.dnsWord].contains(words[0]) else { return nil }
-        let user = UserIdentity(text: words[1])
-        guard user != nil || words[1] == "-" else { return 2 }
-        do throws(SystemError) {
-            try Confinement.dropPrivileges(user)
-            let supervisor = try HelperLine()
-            return words[0] == ACMEHelper.orderWord ? ACMEOrder.run(supervisor) : try DNSResponder.run(supervisor)
-        } catch {
-            Output.complain("piko \(words[0]): \(error)\n")
-            return 1
-        }
-    }
-
-    private init() throws(SystemError) {
+    init() throws(SystemError) {
         loop = try Loop(backend: .epoll)
         lines = try LineStream(loop, adopting: OwnedDescriptor(3), bytesMax: ACMEHelper.lineBytesMax)
         lines.received = { [unowned self] line in

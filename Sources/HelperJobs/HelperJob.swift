@@ -1,0 +1,31 @@
+// Jobs that have one answer. The supervisor starts `piko WORD ARGUMENT… MILLISECONDS USER`. The helper writes a status byte to
+// descriptor 3, followed by its result or an error message, and exits.
+//
+// The supervisor starts whichever `piko` is installed, so both sides must also understand the other's released versions.
+
+package protocol HelperJob {
+    static var word: String { get }
+    /// The largest result.
+    static var bytesMax: Int { get }
+    var arguments: [String] { get }
+    /// Unlike arguments, variables may hold secrets.
+    var environment: [String: String] { get }
+}
+
+/// The first byte of an answer.
+package enum HelperStatus {
+    package static let found = UInt8(ascii: "K")
+    package static let failed = UInt8(ascii: "E")
+}
+
+/// Fetches a key set. The result is the document.
+package struct KeySetJob: HelperJob {
+    package static let word = "fetch-key-set"
+    package static let bytesMax = 262_144
+    package let url: String
+
+    package init(url: String) { self.url = url }
+
+    package var arguments: [String] { [url] }
+    package var environment: [String: String] { [:] }
+}

@@ -1,0 +1,82 @@
+// Connects and sends one HTTP request, for commands and helpers that do nothing else meanwhile.
+
+package import PikoBase
+package import PikoConfig
+package import PikoCrypto
+package import PikoReactor
+package import PikoTransport
+package import PikoWire
+
+/// Why a request got no response.
+package enum RequestFailure: Error, CustomStringConvertible {
+    /// A setting or this machine is at fault.
+    case local(String)
+    case dial(DialError)
+    case response(HTTPClient.Failure)
+
+    package var description: String {
+        switch self {
+        case .local(let reason): reason
+        case .dial(let error): error.description
+        case .response(.broken(.system(let code))): SystemError(code: code, call: "read").description
+        case .response(.endedEarly): "the answer is cut short"
+        case .response(let failure): failure.description
+        }
+    }
+
+    /// Whether the same request may work a moment later.
+    package var isTransient: Bool {
+        switch self {
+        case .local, .response(.tooLarge): false
+        case .dial, .response: true
+        }
+    }
+}
+
+/// Runs a loop of its own. Each request has a new connection, and all share one deadline.
+package struct BlockingClient {
+    package let loop: Loop
+    package let deadline: Instant
+    private let bytesMax: Int
+
+    /// `bytesMax` limits each response's body.
+    package init(within time: Duration, bytesMax: Int) throws(RequestFailure) {
+        do throws(SystemError) {
+            // One connection needs no ring, and epoll is always available.
+            loop = try Loop(backend: .epoll)
+        } catch {
+            throw .local(error.description)
+        }
+        deadline = SystemClock.now + time
+        self.bytesMax = bytesMax
+    }
+
+    package func send(_ request: ClientRequest, to server: ServerURL, tls: TLSContext?, through proxy: NamedProxy? = nil)
+        throws(RequestFailure) -> ClientResponse
+    {
+        let channel = try connect(to: server, tls: tls, through: proxy)
+        defer { if let stream = channel as? Stream { stream.closeNow() } else { channel.close() } }
+        do throws(HTTPClient.Failure) {
+            return try HTTPClient(loop, deadline: deadline, bytesMax: bytesMax).wait(for: request, over: channel)
+        } catch {
+            // In TLS 1.3, a server refuses a client's certificate after the handshake.
+            if case .broken = error, let alert = (channel as? TLSChannel)?.failure, !alert.isEmpty { throw .dial(.insecure(alert)) }
+            throw .response(error)
+        }
+    }
+
+    private func connect(to server: ServerURL, tls: TLSContext?, through proxy: NamedProxy?) throws(RequestFailure) -> Channel {
+        let resolver = Resolver(loop)
+        let direct = Dialer(loop: loop, resolver: resolver, host: server.host, port: server.port)
+        var outcome: Result<Channel, DialError>?
+        _ = ChannelDial(
+            proxy.map { Dialer(loop: loop, resolver: resolver, host: $0.proxy.host, port: $0.proxy.port) } ?? direct,
+            tunnel: proxy.map { ProxyTunnel(proxy: $0, target: direct.target) },
+            tls: tls.map { TLSTarget(engine: TLSEngine(loop), context: $0, name: $0.serverName(for: server.host)) },
+            timeout: max(deadline - SystemClock.now, .milliseconds(1)), prepare: { _ in }, completion: { outcome = $0 })
+        while true {
+            if let outcome { return try outcome.mapError(RequestFailure.dial).get() }
+            loop.runTurn(until: SystemClock.now + .seconds(1))
+        }
+    }
+}

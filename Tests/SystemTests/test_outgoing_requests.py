@@ -1,0 +1,77 @@
+"""How the server reaches providers and key sets: through a proxy, with a private CA, and past a dead address."""
+# ruff: noqa: F811
+
+import socket
+import ssl
+import tempfile
+from pathlib import Path
+
+import pytest
+
+from support.certificates import certificates  # noqa: F401
+from support.connect_proxy import NO_ENVIRONMENT, connect_proxy  # noqa: F401
+from support.login_site import APP, UNAVAILABLE, logged_in, providers  # noqa: F401
+from support.logins import STAFF, Browser, entry, settings, verdict
+
+pytestmark = pytest.mark.parametrize("transport", ["direct"])
+RULE = {"match": "app", "login": STAFF}
+
+
+def tls(folder, name):
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(folder / f"{name}.pem", folder / f"{name}.key")
+    return context
+
+
+@pytest.fixture
+def system_roots(certificates):
+    """A file that the helpers' unprivileged user can read."""
+    with tempfile.NamedTemporaryFile() as file:
+        Path(file.name).write_bytes((certificates / "authority.pem").read_bytes())
+        Path(file.name).chmod(0o644)
+        yield file.name
+
+
+def with_key_set(provider):
+    return settings(provider, RULE, proxy={"auth": {"jwks": {"endpoint": f"{provider.issuer}/jwks_uri"}}})
+
+
+def test_providers_and_key_sets_are_reached_through_a_proxy(new_node, tunnel, providers, connect_proxy, certificates, system_roots):
+    provider, proxy = providers(host="other.test", tls=tls(certificates, "other")), connect_proxy(credentials="piko:hidden-word")
+    environment = {**NO_ENVIRONMENT, "HTTPS_PROXY": proxy.url("piko:hidden-word"), "SSL_CERT_FILE": system_roots}
+    node = new_node(workers=1, config=with_key_set(provider), environment=environment)
+    node.expected_errors.append('"request"')
+    node.wait_log("a key set was fetched")
+    tunnel(node, name="app")
+    logged_in(provider, node)
+    assert set(proxy.tunnels) == {f"other.test:{provider.server_port}"}
+    proxy.credentials = "piko:another"
+    assert verdict(Browser(provider, node).follow(f"{APP}/")) == UNAVAILABLE
+    assert "(HTTPS_PROXY) rejected the credentials" in node.wait_log("a login failed")["err"] and "hidden-word" not in node.log
+
+
+def test_a_private_ca_counts_only_for_its_provider(new_node, tunnel, providers, certificates):
+    provider = providers(tls=tls(certificates, "server"))
+    entries = [entry(provider, root_cas=str(certificates / "authority.pem")), entry(provider, "system"),
+               entry(provider, "stranger", root_cas=str(certificates / "stranger.pem"))]
+    rules = [{"match": name, "login": {**STAFF, "provider": name}} for name in ("system", "stranger")]
+    node = new_node(workers=1, config=settings(provider, RULE, *rules, login={"providers": entries}))
+    node.expected_errors.append('"request"')
+    tunnel(node, name="app")
+    logged_in(provider, node)
+    for name in ("system", "stranger"):
+        assert verdict(Browser(provider, node).follow(f"https://{name}.piko.test/")) == UNAVAILABLE
+        assert "root_cas" in node.wait_log("a login failed", provider=name)["err"]
+
+
+@pytest.mark.parametrize(("dead", "alive"), [("127.0.0.1", "::1"), ("::1", "127.0.0.1")])
+def test_a_dead_address_is_passed_over(new_node, tunnel, providers, dead, alive):
+    # A listener with a full queue drops the first packet of every new connection.
+    with socket.create_server((dead, 0), family=socket.AF_INET6 if ":" in dead else socket.AF_INET, backlog=0) as hole:
+        port = hole.getsockname()[1]
+        provider = providers(host="localhost", address=(alive, port))
+        with socket.create_connection((dead, port)):
+            node = new_node(workers=1, config=with_key_set(provider))
+            node.wait_log("a key set was fetched")
+            tunnel(node, name="app")
+            logged_in(provider, node)
