@@ -2,7 +2,7 @@
 
 import hpack
 import pytest
-from peer.http2 import CANCEL, DATA, GOAWAY, PREFACE, REFUSED, RESET, SETTINGS, WINDOW, Peer, frame, head, message, settings
+from peer.http2 import ACK, CANCEL, DATA, GOAWAY, PREFACE, REFUSED, RESET, SETTINGS, WINDOW, Peer, frame, head, headers, message, settings
 from programs import SLOW, metric
 from support.grpc_calls import call, status, tool  # noqa: F401
 from support.http2_gateway import GET, HOST, WAIT, gateway, reached  # noqa: F401
@@ -17,6 +17,16 @@ def transport():
 def announced(peer):
     """The last SETTINGS_MAX_CONCURRENT_STREAMS."""
     return next((one.settings[3] for one in reversed(peer.seen(SETTINGS)) if 3 in one.settings), 0)
+
+
+def make_room_for_150(peer):
+    """Raises the limit with quiet calls, and ends them. The lower limit binds only after the peer has acknowledged it."""
+    numbers = range(1, 101, 2)
+    peer.last = numbers[-1]
+    peer.send(*(headers(number, call(HOST, "stream_stream"), end=False) for number in numbers))
+    peer.until(lambda: announced(peer) == 150)
+    peer.send(*(frame(RESET, 0, number, CANCEL) for number in numbers))
+    peer.until(lambda: announced(peer) == 100)
 
 
 @pytest.mark.parametrize("transport", ["mux", "direct"])
@@ -48,8 +58,18 @@ def test_a_full_connection_is_counted(gateway):  # noqa: F811
 def test_ordinary_requests_raise_no_limit(gateway):  # noqa: F811
     node = gateway()
     with Peer(node.proxy) as peer:
-        numbers = [peer.begin(WAIT) for _ in range(151)]
+        numbers = [peer.begin(WAIT) for _ in range(101)]
         assert peer.outcome(numbers[-1]).reset == REFUSED and len(peer.seen(RESET)) == 1 and announced(peer) == 100
+        # A browser that leaves a page cancels requests and sends new ones at once.
+        peer.send(frame(RESET, 0, 1, CANCEL), headers(203, GET))
+        assert peer.outcome(203).status == 200
+    with Peer(node.proxy) as peer:
+        make_room_for_150(peer)
+        for _ in range(100):
+            peer.begin(WAIT)
+        assert peer.request(GET).status == 200
+        peer.send(frame(SETTINGS, ACK) * 3)
+        assert peer.request(GET).reset == REFUSED
 
 
 def test_the_limit_falls_while_calls_are_not_read(new_node, real_agent, tool, endpoint, host):  # noqa: F811
@@ -70,6 +90,7 @@ def test_stalled_uploads_share_one_window(gateway):  # noqa: F811
     node = gateway()
     upgrade = head(HOST, "/slow/60000", "CONNECT", [(":protocol", "example")])
     with Peer(node.proxy) as peer:
+        make_room_for_150(peer)
         sent = 0
         while 65_535 + sum(one.window_increment for one in peer.seen(WINDOW) if one.stream_id == 0) - sent >= 60_000:
             number = peer.begin(upgrade, end=False)
@@ -80,7 +101,7 @@ def test_stalled_uploads_share_one_window(gateway):  # noqa: F811
         assert sent > 100 * 65_535 and reached(node, "window") == 1
         assert peer.request(GET).status == 200
         count = len(peer.seen(WINDOW))
-        peer.send(*(frame(RESET, 0, number, CANCEL) for number in range(1, 100, 2)))
+        peer.send(*(frame(RESET, 0, number, CANCEL) for number in range(101, 200, 2)))
         peer.until(lambda: len(peer.seen(WINDOW)) > count)
         assert not peer.seen(GOAWAY)
 
@@ -89,9 +110,10 @@ def test_open_streams_share_the_memory_for_headers(gateway):  # noqa: F811
     node = gateway("--proxy.http2.max-header-bytes", "2048")
     encoder = hpack.Encoder()
     with Peer(node.proxy) as peer:
+        make_room_for_150(peer)
         numbers = [peer.begin(encoder.encode([*WAIT, ("a", "x" * 1_800)])) for _ in range(110)]
         assert peer.outcome(numbers[-1]).reset == REFUSED and peer.streams[numbers[99]].reset is None
         assert reached(node, "header_list") > 0
-        peer.send(frame(RESET, 0, 1, CANCEL))
+        peer.send(frame(RESET, 0, numbers[0], CANCEL))
         assert peer.request(GET).status == 200
     assert metric(node, "piko_http2_protocol_errors_total") == 0

@@ -305,7 +305,12 @@ open class HTTP2Connection: ChannelDelegate {
         let mark: UInt64? = carrier.sendingMark
         if mark == nil || mark != sending.mark { sending = (mark, loop.now) }
         if isPast(settings.writeTimeout, sending.since) { return fail(.beyond(.time, "the connection was not read in time")) }
-        if let since = session.incompleteSince, isPast(settings.headTimeout, since) { return fail(.beyond(.time, "headers took too long")) }
+        if let since = session.incompleteSince, isPast(settings.headTimeout, since) {
+            guard session.awaitsClientPreface else { return fail(.beyond(.time, "headers took too long")) }
+            // Browsers open spare connections that they may never use.
+            session.confirmGoAway()
+            return close()
+        }
         if isFinished, isPast(settings.writeTimeout, lastBusy) || isPast(Self.tick, lastReceived) && !carrier.awaitsPeer { return close() }
         if session.phase == .announced { session.confirmGoAway() }
         if (carrier as? TLSChannel)?.needsNewKeys == true { goAway() }

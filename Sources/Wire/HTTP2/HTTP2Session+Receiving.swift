@@ -48,6 +48,9 @@ extension HTTP2Session {
     /// When the preface or field block began that is not whole yet.
     public var incompleteSince: Instant? { receiver.incompleteSince }
 
+    /// Whether the client has yet to send its preface and first SETTINGS.
+    public var awaitsClientPreface: Bool { role == .server && receiver.stage != .frames }
+
     /// Whether the last field section was beyond the limit.
     public var fieldsAreTooLarge: Bool { list.isTooLarge }
 
@@ -91,7 +94,8 @@ extension HTTP2Session {
         case .data: return try receiveData(frame, bytes, now)
         case .headers, .continuation: return try receiveFragment(frame, bytes, now)
         case .reset: return try receiveReset(frame, bytes, now)
-        case .settings: return frame.flags.contains(.ack) ? nil : try receiveSettings(frame, bytes)
+        case .settings where frame.flags.contains(.ack): streamLimit.settingsAcknowledged()
+        case .settings: return try receiveSettings(frame, bytes)
         case .windowUpdate: return try receiveWindow(frame, bytes, now)
         case .priority: try checkPriority(frame, bytes, at: frame.payload.lowerBound)
         case .ping: try receivePing(frame, bytes)
@@ -146,7 +150,7 @@ extension HTTP2Session {
             try drawControlFrame(now)
             return nil
         }
-        guard streamLimit.admits(beside: streamCount) else {
+        guard streamLimit.admits(beside: streamCount, open: { streams.count { $0.isSending || $0.isReceiving } }) else {
             try reject(id: id, HTTP2Fault(.refusedStream, "too many streams", limit: .streams), now)
             return nil
         }

@@ -13,6 +13,9 @@ struct HTTP2StreamLimit {
     private let highest: Int
     /// SETTINGS_MAX_CONCURRENT_STREAMS, as last sent.
     private(set) var announced: Int
+    /// The highest limit that the client may still go by. A lower one binds it only once it has acknowledged our SETTINGS.
+    private var binding: Int
+    private var unacknowledged = 1
     var quiet: Int = 0
     private var wasFull: Bool = false
 
@@ -20,16 +23,27 @@ struct HTTP2StreamLimit {
         base = limits.streamsMax
         highest = base + limits.quietStreamsMax
         announced = base
+        binding = base
     }
 
-    /// Whether one more stream may join the `open` ones.
-    func admits(beside open: Int) -> Bool { open < highest && open - quiet < base + Self.step }
+    /// Whether one more stream may join the `held` ones. A closed stream is held until its exchange ends, but only the `open` ones
+    /// count against the announced limit (RFC 9113 section 5.1.2).
+    func admits(beside held: Int, open: () -> Int) -> Bool {
+        held < highest && held - quiet < base + Self.step && (held < binding || open() < binding)
+    }
+
+    mutating func settingsAcknowledged() {
+        unacknowledged = max(0, unacknowledged - 1)
+        if unacknowledged == 0 { binding = announced }
+    }
 
     /// Follows the quiet streams. True: `announced` has changed.
     mutating func adjust() -> Bool {
         let target: Int = min(highest, base + quiet)
         guard target != announced, abs(target - announced) >= Self.step || target == highest else { return false }
         announced = target
+        binding = max(binding, target)
+        unacknowledged += 1
         return true
     }
 
