@@ -22,7 +22,9 @@ public enum ControlLimits {
     /// Bytes of a version's text.
     public static let versionBytesMax = 64
     /// Settings in `configure`.
-    public static let settingsMax = 2_048
+    public static let settingsMax = 8_192
+    /// The same for a worker that has not announced `manySettings`.
+    public static let olderSettingsMax = 2_048
     /// Bytes of a setting's key.
     public static let keyBytesMax = 256
     /// Bytes of a setting's value.

@@ -16,6 +16,8 @@ public enum ControlField: UInt8, CaseIterable, Sendable {
     case leases = 3
     /// In `move`, without a value: the socket is a link for relayed requests, and not a client.
     case link = 4
+    /// Never sent. A worker that knows this field takes up to `ControlLimits.settingsMax` settings.
+    case manySettings = 8
     /// In `apply`, without a value: the `hostRoutes` messages since the last `apply` replace the operator's routes. A worker that
     /// knows this field also skips settings that it doesn't know.
     case hostRoutes = 9

@@ -550,7 +550,7 @@ func refusal<Value: Configuration>(
     @Test func refusesWhatWorkersCannotBeTold() throws {
         var config = ServerConfig()
         config.proxy.accessLog.requestHeaders.allowList = (0..<1_500).map { "x-\($0)-" + String(repeating: "a", count: 80) }
-        #expect(throws: ConfigError("the configuration is too large: the limit is 2,000 values and 120,000 bytes, including key files but not tenants")) {
+        #expect(throws: ConfigError("the configuration is too large: the limit is 8,000 values and 120,000 bytes, including key files but not tenants or routes")) {
             try config.validate()
         }
         config = ServerConfig()

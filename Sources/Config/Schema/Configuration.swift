@@ -60,7 +60,7 @@ extension Configuration {
 
 /// A configuration file's name, for messages, and what it holds.
 public struct ConfigFile: Equatable, Sendable {
-    /// A file longer than this is not read whole. What the YAML reader takes is less; it says where it stops.
+    /// A file longer than this is not read whole.
     public static let bytesMax = 4_194_304
 
     public var name: String
@@ -71,6 +71,14 @@ public struct ConfigFile: Equatable, Sendable {
     public init(name: String, bytes: [UInt8]) {
         self.name = name
         self.bytes = bytes
+    }
+
+    /// A large file has room for all routes, ports and tenants. Aliases can't make a small one that costly.
+    var limits: YAMLLimits {
+        var limits = YAMLLimits()
+        limits.textBytesMax = Self.bytesMax
+        limits.nodesMax = max(limits.nodesMax, min(bytes.count / 4, 262_144))
+        return limits
     }
 
     /// Whether there is nothing in it but comments and blanks.
@@ -208,7 +216,7 @@ extension Configuration {
     mutating func apply(_ file: ConfigFile, home: HomeFolder) throws(ConfigError) -> FileFindings {
         let root: YAMLNode
         do throws(YAMLError) {
-            root = try YAML.read(file.bytes.span, variables: file.variables)
+            root = try YAML.read(file.bytes.span, variables: file.variables, limits: file.limits)
         } catch {
             throw ConfigError("\(file.name):\(error)")
         }

@@ -129,7 +129,9 @@ final class WorkerConfigurator {
         var unheard: [String] = []
         for process in registry.processes.workers
         where process.link.hasGreeted && !lifecycle.machine.isLeaving(process.worker) && isMeant(process) {
-            guard process.takesSettings, let old = lifecycle.setups[process.generation] else {
+            let takesMany = process.link.features.contains(ControlFeatures(field: .manySettings))
+            let fits = takesMany || new.settings.count <= ControlLimits.olderSettingsMax
+            guard process.takesSettings, fits, let old = lifecycle.setups[process.generation] else {
                 if !changed.isEmpty {
                     unheard.append(
                         "worker \(process.worker), started before the upgrade, keeps the old values of \(changed.joined(separator: ", "))")
