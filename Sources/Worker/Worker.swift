@@ -103,7 +103,7 @@ final class Worker {
             quotas: quotas, hopProof: hopProof, routes: routes, agents: agents, waitingRoom: waitingRoom, data: data, siblings: siblings, nodes: nodes,
             connections: connections, hosts: hosts, leases: leases, supervisor: supervisor)
         let upstream = UpstreamPort(
-            HTTPContext(loop, settings: .own), telemetry: telemetry, admission: admission, authentications: authentications,
+            HTTPContext(loop, settings: HTTPSettings(upstream: config)), telemetry: telemetry, admission: admission, authentications: authentications,
             credentials: DataCredentials(setup), routes: routes, tunnels: tunnels, data: data,
             connections: connections)
         let admin = AdminPort(
@@ -147,6 +147,7 @@ final class Worker {
         telemetry.configure(config)
         tls.configure(config)
         proxyContext.settings = HTTPSettings(proxy: config)
+        ports.upstream.context.settings = HTTPSettings(upstream: config)
         nodes.configure(config)
         entrances.configure(config)
         connections.reception.configure(config)

@@ -26,6 +26,12 @@ extension HTTPSettings {
         makesTraces = !config.proxy.isTraceDisabled
     }
 
+    /// Those of the upstream port. People open its address in browsers too.
+    init(upstream config: ServerConfig) {
+        self = .own
+        errorPage = ErrorPage(template: config.proxy.visitors.errorPage)
+    }
+
     /// For the ports on which we answer ourselves: small heads, short times.
     static var own: HTTPSettings {
         var settings = HTTPSettings()

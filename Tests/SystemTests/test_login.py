@@ -63,7 +63,7 @@ def test_nothing_but_a_session_or_a_public_path_passes(site, provider):
         assert verdict(request(node.proxy, headers=headers, host=HOST)) == REQUIRED, headers
     assert verdict(request(node.proxy, "POST", headers=PAGE, host=HOST)) == REQUIRED
     assert seen == []
-    for target in ("/healthz", "/healthz?a=..", "/static/a/b.css"):
+    for target in ("/healthz", "/healthz?a=..", "/static/a/b.css", "/static/my%20caf%C3%A9.png", "/static/[...slug].js"):
         assert verdict(request(node.proxy, target=target, headers=[("X-Piko-User", "root")], host=HOST)) == OK
         assert not seen[-1].has("x-piko-user")
 

@@ -316,7 +316,7 @@ def test_tls_is_passed_through_by_name(clusters, real_agent, service, endpoint, 
 
 def test_bad_hellos(new_node):
     port = free_port()
-    node = new_node(workers=1, config=ports(entry(port, route="sni")))
+    node = new_node(workers=1, config=ports(entry(port, route="sni"), proxy={"http": {"read_header_timeout": "2s"}}))
     assert answer_to(port, b"GET / HTTP/1.1\r\n\r\n") == b""
     assert answer_to(port, bytes([22, 3, 1, 0, 4, 1, 1, 0, 0]))[:1] == b"\x15"
     assert answer_to(port, client_hello("a.test")[:-1]) == b""

@@ -11,7 +11,7 @@ struct EntranceRules {
     let access: AddressAccess
     /// Whether trusted proxies send a PROXY protocol header.
     let isAnnounced: Bool
-    /// The time limit for that header, and for a first request head.
+    /// The time limit for that header, for a ClientHello, for the TLS handshake and for a first request head.
     let headerTime: Duration
     let limits: PortLimits
 

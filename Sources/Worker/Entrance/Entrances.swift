@@ -180,7 +180,8 @@ final class Entrances {
             warnOfCertificate(arrival.listener)
             done(nil, arrival, ByteBuffer())
         case .secure(let context):
-            let beginning = SecureBeginning(tls.engine, stream, context, early: rest) { [unowned self] beginning, channel in
+            let time = rules(arrival.listener == .tcp ? .proxy : arrival.listener).headerTime
+            let beginning = SecureBeginning(tls.engine, stream, context, within: time, early: rest) { [unowned self] beginning, channel in
                 securing[ObjectIdentifier(beginning)] = nil
                 channel?.setNoDelay()
                 channel?.limitUnsent()

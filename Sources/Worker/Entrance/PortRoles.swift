@@ -15,12 +15,16 @@ struct PortRoles {
     /// The names that clients use without a route or a claim.
     let clientHosts: UsualHosts
     let ownHosts: OwnHosts
+    /// Where `piko forward` connects; nil if `proxy.public_url` does not tell.
+    private let forwardURL: String?
 
     init(_ config: ServerConfig) {
         agentHost = config.agentHost
         hostBytes = Array(agentHost.utf8)
         clientHosts = UsualHosts(config)
         ownHosts = OwnHosts(config)
+        let url = config.proxy.publicURL.replacing("*", with: ServerDomain.clientLabel)
+        forwardURL = url.isEmpty || PublicHost(url: url).name == agentHost ? nil : url
     }
 
     var isShared: Bool { !hostBytes.isEmpty }
@@ -39,13 +43,17 @@ struct PortRoles {
         if isForAgents(head, bytes) { throw .misdirected("this host is for agents; clients use another name") }
     }
 
-    /// Throws if an agent's connection asks for another host, or for a client's path.
+    /// Throws if an agent's connection asks for another host.
     func checkAgent(_ head: borrowing Head, _ bytes: Span<UInt8>) throws(HTTPError) {
         guard isShared else { return }
         guard isForAgents(head, bytes) else { throw .misdirected("this connection is for agents; open another one for this host") }
-        if ReservedPath.isReserved(bytes.extracting(head.path(in: bytes))) {
-            throw .misdirected("this host is for agents; piko forward uses another name")
-        }
+    }
+
+    /// The message of the 421 that an agent's connection gets if it asks for a client's path.
+    func refusalOfClientPath(_ head: borrowing Head, _ bytes: Span<UInt8>) -> String? {
+        guard isShared, ReservedPath.isReserved(bytes.extracting(head.path(in: bytes))) else { return nil }
+        return
+            "this host is for agents; piko forward uses another name: set --connect.url to \(forwardURL ?? "the server's name for clients")"
     }
 }
 

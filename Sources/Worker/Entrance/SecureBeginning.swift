@@ -11,6 +11,7 @@ final class SecureBeginning: ChannelDelegate {
     private let engine: TLSEngine
     private let stream: Stream
     private let context: TLSContext
+    private let timeLimit: Duration
     private var early: ByteBuffer
     /// The connection's place in its port's limits. The stream drops it when it leaves the loop.
     private let attachment: AnyObject?
@@ -18,12 +19,13 @@ final class SecureBeginning: ChannelDelegate {
 
     /// `done` runs once: with the channel, or nil when the connection is gone.
     init(
-        _ engine: TLSEngine, _ stream: Stream, _ context: TLSContext, early: consuming ByteBuffer,
+        _ engine: TLSEngine, _ stream: Stream, _ context: TLSContext, within timeLimit: Duration, early: consuming ByteBuffer,
         _ done: @escaping (SecureBeginning, TLSChannel?) -> Void
     ) {
         self.engine = engine
         self.stream = stream
         self.context = context
+        self.timeLimit = timeLimit
         self.early = early
         attachment = stream.attachment
         self.done = done
@@ -46,7 +48,7 @@ final class SecureBeginning: ChannelDelegate {
     override func channelFailed(_ channel: Channel, error: ChannelError) { end(nil) }
 
     override func streamDetached(_ stream: Stream, descriptor: consuming OwnedDescriptor, unsent: Span<UInt8>) {
-        end(try? TLSChannel(engine, adopting: descriptor, context: context, early: early.span))
+        end(try? TLSChannel(engine, adopting: descriptor, context: context, early: early.span, handshakeLimit: timeLimit))
     }
 
     private func end(_ channel: TLSChannel?) {

@@ -131,7 +131,7 @@ struct RequestPhases {
             guard let login = port.authentications.visitors.login, !origin.isCheck else { break }
             return LoginSteps.outcome(client, head, bytes, origin, login)
         case .origin:
-            return try findOrigin(head, bytes, port)
+            return try findOrigin(head, bytes, client)
         case .match:
             if mustSearch, !target.search(port, ask: { client.router.lookUp($0, for: client) }) { return .awaitAnswer }
         case .identity:
@@ -151,7 +151,6 @@ struct RequestPhases {
             let own = permission?.quotas ?? addressQuota(head, bytes, port)
             if let shared = target.tenant?.requestQuotas, !shared.isEmpty { try draw(own + shared, port) } else { try draw(own, port) }
         case .ambiguity:
-            if port.config.passesTLSThrough, client.isSecure, !origin.isOurs { try ServerNames(port).checkRequest(head, bytes, target) }
             guard case .severalTenants? = target.choice else { break }
             port.telemetry.accessLog.warnOfTenants(target.endpoint?.name ?? "", port.context.loop.now)
             return .unroutable(.noAgent)
@@ -178,7 +177,8 @@ struct RequestPhases {
     // MARK: Origin
 
     /// A node's proof covers the endpoint's name, so this phase reads the name too.
-    private mutating func findOrigin(_ head: borrowing Head, _ bytes: Span<UInt8>, _ port: ProxyPort) throws(HTTPError) -> Outcome? {
+    private mutating func findOrigin(_ head: borrowing Head, _ bytes: Span<UInt8>, _ client: ProxyConnection) throws(HTTPError) -> Outcome? {
+        let port = client.port
         let claimsNode = head.contains(.xPikoNode) || head.contains(.xPikoForward)
         try readName(head, bytes, isOurs: origin.isRelayed || origin.isCheck || claimsNode, port)
         if claimsNode, let endpoint = target.endpoint {
@@ -190,6 +190,8 @@ struct RequestPhases {
                 try readName(head, bytes, isOurs: false, port)
             }
         }
+        // Before any guard, because a browser reconnects only after a 421.
+        if port.config.passesTLSThrough, client.isSecure, !origin.isOurs { try ServerNames(port).checkRequest(head, bytes, target) }
         mustSearch = !origin.isOurs && !origin.isCheck && target.allowSimilar(head, port)
         // A search needs a token, unless it must first find the tenant whose keys apply.
         if mustSearch, target.asked?.findsTenant != true { _ = try checkToken(head, bytes, port, for: nil) }

@@ -47,7 +47,6 @@ final class Reception {
     /// For connections of a shared port whose role is not known yet.
     private var unsorted: EntranceRules
 
-    private static let helloTime = Duration.seconds(3)
     private static let redirectLimits = HeadLimits(bytesMax: 32_768)
 
     init(_ port: ProxyPort, tls: WorkerTLS, _ config: ServerConfig) {
@@ -129,7 +128,7 @@ final class Reception {
         let isSecure = port.config.tls.isEnabled
         let parser = HeadParser(kind: .request, limits: port.context.settings.headLimits)
         let goal: OpeningReader.Goal = isSecure ? .hello(TLSOpening(answersPostgres: port.config.passesTLSThrough)) : .head(parser)
-        entrances.read(goal, from: stream, within: isSecure ? Self.helloTime : unsorted.headerTime, input: input) { [self] in
+        entrances.read(goal, from: stream, within: unsorted.headerTime, input: input) { [self] in
             sort(stream, arrival, by: $0, input: $1)
         }
     }
@@ -251,7 +250,7 @@ final class Reception {
     private func readHello(
         _ stream: Stream, _ arrival: Arrival, input: consuming ByteBuffer, next: @escaping (ClientHello, Bool, consuming ByteBuffer) -> Void
     ) {
-        entrances.read(.hello(TLSOpening(answersPostgres: true)), from: stream, within: Self.helloTime, input: input) {
+        entrances.read(.hello(TLSOpening(answersPostgres: true)), from: stream, within: unsorted.headerTime, input: input) {
             [self] outcome, input in
             if case .hello(let hello, let isPostgres) = outcome { next(hello, isPostgres, input) } else { failed(stream, arrival, outcome) }
         }

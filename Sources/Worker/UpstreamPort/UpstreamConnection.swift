@@ -42,6 +42,9 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
         if PathProbeAnswer.takes(self, self, port.connections, port.telemetry) { return }
         do throws(HTTPError) {
             try withHeadBytes { bytes throws(HTTPError) in try port.connections.entrances.roles.checkAgent(head, bytes) }
+            if let message = withHeadBytes({ bytes in port.connections.entrances.roles.refusalOfClientPath(head, bytes) }) {
+                return refuse(status: 421, message, fields: "x-piko-cause: misdirected\r\n")
+            }
             if port.fleet.answers(self, from: peer) { return }
             let path = try withHeadBytes { bytes throws(HTTPError) in try ReservedPath.upstream(bytes.extracting(head.path(in: bytes))) }
             switch path {
@@ -118,10 +121,14 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
 
     private func refuseClaim(of endpoint: String, status: Int, _ message: String) {
         rejected(HTTPError(status: status, reason: "claim refused", cause: .claimRefused), endpoint)
+        refuse(status: status, message)
+    }
+
+    private func refuse(status: Int, _ message: String, fields: StaticString = "") {
         guard isRouting else { return }
         var body = ByteBuffer()
         ErrorBody.write(message, into: &body)
-        respond(status: status, contentType: "application/json", body: body.span)
+        respond(status: status, contentType: "application/json", fields: fields, body: body.span)
     }
 
     /// What the agent says of itself and its service.
