@@ -18,13 +18,13 @@ let swiftSettings: [SwiftSetting] = [
     .unsafeFlags(["-Xfrontend", "-enable-single-module-llvm-emission", "-Xfrontend", "-function-sections"], .when(configuration: .release)),
 ]
 
-/// Modules that no request passes through are compiled for size. Those without long loops also skip the specialisation of generic code,
+/// Modules that do little for each request are compiled for size. Short-lived commands also skip the specialisation of generic code,
 /// which takes half of the compiler's time.
 func settings(_ folder: String) -> [SwiftSetting] {
     let flags: [String] =
         switch folder {
         case "CLI", "Helpers", "HelperJobs": ["-Osize", "-Xllvm", "-sil-disable-pass=generic-specializer"]
-        case "Config", "ServerSettings", "Kubernetes": ["-Osize"]
+        case "Config", "ServerSettings", "Control", "Fleet", "Supervisor", "Kubernetes": ["-Osize"]
         default: []
         }
     return swiftSettings + (flags.isEmpty ? [] : [.unsafeFlags(flags, .when(configuration: .release))])

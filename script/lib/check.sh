@@ -17,7 +17,7 @@ step() { printf '\n== %s (%s s)\n' "$*" "$SECONDS"; }
 need_programs() {
     if [ -z "${PIKO_BIN:-}" ]; then
         script/setup build
-        swift_build -c "$1"
+        if [ "$1" = release ]; then release_build LibraryDriver; else swift_build; fi
         PIKO_BIN=$(swift build -c "$1" --show-bin-path)
     fi
     [ -x "$PIKO_BIN/piko" ] || refuse "there is no piko in $PIKO_BIN; set PIKO_BIN to a build folder, or unset it to build"
