@@ -2,6 +2,7 @@
 
 import PikoBase
 import PikoControl
+import PikoJSON
 import PikoTelemetry
 import Testing
 
