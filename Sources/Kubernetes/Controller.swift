@@ -14,6 +14,7 @@ final class Controller {
     private let services: [Watch<ServiceObject>]
     private let ingresses: [Watch<IngressObject>]
     private let slices: [Watch<SliceObject>]
+    private let classes: [Watch<IngressClassObject>]
     private let watches: [any AnyWatch]
     private let writer: Writer
     private var reporter: Reporter
@@ -23,6 +24,7 @@ final class Controller {
     /// What `plan` was made from.
     private var planned: Cluster?
     private var objectsChanged = false
+    private var isClassForeign = false
     private var soonTimer: CallbackTimer?
     private var laterTimer: CallbackTimer?
     /// Collects changes. It grows with the cost of an update, so that a busy cluster leaves time for requests.
@@ -39,7 +41,8 @@ final class Controller {
         services = namespaces.map { Watch(api, namespace: $0, config) }
         ingresses = config.servesIngress ? namespaces.map { Watch(api, namespace: $0, config) } : []
         slices = namespaces.map { Watch(api, namespace: $0, config) }
-        watches = (services as [any AnyWatch]) + (ingresses as [any AnyWatch]) + (slices as [any AnyWatch])
+        classes = config.servesIngress ? [Watch(api, namespace: nil, config)] : []
+        watches = Array(([services, ingresses, slices, classes] as [[any AnyWatch]]).joined())
         writer = Writer(api, className: config.className)
         reporter = Reporter(
             ingressAddress: (config.ingressAddress.isEmpty ? config.agent.connect.servers[0].host : config.ingressAddress).lowercased())
@@ -79,8 +82,7 @@ final class Controller {
         let started = SystemClock.now
         if objectsChanged {
             objectsChanged = false
-            cluster = Cluster(
-                services: services.flatMap(\.objects), ingresses: ingresses.flatMap(\.objects), slices: slices.flatMap(\.objects))
+            readCluster()
             let next = cluster.planned
             if next != planned { apply(Planner.plan(next, config, after: plan)) }
             planned = next
@@ -90,12 +92,31 @@ final class Controller {
         delay = min(max(Self.delayMin, (SystemClock.now - started) * 9), .seconds(10))
     }
 
+    private func readCluster() {
+        var known: [SliceObject] = []
+        for watch in slices {
+            for var slice in watch.objects {
+                slice.isCurrent = watch.isWatching
+                known.append(slice)
+            }
+        }
+        let classes = classes.flatMap(\.objects)
+        cluster = Cluster(services: services.flatMap(\.objects), ingresses: ingresses.flatMap(\.objects), slices: known, classes: classes)
+        let wasForeign = isClassForeign
+        isClassForeign = classes.contains { $0.metadata.key.name == config.className && !$0.isOurs }
+        guard isClassForeign, !wasForeign else { return }
+        agent.tunnels.logger.error(.main, "the IngressClass names another controller, so its Ingresses are not served") {
+            $0.field("class", config.className)
+            $0.field("hint", "create it again with the controller \(config.className)/kubernetes, or choose another class")
+        }
+    }
+
     private func apply(_ next: Plan) {
         if next.listeners != plan?.listeners {
             agent.serve(next.listeners.map(listenerConfig))
             agent.tunnels.logger.info(.main, "updated the listeners") { $0.field("listeners", next.listeners.count) }
         }
-        agent.route(next.routes.filter { $0.value != plan?.routes[$0.key] }.mapValues { $0 as any RequestRouter })
+        agent.route(next.routes.mapValues { $0 as any RequestRouter }) { next.routes[$0] != plan?.routes[$0] }
         plan = next
     }
 
@@ -110,7 +131,7 @@ final class Controller {
     }
 
     private func log(_ write: Write) {
-        guard case .event(_, let complaint) = write.content, !complaint.isNotice else { return }
+        guard case .event(_, let complaint) = write.content, complaint.isWarning else { return }
         agent.tunnels.logger.warn(.main, "an object is not fully exposed") {
             $0.field("object", write.object.key.description)
             $0.field("reason", complaint.reason)
@@ -126,7 +147,7 @@ final class Controller {
             UInt64(outcomes.values.count { !$0.complaints.allSatisfy(\.isNotice) }))
         metrics.gauge(
             "piko_kubernetes_watches_down", "Watches of the Kubernetes API that are not running. Changes are delayed meanwhile.",
-            UInt64(watches.count { !$0.isWatching }))
+            UInt64(watches.count { $0.isDown }))
         metrics.counter(
             "piko_kubernetes_api_failures_total", "Failed requests to the Kubernetes API.",
             watches.reduce(writer.failures) { $0 + $1.failures })

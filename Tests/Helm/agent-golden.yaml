@@ -54,6 +54,40 @@ subjects:
     name: "edge-piko-agent"
     namespace: "piko"
 ---
+# Source: piko-agent/templates/access.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: edge-piko-agent.piko.classes
+  labels:
+    helm.sh/chart: piko-agent-0.3.1
+    app.kubernetes.io/name: piko-agent
+    app.kubernetes.io/instance: "edge"
+    app.kubernetes.io/version: "0.3.1"
+    app.kubernetes.io/managed-by: Helm
+rules:
+  - {apiGroups: [networking.k8s.io], resources: [ingressclasses], verbs: [list, watch]}
+---
+# Source: piko-agent/templates/access.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: edge-piko-agent.piko.classes
+  labels:
+    helm.sh/chart: piko-agent-0.3.1
+    app.kubernetes.io/name: piko-agent
+    app.kubernetes.io/instance: "edge"
+    app.kubernetes.io/version: "0.3.1"
+    app.kubernetes.io/managed-by: Helm
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: ClusterRole
+  name: edge-piko-agent.piko.classes
+subjects:
+  - kind: ServiceAccount
+    name: "edge-piko-agent"
+    namespace: "piko"
+---
 # Source: piko-agent/templates/config-map.yaml
 apiVersion: v1
 kind: ConfigMap

@@ -1,6 +1,7 @@
 // Hosts and paths of Ingresses. The first two tables hold the cases of "Ingress" in the Kubernetes documentation.
 
 import PikoConfig
+import PikoServerSettings
 import PikoWire
 import Testing
 

@@ -45,6 +45,13 @@ import Testing
         #expect(replica.writes(at: 99, [web], [], .connecting) == ["clear"])
     }
 
+    @Test func aNoticeDoesNotHideAFailure() {
+        var (replica, web) = (Replica(), service("shop/web", annotations: ["typo": "x"]))
+        web.status = Self.connected
+        #expect(replica.writes(at: 0, [web], [], .failed("refused")) == ["event AnnotationIgnored"])
+        #expect(replica.writes(at: 9, [web], [], .failed("refused")) == ["event NotConnected", "NotConnected"])
+    }
+
     @Test func aFailingReplicaDoesNotFightAConnectedOne() {
         var (replica, web) = (Replica(), service("shop/web"))
         web.status = Self.connected

@@ -63,7 +63,7 @@ import Testing
         ]
         #expect(
             plan([service("shop/web", spec: Self.headless)], slices: slices).summary == [
-                "web--shop 10.1.0.1:3000", "web--shop 10.1.0.2:3000",
+                "web--shop 10.1.0.1:3000", "web--shop 10.1.0.2:3000", "shop/web SliceIgnored",
             ])
     }
 

@@ -4,6 +4,7 @@ import shutil
 import signal
 import socket
 import subprocess
+from collections import Counter
 from datetime import datetime
 
 import pytest
@@ -47,6 +48,12 @@ class Cluster:
         spec = {"clusterIP": "127.0.0.1", "selector": {"app": name}, "ports": [{"port": port or self.backend(name)}]} | spec
         self.api.put("services", namespace, name, labels, annotations, spec=spec)
         return spec["ports"][0]["port"]
+
+    def put_pod(self, service, name, port=None, is_ready=True, manager="endpointslice-controller.k8s.io"):
+        """All pods have one address, so each has a slice with its own port."""
+        labels = {"kubernetes.io/service-name": service, "endpointslice.kubernetes.io/managed-by": manager}
+        self.api.put("endpointslices", "shop", name, labels, addressType="IPv4", ports=[{"port": port or self.backend(name)}],
+                     endpoints=[{"addresses": ["127.0.0.1"], "conditions": {"ready": is_ready}}])
 
     def ask(self, host, path="/"):
         response = request(self.node.proxy, target=path, host=host if "." in host else f"{host}.example.com")
@@ -269,6 +276,61 @@ def test_an_ingress_claims_its_host_and_routes_each_request(cluster):
     assert cluster.api.events("site") == ["ServiceNotFound"] and cluster.api.events("wild") == ["HostNotClaimed"]
     assert cluster.api.status("ingresses", "shop", "site") == {"loadBalancer": {"ingress": [{"hostname": "piko.example.com"}]}}
     assert cluster.api.status("ingresses", "shop", "denied") == {}
+
+
+def test_requests_take_turns_among_the_pods_that_answer(cluster):
+    port, pods = cluster.put("web"), [f"pod{number}" for number in range(10)]
+    cluster.api.put("ingresses", "shop", "site", spec=ingress("", ("/", "web", port)))
+    for name in pods:
+        cluster.put_pod("web", name)
+
+    def wait_for(names):
+        wait_until(lambda: {cluster.ask("web--shop") for _ in names} == set(names), 15 * SLOW, controller.tail)
+    with socket.socket() as dead:
+        dead.bind(("127.0.0.1", 0))
+        cluster.put_pod("web", "dead", dead.getsockname()[1])
+        controller = cluster.controller()
+        for endpoint in "site--shop", "web--shop":
+            controller.wait_log("connected", **{"endpoint-id": endpoint})
+            answers = Counter(request(cluster.node.proxy, "POST", host=f"{endpoint}.example.com", body=b"x").body.decode() for _ in range(100))
+            assert answers == dict.fromkeys(pods, 10)
+        cluster.api.delete("endpointslices", "shop", "dead")
+        cluster.put_pod("web", "pod0", is_ready=False)
+        cluster.put_pod("web", "new")
+        wait_for([*pods[1:], "new"])
+    # Without the API, only the cluster IP is sure to lead to this Service.
+    cluster.api.stop()
+    wait_for(["web"])
+    cluster.api.start()
+    wait_for([*pods[1:], "new"])
+    assert len(controller.logged("^connected")) == 2
+
+
+def test_a_hand_made_slice_needs_only_the_name_of_its_service(cluster):
+    cluster.put("db", clusterIP="None", selector={})
+    cluster.put_pod("db", "own", manager="")
+    cluster.controller("--allow-external")
+    cluster.wait("db--shop", "own")
+
+
+def test_ingress_classes_count_once_they_may_be_read(cluster):
+    api, spec = cluster.api, ingress("", ("/", "web", cluster.put("web", labels={})))
+    api.put("ingresses", "shop", "named", spec=spec)
+    api.put("ingresses", "shop", "public", annotations={"nginx.ingress.kubernetes.io/auth-url": "x"},
+            spec=spec | {"ingressClassName": "public", "tls": [{"secretName": "tls"}]})
+    api.put("ingressclasses", None, "public", spec={"controller": "piko/kubernetes"})
+    api.forbidden.add("ingressclasses")
+    controller = cluster.controller("--api.watch-timeout", "1s")
+    cluster.wait("named--shop", "web")
+    assert cluster.ask("public--shop") == 502 and not controller.logged("cannot watch", watch="*/ingressclasses")
+    assert metric(controller, "piko_kubernetes_watches_down") == 0
+    api.forbidden.clear()
+    cluster.wait("public--shop", "web")
+    wait_until(lambda: api.events("public") == ["AnnotationIgnored", "TLSIgnored"], 15 * SLOW, controller.tail)
+    assert metric(controller, "piko_kubernetes_objects_refused") == 0
+    api.put("ingressclasses", None, "piko", spec={"controller": "example.com/other"})
+    controller.wait_log("the IngressClass names another controller")
+    cluster.wait("named--shop", 502)
 
 
 @pytest.mark.parametrize("arguments, status, text", [

@@ -358,6 +358,10 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
             $0.field("addr", service.target)
             $0.field("err", error.description)
         }
+        if let other = withHeadBytes({ listener.routes?.replacement(for: service, head, $0, started: summary.started) }) {
+            service = other
+            return sendToService()
+        }
         if case .timedOut = error {
             respondUnreached(.connectTimeout)
         } else {

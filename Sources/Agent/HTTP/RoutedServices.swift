@@ -1,6 +1,9 @@
 // Lets one HTTP listener send requests to several services. A `RequestRouter` decides; this file holds the services and their connections.
 
+internal import PikoBase
 package import PikoConfig
+internal import PikoReactor
+internal import PikoTunnels
 package import PikoWire
 
 /// Chooses among a fixed list of backends. A request can never name an address of its own.
@@ -14,32 +17,88 @@ package protocol RequestRouter {
 
 /// The services behind one listener's router.
 final class RoutedServices {
+    /// One address. It gets its service with its first request, because many hosts may share many pods.
+    private final class Target {
+        let address: ServiceAddress
+        var service: HTTPService?
+        var restsUntil: Instant?
+
+        init(_ address: ServiceAddress) { self.address = address }
+    }
+
+    /// How long an address is skipped after a failed connection. A pod can be gone before Kubernetes says so.
+    private static let restTime = Duration.seconds(10)
+
+    private let loop: Loop
     private let router: any RequestRouter
-    private var services: [ServiceAddress: HTTPService] = [:]
-    private var backends: [[HTTPService]] = []
+    private let make: (ServiceAddress) -> HTTPService
+    private var targets: [ServiceAddress: Target] = [:]
+    private var backends: [[Target]] = []
     private var turns: [Int]
+    private var isClosed = false
 
     /// Takes over the services of `previous` that are still needed, with their connections, and closes the others.
-    init(_ router: any RequestRouter, replacing previous: RoutedServices?, make: (ServiceAddress) -> HTTPService) {
-        self.router = router
-        turns = Array(repeating: 0, count: router.backends.count)
+    init(_ loop: Loop, _ router: any RequestRouter, replacing previous: RoutedServices?, make: @escaping (ServiceAddress) -> HTTPService) {
+        (self.loop, self.router, self.make) = (loop, router, make)
+        // Starting at the first address after each change would favour it.
+        turns = router.backends.map { _ in Int(Random.number() % 65_536) }
         for addresses in router.backends {
-            for address in addresses where services[address] == nil { services[address] = previous?.services[address] ?? make(address) }
-            backends.append(addresses.compactMap { services[$0] })
+            for address in addresses where targets[address] == nil { targets[address] = previous?.targets[address] ?? Target(address) }
+            backends.append(addresses.compactMap { targets[$0] })
         }
-        for (address, service) in previous?.services ?? [:] where services[address] == nil { service.close() }
+        for (address, target) in previous?.targets ?? [:] where targets[address] == nil { target.service?.close() }
     }
 
     /// Returns the service for a request, or the error to answer with. `preferred` wins if it belongs to the chosen backend.
     func choose(_ head: Head, _ bytes: Span<UInt8>, preferring preferred: HTTPService?) -> Result<HTTPService, HTTPError> {
-        router.route(host: bytes.extracting(head.hostRange ?? 0..<0), target: bytes.extracting(head.originTarget)).flatMap { index in
-            let candidates = backends[index]
-            if candidates.isEmpty { return .failure(HTTPError(status: 503, reason: "no service is available for this path")) }
-            if let preferred, candidates.contains(where: { $0 === preferred }) { return .success(preferred) }
-            turns[index] = (turns[index] + 1) % candidates.count
-            return .success(candidates[turns[index]])
+        backend(head, bytes).flatMap { index in
+            if backends[index].isEmpty { return .failure(HTTPError(status: 503, reason: "no service is available for this path")) }
+            if let preferred, backends[index].contains(where: { $0.service === preferred }) { return .success(preferred) }
+            return .success(service(of: nextAwake(in: index) ?? next(in: index)))
         }
     }
 
-    func close() { for service in services.values { service.close() } }
+    /// Another service for a request that could not connect to `failed`. Nil once all addresses of its backend rest.
+    func replacement(for failed: HTTPService, _ head: Head, _ bytes: Span<UInt8>, started: Instant) -> HTTPService? {
+        // Later, the request could come back to an address that it has tried.
+        guard loop.now - started < Self.restTime, case .success(let index) = backend(head, bytes) else { return nil }
+        if let target = backends[index].first(where: { $0.service === failed }) { rest(target) }
+        return nextAwake(in: index).map(service)
+    }
+
+    func close() {
+        isClosed = true
+        for target in targets.values { target.service?.close() }
+    }
+
+    private func backend(_ head: Head, _ bytes: Span<UInt8>) -> Result<Int, HTTPError> {
+        router.route(host: bytes.extracting(head.hostRange ?? 0..<0), target: bytes.extracting(head.originTarget))
+    }
+
+    private func next(in index: Int) -> Target {
+        turns[index] = (turns[index] + 1) % backends[index].count
+        return backends[index][turns[index]]
+    }
+
+    private func nextAwake(in index: Int) -> Target? {
+        for _ in backends[index].indices {
+            let target = next(in: index)
+            if target.service?.isUnreachable == true { rest(target) }
+            if target.restsUntil ?? loop.now <= loop.now { return target }
+        }
+        return nil
+    }
+
+    private func rest(_ target: Target) {
+        target.restsUntil = loop.now + Self.restTime
+        target.service?.note(isUnreachable: false)
+    }
+
+    private func service(of target: Target) -> HTTPService {
+        if let service = target.service { return service }
+        let service = make(target.address)
+        target.service = service
+        if isClosed { service.close() }
+        return service
+    }
 }

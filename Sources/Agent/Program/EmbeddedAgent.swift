@@ -79,10 +79,10 @@ package final class EmbeddedAgent {
     }
 
     /// Gives routers to the listeners of these endpoints. A change takes effect with the next request, and cuts nothing.
-    package func route(_ routers: [String: any RequestRouter]) {
+    package func route(_ routers: [String: any RequestRouter], hasChanged: (_ endpoint: String) -> Bool) {
         for service in listeners.watches.compactMap(\.service) {
-            guard let router = routers[service.endpoint] else { continue }
-            service.routes = RoutedServices(router, replacing: service.routes) { address in
+            guard let router = routers[service.endpoint], service.routes == nil || hasChanged(service.endpoint) else { continue }
+            service.routes = RoutedServices(context.loop, router, replacing: service.routes) { [unowned service, context] address in
                 var settings = service.settings
                 settings.version = address.isH2C ? .two : .auto
                 return HTTPService(

@@ -10,6 +10,7 @@ internal import PikoTunnels
 protocol AnyWatch: AnyObject {
     var isSettled: Bool { get }
     var isWatching: Bool { get }
+    var isDown: Bool { get }
     var failures: UInt64 { get }
 
     /// `changed` is called whenever the objects have changed.
@@ -21,6 +22,7 @@ final class Watch<Object: ClusterObject>: AnyWatch {
     var objects: some Collection<Object> { machine.objects.values }
     var isSettled: Bool { machine.isSettled }
     var isWatching: Bool { machine.isWatching }
+    var isDown: Bool { !machine.isWatching && !machine.isWithheld }
     private(set) var failures: UInt64 = 0
 
     private var machine: WatchMachine<Object>
@@ -56,8 +58,8 @@ final class Watch<Object: ClusterObject>: AnyWatch {
                 let body = try result.get()
                 if wasWatching { pause = machine.ended(after: time) } else { try machine.listed(body) }
             } catch {
-                log(error)
                 pause = machine.failed(error, after: time)
+                log(error)
             }
             if pause > .zero { connection.close() }
             // The jitter keeps replicas and watches from returning to a restarted API all at once.
@@ -80,6 +82,11 @@ final class Watch<Object: ClusterObject>: AnyWatch {
     private func log(_ failure: APIFailure) {
         guard failure.status != 410 else {
             return context.logger.info(.main, "the watch has expired; listing again") { $0.field("watch", name) }
+        }
+        if machine.isWithheld {
+            if lastFailure == nil { context.logger.info(.main, "no right to an optional resource") { $0.field("watch", name) } }
+            lastFailure = failure
+            return
         }
         failures += 1
         guard failure != lastFailure else { return }

@@ -10,6 +10,7 @@
 internal import PikoBase
 internal import PikoJSON
 internal import PikoTelemetry
+internal import PikoText
 
 /// The state of one list and watch.
 struct WatchMachine<Object: ClusterObject> {
@@ -19,13 +20,15 @@ struct WatchMachine<Object: ClusterObject> {
         case watching(version: String)
     }
 
-    static var pageSizeMax: Int { 200 }
+    static var pageSizeMax: Int { Object.pageSize }
     private static var pauseFirst: Duration { .milliseconds(200) }
     private static var pauseMax: Duration { .seconds(5) }
 
     private(set) var objects: [ObjectKey: Object] = [:]
     /// Whether `objects` can be used: a list has completed, or the API has refused one. One forbidden namespace must not stop the others.
     private(set) var isSettled = false
+    /// Whether the objects are optional, and the API has never given them.
+    private(set) var isWithheld = false
     /// Whether `objects` is current.
     var isWatching: Bool { if case .watching = phase { true } else { false } }
 
@@ -41,7 +44,7 @@ struct WatchMachine<Object: ClusterObject> {
 
     /// A `namespace` of nil stands for the whole cluster.
     init(namespace: String?, className: String, watchTimeout: Duration) {
-        let selector = Object.labelSelector.isEmpty ? "" : "labelSelector=\(URLText.escaping(Object.labelSelector))&"
+        let selector = Object.labelSelector.isEmpty ? "" : "labelSelector=\(PercentText.encode(Object.labelSelector))&"
         path = "\(Object.kind.path(in: namespace))?\(selector)"
         self.className = className
         self.watchTimeout = watchTimeout
@@ -51,17 +54,17 @@ struct WatchMachine<Object: ClusterObject> {
     var request: APIRequest {
         switch phase {
         case .listing(_, let token):
-            return APIRequest(target: "\(path)limit=\(pageSize)" + (token.isEmpty ? "" : "&continue=\(URLText.escaping(token))"))
+            return APIRequest(target: "\(path)limit=\(pageSize)" + (token.isEmpty ? "" : "&continue=\(PercentText.encode(token))"))
         case .watching(let version):
             // The API ends the watch on time. If that end does not arrive, the network has dropped the connection.
             return APIRequest(
                 target:
-                    "\(path)watch=1&allowWatchBookmarks=true&timeoutSeconds=\(watchTimeout.components.seconds)&resourceVersion=\(URLText.escaping(version))",
+                    "\(path)watch=1&allowWatchBookmarks=true&timeoutSeconds=\(watchTimeout.components.seconds)&resourceVersion=\(PercentText.encode(version))",
                 timeout: watchTimeout + min(watchTimeout, .seconds(5)))
         }
     }
 
-    /// Whether `objects` or `isSettled` may have changed since the last call.
+    /// Whether `objects`, `isSettled` or `isWatching` may have changed since the last call.
     mutating func takeChanges() -> Bool {
         defer { hasChanges = false }
         return hasChanges
@@ -83,6 +86,7 @@ struct WatchMachine<Object: ClusterObject> {
         hasChanges = true
         objects = found
         isSettled = true
+        isWithheld = false
         phase = .watching(version: version)
     }
 
@@ -111,11 +115,12 @@ struct WatchMachine<Object: ClusterObject> {
     /// The request failed after `time`. Returns the pause before the next request.
     mutating func failed(_ failure: APIFailure, after time: Duration) -> Duration {
         if failure == .tooLarge { pageSize = max(1, pageSize / 4) }
-        if failure.status == 403, !isSettled { (isSettled, hasChanges) = (true, true) }
+        if failure.status == 403, !isSettled { (isSettled, hasChanges, isWithheld) = (true, true, Object.isOptional) }
+        if isWatching { hasChanges = true }
         if isWatching, time > Self.pauseMax { pause = Self.pauseFirst }
         line = []
         phase = .listing([:], token: "")
-        return nextPause()
+        return isWithheld ? watchTimeout : nextPause()
     }
 
     private mutating func nextPause() -> Duration {

@@ -2,17 +2,19 @@
 
 internal import PikoJSON
 internal import PikoTelemetry
+internal import PikoText
 
 /// The kinds of object that the controller watches.
 enum ObjectKind: String, CaseIterable {
     case service = "Service"
     case ingress = "Ingress"
     case slice = "EndpointSlice"
+    case ingressClass = "IngressClass"
 
     var apiVersion: String {
         switch self {
         case .service: "v1"
-        case .ingress: "networking.k8s.io/v1"
+        case .ingress, .ingressClass: "networking.k8s.io/v1"
         case .slice: "discovery.k8s.io/v1"
         }
     }
@@ -22,12 +24,13 @@ enum ObjectKind: String, CaseIterable {
         case .service: "services"
         case .ingress: "ingresses"
         case .slice: "endpointslices"
+        case .ingressClass: "ingressclasses"
         }
     }
 
     /// The path of all such objects in a namespace, or in the cluster.
     func path(in namespace: String?) -> String {
-        "\(self == .service ? "/api" : "/apis")/\(apiVersion)\(namespace.map { "/namespaces/\(URLText.escaping($0))" } ?? "")/\(resource)"
+        "\(self == .service ? "/api" : "/apis")/\(apiVersion)\(namespace.map { "/namespaces/\(PercentText.encode($0))" } ?? "")/\(resource)"
     }
 }
 
@@ -49,9 +52,9 @@ struct Metadata: Equatable {
     var version: String
 
     init?(_ kind: ObjectKind, _ object: JSONValue) {
-        guard let metadata = object["metadata"], let name = metadata["name"]?.string, let namespace = metadata["namespace"]?.string else {
-            return nil
-        }
+        guard let metadata = object["metadata"], let name = metadata["name"]?.string,
+            let namespace = kind == .ingressClass ? "" : metadata["namespace"]?.string
+        else { return nil }
         key = ObjectKey(kind: kind, namespace: namespace, name: name)
         uid = metadata["uid"]?.string ?? ""
         created = metadata["creationTimestamp"]?.string ?? ""
@@ -71,6 +74,10 @@ protocol ClusterObject: Equatable {
     static var kind: ObjectKind { get }
     /// Empty: all objects.
     static var labelSelector: String { get }
+    /// Whether the controller does without these objects if it may not read them.
+    static var isOptional: Bool { get }
+    /// The most objects in one page of a list.
+    static var pageSize: Int { get }
     var metadata: Metadata { get }
 
     /// `className` is the prefix of the controller's label and annotations.
@@ -79,26 +86,15 @@ protocol ClusterObject: Equatable {
 
 extension ClusterObject {
     static var labelSelector: String { "" }
+    static var isOptional: Bool { false }
+    static var pageSize: Int { 200 }
 }
 
 extension JSONValue {
-    /// The elements of a member that is an array; none if it is missing.
-    func items(_ name: String) -> [JSONValue] { self[name]?.array ?? [] }
-
     /// A label or an annotation of an object. Overlong values are cut, which leaves them invalid.
     func mark(_ section: String, _ name: String) -> String? {
         self["metadata"]?[section]?[name]?.string.map { String(decoding: $0.utf8.prefix(100), as: UTF8.self) }
     }
 
     var port: UInt16? { integer.flatMap { $0 > 0 ? UInt16(exactly: $0) : nil } }
-}
-
-/// Text as a part of a URL.
-enum URLText {
-    static func escaping(_ text: String) -> String {
-        text.utf8.map { byte in
-            let isPlain = (97...122).contains(byte | 0x20) || (48...57).contains(byte) || "-._".utf8.contains(byte)
-            return isPlain ? String(UnicodeScalar(byte)) : (byte < 16 ? "%0" : "%") + String(byte, radix: 16, uppercase: true)
-        }.joined()
-    }
 }

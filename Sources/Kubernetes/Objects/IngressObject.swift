@@ -29,8 +29,10 @@ struct IngressObject: ClusterObject {
     static let kind = ObjectKind.ingress
 
     var metadata: Metadata
-    /// Whether it has the controller's class. The rules of other Ingresses are not read.
+    var className: String?
+    /// Whether this controller serves it. The class's name decides, unless there is an IngressClass.
     var isOurs: Bool
+    var ignored: [Complaint]
     var endpointAnnotation: String?
     /// In the order of the rules, without repeats. A rule may name a host and no paths.
     var hosts: [String] = []
@@ -48,14 +50,15 @@ struct IngressObject: ClusterObject {
     init(_ metadata: Metadata, _ object: JSONValue, className: String) {
         self.metadata = metadata
         let spec = object["spec"] ?? .null
-        isOurs = spec["ingressClassName"]?.string ?? object.mark("annotations", "kubernetes.io/ingress.class") == className
+        self.className = spec["ingressClassName"]?.string ?? object.mark("annotations", "kubernetes.io/ingress.class")
+        isOurs = self.className == className
+        ignored = IgnoredFields.ofIngress(object, className: className)
         let entries = object["status"]?["loadBalancer"]?.items("ingress") ?? []
         let addresses = entries.compactMap { ($0["hostname"] ?? $0["ip"])?.string }
         let notes = entries.flatMap { $0.items("ports") }.compactMap { $0["error"]?.string }
         let prefix = ObjectStatus.heldPrefix(className)
         heldEndpoints = Set(notes.filter { $0.hasPrefix(prefix) }.map { String($0.dropFirst(prefix.count)) })
         status = addresses.isEmpty ? .empty : .address(addresses.joined(separator: ","), held: heldEndpoints)
-        guard isOurs else { return }
         endpointAnnotation = object.mark("annotations", "\(className)/endpoint")
         defaultBackend = spec["defaultBackend"].map { Backend($0) }
         var seen: Set<String> = [""]
@@ -69,5 +72,16 @@ struct IngressObject: ClusterObject {
             }
         }
         serviceNames = Set((paths.map(\.backend.service) + [defaultBackend?.service]).compactMap { $0 })
+    }
+
+    /// The Ingress with what its IngressClass says. `classes` are by name.
+    func assigned(by classes: [String: IngressClassObject]) -> IngressObject {
+        guard let className, let found = classes[className] else { return self }
+        var copy = self
+        copy.isOurs = found.isOurs
+        if found.hasParameters {
+            copy.ignored.append(.ignored("ParametersIgnored", "the parameters of IngressClass \(className) have no effect; remove them"))
+        }
+        return copy
     }
 }

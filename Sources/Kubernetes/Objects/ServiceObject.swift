@@ -1,4 +1,4 @@
-// A Service, and the EndpointSlices that name the pods of a headless one.
+// A Service, and the EndpointSlices that name its pods.
 
 internal import PikoJSON
 internal import PikoTelemetry
@@ -20,6 +20,10 @@ struct ServiceObject: ClusterObject {
     var portAnnotation: String?
     var protocolAnnotation: String?
     var publicPortAnnotation: String?
+    var balanceAnnotation: String?
+    /// Whether Kubernetes or a service mesh must choose the pod.
+    var needsClusterIP: Bool
+    var ignored: [Complaint]
     /// Only those for TCP.
     var ports: [Port]
     /// Nil for a headless or an ExternalName Service.
@@ -38,7 +42,12 @@ struct ServiceObject: ClusterObject {
         portAnnotation = object.mark("annotations", "\(className)/port")
         protocolAnnotation = object.mark("annotations", "\(className)/protocol")
         publicPortAnnotation = object.mark("annotations", "\(className)/public-port")
+        let balance = object.mark("annotations", "\(className)/balance")
+        balanceAnnotation = balance
+        ignored = IgnoredFields.ofService(metadata.key.name, object, className: className)
         let spec = object["spec"] ?? .null
+        needsClusterIP =
+            balance == "cluster-ip" || spec["sessionAffinity"]?.string == "ClientIP" || spec["internalTrafficPolicy"]?.string == "Local"
         ports = spec.items("ports").compactMap { port in
             guard port["protocol"]?.string ?? "TCP" == "TCP", let number = port["port"]?.port else { return nil }
             return Port(name: port["name"]?.string ?? "", number: number, appProtocol: port["appProtocol"]?.string ?? "")
@@ -53,16 +62,20 @@ struct ServiceObject: ClusterObject {
     }
 }
 
-/// Some of the pods of a headless Service.
+/// Some of the pods of a Service.
 struct SliceObject: ClusterObject {
     static let kind = ObjectKind.slice
-    static let labelSelector = "service.kubernetes.io/headless"
+    static let labelSelector = "kubernetes.io/service-name"
+    /// A slice describes up to 100 pods.
+    static let pageSize = 50
 
     var metadata: Metadata
     var serviceName: String
     /// Whether Kubernetes made it from the Service's selector. Any other slice can hold any address.
     var isFromSelector: Bool
-    var isIPv4: Bool
+    var addressType: String
+    /// False while its watch is down.
+    var isCurrent = true
     /// The pods' port for each port name of the Service.
     var ports: [String: UInt16] = [:]
     var readyAddresses: [String]
@@ -71,7 +84,7 @@ struct SliceObject: ClusterObject {
         self.metadata = metadata
         serviceName = object.mark("labels", "kubernetes.io/service-name") ?? ""
         isFromSelector = object.mark("labels", "endpointslice.kubernetes.io/managed-by") == "endpointslice-controller.k8s.io"
-        isIPv4 = object["addressType"]?.string == "IPv4"
+        addressType = object["addressType"]?.string ?? ""
         for port in object.items("ports") { ports[port["name"]?.string ?? ""] = port["port"]?.port }
         // A missing condition counts as ready.
         readyAddresses = object.items("endpoints").filter { $0["conditions"]?["ready"] != .bool(false) }

@@ -14,7 +14,9 @@ struct IngressRules {
     init(_ ingress: IngressObject, in cluster: Cluster, allowsExternal: Bool) {
         for backend in ingress.paths.map(\.backend) + [ingress.defaultBackend].compactMap({ $0 }) where backends[backend] == nil {
             do throws(Complaint) {
-                backends[backend] = try Self.addresses(of: backend, ingress.metadata.key.namespace, cluster, allowsExternal: allowsExternal)
+                let found = try Self.destinations(of: backend, ingress.metadata.key.namespace, cluster, allowsExternal: allowsExternal)
+                backends[backend] = found.addresses
+                complaints += found.notices
             } catch {
                 // The rule stays and answers 503. Otherwise its requests would reach the backend of a shorter path.
                 backends[backend] = []
@@ -43,15 +45,16 @@ struct IngressRules {
     /// The rules that apply to a host. Rules without a host, and the default backend, apply to each host of the same Ingress.
     func rules(for host: String?) -> [IngressRoutes.Rule] { (host.flatMap { byHost[$0] } ?? []) + (byHost[""] ?? []) }
 
-    private static func addresses(
+    private static func destinations(
         of backend: IngressObject.Backend, _ namespace: String, _ cluster: Cluster, allowsExternal: Bool
-    ) throws(Complaint) -> [ServiceAddress] {
+    ) throws(Complaint) -> Destinations {
         guard let name = backend.service else { throw Complaint("InvalidBackend", "a backend is a resource; only Services are supported") }
         guard let service = cluster.services[ObjectKey(kind: .service, namespace: namespace, name: name)] else {
             throw Complaint("ServiceNotFound", "Service \(name) does not exist; its paths answer 503")
         }
         let port = try service.port(backend.port)
-        return try cluster.addresses(of: service, port: port, isHTTP2: port.isHTTP2, allowsExternal: allowsExternal)
+        return try Destinations(
+            service, port: port, slices: cluster.slices(of: service), kind: port.isHTTP2 ? "h2c" : "http", allowsExternal: allowsExternal)
     }
 
     /// The path as requests are compared with it. A prefix loses its final slashes, so "/" becomes empty.

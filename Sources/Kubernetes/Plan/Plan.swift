@@ -9,7 +9,7 @@ struct Plan: Equatable {
     /// One tunnel group at the server.
     struct Listener: Equatable {
         var endpoint: String
-        /// Nil: the endpoint's routes choose the address.
+        /// Nil for an Ingress. If the endpoint has routes, they choose the address of each request.
         var address: ServiceAddress?
         var isTCP = false
         /// The host and the port to claim at the server.
@@ -139,12 +139,19 @@ struct Planner {
             if let publicPort, kind != "tcp" || PortWish(publicPort) == nil {
                 throw Complaint("InvalidAnnotation", "\(config.className)/public-port: must be a number or any, and needs the protocol tcp")
             }
-            let addresses = try cluster.addresses(
-                of: service, port: port, isHTTP2: kind == "h2c" || kind == "grpc", allowsExternal: config.allowsExternal)
+            let found = try Destinations(
+                service, port: port, slices: cluster.slices(of: service), kind: kind, allowsExternal: config.allowsExternal,
+                headlessMax: Destinations.listenersMax)
+            // With a cluster IP, the listener and its tunnel stay while pods come and go.
+            let addresses = found.serviceAddress.map { [$0] } ?? found.addresses
             try listen(
                 addresses.map { Plan.Listener(endpoint: endpoint, address: $0, isTCP: kind == "tcp", publicPort: publicPort) },
                 in: key.namespace)
-            plan.outcomes[key] = Plan.Outcome(endpoints: [endpoint])
+            if found.serviceAddress != nil, kind != "tcp" {
+                let rule = IngressRoutes.Rule(rank: .defaultBackend, path: [], isExact: false, addresses: found.addresses)
+                _ = tables[endpoint, default: IngressRoutes.Builder(host: nil)].add([rule], of: key)
+            }
+            plan.outcomes[key] = Plan.Outcome(endpoints: [endpoint], complaints: found.notices)
         } catch {
             plan.outcomes[key] = Plan.Outcome(complaints: [Complaint(error.reason, held + error.message)])
         }
@@ -175,7 +182,7 @@ struct Planner {
         ruleCounts[key.namespace] = ruleCount
         var outcome = Plan.Outcome()
         let rules = IngressRules(ingress, in: cluster, allowsExternal: config.allowsExternal)
-        outcome.complaints = rules.complaints
+        outcome.complaints = ingress.ignored + rules.complaints
         if ingress.hosts.count > Self.hostsMax {
             outcome.complaints.append(Complaint("TooManyHosts", "only the first \(Self.hostsMax) hosts are served; split the Ingress"))
         }

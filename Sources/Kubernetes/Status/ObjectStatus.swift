@@ -4,6 +4,7 @@ internal import PikoBase
 internal import PikoJSON
 internal import PikoMemory
 internal import PikoTelemetry
+internal import PikoText
 internal import PikoWire
 
 /// The controller's part of an object's status.
@@ -50,8 +51,8 @@ struct Write: Equatable {
             // With the version, a replica that is behind cannot overwrite a newer status.
             let body = Self.object(["metadata": Self.texts(["resourceVersion": object.version]), "status": patch(status, className, time)])
             return APIRequest(
-                method: .patch, target: "\(key.kind.path(in: key.namespace))/\(URLText.escaping(key.name))/status",
-                contentType: "application/strategic-merge-patch+json", body: Self.bytes(body))
+                method: .patch, target: "\(key.kind.path(in: key.namespace))/\(PercentText.encode(key.name))/status",
+                contentType: "application/strategic-merge-patch+json", body: body.documentBytes)
         case .event(let name, let complaint):
             let involved = Self.texts([
                 "apiVersion": key.kind.apiVersion, "kind": key.kind.rawValue, "namespace": key.namespace, "name": key.name,
@@ -59,12 +60,13 @@ struct Write: Equatable {
             ])
             let body = Self.object([
                 "metadata": Self.texts(["name": name]), "involvedObject": involved,
-                "type": .string(complaint.isNotice ? "Normal" : "Warning"),
+                "type": .string(complaint.isWarning ? "Warning" : "Normal"),
                 "reason": .string(complaint.reason), "message": .string(complaint.message),
                 "source": Self.texts(["component": "piko-kubernetes"]),
                 "firstTimestamp": .string(time), "lastTimestamp": .string(time), "count": .integer(1),
             ])
-            return APIRequest(method: .post, target: "/api/v1/namespaces/\(URLText.escaping(key.namespace))/events", body: Self.bytes(body))
+            return APIRequest(
+                method: .post, target: "/api/v1/namespaces/\(PercentText.encode(key.namespace))/events", body: body.documentBytes)
         }
     }
 
@@ -98,11 +100,5 @@ struct Write: Equatable {
 
     private static func texts(_ members: KeyValuePairs<String, String>) -> JSONValue {
         .object(members.map { JSONMember($0.key, .string($0.value)) })
-    }
-
-    private static func bytes(_ value: JSONValue) -> [UInt8] {
-        var text = ByteBuffer()
-        value.write(into: &text)
-        return [UInt8](copying: text.span)
     }
 }

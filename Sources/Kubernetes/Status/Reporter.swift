@@ -114,6 +114,9 @@ struct Reporter {
             guard case .failed(let text)? = states[endpoint] else { continue }
             complaints.append((endpoint, Complaint(ObjectStatus.notConnected, "endpoint \(endpoint): \(text)")))
         }
+        // A notice must not push a failure out of the Events, or take its place in the condition.
+        let failures = complaints.filter { !$0.complaint.isNotice }
+        complaints = failures + complaints.filter(\.complaint.isNotice)
         let sent = record.events
         record.events = [:]
         for (identity, complaint) in complaints.prefix(Self.eventsMax) {
@@ -121,7 +124,7 @@ struct Reporter {
             guard record.events.updateValue(sent[name] ?? now, forKey: name) == nil else { continue }
             if hasCome(sent[name] ?? now, now: now) { writes.append(Write(object: object, content: .event(name: name, complaint))) }
         }
-        let known = status(of: object.key.kind, outcome, states, complaint: complaints.first?.complaint)
+        let known = status(of: object.key.kind, outcome, states, complaint: failures.first?.complaint)
         // What an Ingress holds does not depend on a tunnel. An outdated record would let it take a host back.
         let isOutdated = object.key.kind == .ingress && observed != .empty && observed.held != outcome.held
         guard let wanted = known ?? (isOutdated ? .address(ingressAddress, held: outcome.held) : nil) else { return writes }

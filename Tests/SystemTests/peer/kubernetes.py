@@ -20,7 +20,7 @@ class KubernetesAPI:
         self.oldest = 0             # a watch from before this version has expired
         self.era = 0                # watches of an earlier era stay open and send nothing
         self.token = "first"
-        self.forbidden = set()      # namespaces
+        self.forbidden = set()      # namespaces and resources
         self.requests = []          # (method, path, status)
         self.connections = set()
         self.port = 0
@@ -121,11 +121,13 @@ class Handler(BaseHTTPRequestHandler):
         body = json.loads(self.rfile.read(int(self.headers.get("Content-Length", 0))) or "null")
         if self.headers["Authorization"] != f"Bearer {api.token}":
             return self.answer(401)
-        if namespace in api.forbidden:
+        if {namespace, resource} & api.forbidden:
             return self.answer(403)
 
         def is_wanted(key):
-            return key[0] == resource and namespace in (None, key[1])
+            label = query.get("labelSelector")
+            has_label = not label or key not in api.objects or label in api.objects[key]["metadata"].get("labels", {})
+            return key[0] == resource and namespace in (None, key[1]) and has_label
         if "watch" in query:
             return self.watch(api, is_wanted, int(query["resourceVersion"]), time.monotonic() + int(query["timeoutSeconds"]))
         with api.changed:

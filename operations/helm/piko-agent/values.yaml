@@ -49,7 +49,8 @@ controller:
   ingress:
     # -- Whether to serve Ingresses.
     enabled: true
-    # -- Whether to create the IngressClass, which needs rights to the whole cluster. The controller works without it.
+    # -- Whether to create the IngressClass, and let the controller read IngressClasses. Both need rights to the whole cluster.
+    # Without them, the controller serves the Ingresses that name its class.
     createClass: true
     # -- The server's public name or IP address, for the status of Ingresses. Empty: the host in server.url.
     address: ""

@@ -46,4 +46,32 @@ subjects:
     name: {{ include "agent.name" $ | quote }}
     namespace: {{ quote $.Release.Namespace }}
 {{- end }}
+{{- /* IngressClasses have no namespace. Only a release that needs rights to the whole cluster anyway asks for them. */}}
+{{- $controller := .Values.controller }}
+{{- if and $controller.ingress.enabled (or $controller.ingress.createClass (has "*" $controller.namespaces)) }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: {{ $name }}.classes
+  labels:
+    {{- include "agent.labels" . | nindent 4 }}
+rules:
+  - {apiGroups: [networking.k8s.io], resources: [ingressclasses], verbs: [list, watch]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: {{ $name }}.classes
+  labels:
+    {{- include "agent.labels" . | nindent 4 }}
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: ClusterRole
+  name: {{ $name }}.classes
+subjects:
+  - kind: ServiceAccount
+    name: {{ include "agent.name" . | quote }}
+    namespace: {{ quote .Release.Namespace }}
+{{- end }}
 {{- end }}
