@@ -149,6 +149,39 @@ def ingress(cluster):
     ok("an Ingress that changes its class loses its routes and its address")
 
 
+def balance(cluster):
+    client = shop(cluster)
+    start_pod("shop", "ten", "piko-demo-service --listen :3000", count=10, http=3000)
+    pods = cluster.get("shop", "pods?labelSelector=app%3Dten")["items"]
+    apply("shop", service("ten", "ten"), service("own", labels=EXPOSE, clusterIP="None", selector={"app": "none"}), {
+        "apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "addressType": "IPv4", "ports": [{"name": "main", "port": 3000}],
+        "metadata": {"name": "own", "labels": {"kubernetes.io/service-name": "own"}}, "endpoints": [{"addresses": [pods[0]["status"]["podIP"]]}]})
+    slices = "/apis/discovery.k8s.io/v1/namespaces/shop/endpointslices?labelSelector=kubernetes.io/service-name%3Dten"
+    wait_until(lambda: json.dumps(cluster.call("GET", slices)).count('"ready": true') == 10, 60, "Kubernetes lists ten ready pods", 0.5)
+    label(cluster, "ten", "true")
+    apply("shop", ingress_object("ten", [("ten.shop.test", "Prefix", "/", "ten")], ingressClassName="public", tls=[{"secretName": "x"}]),
+          {"apiVersion": "networking.k8s.io/v1", "kind": "IngressClass", "metadata": {"name": "public"}, "spec": {"controller": "piko/kubernetes"}})
+
+    def received():
+        """The requests on each pod's open connections. A request is one TCP segment, and probes send none."""
+        return [sum(map(int, re.findall(r"data_segs_in:(\d+)", run(f"nsenter -t {cluster.process(pod)} -n ss -Htni")))) for pod in pods]
+
+    for kind, host in ("an Ingress", "ten.shop.test"), ("a labelled Service", f"ten--shop.{DOMAIN}"):
+        wait_until(lambda: client.get(host)[0] == 200, 60, f"{kind} answers")
+        before = received()
+        statuses = {client.get(host)[0] for _ in range(100)}
+        shares = [now - then for now, then in zip(received(), before, strict=True)]
+        expect(statuses == {200} and sum(shares) == 100 and min(shares) >= 8, f"100 requests to {kind} reach all ten pods: {shares}")
+    wait_until(lambda: "TLSIgnored" in events(cluster, "ten"), 30, "spec.tls gets an Event")
+    wait_until(lambda: "allow_external" in json.dumps(cluster.get("shop", "services/own")["status"]), 30, "the hand-made slice is seen")
+    ok("an IngressClass counts by its controller, and ignored fields and slices are reported")
+    for pod in pods[:3]:
+        os.kill(cluster.process(pod), signal.SIGKILL)
+    statuses = [client.get("ten.shop.test")[0] for _ in range(50)]
+    expect(set(statuses) == {200}, "requests pass over three killed pods", str(statuses))
+    run("kubectl -n shop delete pods -l app=ten --grace-period=1 --wait=false")
+
+
 def namespaces(cluster):
     client = gateway(cluster)
     for name in "east", "west":

@@ -43,16 +43,17 @@ def service(name, app="demo", target="http", labels=None, annotations=None, **sp
             "spec": {"selector": {"app": app}, "ports": [{"name": "main", "port": 80, "targetPort": target}]} | spec}
 
 
-def start_pod(namespace, app, command, **ports):
-    apply(namespace, {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": app, "labels": {"app": app}}, "spec": {
+def start_pod(namespace, app, command, count=1, **ports):
+    apply(namespace, *({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": f"{app}-{number}", "labels": {"app": app}}, "spec": {
         "enableServiceLinks": False, "volumes": [{"name": "tmp", "emptyDir": {}}],
         "securityContext": {"runAsNonRoot": True, "seccompProfile": {"type": "RuntimeDefault"}},
         "containers": [{"name": app, "image": "localhost/services:test", "command": command.split(),
                         "ports": [{"name": name, "containerPort": port} for name, port in ports.items()],
                         "readinessProbe": {"tcpSocket": {"port": next(iter(ports))}, "periodSeconds": 2, "timeoutSeconds": 5},
                         "volumeMounts": [{"name": "tmp", "mountPath": "/tmp"}],
-                        "securityContext": {"allowPrivilegeEscalation": False, "capabilities": {"drop": ["ALL"]}}}]}})
-    run(f"kubectl -n {namespace} wait --for=condition=Ready pod/{app} --timeout=3m")
+                        "securityContext": {"allowPrivilegeEscalation": False, "capabilities": {"drop": ["ALL"]}}}]}}
+        for number in range(count)))
+    run(f"kubectl -n {namespace} wait --for=condition=Ready pod -l app={app} --timeout=3m")
 
 
 def start_demo(namespace):
