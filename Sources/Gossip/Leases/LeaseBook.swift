@@ -1,6 +1,7 @@
 // All leases that a node knows, and the decisions about them. Pure: the time comes in as milliseconds since 1970.
 
 public import PikoBase
+import PikoText
 
 /// What the configuration lets an endpoint claim.
 public protocol ClaimRules {
@@ -99,7 +100,7 @@ public struct LeaseBook {
         if let port = own.min(by: { self[.port($0)]?.granted ?? 0 < self[.port($1)]?.granted ?? 0 }) { return port }
         let all = rules.ports(of: endpoint).flatMap { $0 }
         if all.isEmpty { throw ClaimRefusal(.noFreePort) }
-        let hash: UInt32 = endpoint.utf8.reduce(2_166_136_261) { ($0 ^ UInt32($1)) &* 16_777_619 }
+        let hash = FNV.hash32(endpoint.utf8)
         let start = Int(hash % UInt32(all.count))
         let free = (all[start...] + all[..<start]).lazy.filter { self[.port($0)] == nil && isPermitted($0, isNew: true) }
         // A released port may still get its previous owner's clients, so it comes last.

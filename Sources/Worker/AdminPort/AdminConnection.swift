@@ -227,10 +227,7 @@ final class AdminConnection: HTTPConnection, TrackedConnection {
     }
 
     private static func isAccept(_ name: Span<UInt8>) -> Bool {
-        let wanted = Array("accept".utf8)
-        guard name.count == wanted.count else { return false }
-        for index in name.indices where name[index] | 0x20 != wanted[index] { return false }
-        return true
+        equalsIgnoringCase(name, name.indices, "accept")
     }
 
     /// The other node's admin port, or why there is no connection to it: 0 when it is not known.

@@ -1,5 +1,7 @@
 // What a request on the admin port is for: a route, and whether another node is to answer it (`?forward=NODE`).
 
+import PikoText
+
 /// A document about the cluster, one of the fixed pages, or a file of the page for people.
 enum AdminRoute: Equatable {
     case health
@@ -60,9 +62,7 @@ enum AdminRoute: Equatable {
     /// Nodes' names are plain; nothing in them needs to be written otherwise in a path.
     static func isName(_ text: some StringProtocol) -> Bool {
         (1...128).contains(text.utf8.count)
-            && text.utf8.allSatisfy { byte in
-                (48...57).contains(byte) || (97...122).contains(byte | 0x20) || "-._".utf8.contains(byte)
-            }
+            && text.utf8.allSatisfy { ASCII.isAlphanumeric($0, or: "-._") }
     }
 }
 

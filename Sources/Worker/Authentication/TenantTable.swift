@@ -8,6 +8,7 @@ import PikoConfig
 import PikoControl
 import PikoMemory
 import PikoServerSettings
+import PikoText
 import PikoWire
 
 /// One tenant.
@@ -105,7 +106,7 @@ final class TenantTable {
 
     /// Whether the domain is among a tenant's `domains`, or is the domain of its `public_url`.
     func hasDomain(_ domain: Span<UInt8>) -> Bool {
-        let name = Self.lowercased(domain)
+        let name = ASCII.lowercased(domain)
         return byDomain[name] != nil || publicDomains[name] != nil
     }
 
@@ -144,7 +145,7 @@ final class TenantTable {
             return tenant
         }
         guard !byDomain.isEmpty, let domain = EndpointName.domain(from: head, bytes: bytes) else { return nil }
-        return byDomain[Self.lowercased(bytes.extracting(domain))]
+        return byDomain[ASCII.lowercased(bytes.extracting(domain))]
     }
 
     static let unknown = HTTPError(status: 401, reason: "unknown tenant", cause: .unknownTenant)
@@ -152,10 +153,6 @@ final class TenantTable {
 
     /// Agents retry after a 503, so they return when the tenant is resumed.
     static func suspended(status: Int) -> HTTPError { HTTPError(status: status, reason: "tenant suspended", cause: .tenantSuspended) }
-
-    private static func lowercased(_ bytes: Span<UInt8>) -> [UInt8] {
-        [UInt8](copying: bytes).map { (0x41...0x5a).contains($0) ? $0 | 0x20 : $0 }
-    }
 }
 
 extension AddressAccess {

@@ -5,6 +5,7 @@ import PikoConfig
 import PikoControl
 import PikoCrypto
 import PikoServerSettings
+import PikoText
 
 /// Finds the policy of each endpoint.
 final class VisitorRules {
@@ -68,7 +69,7 @@ final class VisitorRules {
     func agentKey(of endpoint: Endpoint) -> String {
         if let key = endpoint.visitorKey { return key }
         let name = endpoint.bytes
-        let key = EndpointPolicy.hexadecimal(nodeKey.code(for: name.span).prefix(16))
+        let key = Hex.encode(nodeKey.code(for: name.span).prefix(16))
         endpoint.visitorKey = key
         return key
     }
