@@ -1,6 +1,7 @@
 // When certificates are ordered and renewed: the rules one by one, and a year on a simulated clock.
 
 import PikoConfig
+import PikoHelperJobs
 import Testing
 
 @testable import PikoSupervisor

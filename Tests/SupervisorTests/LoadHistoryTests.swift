@@ -1,6 +1,7 @@
 // The traffic of the last hour, and the endpoints without an agent: both in bounded memory.
 
 import PikoBase
+import PikoJSON
 import PikoMemory
 import PikoTelemetry
 import Testing
