@@ -64,7 +64,6 @@ struct InventoryPage {
 
     static let limits = [true: Size(entries: 8_192, bytes: 6 << 20), false: Size(entries: 2_048, bytes: 1 << 20)]
     private static let endpointsMax = 40
-    static let header = "piko devices 1"
 
     init() {}
 
@@ -168,7 +167,7 @@ struct InventoryPage {
 
     /// Adds a file's entries, except those that it has already. Returns the number of lines that are damaged or find no room.
     mutating func merge(stored text: [UInt8]) -> Int {
-        var damaged = text.starts(with: Self.header.utf8) ? 0 : 1
+        var damaged = text.starts(with: StateFormat.devicesHeader.utf8) ? 0 : 1
         for line in text.split(separator: UInt8(ascii: "\n")).dropFirst() {
             let parts = line.split(separator: UInt8(ascii: "\t"), maxSplits: 4)
             func word(_ index: Int) -> String { String(decoding: parts[index], as: UTF8.self) }

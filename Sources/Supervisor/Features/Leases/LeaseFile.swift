@@ -5,7 +5,7 @@ import PikoGossip
 
 /// The file's text.
 enum LeaseFile {
-    static let header = "piko-leases 1"
+    static let header = StateFormat.leasesHeader
 
     /// The lines behind the frame.
     static func body(of leases: some Sequence<Lease>) -> [UInt8] {
