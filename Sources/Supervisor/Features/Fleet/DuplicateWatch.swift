@@ -76,7 +76,7 @@ final class DuplicateWatch {
         // A node that was out of reach has missed the notes.
         if !Set(peers).isSubset(of: former) { for device in inventory.runningDevices { detector.check(device, isSuspect: false) } }
         let actions = detector.tick(now: parts.loop.now, peers: peers) { device in
-            Set((inventory[device]?.instances ?? [:]).keys.map { UInt64($0, radix: 16) ?? 0 })
+            Set((inventory[device]?.instances ?? [:]).keys.map { FNV.hash64($0.utf8) })
         }
         for action in actions { perform(action) }
         if !detector.isIdle { tickSoon() }

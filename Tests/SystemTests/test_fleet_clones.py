@@ -1,0 +1,67 @@
+"""Devices that start from a copy of one state folder are reported, and a device that restarts is not."""
+
+import shutil
+import signal
+from typing import Any
+
+import pytest
+
+import programs
+from peer.http1 import wait_until
+from programs import BIN, SLOW
+from support.fleets import Fleet, fleet, web  # noqa: F401
+from support.releases import VERSION_0_3_0, built
+from support.reload import command
+
+WARNING = "two running devices have one identity"
+
+
+def test_clones_are_reported_and_power_cuts_are_not(fleet: Fleet, web: int) -> None:  # noqa: F811
+    nodes = fleet.start(2, workers=2)
+    # With so few pings, a dead session would outlast this test by itself.
+    devices = {state: fleet.device(state, web, "--connect.keep-alive", "10m") for state in ("cut", "moved", "near", "far")}
+    fleet.wait_reported(4)
+
+    def clone(state: str, node: int) -> Any:
+        shutil.copytree(fleet.folder / state, fleet.folder / f"{state}-clone")
+        return fleet.device(f"{state}-clone", web, node=node)
+
+    def reported(node: Any) -> list[str]:
+        texts = [row["text"] for row in fleet.get(node, "problems")["problems"] if row["problem"] == "duplicate_device"]
+        return [state for state, agent in devices.items() if any(agent.device in text for text in texts)]
+
+    for number, state in enumerate(("cut", "moved")):
+        devices[state].send_signal(signal.SIGSTOP)
+        clone(state, number)
+    clones = [clone("near", 0), clone("far", 1)]
+    wait_until(lambda: [reported(node) for node in nodes] == [["near", "far"], ["far"]], 45 * SLOW, "the problems", every=0.5)
+    for state in ("cut", "moved"):
+        devices[state].kill()
+    for agent in clones:
+        assert agent.stop() == 0
+    wait_until(lambda: not any(map(reported, nodes)), 10 * SLOW, "the end of the problems", every=0.2)
+    assert [len(node.logged(WARNING)) for node in nodes] == [2, 1]
+    assert fleet.count("piko_fleet_duplicates_total") == 3
+
+
+@pytest.mark.soak
+@pytest.mark.timeout(1_200)
+def test_a_fleet_upgrades_and_rolls_back(fleet: Fleet, web: int, monkeypatch: pytest.MonkeyPatch) -> None:  # noqa: F811
+    """Version 0.3.0 would keep notes about devices for ever, so a rollback must leave none."""
+    released = built(VERSION_0_3_0)
+    monkeypatch.setattr(programs, "BIN", released)
+    node, _ = fleet.start(2, workers=2)
+    old = fleet.device("old", web, "--control.allow", "diagnose")
+    monkeypatch.setattr(programs, "BIN", BIN)
+    for count, build in enumerate((BIN, released), 2):
+        status, said = command(node, "upgrade", "--binary", build / "piko")
+        assert status == 0, said
+        new = fleet.device(f"new{count}", web, "--control.allow", "diagnose")
+        fleet.wait_reported(count)
+        assert [fleet.command("diagnose", agent.device).returncode for agent in (old, new)] == [0, 0]
+
+        def has_expected_notes(are_expected: bool = build == BIN) -> bool:
+            entries = fleet.get(node, "gossip/nodes/local")["Entries"]
+            return any("//device" in entry["key"] and not entry["deleted"] for entry in entries) == are_expected
+
+        wait_until(has_expected_notes, 5 * SLOW)
