@@ -3,6 +3,7 @@
 import PikoGossip
 import Testing
 
+@testable import PikoServerSettings
 @testable import PikoSupervisor
 
 struct StateFormatTests {
