@@ -27,6 +27,8 @@ struct CookieGuard {
                 return all.isShared($0, host: host, own: tenant.domains, infersTenant: port.config.infersTenant)
             }
             guard let found else { continue }
+            // A login portal sets one session cookie for all the sites that it guards.
+            if let endpoint = client.request.target.endpoint, port.authentications.visitors.decidesForOperator(endpoint.name) { return [] }
             shared.append(field.name.lowerBound)
             port.telemetry.sharedCookie()
             if warning.isDue(port.context.loop.now) { warn(of: found, client) }

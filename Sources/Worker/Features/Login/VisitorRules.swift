@@ -64,6 +64,11 @@ final class VisitorRules {
     /// Whether the operator's rules restrict who reaches the endpoint of that whole name.
     func isRestricted(_ name: String) -> Bool { RuleList.entries(of: rules, for: [name]).contains(where: \.config.isGuard) }
 
+    /// Whether one of the operator's rules asks the endpoint of that whole name for forward auth.
+    func decidesForOperator(_ name: String) -> Bool {
+        rules.contains { $0.hasForwardAuth && $0.config.forwardAuth.endpointID.utf8.elementsEqual(name.utf8) }
+    }
+
     /// The secret by which an endpoint's agents tell our word about a visitor from a client's. A client can send any bytes to an agent
     /// through a TCP stream, or through a server that knows no logins.
     func agentKey(of endpoint: Endpoint) -> String {
