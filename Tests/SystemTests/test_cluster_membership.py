@@ -343,6 +343,16 @@ def test_another_node_answers(clusters, tunnel, endpoint):
     assert get(nodes[1], "/ready").status == 200
 
 
+def test_a_node_does_not_answer_for_another_with_its_admin_address(clusters):
+    first = clusters.node()
+    admin = f"{first.admin[0]}:{first.admin[1]}"
+    clusters.node(join=[first], arguments=["--admin.advertise-addr", admin])
+    wait_until(lambda: (status(first, "cluster/nodes/n2") or {}).get("admin_addr") == admin, 15 * SLOW)
+    assert get(first, "/health?forward=n2").status == 502
+    assert "n2" in piko("endpoints", "--server.url", f"http://{admin}").stderr
+    assert "n2" in piko("problems", "--server.url", f"http://{admin}").stdout
+
+
 def test_another_node_that_does_not_answer(clusters):
     nodes = clusters.start(2)
     for pid in [nodes[0].pid] + nodes[0].workers():

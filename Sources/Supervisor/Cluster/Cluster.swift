@@ -440,10 +440,11 @@ final class Cluster {
     /// Whether there is such a node, reachable or not.
     func knows(_ id: String) -> Bool { known[id] != nil }
 
-    /// Where another node's admin port is, as far as that is known.
+    /// Where another node's admin port is; nil if that is unknown, or if someone else would answer there.
     func adminAddress(of id: String) -> SocketAddress? {
-        guard let text = known[id]?.adminAddress, !text.isEmpty else { return nil }
-        return book.address(text)
+        guard let other = known[id], !["", advertised.admin].contains(other.adminAddress), let admin = book.address(other.adminAddress)
+        else { return nil }
+        return AdminReach.leadsToNode(admin, gossip: SocketAddress(text: other.address.text), machine: SocketAddress.ofMachine) ? admin : nil
     }
 
     var exchanges: GossipExchangeCounters { port.exchanges.counters }
