@@ -10,9 +10,10 @@ import pytest
 from peer import agent as agents
 from peer.http1 import request
 from programs import BIN
-from support.certificates import certificates, port_tls  # noqa: F401
+from support.certificates import SecureConnection, certificates, client_context, port_tls  # noqa: F401
 from support.forward import echoes
 from support.library import start, url  # noqa: F401
+from support.ports import free_port
 
 NAME = "other.test"
 
@@ -61,3 +62,14 @@ def test_clients_of_the_server(new_node, certificates, service, real_agent, prog
     for name, words in [(NAME, endpoint), ("", "certificate is not for 127.0.0.1"), (f"{NAME}:443", "without a port")]:
         result = subprocess.run([*status, f"--server.tls.server-name={name}"], capture_output=True, text=True, timeout=60)
         assert words in result.stdout + result.stderr and (result.returncode == 0) == (name == NAME), result
+
+
+@pytest.mark.parametrize("place", ["127.0.0.1", "localhost"])
+def test_agent_names_one_node_at_a_shared_port(new_node, certificates, service, real_agent, endpoint, host, place) -> None:  # noqa: F811
+    port, authority = free_port(), certificates / "authority.pem"
+    node = new_node(ports=(port, port, 0), arguments=[
+        "--upstream.host", NAME, *port_tls(certificates, "proxy"), *port_tls(certificates, "upstream", name="other")])
+    real_agent(f"https://{place}:{port}", "http", endpoint, service().port, "--connect.tls.root-cas", authority, "--connect.tls.server-name", NAME)
+    for name, expected in ((host, 200), (NAME, 421)):
+        with SecureConnection(node.proxy, client_context(certificates), name) as client:
+            assert client.request(host=host).status == expected

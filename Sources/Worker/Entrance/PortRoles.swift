@@ -12,6 +12,7 @@ struct PortRoles {
     /// In lower case. Empty if the port is for clients only.
     let agentHost: String
     private let hostBytes: [UInt8]
+    private let agentPaths = Array("/piko/v1/".utf8)
     /// The names that clients use without a route or a claim.
     let clientHosts: UsualHosts
     let ownHosts: OwnHosts
@@ -43,9 +44,11 @@ struct PortRoles {
         if isForAgents(head, bytes) { throw .misdirected("this host is for agents; clients use another name") }
     }
 
-    /// Throws if an agent's connection asks for another host.
-    func checkAgent(_ head: borrowing Head, _ bytes: Span<UInt8>) throws(HTTPError) {
+    /// Throws if an agent's connection asks for another host. With TLS the server name has chosen the role, so an agent's URL may name
+    /// one node instead.
+    func checkAgent(_ head: borrowing Head, _ bytes: Span<UInt8>, isSecure: Bool) throws(HTTPError) {
         guard isShared else { return }
+        if isSecure, ASCII.equalIgnoringCase(bytes.extracting(head.path(in: bytes).prefix(agentPaths.count)), agentPaths.span) { return }
         guard isForAgents(head, bytes) else { throw .misdirected("this connection is for agents; open another one for this host") }
     }
 

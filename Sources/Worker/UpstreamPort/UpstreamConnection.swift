@@ -32,6 +32,7 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
         socket = arrival.socket
         peer = arrival.peer
         super.init(port.context, channel: channel, clientHost: arrival.peer.hostText, input: input)
+        isSecure = channel is TLSChannel
     }
 
     override func movedAway(descriptor: consuming OwnedDescriptor, input: Span<UInt8>) {
@@ -41,7 +42,7 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
     override func requestArrived() {
         if PathProbeAnswer.takes(self, self, port.connections, port.telemetry) { return }
         do throws(HTTPError) {
-            try withHeadBytes { bytes throws(HTTPError) in try port.connections.entrances.roles.checkAgent(head, bytes) }
+            try withHeadBytes { bytes throws(HTTPError) in try port.connections.entrances.roles.checkAgent(head, bytes, isSecure: isSecure) }
             if let message = withHeadBytes({ bytes in port.connections.entrances.roles.refusalOfClientPath(head, bytes) }) {
                 return refuse(status: 421, message, fields: "x-piko-cause: misdirected\r\n")
             }
