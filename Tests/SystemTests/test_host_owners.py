@@ -74,3 +74,13 @@ def test_check_rejects_the_file_that_the_server_rejects(new_node, folder, tmp_pa
     wait_until((tmp_path / "state" / "tenant-names.jsonl").exists, 15 * SLOW, "the record of owners")
     folder.write("acme", "domains: [shop.test]")
     assert node.wait_log("file rejected", **{"tenant-id": "acme"})["err"] in check(node).stderr
+
+def test_an_endpoint_claims_its_own_routed_host_behind_the_operators_guard(new_node, setup):  # noqa: F811
+    name = f"ingress.{FREE}"
+    node = new_node(config=setup.config(proxy=f"routes: [{FREE}={name}, {FREE}/api=api]"),
+                    arguments=["--endpoints", "match=ingress*&forward_auth.endpoint_id=gate&forward_auth.path=/"])
+    assert all("cannot claim" in setup.offer(node, other, f"host={FREE}") for other in ("web", "api"))
+    assert setup.offer(node, name, f"host={FREE}") == "accepted"
+    assert served(node.proxy, FREE) != name
+    setup.offer(node, "gate", "kind=http")
+    wait_until(lambda: served(node.proxy, FREE) == name, 10 * SLOW)

@@ -22,8 +22,8 @@ public struct HostOwners {
     private let serverDomain: String
     /// The owner of each routed host or wildcard.
     private var routes: [String: String] = [:]
-    /// The endpoint of each wildcard's route for all paths.
-    private var wildcards: [String: String] = [:]
+    /// The endpoint of each host's or wildcard's route for all paths.
+    private var endpoints: [String: String] = [:]
     /// For each host of a tenant's route, and for its parent, one such tenant.
     private var routers: [String: String] = [:]
     private var domains: [String: Domain] = [:]
@@ -50,9 +50,7 @@ public struct HostOwners {
     private mutating func add(_ list: [HostRoute], url: String, of owner: String) {
         for route in list {
             routes[route.host] = owner
-            if route.host.hasPrefix("*"), route.path.isEmpty {
-                wildcards[route.host] = (owner.isEmpty ? "" : owner + "/") + route.endpointID
-            }
+            if route.path.isEmpty { endpoints[route.host] = (owner.isEmpty ? "" : owner + "/") + route.endpointID }
         }
         let host = PublicHost(url: url)
         if let domain = host.domain {
@@ -73,12 +71,13 @@ public struct HostOwners {
     /// Why an agent of the endpoint can't claim the host, or nil. The nearest domain above the host decides.
     public func reservation(of host: String, against endpoint: String, of tenant: String) -> ClaimRefusal.Reason? {
         if own.key(of: host) != nil || publicHosts.contains(host) { return .reserved }
-        if routes[host] != nil { return .routed }
+        // A claim that agrees with the route takes nothing. An Ingress always claims its host, and needs a route for the operator's login.
+        if routes[host] != nil { return endpoints[host].map(ExactName.init) == ExactName(endpoint) ? nil : .routed }
         let wildcard = "*." + DomainName.parent(host)
         if routes[wildcard] != nil {
             guard let ingress = IngressEndpoint(endpoint), ingress.host == host else { return .routed }
             // The route already gives the host to this controller, so it is nobody's usual name, even in a reserved domain.
-            return ingress.wildcard == wildcards[wildcard] ? nil : .routed
+            return ingress.wildcard == endpoints[wildcard] ? nil : .routed
         }
         var (name, depth) = (host, 0)
         while !name.isEmpty {
