@@ -66,14 +66,29 @@ def test_a_start_drops_only_the_routes_for_own_names(new_node, setup, folder, tm
         assert any(line["level"] == "error" and host in line.get("err", "") for line in node.logged())
     assert "own name" in check(node).stderr
 
-def test_check_rejects_the_file_that_the_server_rejects(new_node, folder, tmp_path):  # noqa: F811
-    folder.write("beta", "domains: [shop.test]")
-    (tmp_path / "state").mkdir()
-    node = new_node(config=f"upstream: {{tenants_dir: {folder.path}}}\nserver: {{state_dir: {tmp_path}/state}}\n")
-    node.expected_errors.append("has the domain")
-    wait_until((tmp_path / "state" / "tenant-names.jsonl").exists, 15 * SLOW, "the record of owners")
-    folder.write("acme", "domains: [shop.test]")
-    assert node.wait_log("file rejected", **{"tenant-id": "acme"})["err"] in check(node).stderr
+# The ways in which a tenant's file owns the host x.NAME.test.
+OWNS = {"route": "routes: [x.{}.test=web]", "wildcard": 'routes: ["*.{}.test=web"]', "domain": "domains: [{}.test]", "url": "public_url: https://*.{}.test"}
+
+def start(new_node, setup, folder):  # noqa: F811
+    node = new_node(workers=1, config=setup.config(upstream=f"tenants_dir: {folder.path}"))
+    node.expected_errors.append("file rejected")
+    return node
+
+def test_the_first_owner_stays_for_the_server_a_restart_and_check(new_node, setup, folder):  # noqa: F811
+    pairs = [(old, new) for old in OWNS for new in OWNS if {old, new} not in ({"url"}, {"url", "domain"})]
+    for old, new in pairs:
+        folder.write("beta", OWNS[old].format(old + new), name=f"old-{old}{new}")
+    node = start(new_node, setup, folder)
+    for old, new in pairs:
+        folder.write("acme", OWNS[new].format(old + new), name=f"new-{old}{new}")
+
+    def rejections():
+        return [node.wait_log("file rejected", **{"tenant-id": f"new-{old}{new}"})["err"] for old, new in pairs]
+    running, checked = rejections(), check(node).stderr
+    assert all(text in checked for text in running)
+    assert node.stop() == 0
+    node = start(new_node, setup, folder)
+    assert rejections() == running and len(node.logged("file rejected")) == len(pairs)
 
 def test_an_endpoint_claims_its_own_routed_host_behind_the_operators_guard(new_node, setup):  # noqa: F811
     name = f"ingress.{FREE}"

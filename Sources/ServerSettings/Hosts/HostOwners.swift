@@ -24,8 +24,8 @@ public struct HostOwners {
     private var routes: [String: String] = [:]
     /// The endpoint of each host's or wildcard's route for all paths.
     private var endpoints: [String: String] = [:]
-    /// For each host of a tenant's route, and for its parent, one such tenant.
-    private var routers: [String: String] = [:]
+    /// For each host of a tenant's route, and for its parent, all such tenants.
+    private var routers: [String: Set<String>] = [:]
     private var domains: [String: Domain] = [:]
     /// The hosts of public URLs without a "*".
     private var publicHosts: Set<String> = []
@@ -36,6 +36,23 @@ public struct HostOwners {
         for tenant in config.upstream.tenants { add(tenant) }
     }
 
+    /// The same, and the recorded names of the tenants that the configuration lacks.
+    package init(_ config: ServerConfig, recorded: NameOwners) {
+        self.init(config)
+        let present = Set(config.upstream.tenants.map(\.id))
+        // Domains come before public URLs, which other tenants may share.
+        let absent = recorded.tenants.filter { !present.contains($0.value) }.sorted { $0.key.kind == .domain && $1.key.kind != .domain }
+        for (name, tenant) in absent {
+            switch name.kind {
+            case .domain, .url: add(domain: name.text, of: tenant, isExclusive: true)
+            case .route where routes[name.text] == nil && own.key(of: name.text) == nil:
+                routes[name.text] = tenant
+                add(router: tenant, of: name.text)
+            case .route, .tenant: break
+            }
+        }
+    }
+
     private init(operatorOf config: ServerConfig) {
         (own, agentHost, serverDomain) = (OwnHosts(config), config.agentHost, config.server.domain)
         add(config.proxy.routes, url: config.proxy.publicURL, of: "")
@@ -43,8 +60,12 @@ public struct HostOwners {
 
     mutating func add(_ tenant: TenantConfig) {
         add(tenant.routes, url: tenant.publicURL, of: tenant.id)
-        for host in tenant.routes.map(\.host) { (routers[host], routers[DomainName.parent(host)]) = (tenant.id, tenant.id) }
+        for host in tenant.routes.map(\.host) { add(router: tenant.id, of: host) }
         for domain in tenant.domains { add(domain: domain.lowercased(), of: tenant.id, isExclusive: true) }
+    }
+
+    private mutating func add(router tenant: String, of host: String) {
+        for name in [host, DomainName.parent(host)] { routers[name, default: []].insert(tenant) }
     }
 
     private mutating func add(_ list: [HostRoute], url: String, of owner: String) {
@@ -119,28 +140,28 @@ public struct HostOwners {
         }
     }
 
-    /// The key and the reason if the tenant's hosts or domains collide with those of an owner that was added before.
+    /// The key and the reason if the tenant's hosts or domains collide with those of another owner.
     func conflict(of tenant: TenantConfig) -> String? {
         for host in tenant.routes.map(\.host) {
             if host == agentHost { return "routes: \(takenByAgents)" }
-            if let owner = routes[host] {
+            if let owner = routes[host], owner != tenant.id {
                 let name = owner.isEmpty ? "proxy.routes" : "tenant \"\(owner)\""
                 return "routes: \(name) has the host \"\(host)\"; remove it from one"
             }
-            if let owner = owner(ofDomain: host) ?? owner(ofDomain: DomainName.parent(host)) {
+            if let owner = (owners(ofDomain: host) + owners(ofDomain: DomainName.parent(host))).first(where: { $0 != tenant.id }) {
                 let name = owner.isEmpty ? "proxy.public_url" : "tenant \"\(owner)\""
                 return "routes: \"\(host)\" is in a domain of \(name); choose another host"
             }
         }
         for domain in routers.isEmpty ? [] : Self.domains(of: tenant) {
-            guard let owner = routers[domain] else { continue }
+            guard let owner = routers[domain]?.subtracting([tenant.id]).min() else { continue }
             return "domains: tenant \"\(owner)\" has a route in \"\(domain)\"; remove the route or the domain"
         }
         return nil
     }
 
     /// A tenant's wildcard route counts as its domain. The operator's gives way to tenants' exact hosts.
-    private func owner(ofDomain name: String) -> String? { domains[name]?.owner ?? routers["*." + name] }
+    private func owners(ofDomain name: String) -> [String] { [domains[name]?.owner, routers["*." + name]?.min()].compactMap(\.self) }
 
     /// Removes the routes for the server's own names, and returns a mistake for each. 0.3.0 started with them.
     static func removeOwnHosts(from config: inout ServerConfig) -> [ToleratedError] {

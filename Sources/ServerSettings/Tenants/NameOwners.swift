@@ -1,5 +1,5 @@
-// Which file of `upstream.tenants_dir` owns each tenant name and domain. A name stays with its owner until that file gives it up, also
-// over a restart. If several files claim a name that has no owner, none gets it.
+// Which file of `upstream.tenants_dir` owns each tenant name, domain and routed host. A name stays with its owner until that file gives it
+// up, also over a restart. If several files claim a tenant name or a domain that has no owner, none gets it.
 
 import PikoConfig
 import PikoJSON
@@ -10,7 +10,11 @@ package struct NameOwners: Equatable {
     /// The record in the state folder.
     package static let fileName = "tenant-names.jsonl"
 
-    enum Kind: String { case tenant, domain }
+    enum Kind: String {
+        case tenant, domain, route
+        /// The domain of a public URL. Tenants may share one; the record then names one of them.
+        case url
+    }
 
     struct Name: Hashable {
         var kind: Kind
@@ -19,21 +23,12 @@ package struct NameOwners: Equatable {
 
     /// A name that a file claims and doesn't get.
     package struct Refusal: Equatable {
-        var name: Name
-        /// The file that owns it, or else another one that claims it.
-        var other: String
-        var isOwned: Bool
+        var message: String
+        /// Set if the name is a domain that has no owner.
+        var disputedDomain: String?
 
         /// A dispute closes only its domain. With `infer_tenant`, that domain's requests would still find the tenant.
-        func rejectsFile(_ config: ServerConfig) -> Bool { name.kind == .tenant || isOwned || config.proxy.infersTenant }
-
-        var message: String {
-            switch (name.kind, isOwned) {
-            case (.tenant, _): "another tenant has the name \"\(name.text)\"; remove this file or \(other)"
-            case (.domain, true): "domains: tenant \"\(TenantFile.tenant(of: other) ?? other)\" has the domain \"\(name.text)\""
-            case (.domain, false): "domains: \(other) also claims \"\(name.text)\", so neither tenant gets it; remove it from one file"
-            }
-        }
+        func rejectsFile(_ config: ServerConfig) -> Bool { disputedDomain == nil || config.proxy.infersTenant }
     }
 
     private var files: [Name: String] = [:]
@@ -44,8 +39,25 @@ package struct NameOwners: Equatable {
         [Name(kind: .tenant, text: tenant.id)] + tenant.domains.map { Name(kind: .domain, text: $0.lowercased()) }
     }
 
+    /// The names that can collide without being equal. `HostOwners` has the rules.
+    private static func hosts(of tenant: TenantConfig) -> [Name] {
+        tenant.routes.map { Name(kind: .route, text: $0.host) } + [url(of: tenant)].compactMap(\.self)
+    }
+
+    private static func url(of tenant: TenantConfig) -> Name? {
+        PublicHost(url: tenant.publicURL).domain.map { Name(kind: .url, text: $0) }
+    }
+
     /// The file's tenant is in effect.
-    package mutating func grant(_ tenant: TenantConfig, to file: String) { for name in Self.names(of: tenant) { files[name] = file } }
+    package mutating func grant(_ tenant: TenantConfig, to file: String) {
+        for name in Self.names(of: tenant) { files[name] = file }
+        for name in Self.hosts(of: tenant) where files[name] == nil { files[name] = file }
+    }
+
+    /// Each name with its tenant.
+    var tenants: [Name: String] { files.compactMapValues { TenantFile.tenant(of: $0) } }
+
+    package func hasRoute(for host: String, in file: String) -> Bool { files[Name(kind: .route, text: host)] == file }
 
     package func file(ofTenant id: String) -> String? { files[Name(kind: .tenant, text: id)] }
 
@@ -58,11 +70,12 @@ package struct NameOwners: Equatable {
         for (file, tenant) in claims { for name in Self.names(of: tenant) { claimants[name, default: []].insert(file) } }
         for (file, words) in broken { for word in words { claimants[Name(kind: .domain, text: word)]?.insert(file) } }
         let rivals = claimants.filter { $0.value.count > 1 }.mapValues { $0.sorted() }
+        for (file, tenant) in claims { for name in Self.hosts(of: tenant) { claimants[name, default: []].insert(file) } }
         let before = files
         var rejected = Set(broken.keys).union(config.upstream.tenants.flatMap(Self.names).flatMap { claimants[$0] ?? [] })
         while true {
             files = before.filter { name, owner in rejected.contains(owner) || claimants[name]?.contains(owner) == true }
-            let refusals = refusals(of: claims, rivals)
+            let refusals = refusals(of: claims, rivals).merging(collisions(of: claims, config)) { $0 + $1 }
             let failing = refusals.filter { $0.value.contains { $0.rejectsFile(config) } }.keys
             if rejected.isSuperset(of: failing) { return refusals }
             rejected.formUnion(failing)
@@ -74,8 +87,34 @@ package struct NameOwners: Equatable {
         for (file, tenant) in claims {
             for name in Self.names(of: tenant) where files[name] != file {
                 guard let other = files[name] ?? rivals[name]?.first(where: { $0 != file }) else { continue }
-                refusals[file, default: []].append(Refusal(name: name, other: other, isOwned: files[name] != nil))
+                refusals[file, default: []].append(refusal(of: name, other: other))
             }
+        }
+        return refusals
+    }
+
+    /// `other`: the file that owns the name, or else another one that claims it.
+    private func refusal(of name: Name, other: String) -> Refusal {
+        let text = name.text
+        if name.kind == .tenant { return Refusal(message: "another tenant has the name \"\(text)\"; remove this file or \(other)") }
+        if files[name] != nil {
+            return Refusal(message: "domains: tenant \"\(TenantFile.tenant(of: other) ?? other)\" has the domain \"\(text)\"")
+        }
+        return Refusal(
+            message: "domains: \(other) also claims \"\(text)\", so neither tenant gets it; remove it from one file", disputedDomain: text)
+    }
+
+    /// The files whose new routes or domains collide with the recorded ones of another tenant.
+    private func collisions(of claims: [String: TenantConfig], _ config: ServerConfig) -> [String: [Refusal]] {
+        var recorded: HostOwners?
+        var refusals: [String: [Refusal]] = [:]
+        for (file, var new) in claims {
+            new.routes.removeAll { hasRoute(for: $0.host, in: file) }
+            new.domains.removeAll { files[Name(kind: .domain, text: $0.lowercased())] == file }
+            if Self.url(of: new).map({ files[$0] == file }) ?? true { new.publicURL = "" }
+            if new.routes.isEmpty, new.domains.isEmpty, new.publicURL.isEmpty { continue }
+            recorded = recorded ?? HostOwners(config, recorded: self)
+            refusals[file] = recorded?.conflict(of: new).map { [Refusal(message: $0)] }
         }
         return refusals
     }

@@ -49,7 +49,7 @@ public struct TenantSet {
         let problem = refused.first.map { "\(path): \($0.message)" }
         if refused.contains(where: { $0.rejectsFile(config) }) { return (nil, problem) }
         var rest = tenant
-        rest.domains.removeAll { domain in refused.contains { $0.name.text == domain.lowercased() } }
+        rest.domains.removeAll { domain in refused.contains { $0.disputedDomain == domain.lowercased() } }
         if let error = add(rest, path) { return (nil, error.message) }
         return (rest, problem)
     }
