@@ -99,3 +99,18 @@ def test_an_endpoint_claims_its_own_routed_host_behind_the_operators_guard(new_n
     assert served(node.proxy, FREE) != name
     setup.offer(node, "gate", "kind=http")
     wait_until(lambda: served(node.proxy, FREE) == name, 10 * SLOW)
+
+def test_a_broken_file_keeps_its_hosts_until_it_is_removed(new_node, setup, folder):  # noqa: F811
+    folder.write("acme", 'claims: {hosts: ["*"]}')
+    for way, text in OWNS.items():
+        folder.write("beta", text.format(way), name=way)
+    assert start(new_node, setup, folder).stop() == 0
+    for way in OWNS:
+        folder.write("beta", "limts: {}", name=way)
+    node = start(new_node, setup, folder)
+
+    def granted():
+        return {way for way in [*OWNS, "free"] if setup.offer(node, "web", f"host=x.{way}.test", key=KEYS["acme"], tenant="acme") == "accepted"}
+    assert granted() == {"free"}
+    (folder.path / "domain.yaml").unlink()
+    wait_until(lambda: granted() == {"free", "domain"}, 15 * SLOW)

@@ -72,6 +72,11 @@ final class StateFile {
         config.stateFolder.isEmpty ? nil : try? FileContents.readFile("\(config.stateFolder)/\(format.name)", bytesMax: bytesMax)
     }
 
+    /// Changes when the result of `peek` does.
+    static func stamp(_ format: StateFormat, _ config: ServerConfig) -> FileStamp? {
+        config.stateFolder.isEmpty ? nil : FileStamp(of: "\(config.stateFolder)/\(format.name)")
+    }
+
     // MARK: Reading
 
     /// Reads the file if this run does not know it, and saves what is unsaved.

@@ -14,9 +14,10 @@ struct ClaimPolicy: ClaimRules {
     /// For each port, how many tenants have it, up to two. Empty if no tenant has ports.
     private var portTenants: [UInt8] = []
 
-    init(_ config: ServerConfig) {
+    /// `recorded` keeps the hosts of a tenant whose file is rejected.
+    init(_ config: ServerConfig, recorded: NameOwners = NameOwners()) {
         agentPorts = config.proxy.agentPorts
-        hosts = HostOwners(config)
+        hosts = HostOwners(config, recorded: recorded)
         for tenant in config.upstream.tenants {
             let scope = tenant.claims.scope
             tenants[tenant.id] = (scope, tenant.claims.countMax)

@@ -35,6 +35,8 @@ final class LeaseKeeper: NodeFeature {
     private let cluster: () -> Cluster?
     private var holdings: [UInt32: [UInt64: Holding]] = [:]
     private var knownPolicy: ClaimPolicy?
+    /// The version of the record of tenants' names that the policy has.
+    private var ownersStamp: FileStamp?
     /// Names that workers have to be told about.
     private var changedNames: Set<ClaimName> = []
     /// Whether a lease has changed hands, so that a tunnel may have lost it.
@@ -74,9 +76,17 @@ final class LeaseKeeper: NodeFeature {
 
     /// Made when it is first needed: most servers have no claims.
     var policy: ClaimPolicy {
-        let policy = knownPolicy ?? ClaimPolicy(config)
+        if let knownPolicy { return knownPolicy }
+        ownersStamp = StateFile.stamp(.tenantNames, config)
+        let record = config.upstream.tenantsFolder.isEmpty ? nil : StateFile.peek(.tenantNames, config)
+        let policy = ClaimPolicy(config, recorded: NameOwners(record: record ?? []))
         knownPolicy = policy
         return policy
+    }
+
+    /// Removing a rejected tenant's file frees its hosts, although the configuration stays the same.
+    private func followOwners() {
+        if knownPolicy != nil, ownersStamp != StateFile.stamp(.tenantNames, config) { configurationChanged() }
     }
 
     private var hasLeases: Bool { store.book.records.values.contains { !$0.isReleased } }
@@ -119,6 +129,7 @@ final class LeaseKeeper: NodeFeature {
     }
 
     private func tick() {
+        followOwners()
         let used: [ClaimName] = facts.local.keys.compactMap { if case .use(let name) = $0 { name } else { nil } }
         let hasExpired = store.change { book, now in
             for name in used { book.renew(name, now: now) }
@@ -198,7 +209,10 @@ final class LeaseKeeper: NodeFeature {
             return isNew
         }
         // A volume with other leases may have been mounted since the last look.
-        if line.offer.offer.hasClaims { store.file.refresh() }
+        if line.offer.offer.hasClaims {
+            store.file.refresh()
+            followOwners()
+        }
         switch decide(line, grants: true) {
         case .failure(let refusal):
             counters.count(.refused)
