@@ -114,3 +114,26 @@ def test_a_broken_file_keeps_its_hosts_until_it_is_removed(new_node, setup, fold
     assert granted() == {"free"}
     (folder.path / "domain.yaml").unlink()
     wait_until(lambda: granted() == {"free", "domain"}, 15 * SLOW)
+
+def test_a_route_in_a_file_waits_for_another_tenants_claim(new_node, setup, folder):  # noqa: F811
+    hosts = ["x.exact.test", "x.wild.test", FREE]
+
+    def owners():
+        return [served(node.proxy, host) for host in hosts]
+    folder.write("acme", 'claims: {hosts: ["*"]}')
+    node = start(new_node, setup, folder)
+    for host in hosts[:2]:
+        setup.offer(node, "web", f"host={host}", key=KEYS["acme"], tenant="acme")
+    folder.write("beta", f'routes: [x.exact.test=web, "*.wild.test=web", {FREE}=web]')
+    node.wait_log("^tenants updated$")
+    assert "piko server release" in node.wait_log("file rejected")["err"] and owners()[:2] == ["acme", "acme"]
+    setup.disconnect()
+    assert node.stop() == 0
+    node = start(new_node, setup, folder)
+    for name, key in KEYS.items():
+        setup.offer(node, "web", "kind=http", key=key, tenant=name)
+    assert owners() == ["acme", "acme", "beta"]
+    assert command(node, "release", "--host", hosts[0])[0] == 0
+    wait_until(lambda: owners() == ["beta", "acme", "beta"], 15 * SLOW)
+    folder.write("acme")
+    wait_until(lambda: owners() == ["beta"] * 3, 15 * SLOW)
