@@ -13,8 +13,10 @@ public struct SystemError: Error, Equatable, Sendable, CustomStringConvertible {
         self.call = call
     }
 
-    /// For example `bind: Address already in use`.
-    public var description: String { "\(call): \(SystemError.text(of: code))" }
+    /// For example `bind: Address already in use`. The packaged units make most folders read-only, which a shell does not show.
+    public var description: String {
+        "\(call): \(SystemError.text(of: code))" + (code == EROFS ? " (under systemd, add the folder to ReadWritePaths=)" : "")
+    }
 
     /// Whether there is nobody at the other end any more, or the socket is closed here.
     public var isPeerGone: Bool { code == EPIPE || code == ECONNRESET || code == ENOTCONN || code == EBADF }
