@@ -96,7 +96,9 @@ final class StateFolder {
         let name = String((file.split(separator: "/").last ?? "").pieces(between: lossMark).first ?? "")
         let what =
             switch name {
-            case "agents.key", "clients.key": "was missing and has been created anew, so earlier invites may no longer work"
+            case "agents.key", "clients.key":
+                "was missing and has been created anew, so earlier invites may no longer work (a key that came from the gossip key is the "
+                    + "same again; to end its invites, overwrite it with the output of piko token key)"
             case "revoked.yaml": "was missing and has been created empty, so revoked tokens may work again"
             case StateFormat.leases.name: "was damaged, so other endpoints may claim the hosts and ports that it held"
             case StateFormat.usage.name: "was damaged or came from another run, so its totals are not counted"
