@@ -18,8 +18,6 @@ struct FolderPath: Equatable {
         endsWithSlash = path.last == RequestPath.slash
     }
 
-    static func encoded(_ name: String) -> String { PercentText.encode(name) }
-
     static func isHidden(_ segments: [String]) -> Bool {
         segments.dropFirst(segments.first == wellKnown ? 1 : 0).contains { $0.utf8.first == UInt8(ascii: ".") }
     }

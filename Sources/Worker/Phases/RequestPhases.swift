@@ -177,7 +177,8 @@ struct RequestPhases {
     // MARK: Origin
 
     /// A node's proof covers the endpoint's name, so this phase reads the name too.
-    private mutating func findOrigin(_ head: borrowing Head, _ bytes: Span<UInt8>, _ client: ProxyConnection) throws(HTTPError) -> Outcome? {
+    private mutating func findOrigin(_ head: borrowing Head, _ bytes: Span<UInt8>, _ client: ProxyConnection) throws(HTTPError) -> Outcome?
+    {
         let port = client.port
         let claimsNode = head.contains(.xPikoNode) || head.contains(.xPikoForward)
         try readName(head, bytes, isOurs: origin.isRelayed || origin.isCheck || claimsNode, port)
