@@ -52,6 +52,7 @@ final class Worker {
         self.telemetry = telemetry
         proxyContext = HTTPContext(loop, settings: HTTPSettings(proxy: config))
         tls = WorkerTLS(loop, config: config, telemetry: telemetry)
+        hosts.prepare(config)
         authentications = Authentications(
             loop, config, subjectKey: setup.directKey, hosts: hosts, telemetry: telemetry, supervisor: supervisor)
         routes = RouteTable(worker: setup.worker)
@@ -127,6 +128,7 @@ final class Worker {
     func prepare(_ setup: WorkerSetup, _ config: ServerConfig) {
         next = (setup, config)
         authentications.prepare(config)
+        hosts.prepare(config)
     }
 
     /// Stores a new or changed tenant until `apply`; nil removes it.

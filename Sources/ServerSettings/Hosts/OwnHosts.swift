@@ -23,6 +23,8 @@ public struct OwnHosts: Sendable {
         for (text, key) in named { if let host = DomainName.normalised(text) { keys[host] = key } }
     }
 
+    public var names: Set<String> { Set(keys.keys) }
+
     /// The setting that makes the host one of them, or nil. `host`: in lower case, without a final dot.
     public func key(of host: String) -> String? { keys[host] }
 }

@@ -57,6 +57,9 @@ public struct RouteTree: Sendable {
         if nodes[node].route == nil { nodes[node].route = route }
     }
 
+    /// Keeps wildcards from matching the host, which is in lower case. Its own routes still apply.
+    public mutating func exemptFromWildcards(_ host: String) { _ = insert(Array(host.utf8), below: Self.exactHosts) }
+
     /// `host` has no port and no final dot; its case does not matter. `path` has no query.
     public func match(host: Span<UInt8>, path: Span<UInt8>) -> Match {
         guard let root = root(of: host) else { return .otherHost }
@@ -89,7 +92,7 @@ public struct RouteTree: Sendable {
     // MARK: The tree
 
     private func root(of host: Span<UInt8>) -> Int? {
-        if let exact = find(host, below: Self.exactHosts) { return exact }
+        if let exact = find(host, below: Self.exactHosts) { return nodes[exact].route != nil || nodes[exact].hasChildren ? exact : nil }
         for index in host.indices where host[index] == Self.dot {
             return index == 0 ? nil : find(host.extracting(index + 1..<host.count), below: Self.wildcardHosts)
         }

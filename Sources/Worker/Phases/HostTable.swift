@@ -3,6 +3,7 @@
 import PikoConfig
 import PikoMemory
 import PikoServerSettings
+import PikoText
 import PikoWire
 
 /// Host and path in; endpoint out.
@@ -31,6 +32,9 @@ final class HostTable {
     /// The operator's next routes, which arrive in pages.
     private var pages: [HostRoute] = []
     private var next: [String: [HostRoute]] = [:]
+    /// The server's own names. A tenant's wildcard skips them.
+    private var serverNames: Set<String> = []
+    private var nextServerNames: Set<String> = []
 
     /// Returns the routes of the page.
     @discardableResult
@@ -47,13 +51,18 @@ final class HostTable {
         if own != routes[id] ?? [] || next[id] != nil { next[id] = own }
     }
 
+    func prepare(_ config: ServerConfig) { nextServerNames = OwnHosts(config).names }
+
     func apply() {
-        if next.isEmpty { return }
+        if next.isEmpty, nextServerNames == serverNames { return }
+        serverNames = nextServerNames
+        let covered = Dictionary(grouping: serverNames, by: Wildcard.oneLabel(covering:))
         for (owner, own) in exchange(&next, with: [:]) { routes[owner] = own.isEmpty ? nil : own }
         (tree, targets) = (RouteTree(), [])
         for (owner, own) in routes {
             for route in own {
                 tree.add(host: route.host, path: route.path, route: targets.count)
+                if !owner.isEmpty { for name in covered[route.host] ?? [] { tree.exemptFromWildcards(name) } }
                 targets.append(
                     Target(endpoint: owner.isEmpty ? route.endpointID : "\(owner)/\(route.endpointID)", stripsPath: route.stripsPath))
             }
