@@ -67,13 +67,24 @@ def test_conditional_requests(write, share, get, tmp_path):
 
 
 def test_a_named_link_is_followed_but_not_to_a_home_folder(write, share, get, tmp_path):
-    write("one/www/a", "two/www/a", "home/www/a")
+    write("one/www/a", "two/www/a", "home/www/a", ".git/www/a")
     point(tmp_path / "result", "one")
     agent = share("result/www/", environment={"HOME": str(tmp_path / "home/www")})
-    for target, wanted in (("one", "one/www/a"), ("two", "two/www/a"), ("home", 404), ("gone", 404), ("one", "one/www/a")):
+    for target, wanted in (("one", "one/www/a"), ("two", "two/www/a"), ("home", 404), (".git", 404), ("gone", 404), ("one", "one/www/a")):
         point(tmp_path / "result", target)
         assert outcome(get("/a")) == wanted
     assert "would publish all of" in agent.wait_log("link's new target")["err"]
+
+
+@pytest.mark.parametrize("named, replaced", [("link/www/a", "www/a"), ("link/www", "www"), ("site/www", ""), ("site/www/a", "www")])
+def test_a_link_that_appears_later_is_not_followed(write, share, get, tmp_path, named, replaced):
+    write("site/www/a", "private/www/a")
+    point(tmp_path / "link", "site")
+    share(named)
+    assert outcome(get("/a")) == "site/www/a"
+    (tmp_path / "site" / replaced).rename(tmp_path / "old")
+    point(tmp_path / "site" / replaced, tmp_path / "private" / replaced)
+    assert outcome(get("/a")) == 404
 
 
 def test_one_file(write, share, get, tmp_path):

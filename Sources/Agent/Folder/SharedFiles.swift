@@ -11,8 +11,10 @@ final class SharedFiles {
     let fileName: String?
     /// Whether index.html stands in for missing pages.
     let isApplication: Bool
-    /// The path as it was named, if it leads through a link. A link that appears later is not followed, because the user did not choose it.
+    /// The path as it was named, if it leads through a link.
     private let linkedPath: String?
+    /// The steps of that path that were not links. A link that appears later is not followed, because the user did not choose it.
+    private let plainSteps: [String]
     private let environment: [String: String]
     /// The latest real place that has passed the checks.
     private var checked: String
@@ -26,11 +28,12 @@ final class SharedFiles {
         }
         let parts = ConfinedFolder.segments(of: named)
         var walked = named.hasPrefix("/") ? "" : ProgramEnvironment.workingDirectory ?? "."
-        var hasLink = false
+        var (hasLink, plain) = (false, [String]())
         for part in parts {
             walked += "/" + part
-            if ConfinedFolder.isLink(walked) { hasLink = true }
+            if ConfinedFolder.isLink(walked) { hasLink = true } else { plain.append(walked) }
         }
+        plainSteps = plain
         (path, checked, linkedPath) = (real, real, hasLink ? walked : nil)
         fileName = FileContents.isDirectory(real) ? nil : parts.last
         self.isApplication = isApplication
@@ -59,7 +62,7 @@ final class SharedFiles {
 
     /// Builds point links such as ./result at a new folder each time.
     private func currentRoot() -> String? {
-        guard let linkedPath else { return path }
+        guard let linkedPath else { return ProgramEnvironment.realPath(path) == path ? path : nil }
         guard let real = ProgramEnvironment.realPath(linkedPath), real != refused else { return nil }
         if real != checked, let problem = problem(with: real) {
             refused = real
@@ -73,6 +76,13 @@ final class SharedFiles {
     private func problem(with real: String) -> String? {
         if fileName != nil, FolderPath.isHidden(ConfinedFolder.segments(of: real).suffix(1)) {
             return "cannot share \(real): dot files often hold secrets; share a copy under another name"
+        }
+        if let link = plainSteps.first(where: ConfinedFolder.isLink) {
+            return "cannot share \(real): \(link) has become a link; start the agent again to follow it"
+        }
+        let known = ConfinedFolder.segments(of: path)
+        if let name = ConfinedFolder.segments(of: real).first(where: { FolderPath.isHidden([$0]) && !known.contains($0) }) {
+            return "cannot share \(real): \(name) is hidden; start the agent again to share it"
         }
         // An unset variable or the wrong working directory must not publish everything.
         return HomeFolders.first(in: real, environment: environment).map {
