@@ -100,8 +100,13 @@ final class Controller {
                 known.append(slice)
             }
         }
+        var ingresses = ingresses.flatMap(\.objects)
+        for index in ingresses.indices {
+            guard case .address(let address, let held) = ingresses[index].status else { continue }
+            ingresses[index].isServedElsewhere = address != reporter.ingressAddress && held.isEmpty
+        }
         let classes = classes.flatMap(\.objects)
-        cluster = Cluster(services: services.flatMap(\.objects), ingresses: ingresses.flatMap(\.objects), slices: known, classes: classes)
+        cluster = Cluster(services: services.flatMap(\.objects), ingresses: ingresses, slices: known, classes: classes)
         let wasForeign = isClassForeign
         isClassForeign = classes.contains { $0.metadata.key.name == config.className && !$0.isOurs }
         guard isClassForeign, !wasForeign else { return }

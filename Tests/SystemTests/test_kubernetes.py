@@ -331,6 +331,25 @@ def test_ingress_classes_count_once_they_may_be_read(cluster):
     api.put("ingressclasses", None, "piko", spec={"controller": "example.com/other"})
     controller.wait_log("the IngressClass names another controller")
     cluster.wait("named--shop", 502)
+    wait_until(lambda: "ForeignClass" in api.events("named"), 15 * SLOW, controller.tail)
+
+
+def test_the_ingresses_of_another_controller_are_not_published(cluster):
+    api, spec = cluster.api, ingress("", ("/", "web", cluster.put("web", labels={})))
+    usual, status = {"controller": "piko/kubernetes"}, {"loadBalancer": {"ingress": [{"hostname": "private.test"}]}}
+    api.put("ingressclasses", None, "copied", spec=usual)
+    api.put("ingressclasses", None, "alias", {"helm.sh/chart": "alias-0.3.0", "app.kubernetes.io/name": "alias"}, spec=usual)
+    api.put("ingressclasses", None, "marked", annotations={"piko/class": "marked"}, spec=usual)
+    others = ["copied", "alias", "marked"]
+    for name in [*others, "piko"]:
+        api.put("ingresses", "shop", name, spec=spec | {"ingressClassName": name}, status=status if name == "copied" else {})
+    controller = cluster.controller()
+    wait_until(lambda: api.status("ingresses", "shop", "piko"), 15 * SLOW, controller.tail)
+    assert [cluster.ask(f"{name}--shop") for name in others] == [502] * 3
+    wait_until(lambda: [api.events(name) for name in others] == [["AmbiguousClass"], ["AmbiguousClass"], []], 15 * SLOW, controller.tail)
+    assert api.status("ingresses", "shop", "copied") == status
+    api.put("ingressclasses", None, "copied", annotations={"piko/class": "piko"}, spec=usual)
+    cluster.wait("copied--shop", "web")
 
 
 @pytest.mark.parametrize("arguments, status, text", [

@@ -11,6 +11,10 @@ struct IngressClassObject: ClusterObject {
 
     var metadata: Metadata
     var isOurs: Bool
+    /// Whether a controller whose own class has this name would take it too.
+    var isAmbiguous = false
+    /// Whether Helm made it. Under an alias, the chart's labels have any name.
+    var isFromHelm: Bool
     var hasParameters: Bool
 
     init(_ metadata: Metadata, _ object: JSONValue, className: String) {
@@ -19,10 +23,14 @@ struct IngressClassObject: ClusterObject {
         let namesUs = controller == "\(className)/kubernetes"
         if metadata.key.name == className {
             isOurs = namesUs || controller == Self.chartController
+        } else if let owner = object.mark("annotations", "piko/class") {
+            isOurs = namesUs && owner == className
         } else {
             // The class of another release leads to another server.
             isOurs = namesUs && object.mark("labels", "app.kubernetes.io/name") != "piko-agent"
+            isAmbiguous = isOurs && controller == Self.chartController
         }
+        isFromHelm = object.mark("labels", "helm.sh/chart") != nil
         hasParameters = object["spec"]?["parameters"] != nil
     }
 }

@@ -32,6 +32,10 @@ struct IngressObject: ClusterObject {
     var className: String?
     /// Whether this controller serves it. The class's name decides, unless there is an IngressClass.
     var isOurs: Bool
+    /// Whether its status shows that another controller serves it.
+    var isServedElsewhere = false
+    /// Why its class keeps it from being served, if its author may expect otherwise.
+    var refusal: Complaint?
     var ignored: [Complaint]
     var endpointAnnotation: String?
     /// In the order of the rules, without repeats. A rule may name a host and no paths.
@@ -79,6 +83,18 @@ struct IngressObject: ClusterObject {
         guard let className, let found = classes[className] else { return self }
         var copy = self
         copy.isOurs = found.isOurs
+        if isOurs, !found.isOurs {
+            copy.refusal = Complaint("ForeignClass", "Piko does not serve this Ingress: IngressClass \(className) names another controller")
+        } else if found.isAmbiguous, found.isFromHelm || isServedElsewhere {
+            // That controller may lead to a private server, and this one to a public server.
+            copy.isOurs = false
+            copy.refusal = Complaint(
+                "AmbiguousClass",
+                """
+                the controller of the class piko does not serve this Ingress, because it may belong to another one; \
+                annotate IngressClass \(className) with piko/class=piko or piko/class=\(className)
+                """)
+        }
         if found.hasParameters {
             copy.ignored.append(.ignored("ParametersIgnored", "the parameters of IngressClass \(className) have no effect; remove them"))
         }

@@ -36,7 +36,7 @@ struct Reporter {
         var failures = 0
     }
 
-    private let ingressAddress: String
+    let ingressAddress: String
     private var records: [ObjectKey: Record] = [:]
     private var failingSince: [String: Instant] = [:]
     /// When `writes` may have more to say, even if nothing changes.
@@ -59,6 +59,8 @@ struct Reporter {
             } else if observed != .empty, object.key.kind == .service || record.address == observed || !observed.held.isEmpty {
                 // An Ingress of another class keeps its status, unless this controller put it there.
                 if isDue(.empty, record, now: now) { writes.append(Write(object: object, content: .status(.empty))) }
+            } else if let refusal = cluster.ingresses[object.key]?.refusal {
+                writes += events([(refusal.message, refusal)], of: object, &record, now: now)
             } else {
                 continue
             }
@@ -107,7 +109,6 @@ struct Reporter {
         _ outcome: Plan.Outcome, _ states: [String: EndpointState], of object: Metadata, observed: ObjectStatus, _ record: inout Record,
         now: Instant
     ) -> [Write] {
-        var writes: [Write] = []
         // Each has the text that identifies its Event. The message of a failure may differ between attempts and replicas.
         var complaints = outcome.complaints.map { (identity: $0.message, complaint: $0) }
         for endpoint in outcome.endpoints {
@@ -117,13 +118,7 @@ struct Reporter {
         // A notice must not push a failure out of the Events, or take its place in the condition.
         let failures = complaints.filter { !$0.complaint.isNotice }
         complaints = failures + complaints.filter(\.complaint.isNotice)
-        let sent = record.events
-        record.events = [:]
-        for (identity, complaint) in complaints.prefix(Self.eventsMax) {
-            let name = "piko-" + Digest.text("\(object.uid) \(complaint.reason) \(identity)")
-            guard record.events.updateValue(sent[name] ?? now, forKey: name) == nil else { continue }
-            if hasCome(sent[name] ?? now, now: now) { writes.append(Write(object: object, content: .event(name: name, complaint))) }
-        }
+        var writes = events(complaints, of: object, &record, now: now)
         let known = status(of: object.key.kind, outcome, states, complaint: failures.first?.complaint)
         // What an Ingress holds does not depend on a tunnel. An outdated record would let it take a host back.
         let isOutdated = object.key.kind == .ingress && observed != .empty && observed.held != outcome.held
@@ -131,6 +126,20 @@ struct Reporter {
         if case .address = wanted { record.address = wanted }
         if !Self.isSame(wanted, observed), isDue(wanted, record, now: now) {
             writes.append(Write(object: object, content: .status(wanted)))
+        }
+        return writes
+    }
+
+    private mutating func events(
+        _ complaints: [(identity: String, complaint: Complaint)], of object: Metadata, _ record: inout Record, now: Instant
+    ) -> [Write] {
+        var writes: [Write] = []
+        let sent = record.events
+        record.events = [:]
+        for (identity, complaint) in complaints.prefix(Self.eventsMax) {
+            let name = "piko-" + Digest.text("\(object.uid) \(complaint.reason) \(identity)")
+            guard record.events.updateValue(sent[name] ?? now, forKey: name) == nil else { continue }
+            if hasCome(sent[name] ?? now, now: now) { writes.append(Write(object: object, content: .event(name: name, complaint))) }
         }
         return writes
     }
