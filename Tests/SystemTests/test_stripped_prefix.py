@@ -13,13 +13,15 @@ from support.logins import CLUSTER_KEY, PAGE
 HOST = "shop.test"
 CONFIG = json.dumps({
     "trusted_proxies": ["none"],
-    "proxy": {"routes": [f"{HOST}/app=web/", f"{HOST}/whole=web", f"{HOST}/ruled=ruled/"]},
-    "endpoints": [{"match": "ruled", "request_headers": {"set": {"X-Forwarded-Prefix": "/own"}}, "response_headers": {"remove": ["Set-Cookie"]}}],
+    "proxy": {"routes": [f"{HOST}/app=web/", f"{HOST}/whole=web", f"{HOST}/ruled=ruled/", f"{HOST}/told=told/",
+                         "both.test=front", "both.test/api=web/", "both.test/auth=auth"]},
+    "endpoints": [{"match": "told", "request_headers": {"set": {"X-Forwarded-Prefix": "/own"}}},
+                  {"match": "ruled", "response_headers": {"remove": ["Set-Cookie"]}}],
 })
 
 
 def redirect(seen):
-    return response(303, "See Other", [("Location", f"http://{seen.get('host')}/new"), ("Set-Cookie", "a=b; Path=/new")])
+    return response(303, "See Other", [("Location", seen.get("x-to") or f"http://{seen.get('host')}/new"), ("Set-Cookie", "a=b; Path=/new")])
 
 
 @pytest.mark.parametrize("security, transport", [("tls", "mux")])
@@ -29,16 +31,18 @@ def test_the_prefix_is_restored_once_on_every_way(clusters, real_agent, service)
     wait_all_active([entry, holder])
     recorder = agents.Recorder(redirect)
     real_agent(holder.upstream, "http", "web", service(recorder).port, "--host-header", "rewrite")
-    real_agent(holder.upstream, "http", "ruled", service(recorder).port)
+    for name in "ruled", "told":
+        real_agent(holder.upstream, "http", name, service(recorder).port)
 
     def ask(node, target, headers=(("X-Forwarded-Prefix", "/forged"),), method="GET"):
         return request(node.proxy, method, target, headers, host=HOST)
-    wait_until(lambda: ask(entry, "/app/").status == ask(entry, "/ruled/").status == 303, 15 * SLOW, "gossip")
+    wait_until(lambda: all(ask(entry, path).status == 303 for path in ("/app/", "/ruled/", "/told/")), 15 * SLOW, "gossip")
     rows = [
         ("/app/old", ["/app"], f"//{HOST}/app/new", "a=b; Path=/app/new"),
         ("/app", ["/app"], f"//{HOST}/app/new", "a=b; Path=/app/new"),
         ("/whole/old", [], f"//{HOST}/new", "a=b; Path=/new"),
-        ("/ruled/old", ["/own"], f"http://{HOST}/ruled/new", None),
+        ("/ruled/old", ["/ruled"], f"http://{HOST}/ruled/new", None),
+        ("/told/old", ["/own"], f"http://{HOST}/new", "a=b; Path=/new"),
     ]
     for target, *wanted in rows:
         def is_relayed(target=target, wanted=wanted):
@@ -48,6 +52,11 @@ def test_the_prefix_is_restored_once_on_every_way(clusters, real_agent, service)
                 assert [recorder.requests[-1].all("x-forwarded-prefix"), answer.get("location"), answer.get("set-cookie")] == wanted
             return metric(holder, "piko_requests_relayed_total") > before
         wait_until(is_relayed, 20 * SLOW, "a request through a sibling")
+    # A service may send its visitors to another route of the host.
+    kept = ["https://both.test/welcome", "https://both.test", "/auth/in?a", "/auth", "/api/new"]
+    moved = {"/new": "/api/new", "/author": "/api/author", "https://both.test/old/": "https://both.test/api/old/"}
+    for sent in [*kept, *moved]:
+        assert request(entry.proxy, "GET", "/api/old", [("X-To", sent)], host="both.test").get("location") == moved.get(sent, sent)
     # Relative links need the final slash.
     assert [ask(entry, target, PAGE).get("location") for target in ("/app", "/app?a=/b")] == ["/app/", "/app/?a=/b"]
     assert {ask(entry, "/app/", PAGE).status, ask(entry, "/whole", PAGE).status, ask(entry, "/app", PAGE, "POST").status} == {303}

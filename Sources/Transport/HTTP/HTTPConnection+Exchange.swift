@@ -331,10 +331,13 @@ extension HTTPConnection {
     }
 
     /// Also restores the client's host and path in redirects and cookies.
-    private func responseRewrite(_ response: borrowing Head) -> ResponseRewrite {
+    private func responseRewrite(_ response: borrowing Head, _ bytes: Span<UInt8>) -> ResponseRewrite {
         if !response.contains(.location), !response.contains(.setCookie) { return responseEdits }
         var rewrite = responseEdits
-        rewrite.strippedPrefix = withHeadBytes { StrippedPrefix(routed, head, $0) }
+        rewrite.strippedPrefix = withHeadBytes { StrippedPrefix(routed, head, $0, edits: exchange.edits) }
+        if let location = response.firstValue(of: .location) {
+            rewrite.strippedPrefix?.keepRedirectToOtherRoute(bytes.extracting(location)) { routeLength(of: $0) }
+        }
         guard !context.settings.hostHeader.isEmpty, let host = head.hostRange else { return rewrite }
         let (settings, client) = (context.settings, input.withSpan(host) { [UInt8](copying: $0) })
         rewrite.hostRestoration = HostRestoration(service: settings.hostHeader, client: client, isSecure: settings.isServiceSecure)
@@ -368,7 +371,7 @@ extension HTTPConnection {
         summary.status = upstream.head.status
         summary.cause = summary.status < 400 ? nil : UpstreamVerdict.cause(upstream.head, bytes, exchange.passage)
         willRespond(status: upstream.head.status, head: upstream.head, bytes: bytes)
-        var rewrite = responseRewrite(upstream.head)
+        var rewrite = responseRewrite(upstream.head, bytes)
         rewrite.keepsCause = summary.cause != nil
         rewrite.framing = outgoing
         rewrite.connection = connectionMode
@@ -589,7 +592,7 @@ extension HTTPConnection {
         summary.status = 101
         summary.wasUpgraded = true
         willRespond(status: 101, head: upstream.head, bytes: bytes)
-        var rewrite = responseRewrite(upstream.head)
+        var rewrite = responseRewrite(upstream.head, bytes)
         rewrite.connection = .upgrade
         HeadWriter.writeResponse(upstream.head, bytes, rewrite: rewrite, into: &context.scratch)
         context.flush(to: channel)

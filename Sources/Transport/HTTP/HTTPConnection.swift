@@ -185,6 +185,9 @@ open class HTTPConnection: ChannelDelegate {
     /// The client speaks HTTP/2. True: the subclass has called `takeOver`. False: the client gets an error.
     open func prefaceArrived() -> Bool { false }
 
+    /// How many bytes of a path on the request's host a route matches. Nil if none does.
+    open func routeLength(of path: [UInt8]) -> Int? { nil }
+
     /// We are about to answer with an error of our own.
     open func willRefuse(_ error: HTTPError) {}
 

@@ -10,16 +10,35 @@ public struct StrippedPrefix: Sendable {
     private let prefix: [UInt8]
     private let host: [UInt8]
     /// The request's path is only the prefix. Its client resolves relative URLs one level above the service's root.
-    private let lacksSlash: Bool
+    private var lacksSlash: Bool { servicePath.isEmpty }
+    /// The request's path without the prefix.
+    private let servicePath: ArraySlice<UInt8>
+    private var keepsLocation = false
 
     private static let slash = UInt8(ascii: "/")
 
-    /// Nil unless the route strips something.
-    public init?(_ routed: RoutedRequest?, _ request: Head, _ bytes: Span<UInt8>) {
-        guard let count = routed?.strippedBytes, count > 0 else { return nil }
+    /// Nil unless the route strips something. Also nil if a header rule names the prefix, because the service then adds it.
+    public init?(_ routed: RoutedRequest?, _ request: Head, _ bytes: Span<UInt8>, edits: FieldEdits? = nil) {
+        guard let count = routed?.strippedBytes, count > 0, !Self.isSet(by: edits) else { return nil }
         prefix = [UInt8](copying: bytes.extracting(request.originTarget.prefix(count)))
         host = [UInt8](copying: bytes.extracting(request.hostRange ?? 0..<0))
-        lacksSlash = Self.pathEnds(after: count, request, bytes)
+        servicePath = Self.path(of: bytes.extracting(request.originTarget), from: count)
+    }
+
+    /// Keeps a redirect that is meant for another route of the host, as from an API's login to the front end.
+    /// `routeLength` gives the bytes of a path that its route matches; nil without a route.
+    public mutating func keepRedirectToOtherRoute(_ location: Span<UInt8>, routeLength: ([UInt8]) -> Int?) {
+        let url = AbsoluteURL(location)
+        let path = Self.path(of: location, from: url?.authority.upperBound ?? 0)
+        // Many services write a full URL to add or remove a final slash.
+        let changesSlash = !lacksSlash && (path == servicePath + [Self.slash] || path + [Self.slash] == servicePath)
+        guard !changesSlash, let length = routeLength(Array(path)) else { return }
+        // A route for the whole host matches any path, so only a full URL shows that the service means it.
+        keepsLocation = length > 0 || url?.isSecure != nil
+    }
+
+    private static func path(of url: Span<UInt8>, from start: Int) -> ArraySlice<UInt8> {
+        [UInt8](copying: url).dropFirst(start).prefix { !"?#".utf8.contains($0) }
     }
 
     /// The Location line that sends a browser from /app to /app/. Nil for other requests, because API clients may not follow redirects.
@@ -36,15 +55,19 @@ public struct StrippedPrefix: Sendable {
         count >= request.originTarget.count || bytes[request.originTarget.lowerBound + count] == UInt8(ascii: "?")
     }
 
+    private static func isSet(by edits: FieldEdits?) -> Bool {
+        guard let lines = edits?.added else { return false }
+        var start = 0
+        while start < lines.count {
+            if equalsIgnoringCase(lines.span, (start..<lines.count).prefix(19), "x-forwarded-prefix:") { return true }
+            start = firstIndex(of: 0x0a, in: lines.span, range: start..<lines.count) + 1
+        }
+        return false
+    }
+
     /// Tells the service the prefix, unless a header rule does.
     static func writeField(_ prefix: Span<UInt8>, beside edits: FieldEdits?, into output: inout ByteBuffer) {
-        if let lines = edits?.added {
-            var start = 0
-            while start < lines.count {
-                if equalsIgnoringCase(lines.span, (start..<lines.count).prefix(19), "x-forwarded-prefix:") { return }
-                start = firstIndex(of: 0x0a, in: lines.span, range: start..<lines.count) + 1
-            }
-        }
+        if isSet(by: edits) { return }
         output.append("X-Forwarded-Prefix: ")
         output.append(prefix)
         output.append("\r\n")
@@ -61,9 +84,10 @@ public struct StrippedPrefix: Sendable {
 
     /// Where the prefix belongs; nil if the value is right as it is.
     private func pathStart(location: Span<UInt8>) -> Int? {
+        if keepsLocation { return nil }
         let url = AbsoluteURL(location)
         let start = url?.authority.upperBound ?? 0
-        let path = [UInt8](copying: location).dropFirst(start).prefix { !"?#".utf8.contains($0) }
+        let path = Self.path(of: location, from: start)
         if let url { return url.names(host.span, in: location) && needsPrefix(path) ? start : nil }
         if path.first == Self.slash { return needsPrefix(path) ? 0 : nil }
         let hasScheme = path.prefix { $0 != Self.slash }.contains(UInt8(ascii: ":"))

@@ -66,6 +66,12 @@ final class ProxyConnection: HTTPConnection, TrackedConnection, EndpointClient, 
     /// A balancer may put the requests of many clients on one HTTP/2 connection.
     override var servesOneClient: Bool { comesFromOurs ? super.servesOneClient : http2 == nil }
 
+    override func routeLength(of path: [UInt8]) -> Int? {
+        let host = withHeadBytes { EndpointName.host(from: head, bytes: $0) }
+        guard case .route(_, let length) = port.hosts.tree.match(host: host.span, path: path.span) else { return nil }
+        return length
+    }
+
     override func prefaceArrived() -> Bool {
         // Over TLS, only ALPN starts HTTP/2 (RFC 9113 section 3.3).
         guard !isRelayed, (channel as? TLSChannel)?.agreedOnHTTP2 ?? !port.config.http2.isDisabled else { return false }
