@@ -1,0 +1,23 @@
+"""The agent runs on small devices, so its release build holds only what it needs."""
+
+import os
+import platform
+import subprocess
+from pathlib import Path
+
+import pytest
+
+RELEASE = os.environ.get("PIKO_RELEASE_BIN")
+pytestmark = pytest.mark.skipif(not RELEASE, reason="PIKO_RELEASE_BIN names no release build")
+
+
+def test_it_has_neither_the_servers_settings_nor_regular_expressions():
+    symbols = subprocess.check_output(["nm", "--no-sort", Path(RELEASE, "piko-agent")], text=True)
+    modules = ["PikoTunnels", "PikoServerSettings", "_StringProcessing", "_RegexParser"]
+    assert [module for module in modules if module in symbols] == ["PikoTunnels"]
+
+
+@pytest.mark.skipif(platform.machine() != "x86_64", reason="the limit is for x86-64")
+def test_its_stripped_size(tmp_path):
+    subprocess.run(["strip", "-o", tmp_path / "agent", Path(RELEASE, "piko-agent")], check=True)
+    assert (tmp_path / "agent").stat().st_size <= 10_500_000
