@@ -11,7 +11,9 @@ extension Commands {
             ExampleSpec("piko agent http my-endpoint 3000", "Make the HTTP service on port 3000 reachable through it:"),
             ExampleSpec("curl -H 'x-piko-endpoint: my-endpoint' http://localhost:8000", "Send a request:"),
         ],
-        subcommands: [ServerCommands.server] + LoginCommands.all + [agent, forward, kubernetes, token, FleetCommands.fleet, bench, test, completion, manual])
+        subcommands: [ServerCommands.server] + LoginCommands.all + [
+            agent, forward, kubernetes, token, FleetCommands.fleet, bench, test, completion, manual,
+        ])
 
     static let manual = CommandSpec(
         name: "man", summary: "Print a manual page.",

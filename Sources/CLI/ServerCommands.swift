@@ -85,7 +85,9 @@ enum ServerCommands {
         flags: controlFlags + [
             FlagSpec(
                 name: CommonFlags.binary, placeholder: "PATH",
-                help: "The path of the new piko binary. The other binaries must be in the same folder. Defaults to the running server's path.")
+                help:
+                    "The path of the new piko binary. The other binaries must be in the same folder. Defaults to the running server's path."
+            )
         ],
         examples: [
             ExampleSpec("piko server upgrade", "Upgrade to the installed version:"),

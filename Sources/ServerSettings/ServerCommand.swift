@@ -13,11 +13,12 @@ extension Commands {
             The flags can also be written in a file (--config.path), where --proxy.bind-addr is the key bind_addr under \
             proxy. Flags win over the file.
             """,
-        command: .serverRun, flags: CommonFlags.all + ServerConfig.keys.map(FlagSpec.init), commonFlags: [
-        "domain", "acme.accept-terms",
-        "config.path", "proxy.bind-addr", "upstream.bind-addr", "admin.bind-addr", "cluster.join", "cluster.gossip.bind-addr",
-        "upstream.auth.hmac-secret-key-file", "proxy.auth.hmac-secret-key-file", "server.workers", "log.level",
-    ],
+        command: .serverRun, flags: CommonFlags.all + ServerConfig.keys.map(FlagSpec.init),
+        commonFlags: [
+            "domain", "acme.accept-terms",
+            "config.path", "proxy.bind-addr", "upstream.bind-addr", "admin.bind-addr", "cluster.join", "cluster.gossip.bind-addr",
+            "upstream.auth.hmac-secret-key-file", "proxy.auth.hmac-secret-key-file", "server.workers", "log.level",
+        ],
         examples: [
             ExampleSpec("piko server --domain piko.example.com --acme.accept-terms", "Run a public server with HTTPS, for invited users:"),
             ExampleSpec("piko server", "Listen on the default ports, 8000 (clients), 8001 (agents) and 8002 (admin):"),

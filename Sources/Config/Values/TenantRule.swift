@@ -6,7 +6,9 @@ public enum TenantRule {
 
     /// A tenant's name stands before the slash in "TENANT/ENDPOINT".
     @Sendable public static func id(_ text: String) -> String? {
-        let isName = text.utf8.allSatisfy { isLetterOrDigit($0) || $0 == UInt8(ascii: "-") || $0 == UInt8(ascii: "_") || $0 == UInt8(ascii: ".") }
+        let isName = text.utf8.allSatisfy {
+            isLetterOrDigit($0) || $0 == UInt8(ascii: "-") || $0 == UInt8(ascii: "_") || $0 == UInt8(ascii: ".")
+        }
         guard !text.isEmpty, text.utf8.count <= idBytesMax, isName else {
             return "is not a valid tenant name (1 to \(idBytesMax) letters, digits, \"-\", \"_\" and \".\")"
         }
@@ -16,7 +18,8 @@ public enum TenantRule {
     @Sendable package static func domain(_ text: String) -> String? {
         let labels = text.utf8.split(separator: UInt8(ascii: "."), omittingEmptySubsequences: false)
         let areLabels = labels.allSatisfy { label in
-            !label.isEmpty && label.count <= 63 && label.allSatisfy { isLetterOrDigit($0) || $0 == UInt8(ascii: "-") || $0 == UInt8(ascii: "_") }
+            !label.isEmpty && label.count <= 63
+                && label.allSatisfy { isLetterOrDigit($0) || $0 == UInt8(ascii: "-") || $0 == UInt8(ascii: "_") }
         }
         return areLabels && text.utf8.count <= 240 ? nil : "is not a domain (for example acme.example.com)"
     }

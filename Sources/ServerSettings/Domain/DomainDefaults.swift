@@ -76,7 +76,9 @@ public struct DomainDefaults {
 
     private func applyCluster(to config: inout ServerConfig) throws(ConfigError) {
         // The domain itself selects the agents' side of the shared port.
-        if !given.has("proxy.tls.client.server_name") { config.proxy.nodeTLS.serverName = "\(ServerDomain.clientLabel).\(config.server.domain)" }
+        if !given.has("proxy.tls.client.server_name") {
+            config.proxy.nodeTLS.serverName = "\(ServerDomain.clientLabel).\(config.server.domain)"
+        }
         let gossip = config.cluster.gossip
         guard gossip.secretKeys.isEmpty, gossip.secretKeyFiles.isEmpty else { return }
         if !given.has("cluster.gossip.bind_addr") { config.cluster.gossip.bindAddress.host = "127.0.0.1" }

@@ -72,7 +72,8 @@ public struct TenantConfig: Equatable, Sendable {
         public init() {}
 
         static let settings: [Setting<Limits>] = [
-            Setting("max_tunnels", \.tunnelsMax,
+            Setting(
+                "max_tunnels", \.tunnelsMax,
                 "The tenant's maximum number of tunnels per node. Extra agents get 429. No limit by default."),
             Setting(
                 "max_endpoints", \.endpointsMax,
@@ -83,7 +84,8 @@ public struct TenantConfig: Equatable, Sendable {
                 The tenant's maximum number of concurrent requests and TCP connections per node. Extra ones get 429. No limit by \
                 default.
                 """),
-            Setting("max_request_rate", \.requestRateMax,
+            Setting(
+                "max_request_rate", \.requestRateMax,
                 """
                 The tenant's maximum number of new requests and TCP connections per second and node. Extra ones get 429. No limit by \
                 default.
@@ -147,7 +149,9 @@ public struct TenantConfig: Equatable, Sendable {
         try auth.validate("\(path).auth")
         guard auth.isEnabled else { throw ConfigError("\(path).auth: has no key: anybody could be tenant \"\(id)\"") }
         try proxyAuth.validate("\(path).proxy_auth")
-        if isPublic, proxyAuth.isEnabled { throw ConfigError("\(path).public: can't be combined with a key in proxy_auth; remove one of them") }
+        if isPublic, proxyAuth.isEnabled {
+            throw ConfigError("\(path).public: can't be combined with a key in proxy_auth; remove one of them")
+        }
         let lists = [
             ("access.allow", access.allow), ("access.deny", access.deny), ("proxy_access.allow", proxyAccess.allow),
             ("proxy_access.deny", proxyAccess.deny),
@@ -158,7 +162,8 @@ public struct TenantConfig: Equatable, Sendable {
         if domains.count > Self.domainsMax { throw ConfigError("\(path).domains: has more than \(Self.domainsMax) domains; remove some") }
         try HostOwners.validate(routes, "\(path).routes", countMax: HostOwners.tenantRoutesMax)
         for route in routes where route.endpointID.contains("/") || id.utf8.count + route.endpointID.utf8.count >= 255 {
-            throw ConfigError("\(path).routes: \"\(route.endpointID)\" is not one of the tenant's endpoints; write its name without a tenant")
+            throw ConfigError(
+                "\(path).routes: \"\(route.endpointID)\" is not one of the tenant's endpoints; write its name without a tenant")
         }
         let text = flattened
         for (key, value) in text where value.utf8.count > Self.valueBytesMax {
