@@ -28,6 +28,8 @@ public final class DatagramSocket {
     private let bytesMax: Int
     private let area: UnsafeMutablePointer<UInt8>
     private let records: UnsafeMutablePointer<cio_datagram>
+    /// The record that the delegate is handling.
+    private var current = 0
 
     private static let batch = Int(CIO_DATAGRAMS_MAX)
     /// Batches that one readiness is good for; then others have their turn.
@@ -72,6 +74,12 @@ public final class DatagramSocket {
         }
     }
 
+    /// Answers the packet that the delegate is handling, from the address that the packet was sent to.
+    public func reply(_ bytes: Span<UInt8>) {
+        guard let number = descriptor?.raw else { return }
+        _ = unsafe bytes.withUnsafeBufferPointer { unsafe cio_datagram_reply(number, $0.baseAddress, $0.count, records + current) }
+    }
+
     /// Takes the socket out of the loop. Packets that the kernel holds stay in it.
     public func detach() -> OwnedDescriptor? {
         source?.close()
@@ -91,6 +99,7 @@ public final class DatagramSocket {
             for index in 0..<count {
                 // The delegate may close the socket.
                 guard let delegate else { return }
+                current = index
                 let record = unsafe records[index]
                 guard let from = SocketAddress(storage: record.from) else { continue }
                 if record.truncated {

@@ -258,6 +258,8 @@ int cio_resolve(cio_loop *loop, const char *host, const char *port, uint64_t tag
 /* A packet that was received: `length` bytes of it lie in the area; `truncated`: it was longer. */
 struct cio_datagram {
     struct sockaddr_storage from;
+    uint64_t control[5]; /* one control message with the address that the packet was sent to */
+    uint32_t control_length;
     uint32_t length;
     bool truncated;
 };
@@ -270,6 +272,8 @@ int cio_datagram_bind(const struct sockaddr *address, socklen_t length);
 int cio_datagram_receive(int descriptor, uint8_t *area, size_t size, struct cio_datagram *datagrams, uint32_t count);
 /* Sends a packet without waiting: 0 or -errno. */
 int cio_datagram_send(int descriptor, const void *bytes, size_t length, const struct sockaddr *to, socklen_t to_length);
+/* The same to the sender of a packet, from the address that the packet was sent to. */
+int cio_datagram_reply(int descriptor, const void *bytes, size_t length, struct cio_datagram *request);
 
 /* ---- Sockets ------------------------------------------------------------------------------------------------------ */
 
