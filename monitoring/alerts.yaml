@@ -111,17 +111,17 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "A certificate of {{ $labels.instance }} expires soon"
+          summary: "A certificate of {{ $labels.instance }} expires soon or cannot be ordered"
           description: "Clients, agents or other nodes will then reject the node."
-          action: "`piko server status problems` names the file. Replace it; the server reloads it."
+          action: "`piko server status problems` names the cause. Replace a certificate that you supply; for an automatic one, fix the cause and run `piko server certificates --retry`."
           document: "docs/troubleshooting.md#problems"
       - alert: PikoCertificateInvalid
         expr: piko_problems{problem="certificate", severity="critical"} > 0
         labels: {severity: critical}
         annotations:
-          summary: "A certificate of {{ $labels.instance }} has expired or is not valid yet"
+          summary: "A certificate of {{ $labels.instance }} is missing, has expired or is not valid yet"
           description: "Clients, agents or other nodes reject the node."
-          action: "`piko server status problems` names the file. Replace it, or correct the clock."
+          action: "`piko server status problems` names the cause. Correct the clock, or replace a certificate that you supply; for an automatic one, fix the cause and run `piko server certificates --retry`."
           document: "docs/troubleshooting.md#problems"
       - alert: PikoStateFolderFull
         expr: max by (job, instance) (piko_problems{problem="state_dir"}) > 0

@@ -158,9 +158,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: piko, instance: "a:8002", problem: certificate}
             exp_annotations:
-              summary: "A certificate of a:8002 expires soon"
+              summary: "A certificate of a:8002 expires soon or cannot be ordered"
               description: "Clients, agents or other nodes will then reject the node."
-              action: "`piko server status problems` names the file. Replace it; the server reloads it."
+              action: "`piko server status problems` names the cause. Replace a certificate that you supply; for an automatic one, fix the cause and run `piko server certificates --retry`."
               document: "docs/troubleshooting.md#problems"
       - {eval_time: 12m, alertname: PikoCertificateExpiresSoon, exp_alerts: []}
       - eval_time: 12m
@@ -168,7 +168,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: piko, instance: "a:8002", problem: certificate}
             exp_annotations:
-              summary: "A certificate of a:8002 has expired or is not valid yet"
+              summary: "A certificate of a:8002 is missing, has expired or is not valid yet"
               description: "Clients, agents or other nodes reject the node."
-              action: "`piko server status problems` names the file. Replace it, or correct the clock."
+              action: "`piko server status problems` names the cause. Correct the clock, or replace a certificate that you supply; for an automatic one, fix the cause and run `piko server certificates --retry`."
               document: "docs/troubleshooting.md#problems"

@@ -2,8 +2,9 @@
 // the work in its own place, and has the commands that ask a running server.
 //
 // Exit statuses: 0 done, 1 it could not be done, 2 the command line is wrong.
-internal import PikoConfig
 internal import Glibc
+internal import PikoConfig
+internal import PikoHelperJobs
 internal import PikoHelpers
 internal import PikoJSON
 internal import PikoReactor
@@ -49,11 +50,8 @@ enum CLIMain {
                 text = try become("piko-agent", words: invocation.path.dropFirst() + invocation.words)
             case .kubernetes:
                 text = try become("piko-kubernetes", words: invocation.words)
-            case .serverCheck:
-                text = try ServerCheck.run(invocation)
-            case .serverDiagnose:
-                let (found, status) = try ServerDiagnosis.run(invocation)
-                return Output.print(found) ? status : 1
+            case .serverCheck: return CheckDelegation.run(.check, invocation)
+            case .serverDiagnose: return CheckDelegation.run(.diagnose, invocation)
             case .serverStatusUpstreamEndpoints, .serverStatusClusterNodes, .serverStatusClusterNode, .serverStatusGossipNodes,
                 .serverStatusGossipNode, .serverStatusNode, .serverStatusWorkers, .serverStatusUpstreamTunnels,
                 .serverStatusUpstreamTraffic, .serverStatusClusterSummary, .serverStatusEndpoints, .serverStatusFailures, .serverUsage,

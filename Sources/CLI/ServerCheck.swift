@@ -23,6 +23,10 @@ enum ServerCheck {
             }
         }
         for warning in tenants.warnings { text += "# Warning: \(VisibleText.escaping("\(warning.key): \(warning.message)"))\n" }
+        let client = (try? FileContents.readFile(config.proxy.nodeTLS.certificate, bytesMax: 1 << 20)) ?? []
+        if !CertificateFacts.read(client).allSatisfy(\.servesClients) {
+            text += "# Warning: proxy.tls.client.cert: lacks the usage clientAuth; \(CertificateFacts.clientAdvice)\n"
+        }
         text += YAML.write(config.yaml)
         if config.server.workers == 0 {
             text += "# server.workers: 0 means \(System.processorCount) here, one for each processor\n"

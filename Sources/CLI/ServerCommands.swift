@@ -21,7 +21,7 @@ enum ServerCommands {
             memory and pipes, sysctls, the cgroup, ports, certificates and the workers' user. Each check reports ok, note, warn, \
             fail or skipped, and suggests a fix. Nothing is started or changed, but free ports are bound for a moment.
 
-            Run it as the server's user, in the server's container or service. The exit status is 1 if a check fails.
+            Without flags, a running server does the checks with its own settings, user and limits. The exit status is 1 if a check fails.
             """,
         command: .serverDiagnose, flags: CommonFlags.all + [CommonFlags.output] + ServerConfig.keys.map(FlagSpec.init),
         examples: [

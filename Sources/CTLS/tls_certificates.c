@@ -64,6 +64,7 @@ static void describe(X509 *certificate, struct ctls_certificate *out) {
     alternative_names(certificate, out->names, sizeof out->names);
     out->not_before = seconds_of(X509_get0_notBefore(certificate));
     out->not_after = seconds_of(X509_get0_notAfter(certificate));
+    out->serves_clients = (X509_get_extended_key_usage(certificate) & XKU_SSL_CLIENT) != 0;
 }
 
 size_t ctls_certificates_read(const uint8_t *pem, size_t length, struct ctls_certificate *list, size_t max) {

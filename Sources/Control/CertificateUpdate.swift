@@ -11,7 +11,7 @@ public struct CertificateUpdate: Equatable, Sendable {
     public enum Kind: UInt8, Sendable {
         /// The value is a key and a chain (PEM) that expire at `time`.
         case certificate = 1
-        /// The name is managed. Until `time`, an order is in progress.
+        /// The name is managed. Until `time`, an order is in progress. The value, if any, tells agents why the last one failed.
         case ordering = 2
         case forgotten = 3
         /// The name whose certificate serves clients that send no name.

@@ -11,6 +11,10 @@ public struct CertificateFacts: Equatable, Sendable {
     /// Seconds since 1970.
     public var notBefore: Int64
     public var notAfter: Int64
+    /// Whether its extended key usage lets a TLS client present it.
+    public var servesClients = true
+
+    public static let clientAdvice = "public CAs no longer issue client certificates, so use one from a private CA"
 
     /// More of a file, or of a peer, are not looked at.
     public static let countMax = 16
@@ -44,6 +48,7 @@ public struct CertificateFacts: Equatable, Sendable {
         names = unsafe withUnsafeBytes(of: facts.names) { unsafe Self.text($0) }
         notBefore = facts.not_before
         notAfter = facts.not_after
+        servesClients = facts.serves_clients != 0
     }
 
     private static func text(_ bytes: UnsafeRawBufferPointer) -> String {

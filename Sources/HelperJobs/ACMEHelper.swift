@@ -19,14 +19,3 @@ public enum ChallengeKind: String, Sendable {
     case tls = "tls-alpn-01"
     case dns = "dns-01"
 }
-
-/// What kind of failure ended an order. It decides when to try again.
-public enum OrderFault: String, Sendable {
-    /// The CA could not confirm that the name is ours.
-    case validation
-    case rateLimit
-    case unreachable
-    /// The CA no longer knows the account.
-    case account
-    case other
-}

@@ -22,12 +22,22 @@ public struct ACMEConfig: Equatable, Sendable {
     /// Where the server answers DNS queries for challenges. Empty: nowhere.
     public var dnsAddress = ""
     public var dnsHook = ""
+    /// 0: the CA's usual limit.
+    public var weeklyLimit = 0
+
+    public static let invalidNameAdvice =
+        "no CA certifies this name; use only letters, digits and inner hyphens, with at most 63 of them between two dots"
 
     public init() {}
 
     public var isEnabled: Bool { acceptsTerms }
     /// Whether the server can pass dns-01, which wildcards need.
     public var hasDNS: Bool { !dnsAddress.isEmpty || !dnsHook.isEmpty }
+
+    /// How many new certificates a registered domain may get in a week. Nil: no limit is known.
+    public var effectiveWeeklyLimit: Int? {
+        weeklyLimit > 0 ? weeklyLimit : FetchURL(directory)?.server.host.lowercased() == "acme-v02.api.letsencrypt.org" ? 50 : nil
+    }
 
     /// The binding's key in the URL-safe alphabet without padding. CAs hand it out in either alphabet.
     public var canonicalBindingKey: String { String(bindingKey.filter { $0 != "=" }.map { $0 == "+" ? "-" : $0 == "/" ? "_" : $0 }) }
@@ -57,6 +67,9 @@ public struct ACMEConfig: Equatable, Sendable {
         Setting(
             "names", list: \.names, placeholder: "NAME", check: nameRule,
             "More host names or wildcards that get certificates, beside those of proxy.public_url, routes and claims."),
+        Setting(
+            "weekly_limit", \.weeklyLimit, check: weeklyLimitRule,
+            "New certificates per registered domain and week. 0 means 50 at Let's Encrypt and no limit at other CAs."),
         Setting("eab.key_id", \.bindingID, placeholder: "ID", "The key ID, if the CA requires an external account binding."),
         Setting("eab.hmac_key", \.bindingKey, isSecret: true, "The key of the external account binding, in Base64."),
         Setting("eab.hmac_key_file", \.bindingKeyFile, placeholder: "FILE", "A file that contains acme.eab.hmac_key."),
@@ -84,6 +97,10 @@ public struct ACMEConfig: Equatable, Sendable {
         let isPlain = text.utf8.allSatisfy { $0 > 0x20 && $0 < 0x7f && !",:?<>".utf8.contains($0) }
         let isAddress = isPlain && parts.count == 2 && !parts[0].isEmpty && DomainName.normalised(parts[1]) != nil
         return text.isEmpty || isAddress ? nil : "is not one email address (for example ops@example.com)"
+    }
+
+    @Sendable private static func weeklyLimitRule(_ count: Int) -> String? {
+        (0...100_000).contains(count) ? nil : "must be from 0 to 100000"
     }
 
     @Sendable private static func nameRule(_ text: String) -> String? {

@@ -77,7 +77,7 @@ final class Node {
         log: log, lifecycle: lifecycle, processes: processes, inquiries: inquiries, cluster: currentCluster)
     private(set) lazy var commands = ControlCommands(
         lifecycle: lifecycle, readiness: readiness, status: status, reloader: reloader, upgrader: upgrader, disconnects: disconnects,
-        features: features)
+        selfChecker: SelfChecker(parts), features: features)
 
     /// How often the loop's counters are copied to where they are read.
     private static let publishEvery = Duration.seconds(5)

@@ -97,6 +97,8 @@ public struct Upgraded {
     public var offer: String?
     /// Set if the server takes calls in the session: the seconds until the token ends it, or 0 for never.
     public var secondsLeft: UInt64?
+    /// Set if the server orders certificates: the seconds until the agent should ask about them. 0: one is missing.
+    public var certificateDelay: Int64?
 }
 
 extension UpgradeClient {
@@ -267,6 +269,9 @@ public final class UpgradeClient: ChannelDelegate {
         }
         for field in head.fields where field.value.count <= 20 && equalsIgnoringCase(bytes, field.name, "x-piko-calls") {
             result.secondsLeft = UInt64(String(decoding: [UInt8](copying: bytes.extracting(field.value)), as: UTF8.self))
+        }
+        for field in head.fields where field.value.count <= 9 && equalsIgnoringCase(bytes, field.name, "x-piko-certificates") {
+            result.certificateDelay = Int64(String(decoding: [UInt8](copying: bytes.extracting(field.value)), as: UTF8.self))
         }
         result.sendsPreambles = Direct.names(head, bytes, .xPikoTransport, Direct.preambles)
         result.permitsEarlyData = Direct.names(head, bytes, .xPikoTransport, Direct.earlyData)

@@ -69,11 +69,16 @@ final class WorkerTLS {
     /// Whether the port's context depends on the name in the ClientHello.
     func isAutomatic(_ port: ListenerKind) -> Bool { settings[port.place].isAutomatic }
 
+    /// Whether one of the port's certificate files covers the name.
+    func hasFile(for name: String, at port: ListenerKind) -> Bool {
+        fileNames[port].map { $0.contains(name) || $0.contains(Wildcard.oneLabel(covering: name)) } ?? false
+    }
+
     /// How a client of such a port begins. Nil: its certificate is being ordered.
     func beginning(_ port: ListenerKind, name asked: String?, mayWait: Bool) -> Beginning? {
         if asked == nil, contexts[port] != nil { return beginning(port) }
         let name = asked ?? automatic.mainName
-        if let own = fileNames[port], own.contains(name) || own.contains(Wildcard.oneLabel(covering: name)) { return beginning(port) }
+        if hasFile(for: name, at: port) { return beginning(port) }
         switch automatic.choice(for: name, mayWait: mayWait) {
         case .ordering: return nil
         case .nothing: return beginning(port)

@@ -4,6 +4,7 @@ import Foundation
 import PikoConfig
 import PikoJSON
 import PikoTelemetry
+import PikoText
 import Testing
 
 @testable import PikoCLI
@@ -73,8 +74,45 @@ import Testing
         ]
         for (type, status, challenge, fault, advice) in cases {
             let document = JSONValue(fields: ["type": .string("urn:ietf:params:acme:error:\(type)"), "detail": .string("detail")])
-            let problem = ACMEProblem(document, status: status, name: "a.test", challenge: challenge)
-            #expect(problem.fault == fault && problem.text.contains(advice), "\(problem)")
+            let problem = ACMEProblem(document, status: status, about: challenge.map { .challenge($0) } ?? .order, Self.job)
+            #expect(problem.failure.fault == fault && problem.failure.text.contains(advice), "\(problem)")
         }
+    }
+
+    private static let job = CertificateJob(.order, name: "a.test", directory: "https://ca.test")
+
+    @Test func stepsAreRepeatedWithinTheirBudget() {
+        let cases: [(status: Int, type: String, retryAfter: Int, retries: Int)] = [
+            (500, "", 0, 6), (409, "", 0, 6), (429, "rateLimited", 10, 2), (429, "rateLimited", 3_600, 0), (503, "", 86_400, 2),
+            (409, "alreadyReplaced", 0, 0), (400, "malformed", 0, 0),
+        ]
+        for (status, type, retryAfter, retries) in cases {
+            let document = JSONValue(fields: ["type": .string(type)])
+            let problem = ACMEProblem(document, status: status, retryAfter: .seconds(retryAfter), about: .order, Self.job)
+            var retry = StepRetry(budget: .seconds(20))
+            let count = (0..<99).count { _ in retry.pause(after: problem) != nil }
+            #expect(count == retries, "\(problem)")
+        }
+    }
+
+    @Test func messagesKeepTheirReleasedForm() throws {
+        let (early, late) = (UnixTime(seconds: 1), UnixTime(seconds: 2))
+        let cases: [(String, OrderMessage?)] = [
+            (#"{"account":"u"}"#, .account(url: "u")), (#"{"order":"u"}"#, .order(url: "u")), (#"{"acount":"u"}"#, nil),
+            (#"{"challenge":"dns-01","answer":"a"}"#, .challenge(.dns, answer: "a")), (#"{"start":0}"#, .window(nil, retryAfter: .zero)),
+            (#"{"start":1,"end":2,"retry_after":3}"#, .window(early..<late, retryAfter: .seconds(3))),
+            (
+                #"{"chain":"c","not_before":1,"not_after":2,"id":"i"}"#,
+                .issued(chain: "c", .init(notBefore: early, notAfter: late, id: "i"))
+            ),
+            (#"{"error":"e","fault":"validation","ends_order":true}"#, .failed(OrderFailure("e", .validation))),
+        ]
+        for (text, message) in cases {
+            let released = try #require(JSONValue(document: Array(text.utf8)))
+            #expect(OrderMessage(released) == message)
+            if let message { #expect(released.allMembers.allSatisfy { message.json[$0.name] == $0.value }) }
+        }
+        #expect(CertificateJob(Self.job.json) == Self.job)
+        #expect(CertificateJob(.object(Self.job.json.allMembers.dropLast())) == nil)
     }
 }

@@ -150,14 +150,7 @@ def test_failures_say_what_to_fix_and_keep_the_old_certificate(setup):
     other = ec.generate_private_key(ec.SECP256R1()).public_key()
     ca.forged = {"garbage.test": b"\xff\0", "key.test": pem(ca.sign("key.test", other)), "name.test": pem(ca.sign("x.test", other))}
     ca.refusals["caa.test"] = Refusal("caa", "CAA record\x1b[2J forbids it", 403)
-    passes = ca.passes
-
-    def resolves(kind, target, order, answer):
-        if order["name"] == "dns.test":
-            raise Refusal("dns", "NXDOMAIN")
-        return passes(kind, target, order, answer)
-
-    ca.passes = resolves
+    ca.invalid["dns.test"] = Refusal("dns", "NXDOMAIN")
     node = setup.node(setup.config({}, names=list(expected)))
     node.expected_errors.append("account.json")  # the stored certificates have no account
     for name, text in expected.items():
@@ -204,7 +197,7 @@ def test_retry_after_outlasts_a_restart(setup):
 def test_one_token_cannot_use_up_the_limit(setup):
     folder = setup.ca.folder(setup.storage)
     (folder / "orders").write_text("".join(f"{n} {int(time.time())} e{n}.{DOMAIN} - new issued\n" for n in range(47)))
-    node = setup.node(setup.config())
+    node = setup.node(setup.config(weekly_limit=50))
     issued(node, DOMAIN)
     setup.ca.refusals[f"refused.{DOMAIN}"] = Refusal("rateLimited", "no", 429, {"Retry-After": 7200})
     setup.agent(node, "refused", sub="mallory")

@@ -1,4 +1,4 @@
-"""How the server reaches providers and key sets: through a proxy, with a private CA, and past a dead address."""
+"""How the server reaches CAs, providers and key sets: through a proxy, with a private CA, and past a dead address."""
 # ruff: noqa: F811
 
 import socket
@@ -8,6 +8,8 @@ from pathlib import Path
 
 import pytest
 
+from support.acme import DOMAIN, issued, setup  # noqa: F401
+from support.acme_ca import Authority
 from support.certificates import certificates  # noqa: F401
 from support.connect_proxy import NO_ENVIRONMENT, connect_proxy  # noqa: F401
 from support.login_site import APP, UNAVAILABLE, logged_in, providers  # noqa: F401
@@ -48,6 +50,14 @@ def test_providers_and_key_sets_are_reached_through_a_proxy(new_node, tunnel, pr
     proxy.credentials = "piko:another"
     assert verdict(Browser(provider, node).follow(f"{APP}/")) == UNAVAILABLE
     assert "(HTTPS_PROXY) rejected the credentials" in node.wait_log("a login failed")["err"] and "hidden-word" not in node.log
+
+
+def test_a_ca_is_reached_through_a_proxy(setup, tmp_path, connect_proxy, certificates, transport):
+    setup.ca.close()
+    setup.ca, proxy = Authority(tmp_path, "other.test", tls(certificates, "other")), connect_proxy()
+    config = setup.config(root_cas=str(certificates / "authority.pem"))
+    issued(setup.new_node(workers=1, config=config, environment={**NO_ENVIRONMENT, "HTTPS_PROXY": proxy.url()}), DOMAIN)
+    assert set(proxy.tunnels) == {f"other.test:{setup.ca.server.server_port}"}
 
 
 def test_a_private_ca_counts_only_for_its_provider(new_node, tunnel, providers, certificates):

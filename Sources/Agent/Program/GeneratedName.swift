@@ -4,6 +4,7 @@ internal import Glibc
 internal import PikoAuthentication
 internal import PikoCrypto
 internal import PikoReactor
+internal import PikoText
 
 /// Generates endpoint names.
 enum GeneratedName {
@@ -11,9 +12,20 @@ enum GeneratedName {
         separator: " ")
     private static let alphabet: [Character] = Array("abcdefghijkmnpqrstuvwxyz23456789")
     private static let seedBytes: Int = 32
+    /// Starts every seed that was made after 0.3.0. Older seeds keep one name for each spelling, because users have published those.
+    static let seedMark = Array("piko-v2:".utf8)
 
     /// Five bits of each byte, as letters and digits that don't look alike.
     static func letters(_ bytes: some Sequence<UInt8>) -> String { String(bytes.map { alphabet[Int($0 & 31)] }) }
+
+    /// One spelling for a port of this machine. Each other name would cost another certificate.
+    static func spelling(of service: String, seed: [UInt8]) -> String {
+        let address = service.hasPrefix("http://") ? service.dropFirst(7).dropLast(service.hasSuffix("/") ? 1 : 0) : service[...]
+        let parts = address.lowercased().split(separator: ":" as Character, omittingEmptySubsequences: false)
+        guard seed.starts(with: seedMark), parts.count == 2, ["", "localhost", "127.0.0.1"].contains(parts[0]), let port = UInt16(parts[1])
+        else { return service }
+        return String(port)
+    }
 
     /// A word and 65 random bits.
     static func name(seed: [UInt8], service: String) -> String {
@@ -24,7 +36,7 @@ enum GeneratedName {
     /// Adapts a generated name to the endpoints that a token permits, by putting one of the token's prefixes in front.
     static func name(_ name: String, within permission: EndpointPermission?) throws(ProgramError) -> String {
         guard let permission, let permitted: [String] = permission.names, !permission.permits(Array(name.utf8)) else { return name }
-        let prefixes: [String] = permitted.filter { $0.hasSuffix("*") }.map { String($0.dropLast()) }
+        let prefixes: [String] = permitted.compactMap(Wildcard.prefix)
         // An exact name is not taken silently: another agent may serve it, and the two would share its requests.
         guard let prefix: String = prefixes.first(where: { !$0.contains(".") }) ?? prefixes.first else {
             let names: String = TerminalText.safe(permitted.prefix(5).joined(separator: ", ")) + (permitted.count > 5 ? ", ..." : "")
@@ -58,7 +70,7 @@ enum GeneratedName {
                 let note: String = "piko: \(path) is damaged or unreadable, so generated names change; it is kept as \(path).damaged\n"
                 InheritedOutput.write(descriptor: 2, bytes: note.utf8Span.span)
             }
-            let seed: [UInt8] = Random.bytes(seedBytes)
+            let seed: [UInt8] = seedMark + Random.bytes(seedBytes - seedMark.count)
             try FileContents.replace(path, with: seed)
             return seed
         } catch {

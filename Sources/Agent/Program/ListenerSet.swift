@@ -402,7 +402,7 @@ final class ListenerSet {
         }
         switch event {
         case .connected, .refused, .lost: noteChange(of: entry)
-        case .connecting, .claimed, .draining: break
+        case .connecting, .certificates, .claimed, .draining: break
         }
     }
 

@@ -29,8 +29,12 @@ final class ListenerWatch {
     var publicURL: String? { isHTTP ? claimed.first ?? clientURL : nil }
     /// The addresses of the listener's own hosts and port.
     private var claimed: [String] = []
-    /// The addresses to tell the user.
-    var addresses: [String] { claimed.isEmpty ? publicURL.map { [$0] } ?? [] : claimed }
+    private var missingCertificates = MissingCertificates.hosts([:])
+    private var granted: [String] { claimed.isEmpty ? publicURL.map { [$0] } ?? [] : claimed }
+    /// The addresses to tell the user, without those that have no certificate.
+    var addresses: [String] { granted.filter { missingCertificate(of: $0) == nil } }
+    /// The hosts of the other addresses. The reason is empty while an order is on its way.
+    var uncertifiedHosts: [(host: String, reason: String)] { granted.compactMap(missingCertificate) }
     /// Where clients reach a TLS listener, if the server passes TLS through on its HTTPS port.
     var passThroughAddress: String? {
         guard isTLS, let url = clientURL.flatMap({ try? ServerURL(settingText: $0) }), url.isSecure else { return nil }
@@ -56,6 +60,13 @@ final class ListenerWatch {
         return "Cannot reach \(target)" + (isDown ? ". Start the service, or check its address." : ": \(reason)")
     }
 
+    private func missingCertificate(of address: String) -> (host: String, reason: String)? {
+        guard missingCertificates != .hosts([:]), address.hasPrefix("https://"), let url = try? ServerURL(settingText: address) else {
+            return nil
+        }
+        return missingCertificates.reason(for: url.host).map { (url.host, $0) }
+    }
+
     func note(_ event: TunnelEvent) {
         switch event {
         case .connecting(let server): if !isConnected() { self.server = server }
@@ -63,6 +74,7 @@ final class ListenerWatch {
             self.server = server
             clientURL = url.flatMap(Self.validURL)
             failure = nil
+        case .certificates(let missing): missingCertificates = missing
         case .claimed(let addresses): claimed = addresses
         case .refused(let server, let error) where error.description.contains(ClaimRefusal.prefix):
             fail("Cannot connect to \(server): \(error)")

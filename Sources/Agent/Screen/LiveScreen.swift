@@ -98,6 +98,7 @@ final class LiveScreen: LogSink {
     private func update() {
         let before: ScreenLayout = layout
         layout.facts = state.facts
+        let showsQRCode = showsQRCode && state.listeners.first?.uncertifiedHosts.isEmpty == true
         let url: String? = showsQRCode ? state.listeners.first?.publicURL : nil
         if url != encodedURL { (encodedURL, layout.qrCode) = (url, url.flatMap(QRCode.init)?.lines ?? []) }
         if showsQRCode, layout.qrCode.isEmpty, state.listeners.first?.isConnected() == true {

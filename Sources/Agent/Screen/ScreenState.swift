@@ -57,6 +57,9 @@ struct ScreenState {
         }
         if let inspectorURL { facts.append(Fact("Inspector", inspectorURL)) }
         if let failure: String = listeners.lazy.compactMap(\.failure).first { facts.append(Fact("Problem", failure, .bad)) }
+        for (host, reason) in listeners.flatMap(\.uncertifiedHosts).filter({ !$0.reason.isEmpty }).prefix(Self.listenersMax) {
+            facts.append(Fact("Problem", "No certificate for \(host): \(reason)", .bad))
+        }
         if let problem: String = listeners.lazy.compactMap(\.serviceProblem).first { facts.append(Fact("Problem", problem, .bad)) }
         return facts + notices.map { Fact("Warning", $0.text, .warning) }
     }
@@ -71,12 +74,14 @@ struct ScreenState {
         if let ending { return Fact("Status", ending, .warning) }
         let waiting: ListenerWatch? = listeners.first { !$0.isConnected() }
         if let waiting { return Fact("Status", "connecting to \(waiting.server.isEmpty ? "the server" : waiting.server)", .warning) }
+        if listeners.contains(where: { !$0.uncertifiedHosts.isEmpty }) { return Fact("Status", "waiting for a certificate", .warning) }
         return Fact("Status", "online at \(listeners.first?.server ?? "")", .good)
     }
 
     /// The address, or a command that reaches the endpoint. Without a public URL, the command assumes the default proxy port.
     private func address(of listener: ListenerWatch) -> Fact {
         if let url: String = listener.addresses.first { return Fact("Address", url, .strong) }
+        if let host = listener.uncertifiedHosts.first?.host { return Fact("Address", "not ready (\(host))", .warning) }
         guard listener.isConnected(), let server: ServerURL = connect.servers.first else { return Fact("Endpoint", listener.endpoint) }
         if !listener.isHTTP, let profile: String = Profile.name(ofTokenFile: connect.token.file) {
             if let address: String = listener.passThroughAddress { return Fact("Address", address, .strong) }

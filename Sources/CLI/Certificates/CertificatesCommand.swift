@@ -28,12 +28,14 @@ enum CertificatesCommand {
         return StatusTable.write(.array(table), keys: "name") + (hidden > 0 ? "and \(hidden) more\n" : "")
     }
 
-    static func diagnose(_ config: ServerConfig, into report: inout Diagnosis) {
-        guard config.acme.isEnabled else { return }
+    /// `asksAnyServer`: the running server may have other settings than these.
+    static func diagnose(_ config: ServerConfig, asksAnyServer: Bool, into report: inout Diagnosis) {
+        guard config.acme.isEnabled || asksAnyServer else { return }
         if !config.acme.dnsHook.isEmpty, (try? FileContents.checkExecutable(config.acme.dnsHook)) == nil {
             report.add("acme.dns.hook", .fail, "\(config.acme.dnsHook) can't be executed", hint: "correct the path, or run chmod +x")
         }
         guard let answer = try? ControlCommand.answer("certificates", config, within: .seconds(2)) else {
+            guard config.acme.isEnabled else { return }
             return report.add("certificates", .note, "no server runs; it will order them from \(config.acme.directory)")
         }
         // The server lists the worst first.

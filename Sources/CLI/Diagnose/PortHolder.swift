@@ -1,6 +1,7 @@
 // Which process has a port, as far as this user may see it.
 
 internal import PikoConfig
+internal import PikoHelperJobs
 internal import PikoJSON
 internal import PikoReactor
 internal import PikoServerSettings
@@ -43,7 +44,7 @@ struct PortHolder: Equatable {
 enum KernelFile {
     /// The text; nil where it can't be read.
     static func text(_ path: String) -> String? {
-        guard let bytes = try? FileContents.read(path, bytesMax: 16_777_216) else { return nil }
+        guard let bytes = try? FileContents.read(path, bytesMax: 16_777_216) else { return CheckDelegation.request?.kernelFiles[path] }
         return String(decoding: bytes, as: UTF8.self)
     }
 }

@@ -3,6 +3,7 @@
 
 internal import PikoConfig
 internal import PikoCrypto
+internal import PikoHelperJobs
 internal import PikoHelpers
 internal import PikoReactor
 internal import PikoServerSettings
@@ -14,8 +15,16 @@ struct ServerDiagnosis {
     private let config: ServerConfig
     private var report = Diagnosis()
 
-    /// What to print, and the exit status.
-    static func run(_ invocation: Invocation) throws(CommandFailure) -> (text: String, status: Int32) {
+    /// The files that a hardened unit hides from the server.
+    static var kernelFiles: [String] {
+        let more = ["kernel.osrelease", "kernel.io_uring_disabled", "net.ipv4.tcp_slow_start_after_idle", "net.ipv4.tcp_congestion_control"]
+        return (MachineFacts.sysctlNames + more).map(path) + ["/proc/net/sockstat"]
+    }
+
+    private static func path(ofSysctl name: String) -> String { "/proc/sys/" + String(name.map { $0 == "." ? "/" : $0 }) }
+
+    /// What to print, and the exit status. `warning`: why these may be the wrong settings.
+    static func run(_ invocation: Invocation, warning: String?) throws(CommandFailure) -> (text: String, status: Int32) {
         let format: Diagnosis.Format
         do throws(ConfigError) {
             format = Diagnosis.Format(rawValue: try invocation.diagnosisOutput()) ?? .table
@@ -25,9 +34,12 @@ struct ServerDiagnosis {
         var report = Diagnosis()
         do throws(CommandFailure) {
             let config = try ConfigurationFile.load(ServerConfig.self, invocation, environment: ProgramEnvironment.variables)
-            _ = try ServerCheck.readTenants(config, invocation.expandsEnvironment ? ProgramEnvironment.variables : nil)
+            let whole = try ServerCheck.readTenants(config, invocation.expandsEnvironment ? ProgramEnvironment.variables : nil)
             var diagnosis = ServerDiagnosis(config: config)
-            diagnosis.look()
+            let source = CheckDelegation.request == nil ? "valid" : "the running server's, valid"
+            diagnosis.report.add("configuration", warning == nil ? .ok : .warn, warning ?? "\(source) (piko server check prints it)")
+            for found in whole.warnings.prefix(10) { diagnosis.report.add(found.key, .warn, found.message) }
+            diagnosis.look(asksAnyServer: warning != nil)
             report = diagnosis.report
         } catch {
             report.add("configuration", .fail, error.message)
@@ -37,8 +49,7 @@ struct ServerDiagnosis {
 
     private init(config: ServerConfig) { self.config = config }
 
-    private mutating func look() {
-        report.add("configuration", .ok, "valid (piko server check prints it)")
+    private mutating func look(asksAnyServer: Bool) {
         report.add("kernel", .ok, KernelFile.text("/proc/sys/kernel/osrelease").map { "Linux \(Self.line($0))" } ?? "unknown")
         lookAtPrograms()
         lookAtBackend()
@@ -46,7 +57,8 @@ struct ServerDiagnosis {
         report.add(Diagnosis.longPaths(chosen: config.upstream.congestionControl, KernelFile.text))
         lookAtPorts()
         lookAtCertificates()
-        CertificatesCommand.diagnose(config, into: &report)
+        for check in DomainReadiness.records(of: config.server.domain) { report.add(check) }
+        CertificatesCommand.diagnose(config, asksAnyServer: asksAnyServer, into: &report)
         lookAtStateFolder()
         for check in ProviderCommand.checks(config) { report.add(check) }
         lookAtUser()
@@ -98,8 +110,7 @@ struct ServerDiagnosis {
         facts.descriptors = limits["Max open files"]
         facts.lockedMemory = limits["Max locked memory"]
         for name in MachineFacts.sysctlNames {
-            let path = "/proc/sys/" + name.map { $0 == "." ? "/" : String($0) }.joined()
-            if let text = KernelFile.text(path) { facts.sysctls[name] = KernelText.numbers(text) }
+            if let text = KernelFile.text(path(ofSysctl: name)) { facts.sysctls[name] = KernelText.numbers(text) }
         }
         facts.pageBytes = System.pageBytes
         facts.socketPages = KernelFile.text("/proc/net/sockstat").flatMap(KernelText.socketPages)
@@ -137,6 +148,7 @@ struct ServerDiagnosis {
     private static func port(_ key: String, _ address: BindAddress, _ running: RunningServer?, isTCP: Bool) -> Diagnosis.Check {
         let name = isTCP ? key : "\(key) (UDP)"
         let text = address.settingText
+        if CheckDelegation.request != nil, running?.ports.contains(address.port) == true { return .init(name, .ok, "the server listens on \(text)") }
         let addresses: [SocketAddress]
         if address.host.isEmpty {
             addresses = ["::", "0.0.0.0"].compactMap { SocketAddress(address: $0, port: address.port) }
@@ -193,6 +205,12 @@ struct ServerDiagnosis {
             for certificate in CertificateFacts.read(bytes) {
                 let (text, verdict, hint) = Diagnosis.validity(notBefore: certificate.notBefore, notAfter: certificate.notAfter, now: now)
                 let names = certificate.names.isEmpty ? certificate.subject : certificate.names
+                if setting == "proxy.tls.client", !certificate.servesClients {
+                    // Nodes send the certificate only to a port that asks for one.
+                    let isUsed = !config.proxy.tls.clientAuthorities.isEmpty || !config.admin.tls.clientAuthorities.isEmpty
+                    report.add(setting, isUsed ? .fail : .warn, "\(file): \(names) lacks the usage clientAuth", hint: CertificateFacts.clientAdvice)
+                    continue
+                }
                 report.add(setting, verdict, "\(file): \(names), \(text)", hint: hint)
             }
         }
@@ -257,7 +275,7 @@ struct ServerDiagnosis {
     }
 
     private mutating func lookAtClock() {
-        switch SystemClock.isSynchronised {
+        switch SystemClock.isSynchronised ?? CheckDelegation.request?.isClockSynchronised {
         case true?: report.add("clock", .ok, "synchronized by NTP")
         case false?:
             report.add(

@@ -87,12 +87,17 @@ enum SetupCommand {
         }
         guard restart() else { throw undo(backup: backup, removesDropIn: !hadDropIn) }
         _ = Subprocess.run(["systemctl", "enable", unit])
-        let domain = config.server.domain
+        _ = Output.print("Wrote \(configPath) and restarted \(unit). The previous file is \(backup).\n")
+        var service = config
+        service.server.controlSocket = ControlSocketPath.system
+        let (domain, missing) = (config.server.domain, DomainReadiness.wait(for: service))
+        if missing.isEmpty { return "\(domain) has its DNS records and a certificate. Invite a user:\n  piko server invite NAME\n" }
         return """
-            Wrote \(configPath) and restarted \(unit). The previous file is \(backup).
-            Point \(domain) and *.\(domain) at this machine, and open ports 80 and 443. If something is missing, the log says so:
-              journalctl -u piko-server
-            Then invite a user:
+            Users can't reach the server yet:
+              \(missing.joined(separator: "\n  "))
+            Point \(domain) and *.\(domain) at this machine, and open ports 80 and 443. Then check again, and invite a user:
+              piko server certificates --retry
+              piko server diagnose
               piko server invite NAME
 
             """

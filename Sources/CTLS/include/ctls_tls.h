@@ -133,6 +133,7 @@ struct ctls_certificate {
     char issuer[CTLS_TEXT_BYTES];
     char names[2 * CTLS_TEXT_BYTES]; /* host names and addresses, with commas between them */
     int64_t not_before, not_after;   /* seconds since 1970 */
+    int serves_clients;              /* whether its extended key usage permits clientAuth */
 };
 
 /* Reads the certificates of a PEM file, `max` at most: how many were read. */

@@ -9,6 +9,7 @@ internal import PikoMemory
 internal import PikoReactor
 internal import PikoTelemetry
 internal import PikoText
+internal import PikoTunnels
 internal import PikoWire
 
 /// A response of the CA.
@@ -21,10 +22,18 @@ struct ACMEAnswer {
 
     var json: JSONValue { (try? JSONValue.parse(body.span)) ?? .null }
 
+    /// Throws if something else has answered in the CA's place, such as a maintenance page.
+    func document() throws(ACMEProblem) -> JSONValue {
+        if case .object(let members) = json { return .object(members) }
+        var problem = ACMEProblem.nonsense("it is not JSON")
+        problem.isTransient = true
+        throw problem
+    }
+
     /// `name`: in lower case.
     func header(_ name: String) -> String? {
         for line in head.split(whereSeparator: { $0 == 0x0A || $0 == 0x0D }).dropFirst() {
-            guard line.prefix(name.utf8.count + 1).map({ $0 | 0x20 }).elementsEqual("\(name):".utf8) else { continue }
+            guard ASCII.lowercased(line.prefix(name.utf8.count + 1)).elementsEqual("\(name):".utf8) else { continue }
             var value = line.dropFirst(name.utf8.count + 1).drop { $0 <= 0x20 }
             while let last = value.last, last <= 0x20 { value.removeLast() }
             return String(decoding: value, as: UTF8.self)
@@ -34,11 +43,11 @@ struct ACMEAnswer {
 
     var date: Int64? { header("date").flatMap(HTTPDate.seconds(of:)) }
 
-    /// In seconds, at most a week; 0 if there is none.
-    var retryAfter: Int64 {
-        guard let text = header("retry-after") else { return 0 }
+    /// At most a week; zero if there is none.
+    var retryAfter: Duration {
+        guard let text = header("retry-after") else { return .zero }
         let seconds = Int64(text) ?? HTTPDate.seconds(of: text).map { $0 - (date ?? ACMEClient.now) } ?? 0
-        return min(max(seconds, 0), 7 * 86_400)
+        return .seconds(min(max(seconds, 0), 7 * 86_400))
     }
 }
 
@@ -49,33 +58,35 @@ final class ACMEClient {
     private(set) var skew: Int64 = 0
     /// The account's URL; empty until it is registered.
     var account: String
-    private let job: JSONValue
+    private let job: CertificateJob
     private let key: SigningKey
     /// The members are in the order that the thumbprint needs (RFC 7638).
     private let publicKey: JSONValue
-    private var secure: TLSContext?
+    private let web: WebClient
     private var nonce: String?
 
     private static let requestTime = Duration.seconds(30)
-    private static let bytesMax = 262_144
     private static let noncesMax = 20
 
     static var now: Int64 { Int64(SystemClock.unixNanoseconds / 1_000_000_000) }
 
     static func encoded(_ bytes: [UInt8]) -> String { String(decoding: Base64.url.encode(bytes), as: UTF8.self) }
 
-    /// Fetches the directory.
-    init(_ job: JSONValue) throws(ACMEProblem) {
+    init(_ job: CertificateJob) throws(ACMEProblem) {
         self.job = job
-        account = job.text("account")
-        let pem = Array(job.text("account_key").utf8)
+        web = WebClient(roots: Array(job.roots.utf8), rootsKey: "acme.root_cas")
+        account = job.accountURL
+        let pem = Array(job.accountKey.utf8)
         guard let key = try? SigningKey(pem: pem), key.algorithm == .es256, let point = ACMECrypto.point(of: pem) else {
             throw ACMEProblem("account.json in acme.storage is unreadable or damaged; restore it, or remove it to get a new account")
         }
         self.key = key
         let (x, y) = (Self.encoded(Array(point[..<32])), Self.encoded(Array(point[32...])))
         publicKey = JSONValue(fields: ["crv": .string("P-256"), "kty": .string("EC"), "x": .string(x), "y": .string(y)])
-        let answer = try get(job.text("directory"))
+    }
+
+    func readDirectory() throws(ACMEProblem) {
+        let answer = try get(job.directory)
         directory = answer.json
         guard directory["newOrder"]?.string != nil else { throw .nonsense("the directory has no newOrder") }
         skew = answer.date.map { $0 - ACMEClient.now } ?? 0
@@ -85,17 +96,20 @@ final class ACMEClient {
     }
 
     func authorization(for token: String) -> String {
-        "\(token).\(Self.encoded(ACMECrypto.digest(publicKey.documentText)))"
+        "\(token).\(Self.encoded(SHA256.hash(publicKey.documentText)))"
     }
 
     /// Creates the account, or finds the one that has our key.
     func register() throws(ACMEProblem) {
         let url = directory.text("newAccount")
         var members = [JSONMember("termsOfServiceAgreed", .bool(true))]
-        let (email, id) = (job.text("email"), job.text("eab_id"))
+        let (email, id) = (job.email, job.bindingID)
         if !email.isEmpty { members.append(JSONMember("contact", .array([.string("mailto:\(email)")]))) }
         if !id.isEmpty {
-            let text = Array(job.text("eab_key").utf8)
+            guard !email.isEmpty || directory["meta"]?["caaIdentities"]?.allStrings.contains("pki.goog") != true else {
+                throw ACMEProblem("set acme.email; without it, this CA would refuse the account and void the key in acme.eab")
+            }
+            let text = Array(job.bindingKey.utf8)
             guard let secret = Base64.url.decode(text.span), let signer = try? SigningKey(secret: secret) else {
                 throw ACMEProblem("acme.eab.hmac_key is not Base64; copy it as the CA shows it")
             }
@@ -140,35 +154,23 @@ final class ACMEClient {
 
     private func checked(_ answer: ACMEAnswer) throws(ACMEProblem) -> ACMEAnswer {
         if (200..<300).contains(answer.status) { return answer }
-        var problem = ACMEProblem(answer.json, status: answer.status, name: job.text("name"))
-        if problem.type.isEmpty, problem.fault == .other { problem.text += "; check acme.directory" }
-        problem.retryAfter = answer.retryAfter
-        throw problem
-    }
-
-    private func trust() throws(ACMEProblem) -> TLSContext {
-        let roots = Array(job.text("roots").utf8)
-        do {
-            return try TLSClientMaterial(trust: roots.isEmpty ? .system : .authorities(roots)).context()
-        } catch {
-            throw ACMEProblem("acme.root_cas: \(error.description)")
-        }
+        let isRegistering = account.isEmpty && job.task == .order && directory != .null
+        throw ACMEProblem(
+            answer.json, status: answer.status, retryAfter: answer.retryAfter, about: isRegistering ? .newAccount : .order, job)
     }
 
     private func send(_ method: Method, _ text: String, body: [UInt8]? = nil) throws(ACMEProblem) -> ACMEAnswer {
-        guard let url = FetchURL(text), url.server.isSecure || job.text("directory").hasPrefix("http://") else {
+        guard let url = FetchURL(text), url.server.isSecure || job.directory.hasPrefix("http://") else {
             throw .nonsense("\"\(ACMEProblem.quoted(text))\" is not an https URL")
         }
-        if url.server.isSecure, secure == nil { secure = try trust() }
-        let fields = ["User-Agent: piko/\(BuildInfo.version)"] + (body == nil ? [] : ["Content-Type: application/jose+json"])
-        let request = ClientRequest(method, url.target, host: url.server.authority, fields: fields, body: body)
+        let fields = body == nil ? [] : ["Content-Type: application/jose+json"]
         let answer: ACMEAnswer
-        do throws(CommandFailure) {
-            let questioner = try Questioner(within: Self.requestTime, answerBytesMax: Self.bytesMax)
-            answer = ACMEAnswer(try questioner.send(request, to: url.server, secure: url.server.isSecure ? secure : nil))
+        do throws(RequestFailure) {
+            answer = ACMEAnswer(try web.send(method, url, fields: fields, body: body, within: Self.requestTime))
         } catch {
-            let advice = error.message.contains("issuer") || error.message.contains("self-signed") ? "; check acme.root_cas" : ""
-            throw ACMEProblem("cannot reach the CA at \(url.server.authority): \(error.message)\(advice)", .unreachable)
+            var problem = ACMEProblem("cannot reach the CA at \(url.server.authority): \(error.description)", .unreachable)
+            problem.isTransient = error.isTransient
+            throw problem
         }
         nonce = answer.header("replay-nonce") ?? nonce
         return answer

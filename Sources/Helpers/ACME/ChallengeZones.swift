@@ -1,5 +1,7 @@
 // An authoritative DNS server (RFC 1035, RFC 6891) for the zones `_acme-challenge.DOMAIN`, and for nothing else. Pure.
 
+import PikoText
+
 /// The zones and their TXT records.
 struct ChallengeZones {
     /// Labels in lower case.
@@ -85,7 +87,7 @@ struct ChallengeZones {
             // The first name of a message has nothing to point to, so it is never compressed.
             let end = offset + 1 + Int(query[offset])
             guard query[offset] < 64, end <= query.count, end - 12 < 255 else { return nil }
-            question.name.append(query[offset + 1..<end].map { (0x41...0x5A).contains($0) ? $0 | 0x20 : $0 })
+            question.name.append(ASCII.lowercased(query[offset + 1..<end]))
             offset = end
         }
         guard offset + 5 <= query.count else { return nil }

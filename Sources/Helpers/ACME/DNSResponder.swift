@@ -26,11 +26,8 @@ final class DNSResponder: ListenerDelegate {
         let listener = try Listener(supervisor.loop, adopting: OwnedDescriptor(5), delegate: responder)
         if ProgramEnvironment.variables[ACMEHelper.unfilteredVariable] == nil { _ = try Confinement.filterSystemCalls() }
         while let message = supervisor.next() {
-            var values: [String: [String]] = [:]
-            if case .object(let domains)? = message["domains"] {
-                for domain in domains { values[domain.name] = domain.value.array?.compactMap(\.string) }
-            }
-            responder.zones = ChallengeZones(values, server: message.text("server"))
+            let records = ChallengeRecords(message)
+            responder.zones = ChallengeZones(records.values, server: records.server)
             supervisor.send(.object([]))
         }
         socket.close()
@@ -57,7 +54,8 @@ private final class DNSDatagrams: DatagramDelegate {
 
     override func datagram(_ socket: DatagramSocket, bytes: Span<UInt8>, from: SocketAddress) {
         guard let response = responder.zones.response(to: [UInt8](copying: bytes), isDatagram: true) else { return }
-        socket.send(response.span, to: from)
+        // Resolvers drop an answer from another address than they asked (RFC 2181 section 4.1).
+        socket.reply(response.span)
     }
 }
 

@@ -104,6 +104,7 @@ final class Registration: @unchecked Sendable {
     private func note(_ event: TunnelEvent) {
         switch event {
         case .connecting(let server): publish(.connecting(server: server))
+        case .certificates: break
         case .claimed(let addresses): claimedAddress = addresses.first
         case .connected(let server, let isDirect, let publicURL):
             hasConnected = true

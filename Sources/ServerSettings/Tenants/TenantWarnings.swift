@@ -8,7 +8,7 @@ extension ServerConfig {
         // Only the first warnings are logged, and shared keys matter most.
         return Self.shared(tenants.enumerated().map { ("upstream.tenants.\($0).auth", $1.id, $1.auth) })
             + Self.shared(tenants.enumerated().map { ("upstream.tenants.\($0).proxy_auth", $1.id, $1.proxyAuth) })
-            + RulesConfig.warnings(self) + weakSecrets
+            + RulesConfig.warnings(self) + ACMEWarnings.all(self) + weakSecrets
     }
 
     /// One warning for each tenant that accepts the tokens of an earlier tenant.

@@ -1,5 +1,6 @@
 // The commands of the control socket.
 
+import PikoHelperJobs
 import PikoJSON
 import PikoTelemetry
 
@@ -11,6 +12,7 @@ struct ControlCommands {
     let reloader: Reloader
     let upgrader: Upgrader
     let disconnects: DisconnectService
+    let selfChecker: SelfChecker
     let features: [any NodeFeature]
 
     /// Makes the reply to a request, and gives it to `reply` now or when it is done.
@@ -29,6 +31,7 @@ struct ControlCommands {
                 reply(failure("the node is \(lifecycle.machine.stateName)"))
             }
         case "disconnect": disconnects.disconnect(request, reply)
+        case SelfCheck.command: selfChecker.run(request, reply)
         default:
             for feature in features { if let run = feature.commands[command] { return run(request, reply) } }
             reply(failure("unknown command \"\(command)\""))

@@ -8,6 +8,8 @@ package enum TunnelEvent {
     case connected(server: String, isDirect: Bool, publicURL: String?)
     /// The server granted the listener's hosts and port, which clients reach at these addresses. `connected` follows.
     case claimed(addresses: [String])
+    /// Which addresses have no certificate. It comes before `claimed` and `connected`, and again after each change.
+    case certificates(missing: MissingCertificates)
     /// The attempt failed and another will follow. The error has no status if the server did not answer.
     case refused(server: String, ConnectError)
     /// The server asked the tunnel to move. The tunnel keeps serving until its replacement is connected.

@@ -30,7 +30,7 @@ package final class TunnelListener {
     /// The server that the next attempt goes to.
     private var connector: ServerConnector
     private let service: TunnelService
-    private let logger: Logger
+    let logger: Logger
     private let retiredSessionsMax: Int
     private let transport: TransportChoice
     private let keepAlive: Duration
@@ -289,6 +289,7 @@ package final class TunnelListener {
         pool?.granted(connection.upgraded.pool, credential: connection.upgraded.credential, by: connector, needsClearPath: needsClearPath)
         send(.opened)
         hasTried = true
+        report(.certificates(missing: connection.upgraded.certificateDelay == 0 ? .unknown : .hosts([:])))
         if let addresses = claims?.addresses, !addresses.isEmpty { report(.claimed(addresses: addresses)) }
         report(.connected(server: sessionServer, isDirect: isDirect, publicURL: connection.upgraded.publicURL))
     }

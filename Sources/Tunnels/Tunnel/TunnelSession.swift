@@ -31,6 +31,7 @@ final class TunnelSession: MuxSessionDelegate, StreamOwner {
     private let loop: Loop
     private var mux: MuxSession?
     private var line: SessionLine?
+    private var certificates: CertificateWatch?
     private var connections: [ObjectIdentifier: any DrainableConnection] = [:]
     private var settle: CallbackTimer?
     private var lossWatch = LossWatch()
@@ -58,6 +59,12 @@ final class TunnelSession: MuxSessionDelegate, StreamOwner {
             let line = SessionLine(mux, connection, secondsLeft: secondsLeft, pool: listener.pool)
             self.line = line
             keeper.sessionBegan(line)
+        }
+        if let delay = connection.upgraded.certificateDelay {
+            let line = line ?? SessionLine(mux, connection, secondsLeft: 0, pool: nil)
+            certificates = CertificateWatch(line, delay: delay, endpoint: listener.endpoint, logger: listener.logger) {
+                listener.report(.certificates(missing: $0))
+            }
         }
     }
 
@@ -88,6 +95,7 @@ final class TunnelSession: MuxSessionDelegate, StreamOwner {
         guard !isRetired, let mux else { return }
         isRetired = true
         line?.end()
+        certificates = nil
         if isOriginal { return closeWhenIdle(until: loop.now + Self.idleWait) }
         settle = CallbackTimer(loop) { [unowned self] in
             isTimeOver = true
@@ -196,6 +204,7 @@ final class TunnelSession: MuxSessionDelegate, StreamOwner {
         settle = nil
         mux = nil
         line?.end()
+        certificates = nil
         connections = [:]
         listener.sessionEnded(self, error: error, failure: session.failure)
     }

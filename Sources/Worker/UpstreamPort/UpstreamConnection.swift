@@ -186,7 +186,8 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
         ]
         let granted = elements.filter(\.0).map { "\($0.1)" }
         if !granted.isEmpty { answer.append("x-piko-transport: \(granted.joined(separator: ", "))\r\n") }
-        if let url = publicURL(of: tunnel.endpoint) { answer.append("x-piko-public-url: \(url)\r\n") }
+        if let url = port.publicURL(of: tunnel.endpoint) { answer.append("x-piko-public-url: \(url)\r\n") }
+        if tunnel.origin.isOurs, port.connections.entrances.tls.isAutomatic(.proxy) { answer.append(AddressReport(tunnel, port).header) }
         if otherTunnels > 0, tunnel.origin.isOurs { answer.append("x-piko-other-tunnels: \(otherTunnels)\r\n") }
         if let offer = tunnel.offer { answer.append(OfferHeader.answer(offer.offer, for: tunnel.endpoint, port.authentications.visitors)) }
         if tunnel.origin.isOurs, withHeadBytes({ bytes in head.value(named: "x-piko-calls", in: bytes) != nil }) {
@@ -208,15 +209,6 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
             port.tunnels.lost(lost, of: tunnel.endpoint)
         }
         port.connections.untrack(self, isOpen: true)
-    }
-
-    /// Where clients reach the endpoint. Nil if no URL is configured, or if the name does not fit into one label of a host name.
-    private func publicURL(of endpoint: Endpoint) -> String? {
-        let tenants = port.authentications.tenants
-        let pattern: String = tenants.named(String(decoding: endpoint.tenant, as: UTF8.self))?.publicURL ?? tenants.publicURL
-        let isLabel: Bool = endpoint.ownName.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || $0 == "-" || $0 == "_") }
-        guard !pattern.isEmpty, isLabel || !pattern.contains("*") else { return nil }
-        return pattern.split(separator: "*", omittingEmptySubsequences: false).joined(separator: endpoint.ownName)
     }
 
     /// The session that the agent had before and lost, if it says so. It can't say go-away for it any more, so its data connections end here.

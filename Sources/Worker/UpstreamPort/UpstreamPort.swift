@@ -35,6 +35,15 @@ final class UpstreamPort: Port {
         self.connections = connections
     }
 
+    /// Where clients reach the endpoint. Nil if no URL is configured, or if the name does not fit into one label of a host name.
+    func publicURL(of endpoint: Endpoint) -> String? {
+        let tenants = authentications.tenants
+        let pattern: String = tenants.named(String(decoding: endpoint.tenant, as: UTF8.self))?.publicURL ?? tenants.publicURL
+        let isLabel: Bool = endpoint.ownName.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || $0 == "-" || $0 == "_") }
+        guard !pattern.isEmpty, isLabel || !pattern.contains("*") else { return nil }
+        return pattern.split(separator: "*", omittingEmptySubsequences: false).joined(separator: endpoint.ownName)
+    }
+
     func connection(_ arrival: Arrival, over channel: Channel, input: consuming ByteBuffer) -> any TrackedConnection {
         UpstreamConnection(self, arrival, channel: channel, input: input)
     }

@@ -72,8 +72,20 @@ class Refusal(Exception):
         self.status, self.headers = status, headers or {}
 
 
+# The requests of an order. "validation" is a poll of the authorization after the challenge has begun.
+STEPS = ["directory", "nonce", "account", "new", "authorization", "challenge", "validation", "order", "finalize", "certificate", "renewal"]
+LOST_REQUEST, LOST_RESPONSE = "lost request", "lost response"
+
+
 class Authority:
-    def __init__(self, folder):
+    """`manner` makes it act like a public CA:
+
+    letsencrypt  a challenge stays pending while it is validated, and a second request for it gets 409; a paused name gets a link
+    zerossl      no tls-alpn-01, and a poll of a running validation gets a Retry-After of one day
+    google       an account needs a contact, and even a refused registration uses up the binding key
+    """
+
+    def __init__(self, folder, host="127.0.0.1", tls=None):
         self.key = ec.generate_private_key(ec.SECP256R1())
         self.name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, "test CA")])
         builder = self.builder(self.name, self.key.public_key(), time.time() - DAY, time.time() + 400 * DAY)
@@ -86,12 +98,20 @@ class Authority:
         self.due = set()  # serial numbers to renew at once
         self.binding = None  # the key ID and key of a required external account
         self.skew = 0
+        self.manner = None
+        self.faults = {}  # step: what its next request gets: a Refusal, LOST_REQUEST, LOST_RESPONSE or the bytes of a 200
+        self.invalid = {}  # name: the Refusal of its validations
+        self.paused = set()
+        self.unpause_link = f"https://portal.ca.test/unpause?jwt={secrets.token_urlsafe(600)}"
+        self.is_binding_used = False
         self.validates = threading.Event()  # clear it to hold validations
         self.validates.set()
         self.accounts, self.orders, self.nonces, self.requests = [], [], set(), []
         self.posts = itertools.count(1)
         self.server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), type("Handler", (Handler,), {"authority": self}))
-        self.url = f"http://127.0.0.1:{self.server.server_port}"
+        if tls:
+            self.server.socket = tls.wrap_socket(self.server.socket, server_side=True)
+        self.url = f"{'https' if tls else 'http'}://{host}:{self.server.server_port}"
         threading.Thread(target=self.server.serve_forever, args=(0.05,), daemon=True).start()
 
     def close(self):
@@ -153,7 +173,7 @@ class Authority:
             return 200, {"suggestedWindow": {"start": moment(start).isoformat(), "end": moment(start + 3600).isoformat()}}, {}
         if step == "directory":
             paths = {"newNonce": "nonce", "newAccount": "account", "newOrder": "new", "renewalInfo": "renewal"}
-            meta = {"externalAccountRequired": bool(self.binding)}
+            meta = {"externalAccountRequired": bool(self.binding), "caaIdentities": ["pki.goog" if self.manner == "google" else "ca.test"]}
             return 200, {"meta": meta, **{key: f"{self.url}/{path}" for key, path in paths.items()}}, {}
         return 200, b"<html>hello</html>" * (step != "nonce"), {}
 
@@ -164,6 +184,12 @@ class Authority:
             code = hmac.digest(self.binding[1], f"{binding['protected']}.{binding['payload']}".encode(), "sha256")
             assert encode(code) == binding["signature"] and json.loads(decode(binding["payload"])) == jwk
             assert json.loads(decode(binding["protected"])) == {"alg": "HS256", "kid": self.binding[0], "url": f"{self.url}/account"}
+        if self.manner == "google" and jwk not in self.accounts:
+            if self.is_binding_used:
+                raise Refusal("unauthorized", "unknown binding key", 403)
+            self.is_binding_used = True
+            if not payload.get("contact"):
+                raise Refusal("malformed", "a contact is required")
         if jwk not in self.accounts:
             self.accounts.append(jwk)
         return 201, {"status": "valid"}, {"Location": f"{self.url}/account/{self.accounts.index(jwk)}"}
@@ -175,27 +201,35 @@ class Authority:
             name = payload["identifiers"][0]["value"]
             if name in self.refusals:
                 raise self.refusals[name]
+            if name in self.paused:
+                raise Refusal("rateLimited", f"{'This name is paused. ' * 30}Visit {self.unpause_link}", 429)
             order = {"id": secrets.token_hex(8), "name": name, "status": "pending", "replaces": payload.get("replaces")}
             self.orders.append(order)
             return 201, self.show(order), {"Location": f"{self.url}/order/{order['id']}"}
         number, _, kind = rest.partition("/")
         order = next(order for order in self.orders if order["id"] == number)
         if step == "challenge":
+            if "challenge" in order:
+                raise Refusal("conflict", "being validated", 409) if self.manner == "letsencrypt" else Refusal("malformed", "not pending")
             order["challenge"] = kind
             threading.Thread(target=self.validate, args=(order, jwk), daemon=True).start()
         elif step == "authorization":
-            kinds = ["dns-persist-01", "dns-01"] + ["http-01", "tls-alpn-01"] * (order["name"][0] != "*")
-            used = {"status": "processing", **({"error": order["error"]} if "error" in order else {})}
+            kinds = ["dns-persist-01", "dns-01"] + ["http-01", "tls-alpn-01"][: 1 if self.manner == "zerossl" else 2] * (order["name"][0] != "*")
+            state = "pending" if self.manner == "letsencrypt" else "processing"
+            used = {"status": state, **({"error": order["error"]} if "error" in order else {})}
             challenges = [
                 {"type": kind, "url": f"{self.url}/challenge/{number}/{kind}", "token": number, "status": "pending"}
                 | (used if kind == order.get("challenge") else {})
                 for kind in kinds
             ]
-            return 200, {"status": order["status"].replace("ready", "valid"), "challenges": challenges}, {}
+            hint = {"Retry-After": DAY} if self.manner == "zerossl" and "challenge" in order else {}
+            return 200, {"status": order["status"].replace("ready", "valid"), "challenges": challenges}, hint
         elif step == "finalize":
             csr = x509.load_der_x509_csr(decode(payload["csr"]))
             names = csr.extensions.get_extension_for_class(x509.SubjectAlternativeName).value.get_values_for_type(x509.DNSName)
-            assert order["status"] == "ready" and csr.is_signature_valid and names == [order["name"]]
+            if order["status"] != "ready":
+                raise Refusal("orderNotReady", "finalized already", 403)
+            assert csr.is_signature_valid and names == [order["name"]]
             order.update(certificate=self.sign(order["name"], csr.public_key()), status="valid")
             return 200, {**self.show(order), "status": "processing"}, {}  # Pebble may name the certificate this early
         elif step == "certificate":
@@ -212,6 +246,8 @@ class Authority:
         thumbprint = encode(hashlib.sha256(json.dumps(jwk, sort_keys=True, separators=(",", ":")).encode()).digest())
         kind, answer = order["challenge"], f"{order['id']}.{thumbprint}".encode()
         try:
+            if order["name"] in self.invalid:
+                raise self.invalid[order["name"]]
             if not self.targets[kind]:
                 raise ConnectionRefusedError("connection refused")
             if not all(self.passes(kind, target, order, answer) for target in self.targets[kind]):
@@ -258,22 +294,29 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
     def answer(self):
         step, _, rest = self.path[1:].partition("/")
-        self.authority.requests.append(step)
+        has_begun = step == "authorization" and any(order["id"] == rest and "challenge" in order for order in self.authority.orders)
+        name, fault = "validation" if has_begun else step, None
         try:
-            if self.command == "POST":
-                signed = self.authority.verify(self.path, self.rfile.read(int(self.headers["Content-Length"])))
-                status, body, headers = self.authority.post(step, rest, *signed)
+            signed = self.command == "POST" and self.authority.verify(self.path, self.rfile.read(int(self.headers["Content-Length"])))
+            fault = self.authority.faults.pop(name, None)
+            if isinstance(fault, Refusal):
+                raise fault
+            if fault in (None, LOST_RESPONSE):
+                status, body, headers = self.authority.post(step, rest, *signed) if signed else self.authority.get(step, rest)
             else:
-                status, body, headers = self.authority.get(step, rest)
+                status, body, headers = 200, fault, {}
+            self.authority.requests.append(name)
         except Refusal as refusal:
             status, body, headers = refusal.status, refusal.document, refusal.headers
+        if fault in (LOST_REQUEST, LOST_RESPONSE):
+            return
         body = body if isinstance(body, bytes) else json.dumps(body).encode()
         nonce = secrets.token_urlsafe(12)
         self.authority.nonces.add(nonce)
         self.send_response(status)
-        for name, value in {**headers, "Replay-Nonce": nonce, "Content-Length": len(body)}.items():
+        for name, value in {**headers, **({} if step == "directory" else {"Replay-Nonce": nonce}), "Content-Length": len(body)}.items():
             self.send_header(name, str(value))
         self.end_headers()
-        self.wfile.write(body)
+        self.wfile.write(b"" if self.command == "HEAD" else body)
 
     do_GET = do_HEAD = do_POST = answer

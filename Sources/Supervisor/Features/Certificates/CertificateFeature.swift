@@ -55,7 +55,7 @@ final class CertificateFeature: NodeFeature {
         var problems = fileDates.compactMap { dates in dates.problem(at: Int64(now)).flatMap { seen.insert(dates.file).inserted ? $0 : nil }
         }
         problems += CertificateReport(keeper, isBrief: true).problems
-        if let loss = keeper.table?.loss, loss.since + UInt64(ProblemWatch.lossMemory.components.seconds) > now { problems.append(loss) }
+        if let loss = keeper.cache?.loss, loss.since + UInt64(ProblemWatch.lossMemory.components.seconds) > now { problems.append(loss) }
         return problems
     }
 

@@ -16,6 +16,11 @@ struct CertificateFeed {
         var value: SecretBytes?
 
         var size: Int { CertificateUpdate.headerBytes + name.utf8.count + (value?.count ?? 0) }
+
+        static func status(of name: String, orderingUntil: Int64, reason: String) -> Item {
+            var bytes = Array(reason.utf8)
+            return Item(kind: .ordering, name: name, time: orderingUntil, value: bytes.isEmpty ? nil : SecretBytes(taking: &bytes))
+        }
     }
 
     let processes: ProcessTable
@@ -56,9 +61,9 @@ struct CertificateFeed {
         }
         do throws(SystemError) {
             let file = try MemoryFile.make(name: "piko-certificates", holding: buffer.span)
-            let fields = ControlFields(.certificates, line: "")
+            let packet = FeatureUpdate.certificates(bytes: UInt64(size)).packets[0]
             for process in workers {
-                process.link.send(.credentials(bytes: UInt64(size)), fields: fields, taking: [try FileContents.duplicate(file.raw).take()])
+                process.link.send(packet.message, fields: packet.fields, taking: [try FileContents.duplicate(file.raw).take()])
             }
         } catch {
             log.error(.server, "cannot hand certificates to a worker") { $0.field("err", error.description) }

@@ -4,6 +4,7 @@
 
 import PikoConfig
 import PikoCrypto
+import PikoHelperJobs
 import PikoJSON
 import PikoReactor
 import PikoTelemetry
@@ -179,11 +180,11 @@ final class CertificateStorage {
         return true
     }
 
-    /// Records an attempt's end, now or with a later `flushLedger`. `confirmed`: the time, if the CA has confirmed our clock.
-    func settle(_ attempt: String, _ entry: OrderLedger.Entry?, confirmed: Int64? = nil) {
+    /// Records an attempt's end, now or with a later `flushLedger`.
+    func settle(_ attempt: String, _ entry: OrderLedger.Entry?, then change: (inout OrderLedger) -> Void = { _ in }) {
         unwritten.updateValue(entry, forKey: attempt)
         ledger.entries[attempt] = entry
-        _ = try? changeLedger { if let confirmed { $0.prune(now: confirmed) } }
+        _ = try? changeLedger(change)
     }
 
     func flushLedger() { if !unwritten.isEmpty { _ = try? changeLedger { _ in } } }

@@ -21,6 +21,8 @@ final class AutomaticCertificates {
         var pem: SecretBytes?
         var notAfter: Int64 = 0
         var orderingUntil: Int64 = 0
+        /// For the name's agents: why the last order failed.
+        var reason = ""
         var contexts: [ListenerKind: TLSContext] = [:]
         /// Whether a context was used again since it was last in line for eviction.
         var isBusy = false
@@ -58,7 +60,9 @@ final class AutomaticCertificates {
             let pem = SecretBytes(copying: value)
             if entries[update.name]?.pem?.isSame(as: pem) != true { entries[update.name] = Entry(pem: pem, notAfter: update.time) }
             entries[update.name]?.orderingUntil = 0
-        case .ordering: entries[update.name, default: Entry()].orderingUntil = update.time
+        case .ordering:
+            entries[update.name, default: Entry()].orderingUntil = update.time
+            entries[update.name]?.reason = String(decoding: [UInt8](copying: value), as: UTF8.self)
         case .forgotten: entries[update.name] = nil
         case .main: mainName = update.name
         case .noCertificates: entries = [:]
@@ -69,6 +73,14 @@ final class AutomaticCertificates {
     }
 
     func manages(_ name: String) -> Bool { entries[name] != nil || entries[Wildcard.oneLabel(covering: name)] != nil }
+
+    /// When the name's best certificate ends, and why its last order failed. The reason is nil if the name is not managed.
+    func status(of name: String) -> (notAfter: Int64, reason: String?) {
+        // No wildcard helps a label that DNS can't carry.
+        guard name.utf8.prefix(while: { $0 != UInt8(ascii: ".") }).count <= 63 else { return (0, nil) }
+        let candidates = [name, Wildcard.oneLabel(covering: name)].compactMap { entries[$0] }
+        return (candidates.map(\.notAfter).max() ?? 0, candidates.first?.reason)
+    }
 
     /// An expired certificate is the last resort: the client can then say what is wrong, and our own clock may be the wrong one.
     func choice(for name: String, mayWait: Bool) -> Choice {

@@ -55,6 +55,7 @@ final class AgentCalls {
         let tunnel = caller.tunnel
         switch call["call"]?.string {
         case "renew": return renew(tunnel, with: Array((call["token"]?.string ?? "").utf8))
+        case "certificates": return AddressReport(tunnel, port).json
         case "report":
             let report = DeviceReport.members(of: call, isEnrolled: port.authentications.isDevice(tunnel))
             if report != caller.report { inventory.markChanged(tunnel) }

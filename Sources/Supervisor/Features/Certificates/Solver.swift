@@ -22,7 +22,7 @@ struct Challenge {
     let answer: String
 
     /// The value of the TXT record.
-    var digest: String { String(decoding: Base64.url.encode(ACMECrypto.digest(answer)), as: UTF8.self) }
+    var digest: String { String(decoding: Base64.url.encode(SHA256.hash(answer)), as: UTF8.self) }
 
     /// What workers need for it. Each node makes its own key for tls-alpn-01.
     var item: CertificateFeed.Item? {
@@ -37,21 +37,19 @@ struct Challenge {
         }
     }
 
-    init?(_ json: JSONValue, host: String) {
-        guard let kind = ChallengeKind(rawValue: json.text("challenge")), (1...512).contains(json.text("answer").utf8.count),
-            host.utf8.count <= DomainName.bytesMax
-        else { return nil }
-        (self.kind, self.host, answer) = (kind, host, json.text("answer"))
+    init?(_ kind: ChallengeKind?, host: String, answer: String) {
+        guard let kind, (1...512).contains(answer.utf8.count), host.utf8.count <= DomainName.bytesMax else { return nil }
+        (self.kind, self.host, self.answer) = (kind, host, answer)
     }
 }
 
 /// Publishes challenges on this node and reads those of the others.
-final class ChallengeBoard {
+final class Solver {
     enum News: String {
         case ordering, changed
     }
 
-    let dns: ChallengeDNS
+    let dns: DNSSolver
     let gate: StorageGate
     /// Called with another node's news about a name.
     var heard: (News, String) -> Void = { _, _ in }
@@ -69,7 +67,7 @@ final class ChallengeBoard {
 
     private static let noteLife = ACMEHelper.timeMax + .seconds(60)
 
-    init(_ dns: ChallengeDNS, gate: StorageGate, feed: CertificateFeed, registry: Registry) {
+    init(_ dns: DNSSolver, gate: StorageGate, feed: CertificateFeed, registry: Registry) {
         self.dns = dns
         self.gate = gate
         self.feed = feed
@@ -107,7 +105,7 @@ final class ChallengeBoard {
     /// If the note can't be written, the other nodes find out when they next read the name's files.
     @discardableResult
     private func write(_ note: JSONValue) -> String {
-        let id = "\(UInt64(OrderDesk.clock))-\(String(Random.number(), radix: 16))"
+        let id = "\(UnixTime.now.seconds)-\(String(Random.number(), radix: 16))"
         seen.insert(id)
         try? FileContents.replace("\(folder)/\(id)", with: note.documentBytes, isDurable: false)
         return id
@@ -161,7 +159,9 @@ final class ChallengeBoard {
             else { continue }
             seen.insert(id)
             if let kind = News(rawValue: note.text("news")) { news.append((kind, name)) }
-            guard let challenge = Challenge(note, host: name) else { continue }
+            guard let challenge = Challenge(ChallengeKind(rawValue: note.text("challenge")), host: name, answer: note.text("answer")) else {
+                continue
+            }
             open[id] = (challenge, challenge.item)
             hasChanged = true
         }

@@ -8,7 +8,7 @@ import PikoReactor
 import PikoTelemetry
 
 /// Keeps the name server running and tells it the records.
-final class ChallengeDNS {
+final class DNSSolver {
     /// Why the name server is not running, if it should.
     private(set) var failure: String?
     private let loop: Loop
@@ -16,8 +16,8 @@ final class ChallengeDNS {
     private let program: () -> HelperProcess.Program
     private var address = ""
     private var isFiltered = true
-    private var helper: CertificateHelper?
-    private var message = JSONValue.object([])
+    private var helper: HelperProcess?
+    private var records = ChallengeRecords()
     private var unconfirmed = 0
     private lazy var restarter = CallbackTimer(loop) { [unowned self] in start() }
 
@@ -43,12 +43,10 @@ final class ChallengeDNS {
     }
 
     func serve(_ values: [String: [String]], server: String) {
-        let domains = values.sorted { $0.key < $1.key }.map { JSONMember($0.key, .array($0.value.map(JSONValue.string))) }
-        let fresh = JSONValue(fields: ["server": .string(server), "domains": .object(domains)])
-        guard fresh != message else { return }
-        message = fresh
+        guard values != records.values || server != records.server else { return }
+        (records.values, records.server) = (values, server)
         unconfirmed += 1
-        helper?.send(message)
+        helper?.send(records.json.documentBytes)
     }
 
     private func start() {
@@ -75,12 +73,12 @@ final class ChallengeDNS {
             do throws(SystemError) {
                 let datagrams = try DatagramSocket.bind(candidate)
                 let streams = try Listener.bind(candidate)
-                helper = try CertificateHelper(
-                    loop, program(), ACMEHelper.dnsWord, lending: [datagrams.raw, streams.raw],
-                    environment: isFiltered ? [] : ["\(ACMEHelper.unfilteredVariable)=true"]
+                helper = try HelperProcess(
+                    loop, program(), arguments: [ACMEHelper.dnsWord], lending: [datagrams.raw, streams.raw],
+                    environment: isFiltered ? [] : ["\(ACMEHelper.unfilteredVariable)=true"], bytesMax: 1_024
                 ) { [unowned self] in heard($0) }
                 unconfirmed = 1
-                helper?.send(message)
+                helper?.send(records.json.documentBytes)
                 return
             } catch {
                 failure = error
@@ -89,7 +87,7 @@ final class ChallengeDNS {
         throw failure
     }
 
-    private func heard(_ message: JSONValue?) {
+    private func heard(_ message: [UInt8]?) {
         guard message == nil else { return unconfirmed -= 1 }
         log.warn(.server, "the name server has ended; starting it again")
         helper.take()?.stop()

@@ -5,11 +5,16 @@ import PikoConfig
 import PikoControl
 import PikoHelperJobs
 import PikoServerSettings
+import PikoText
 
 /// The rules of one configuration.
 struct CertificateNames {
     /// The names that need no agent, each with its owner in the ledger.
     private(set) var configured: [String: String] = [:]
+    /// The configured names that get no certificate, each with the reason.
+    private(set) var uncertifiable: [String: String] = [:]
+    /// New certificates for each registered domain. Nil: no limit.
+    let weeklyLimit: Int?
     /// The name for clients that send none.
     private(set) var main = ""
     /// The pattern of endpoints' hosts for each tenant ("" for none).
@@ -18,11 +23,12 @@ struct CertificateNames {
     private let covered: Set<String>
     private let hasRedirect: Bool
     private let hasDNS: Bool
+    private let hasHook: Bool
 
     init(_ config: ServerConfig, covered: Set<String>) {
         self.covered = covered
         hasRedirect = config.proxy.ports.contains { $0.route == .redirect }
-        hasDNS = config.acme.hasDNS
+        (hasDNS, hasHook, weeklyLimit) = (config.acme.hasDNS, !config.acme.dnsHook.isEmpty, config.acme.effectiveWeeklyLimit)
         guard config.acme.isEnabled else { return }
         let host = PublicHost(url: config.proxy.publicURL)
         let nodeName = config.cluster.join.isEmpty ? "" : config.proxy.nodeTLS.serverName
@@ -37,10 +43,14 @@ struct CertificateNames {
             let url = tenant.publicURL.isEmpty ? tenant.domains.first.map { "https://*.\($0)" } ?? "" : tenant.publicURL
             addPattern(PublicHost(url: url), tenant: tenant.id, owner)
         }
+        for (_, host, advice) in ACMEWarnings.uncertifiableRoutes(config)
+        where !isCovered(host) && configured[Wildcard.oneLabel(covering: host)] == nil {
+            uncertifiable[host] = advice
+        }
     }
 
     private mutating func add(_ text: String, _ owner: String) {
-        guard let name = usable(text), hasDNS || !name.hasPrefix("*") else { return }
+        guard let name = ACMEConfig.certificateName(text), !isCovered(name), hasDNS || !name.hasPrefix("*") else { return }
         if configured[name] == nil { configured[name] = owner }
         if main.isEmpty { main = name }
     }
@@ -51,10 +61,6 @@ struct CertificateNames {
         if host.startsWithEndpoint { add("*.\(domain)", owner) }
     }
 
-    static func wildcard(of name: String) -> String { "*." + DomainName.parent(name) }
-
-    static func host(of name: String) -> String { name.hasPrefix("*.") ? String(name.dropFirst(2)) : name }
-
     static func owner(tenant: String) -> String { "tenant:\(tenant)" }
 
     /// All of a tenant's tokens count as one, because a tenant can make more.
@@ -63,28 +69,25 @@ struct CertificateNames {
         return tenant.isEmpty ? "token:\(String(token, radix: 16))" : owner(tenant: tenant)
     }
 
-    /// Nil if the name can't have a certificate, or has one from a file.
-    func usable(_ text: String) -> String? {
-        ACMEConfig.certificateName(text).flatMap { covered.contains($0) || covered.contains(Self.wildcard(of: $0)) ? nil : $0 }
-    }
+    /// Whether the name has a certificate from a file.
+    func isCovered(_ name: String) -> Bool { covered.contains(name) || covered.contains(Wildcard.oneLabel(covering: name)) }
 
-    /// The endpoint's usual host, if it needs a certificate.
-    func name(of endpoint: String) -> String? {
+    /// The host of the address that the endpoint's agent is told.
+    func host(ofEndpoint endpoint: String) -> String? {
         let tenant = NameSearch.tenant(endpoint)
         let label = tenant.isEmpty ? endpoint[...] : endpoint.dropFirst(tenant.count + 1)
-        guard let pattern = patterns[tenant], !label.contains("."), !label.contains("*") else { return nil }
-        return usable(pattern.split(separator: "*", omittingEmptySubsequences: false).joined(separator: String(label)))
+        guard let pattern = patterns[tenant], label.utf8.allSatisfy({ ASCII.isAlphanumeric($0, or: "-_") }) else { return nil }
+        return pattern.split(separator: "*", omittingEmptySubsequences: false).joined(separator: label.lowercased())
     }
 
     /// The domains of the wildcards.
-    var zones: [String] { configured.keys.filter { $0.hasPrefix("*.") }.map(Self.host).sorted() }
+    var zones: [String] { configured.keys.filter { $0.hasPrefix("*.") }.map(Wildcard.base).sorted() }
 
-    /// The challenges to use, the first one first. `method` rotates them.
-    func challenges(for name: String, method: Int64, hasHook: Bool) -> [ChallengeKind] {
+    /// The challenges that can prove the name.
+    func challenges(for name: String) -> [ChallengeKind] {
         if name.hasPrefix("*.") { return [.dns] }
         var kinds: [ChallengeKind] = hasRedirect ? [.http, .tls] : [.tls]
         if configured["*.\(name)"] != nil { kinds.insert(.dns, at: 0) } else if hasHook { kinds.append(.dns) }
-        let first = Int(method) % kinds.count
-        return Array(kinds[first...] + kinds[..<first])
+        return kinds
     }
 }

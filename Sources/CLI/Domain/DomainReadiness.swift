@@ -1,0 +1,65 @@
+// What a server with a domain still lacks before users can reach it: DNS records and its first certificate.
+
+internal import Glibc
+internal import PikoBase
+internal import PikoConfig
+internal import PikoHelpers
+internal import PikoReactor
+internal import PikoServerSettings
+internal import PikoTelemetry
+internal import PikoJSON
+
+/// The checks that `piko server setup` waits for.
+enum DomainReadiness {
+    private static let timeMax = Duration.seconds(45)
+
+    /// One check for each record. The server may be behind NAT, so any address counts.
+    static func records(of domain: String) -> [Diagnosis.Check] {
+        // These names need no records (RFC 6761 section 6.3).
+        if domain.isEmpty || ".\(domain)".hasSuffix(".localhost") { return [] }
+        return [(domain, domain), ("*.\(domain)", "\(ServerDomain.clientLabel).\(domain)")].map { record, host in
+            if let address = try? Questioner(within: .seconds(3)).resolve(host, 443).first {
+                return .init("DNS", .ok, "\(record) leads to \(address.host)")
+            }
+            return .init("DNS", .warn, "\(record) has no address", hint: "add an A or AAAA record with this machine's public address")
+        }
+    }
+
+    /// Waits for the running server, and returns what is still missing at the end.
+    static func wait(for config: ServerConfig) -> [String] {
+        let deadline = SystemClock.now + timeMax
+        return wait(
+            records: { records(of: config.server.domain) },
+            certificate: { retries in
+                guard config.acme.isEnabled else { return nil }
+                let answer = try? ControlCommand.answer("certificates", config, [JSONMember("retry", .bool(retries))], within: .seconds(2))
+                return lack(of: config.server.domain, in: answer)
+            },
+            pause: { news in
+                for line in news { Output.complain("Waiting: \(line)\n") }
+                sleep(1)
+                return SystemClock.now < deadline
+            })
+    }
+
+    /// `certificate` says what is missing, and is told when to repeat failed orders. `pause` gets new findings, and returns whether to go on.
+    static func wait(records: () -> [Diagnosis.Check], certificate: (Bool) -> String?, pause: ([String]) -> Bool) -> [String] {
+        var (shown, lackedRecords): ([String], Int) = ([], 0)
+        while true {
+            let lacking = records().filter { $0.verdict != .ok }.map { "\($0.found); \($0.hint)" }
+            let missing = lacking + [certificate(lacking.count < lackedRecords)].compactMap(\.self)
+            if missing.isEmpty || !pause(missing.filter { !shown.contains($0) }) { return missing }
+            (shown, lackedRecords) = (missing, lacking.count)
+        }
+    }
+
+    /// Nil if the domain has a certificate. One from a file is not in the list.
+    static func lack(of domain: String, in list: JSONValue?) -> String? {
+        guard let list else { return "the server does not answer; read its log" }
+        guard let row = list.items("certificates").first(where: { $0.text("name") == domain }),
+            ["failed", "ordering"].contains(row.text("state"))
+        else { return nil }
+        let error = row.text("last_error")
+        return "\(domain) has no certificate" + (error.isEmpty ? " yet" : ": \(VisibleText.escaping(error))")
+    }
+}
