@@ -1,11 +1,15 @@
 """Shared folders and files: validators, links that change, single-page applications and the listing."""
 
+import ctypes
+import errno
 import os
 import re
+import struct
 
 import pytest
 
 from peer.http1 import request
+from programs import LIBC
 from support.domain import piko
 from support.logins import PAGE
 from support.ports import free_port
@@ -129,3 +133,14 @@ def test_the_listing_and_well_known(write, share, get, tmp_path):
     assert re.findall(r'<a href="\./(.*?)"', page) == [".well-known/", "link/", "z/", "a.txt"]
     assert "a.txt</a><td>10 B<td>1994-11-06 08:49" in page
     assert [get(path).status for path in ("/.well-known/security.txt", "/.well-known/.key", "/z/.well-known/a")] == [200, 404, 404]
+
+
+def test_a_hardened_unit_can_share(write, share, get):
+    def deny_openat2():
+        """As systemd's RestrictSUIDSGID does. The rules are those of `deny_io_uring`."""
+        rules = ctypes.create_string_buffer(
+            struct.pack("HBBI" * 4, 0x20, 0, 0, 0, 0x15, 0, 1, 437, 0x06, 0, 0, 0x50000 | errno.ENOSYS, 0x06, 0, 0, 0x7FFF0000))
+        assert LIBC.prctl(38, 1, 0, 0, 0) == LIBC.prctl(22, 2, struct.pack("HP", 4, ctypes.addressof(rules)), 0, 0) == 0
+    write("site/sub/a")
+    share("site", before_exec=deny_openat2)
+    assert outcome(get("/sub/a")) == "site/sub/a"
