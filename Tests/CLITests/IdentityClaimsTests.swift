@@ -37,6 +37,20 @@ import Testing
         #expect(try identity(#""email_verified": false"#, trustsEmail: true).email == "")
     }
 
+    @Test(arguments: [("1", true), (#""1""#, true), (#""True""#, true), ("0", false), (#""0""#, false), (#""""#, false), ("null", false)])
+    func aVerificationHasSeveralSpellings(_ value: String, _ counts: Bool) throws {
+        #expect(try identity(#""xms_edov": \#(value)"#, trustsEmail: true).email.isEmpty != counts)
+    }
+
+    @Test func aJobKeepsItsReleasedForm() throws {
+        let text = "https%3A%2F%2Fid.test piko a%20b groups true back code verifier nonce"
+        var job = try #require(LoginJob(environment: ["PIKO_LOGIN_JOB": text]))
+        #expect(!job.wantsDetails && job.groups == nil && !job.provider.trustsUnverifiedEmail && job.provider.clientSecret == "a b")
+        job.groups = ["a b", "\"é"]
+        #expect(job.environment["PIKO_LOGIN_JOB"] == text)
+        #expect(LoginJob(environment: job.environment)?.groups == job.groups)
+    }
+
     @Test func missingGroupsAreReported() throws {
         #expect(try identity(#""_claim_names": {"groups": "src1"}"#).lacksGroups)
         #expect(try identity(#""groups": "one""#).groups == ["one"])
