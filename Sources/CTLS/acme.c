@@ -9,6 +9,8 @@
 #include <stdbool.h>
 #include <string.h>
 
+#include "ctls.h"
+
 #define COORDINATE_BYTES 32
 #define DIGEST_BYTES 32
 /* id-pe-acmeIdentifier. */
@@ -84,10 +86,6 @@ size_t ctls_acme_point(const uint8_t *bytes, size_t length, uint8_t *out) {
     return result(fits, 2 * COORDINATE_BYTES);
 }
 
-size_t ctls_acme_digest(const uint8_t *bytes, size_t length, uint8_t *out) {
-    return result(EVP_Digest(bytes, length, out, NULL, EVP_sha256(), NULL) == 1, DIGEST_BYTES);
-}
-
 size_t ctls_acme_request(const uint8_t *bytes, size_t length, const char *name, uint8_t *out) {
     EVP_PKEY *key = key_read(bytes, length);
     X509_REQ *request = X509_REQ_new();
@@ -111,7 +109,7 @@ static X509_EXTENSION *identifier_extension(const uint8_t *authorization, size_t
     uint8_t value[2 + DIGEST_BYTES] = {V_ASN1_OCTET_STRING, DIGEST_BYTES};
     ASN1_OBJECT *object = OBJ_txt2obj(ACME_IDENTIFIER, 1);
     ASN1_OCTET_STRING *data = ASN1_OCTET_STRING_new();
-    bool fits = object != NULL && data != NULL && ctls_acme_digest(authorization, length, value + 2) > 0;
+    bool fits = object != NULL && data != NULL && ctls_sha256(authorization, length, value + 2);
     fits = fits && ASN1_OCTET_STRING_set(data, value, sizeof value) == 1;
     X509_EXTENSION *extension = fits ? X509_EXTENSION_create_by_OBJ(NULL, object, 1, data) : NULL;
     ASN1_OCTET_STRING_free(data);

@@ -23,7 +23,3 @@ static bool run(const uint8_t *key, uint8_t *bytes, size_t length, int encrypts)
 bool ctls_seal(const uint8_t *key, uint8_t *bytes, size_t length) { return run(key, bytes, length, 1); }
 
 bool ctls_unseal(const uint8_t *key, uint8_t *bytes, size_t length) { return run(key, bytes, length, 0); }
-
-bool ctls_seal_digest(const uint8_t *bytes, size_t length, uint8_t *digest) {
-    return EVP_Digest(bytes, length, digest, NULL, EVP_sha256(), NULL) == 1;
-}

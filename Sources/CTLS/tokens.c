@@ -18,6 +18,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "ctls.h"
+
 enum { RSA_BITS_MIN = 2048, RSA_BITS_MAX = 8192, ORDER_BYTES_MAX = 66 };
 
 struct ctls_key {
@@ -198,7 +200,7 @@ int ctls_key_from_ed25519(const uint8_t *bytes, size_t length, ctls_key **made) 
 bool ctls_key_digest(const ctls_key *key, uint8_t *digest) {
     unsigned char *der = NULL;
     const int length = i2d_PUBKEY(key->key, &der);
-    const bool is_made = length > 0 && EVP_Digest(der, (size_t)length, digest, NULL, EVP_sha256(), NULL) == 1;
+    const bool is_made = length > 0 && ctls_sha256(der, (size_t)length, digest);
     OPENSSL_free(der);
     ERR_clear_error();
     return is_made;

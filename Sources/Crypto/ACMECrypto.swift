@@ -9,12 +9,6 @@ package enum ACMECrypto {
     /// The public point's x and y, 32 bytes each.
     package static func point(of key: [UInt8]) -> [UInt8]? { unsafe output(key, ctls_acme_point) }
 
-    /// SHA-256.
-    package static func digest(_ text: String) -> [UInt8] {
-        guard let digest = unsafe output(Array(text.utf8), ctls_acme_digest) else { preconditionFailure("libcrypto has no SHA-256") }
-        return digest
-    }
-
     /// A certificate request, as DER.
     package static func request(for name: String, key: [UInt8]) -> [UInt8]? {
         unsafe output(key) { unsafe ctls_acme_request($0, $1, name, $2) }

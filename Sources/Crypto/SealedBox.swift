@@ -44,12 +44,4 @@ public struct SealedBox: Sendable {
         guard secret.count == given.count else { return false }
         return unsafe given.withUnsafeBufferPointer { unsafe ctls_equal(secret, $0.baseAddress, secret.count) }
     }
-
-    /// SHA-256.
-    public static func digest(_ bytes: [UInt8]) -> [UInt8] {
-        var digest = [UInt8](repeating: 0, count: Int(CTLS_SHA256_BYTES))
-        let isMade = unsafe ctls_seal_digest(bytes, bytes.count, &digest)
-        precondition(isMade, "libcrypto has no SHA-256")
-        return digest
-    }
 }

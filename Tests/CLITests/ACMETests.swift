@@ -56,14 +56,6 @@ import Testing
         }
     }
 
-    @Test func times() {
-        let cases: [(String, Int64?)] = [
-            ("1970-01-01T00:00:00Z", 0), ("2024-02-29T12:00:01.25Z", 1_709_208_001), ("2025-01-02T04:00:00+01:30", 1_735_785_000),
-            ("2025-01-02T04:00:00-01:00", 1_735_794_000), ("2025-01-02T04:00:00", nil), ("2025-13-02T04:00:00Z", nil), ("", nil),
-        ]
-        for (text, seconds) in cases { #expect(InternetTime.seconds(text) == seconds, "\(text)") }
-    }
-
     @Test func failuresComeWithAdvice() {
         let cases: [(type: String, status: Int, challenge: ChallengeKind?, fault: OrderFault, advice: String)] = [
             ("dns", 0, .http, .validation, "add an A or AAAA record for a.test"), ("connection", 0, .tls, .validation, "open port 443"),

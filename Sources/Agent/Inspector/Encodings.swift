@@ -1,6 +1,5 @@
 // Shorthands for the encodings in the inspector's API: Base64 and URL queries.
 
-internal import PikoJSON
 internal import PikoMemory
 internal import PikoText
 
@@ -31,8 +30,4 @@ enum URLQuery {
     private static func decode(_ text: Substring) -> String {
         String(decoding: PercentText.decodeLeniently(text.utf8.map { $0 == UInt8(ascii: "+") ? 0x20 : $0 }), as: UTF8.self)
     }
-}
-
-extension JSONValue {
-    var bytes: [UInt8] { documentBytes }
 }

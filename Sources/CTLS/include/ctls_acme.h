@@ -14,8 +14,6 @@
 size_t ctls_acme_key(uint8_t *out);
 /* The key's public point: x and y, 32 bytes each. */
 size_t ctls_acme_point(const uint8_t *key, size_t length, uint8_t *out);
-/* SHA-256. */
-size_t ctls_acme_digest(const uint8_t *bytes, size_t length, uint8_t *out);
 /* A certificate request (DER) for one host name. */
 size_t ctls_acme_request(const uint8_t *key, size_t length, const char *name, uint8_t *out);
 /* A new key and its self-signed certificate (PEM) that answer tls-alpn-01 (RFC 8737 section 3) with a key authorization. */

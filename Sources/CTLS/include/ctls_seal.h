@@ -17,7 +17,4 @@ bool ctls_seal(const uint8_t *key, uint8_t *bytes, size_t length);
 /* Decrypts `length` bytes in place. False unless the tag behind them is right; the bytes are then meaningless. */
 bool ctls_unseal(const uint8_t *key, uint8_t *bytes, size_t length);
 
-/* Writes the 32 bytes of a SHA-256 digest. */
-bool ctls_seal_digest(const uint8_t *bytes, size_t length, uint8_t *digest);
-
 #endif

@@ -133,6 +133,4 @@ final class EndpointPolicy {
 
     /// 16 hexadecimal digits.
     static func digest(_ lines: [String]) -> String { Hex.encode(SHA256.hash(lines.joined(separator: "\n")).prefix(8)) }
-
-    static func hexadecimal(_ bytes: some Sequence<UInt8>) -> String { Hex.encode(bytes) }
 }
