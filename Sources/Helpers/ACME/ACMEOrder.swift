@@ -70,6 +70,15 @@ final class ACMEOrder {
         try retrying { () throws(ACMEProblem) in try client.post(url, payload) }
     }
 
+    /// Reads an order or an authorization.
+    private func read(_ url: String) throws(ACMEProblem) -> ACMEAnswer {
+        try retrying { () throws(ACMEProblem) -> ACMEAnswer in
+            let answer = try client.post(url)
+            guard try answer.document()["status"]?.string != nil else { throw .nonsense("it has no status") }
+            return answer
+        }
+    }
+
     /// For a request that a CA accepts only once. It may have arrived although it failed, so a retry first reads `resource`.
     private func postOnce(
         _ url: String, _ payload: JSONValue, changing resource: String, isNeeded: (JSONValue) -> Bool
@@ -89,9 +98,8 @@ final class ACMEOrder {
         var pause = first
         while SystemClock.now + pause < deadline {
             supervisor.pause(pause)
-            let answer = try post(url)
-            guard let state = answer.json["status"]?.string else { throw .nonsense("it has no status") }
-            guard states.contains(state) else { return answer.json }
+            let answer = try read(url)
+            guard states.contains(answer.json.text("status")) else { return answer.json }
             pause = max(min(pause * 2 + .milliseconds(100), .seconds(3)), min(answer.retryAfter, StepRetry.hintMax))
         }
         throw ACMEProblem("the CA has not finished the order yet; Piko will ask again")
@@ -160,14 +168,14 @@ final class ACMEOrder {
 
     private func resume(_ url: String) throws(ACMEProblem) -> JSONValue {
         do throws(ACMEProblem) {
-            return try post(url).json
+            return try read(url).json
         } catch {
-            throw error.failure.fault == .other ? error.endingOrder : error
+            throw error.failure.fault == .other && !error.isTransient ? error.endingOrder : error
         }
     }
 
     private func authorize(_ url: String) throws(ACMEProblem) {
-        var authorization = try retrying { () throws(ACMEProblem) in try client.post(url).document() }
+        var authorization = try read(url).json
         var used: ChallengeKind?
         if authorization.text("status") == "pending" {
             let (kind, challenge) = try choose(authorization.items("challenges"))
