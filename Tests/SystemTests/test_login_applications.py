@@ -130,6 +130,9 @@ def test_a_form_without_a_session_gets_a_page_with_a_link(site):
     for referrer, link in ((f"{APP}/edit?id=1", f"{APP}/edit?id=1"), (f"{APP}.evil.test/", '/"'), ("javascript:a()", '/"'), (f'{APP}/"><b>', f"{APP}/&")):
         answer = request(node.proxy, "POST", "/save", [*PAGE, ("Referer", referrer)], b"a=b", host=HOST)
         assert verdict(answer) == REQUIRED and f'<a href="{link}'.encode() in answer.body and b"<b>" not in answer.body
+    for foreign in (("Origin", "https://evil.test"), ("Sec-Fetch-Site", "cross-site")):
+        answer = request(node.proxy, "POST", "/save", [*PAGE, foreign], b"a=b", host=HOST)
+        assert verdict(answer) == REQUIRED and b"Your form" not in answer.body
     assert b"<a" not in request(node.proxy, "POST", host=HOST).body and seen == []
 
 
@@ -145,9 +148,9 @@ def test_only_the_operators_portal_sets_a_cookie_for_all(new_node, agent, provid
         assert (answer.status, answer.all("set-cookie")) == (200, expected)
 
 
-def test_a_check_sees_the_clients_headers_unless_an_earlier_check_supplies_them(new_node, agent, provider):
-    names = ["Authorization", "X-User", "Cookie", "X-Debug", "X-Key"]
-    first = {"match": "app", "forward_auth": {"endpoint_id": "beta/gate", "path": "/", "copy_headers": names[:4]}, "request_headers": {"remove": ["X-Debug"]}}
+def test_a_check_sees_the_clients_credentials_unless_an_earlier_check_supplies_them(new_node, agent, provider):
+    names = ["Authorization", "X-User", "Cookie", "Proxy-Authorization", "X-API-Key"]
+    first = {"match": "app", "forward_auth": {"endpoint_id": "beta/gate", "path": "/", "copy_headers": names[:4]}, "request_headers": {"remove": [names[3]]}}
     second = {"match": "app", "forward_auth": {"endpoint_id": "gate", "path": "/", "copy_headers": names}}
     node = new_node(workers=2, config=settings(provider, first, upstream={"tenants": [tenant("acme", second), tenant("beta")]}))
     gate = agents.Recorder(lambda _: http1.response(headers=[("Authorization", "inner")]))
@@ -155,4 +158,13 @@ def test_a_check_sees_the_clients_headers_unless_an_earlier_check_supplies_them(
     headers = [("Cookie", "__Host-piko-visit=x"), *((name, "own") for name in names)]
     assert verdict(request(node.proxy, headers=headers, host="app.acme.test")) == OK
     assert [[",".join(hop.requests[0].all(name.lower())) for name in names] for hop in hops] == [
-        ["own", "own", "own", "", "own"], ["inner", "", "", "", "own"], ["inner", "", "", "", ""]]
+        ["own", "", "own", "", "own"], ["inner", "", "", "", "own"], ["inner", "", "", "", ""]]
+
+
+def test_a_check_that_echoes_headers_forges_no_identity(new_node, tunnel, provider):
+    rule = {"match": "app", "forward_auth": {"endpoint_id": "gate", "path": "/", "copy_headers": ["Remote-User"]}}
+    node, app = new_node(workers=1, config=settings(provider, rule)), agents.Recorder()
+    tunnel(node, agents.Recorder(lambda asked: http1.response(headers=[("Remote-User", one) for one in asked.all("remote-user")])), name="gate")
+    tunnel(node, app, name="app")
+    assert verdict(request(node.proxy, headers=[("Remote-User", "admin")], host=HOST)) == OK
+    assert not app.requests[0].has("remote-user")

@@ -187,7 +187,7 @@ def test_forward_auth(clusters, tunnel):
         assert [asked.all(f"x-forwarded-{name}") for name in ("method", "proto", "host", "uri", "for")] == [
             ["PUT"], ["http"], ["app.piko.test"], ["/a?b"], ["127.0.0.1"]]
         assert (seen.all("remote-user"), seen.body) == (["ada"], body) and not seen.has("x-other")
-        assert b"root" not in asked.head_bytes + seen.head_bytes and b"admin" not in seen.head_bytes
+        assert not any(word in one.head_bytes for one in (asked, seen) for word in (b"admin", b"root"))
         refused = ask(node, "app")
         assert (*verdict(refused), refused.body, refused.all("content-type")) == (302, "auth_refused", b"go", ["a/b"])
         assert (refused.get("location"), refused.get("set-cookie")) == ("https://auth.test/", "a=b")

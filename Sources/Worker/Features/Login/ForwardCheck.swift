@@ -42,6 +42,8 @@ final class ForwardCheck: Channel {
         "x-forwarded-for", "x-forwarded-host", "x-forwarded-proto", "x-forwarded-method", "x-forwarded-uri", "x-forwarded-port",
         "x-forwarded-prefix", "x-real-ip", "x-original-url", "x-original-uri", "x-original-method", "x-auth-request-redirect",
     ].map(FieldEdits.name)
+    /// A check verifies these. Any other copied field states an identity, which a check might trust or echo.
+    private static let credentials = ["authorization", "proxy-authorization", "cookie", "x-api-key"]
     private static let ownOfResponse = ["content-length", "transfer-encoding", "connection", "keep-alive", "trailer", "date"]
         .map(FieldEdits.name)
 
@@ -90,12 +92,12 @@ final class ForwardCheck: Channel {
         [UInt8](copying: bytes.extracting(field.name.lowerBound..<field.value.upperBound)) + [0x0d, 0x0a]
     }
 
-    /// Whether the request loses the field only because this check or a later one may supply it. It may hold the client's credentials.
-    /// What an earlier check supplies stays hidden, because this one may rely on it. So does another spelling of the name.
-    private func isYetToBeCopied(_ field: HeaderField, _ bytes: Span<UInt8>) -> Bool {
+    /// Whether the field has credentials that the request loses only because this check or a later one may replace them.
+    /// A field that an earlier check supplies stays hidden, because this check may rely on it.
+    private func isCredentialToCheck(_ field: HeaderField, _ bytes: Span<UInt8>) -> Bool {
         let (rules, index) = (visit.policy.rules, visit.checkedRules - 1)
-        let name = BrowserRequest.text(bytes, field.name).lowercased()
-        return rules[index...].contains { $0.config.forwardAuth.copiedHeaders.contains { $0.lowercased() == name } }
+        return Self.credentials.contains(BrowserRequest.text(bytes, field.name).lowercased())
+            && FieldEdits.isNamed(field, bytes, anyOf: rules[index...].flatMap(\.copied))
             && !FieldEdits.isNamed(field, bytes, anyOf: rules[..<index].flatMap(\.copied) + rules.flatMap(\.request.dropped))
     }
 
@@ -114,7 +116,7 @@ final class ForwardCheck: Channel {
             let isDropped = dropped.first == field.name.lowerBound
             if isDropped {
                 dropped.removeFirst()
-                guard isYetToBeCopied(field, bytes) else { continue }
+                guard isCredentialToCheck(field, bytes) else { continue }
             }
             if field.isConnectionNamed || Self.isOwn(field, bytes) || FieldEdits.isNamed(field, bytes, anyOf: Self.withheld) { continue }
             var line: [UInt8] = []

@@ -163,7 +163,8 @@ struct RuleCheck {
 
     private func demandLogin(_ provider: String?, _ head: borrowing Head, _ bytes: Span<UInt8>) -> RequestPhases.Outcome {
         guard let login, let provider = login.provider(named: provider) else { return .refuse(Self.noProvider) }
-        if head.method == .post, ErrorPage.isWanted(head, bytes) {
+        // The page asks for a reload, which must not send another site's form with the visitor's session.
+        if head.method == .post, ErrorPage.isWanted(head, bytes), !BrowserRequest.isCrossOrigin(head, bytes) {
             return .answer(LoginPage.formNotSent(from: BrowserRequest.ownReferrer(head, bytes) ?? "/"))
         }
         guard BrowserRequest.isPageLoad(head, bytes) else { return .refuse(Self.loginRequired) }
