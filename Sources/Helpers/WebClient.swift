@@ -4,6 +4,7 @@ import PikoBase
 import PikoConfig
 import PikoCrypto
 import PikoReactor
+import PikoTransport
 import PikoTunnels
 import PikoWire
 
@@ -13,6 +14,8 @@ final class WebClient {
     private let rootsKey: String
     private let bytesMax: Int
     private var context: TLSContext?
+    /// The servers that only a direct connection has reached.
+    private var direct: Set<String> = []
 
     /// `roots`: the CAs to trust, as PEM; empty for the system's. `rootsKey`: the setting that names them.
     init(roots: [UInt8] = [], rootsKey: String = "SSL_CERT_FILE", bytesMax: Int = 262_144) {
@@ -30,13 +33,28 @@ final class WebClient {
         let client = try BlockingClient(within: time, bytesMax: bytesMax)
         guard server.isSecure else { return try client.send(request, to: server, tls: nil) }
         do throws(RequestFailure) {
-            return try client.send(request, to: server, tls: try trust(), through: try proxy(for: server))
+            return try client.send(request, over: try connect(client, to: server, within: time))
         } catch {
             guard case .dial(.insecure(let reason)) = error,
                 reason.split(separator: " ").contains(where: { $0 == "issuer" || $0 == "self-signed" })
             else { throw error }
             throw .local("\(reason); check \(rootsKey)")
         }
+    }
+
+    /// A direct connection is the second choice. Version 0.3.0 ignored HTTPS_PROXY, so NO_PROXY may lack an internal service.
+    private func connect(_ client: BlockingClient, to server: ServerURL, within time: Duration) throws(RequestFailure) -> Channel {
+        let tls = try trust()
+        do throws(RequestFailure) {
+            if !direct.contains(server.authority), let proxy = try proxy(for: server) {
+                return try client.connect(to: server, tls: tls, through: proxy, within: time / 2)
+            }
+        } catch {
+            guard let channel = try? client.connect(to: server, tls: tls) else { throw error }
+            direct.insert(server.authority)
+            return channel
+        }
+        return try client.connect(to: server, tls: tls)
     }
 
     private func proxy(for server: ServerURL) throws(RequestFailure) -> NamedProxy? {

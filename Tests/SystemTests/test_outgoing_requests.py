@@ -10,7 +10,7 @@ import pytest
 
 from support.acme import DOMAIN, issued, setup  # noqa: F401
 from support.acme_ca import Authority
-from support.certificates import certificates  # noqa: F401
+from support.certificates import certificates, make_certificate  # noqa: F401
 from support.connect_proxy import NO_ENVIRONMENT, connect_proxy  # noqa: F401
 from support.login_site import APP, UNAVAILABLE, logged_in, providers  # noqa: F401
 from support.logins import STAFF, Browser, entry, settings, verdict
@@ -47,9 +47,22 @@ def test_providers_and_key_sets_are_reached_through_a_proxy(new_node, tunnel, pr
     tunnel(node, name="app")
     logged_in(provider, node)
     assert set(proxy.tunnels) == {f"other.test:{provider.server_port}"}
-    proxy.credentials = "piko:another"
+
+
+@pytest.mark.parametrize(("scheme", "reason"), [("http", "(HTTPS_PROXY) rejected the credentials"), ("socks5", "HTTPS_PROXY is not valid")])
+def test_a_proxy_that_gives_no_connection_is_passed_over(new_node, tunnel, providers, connect_proxy, certificates, system_roots, scheme, reason):
+    # Only the resolver reads this spelling as the loopback address, so the proxy applies to it.
+    make_certificate(certificates, "short", "DNS:127.1")
+    provider, proxy = providers(host="127.1", tls=tls(certificates, "short")), connect_proxy(credentials="piko:another")
+    environment = {**NO_ENVIRONMENT, "HTTPS_PROXY": proxy.url("piko:hidden-word").replace("http", scheme), "SSL_CERT_FILE": system_roots}
+    node = new_node(workers=1, config=with_key_set(provider), environment=environment)
+    node.expected_errors.append('"request"')
+    node.wait_log("a key set was fetched")
+    tunnel(node, name="app")
+    logged_in(provider, node)
+    provider.stop()
     assert verdict(Browser(provider, node).follow(f"{APP}/")) == UNAVAILABLE
-    assert "(HTTPS_PROXY) rejected the credentials" in node.wait_log("a login failed")["err"] and "hidden-word" not in node.log
+    assert reason in node.wait_log("a login failed")["err"] and "hidden-word" not in node.log
 
 
 def test_a_ca_is_reached_through_a_proxy(setup, tmp_path, connect_proxy, certificates, transport):

@@ -54,7 +54,11 @@ package struct BlockingClient {
     package func send(_ request: ClientRequest, to server: ServerURL, tls: TLSContext?, through proxy: NamedProxy? = nil)
         throws(RequestFailure) -> ClientResponse
     {
-        let channel = try connect(to: server, tls: tls, through: proxy)
+        try send(request, over: try connect(to: server, tls: tls, through: proxy))
+    }
+
+    /// Closes the channel afterwards.
+    package func send(_ request: ClientRequest, over channel: Channel) throws(RequestFailure) -> ClientResponse {
         defer { if let stream = channel as? Stream { stream.closeNow() } else { channel.close() } }
         do throws(HTTPClient.Failure) {
             return try HTTPClient(loop, deadline: deadline, bytesMax: bytesMax).wait(for: request, over: channel)
@@ -65,7 +69,10 @@ package struct BlockingClient {
         }
     }
 
-    private func connect(to server: ServerURL, tls: TLSContext?, through proxy: NamedProxy?) throws(RequestFailure) -> Channel {
+    /// Without `time`, it may take until the deadline.
+    package func connect(to server: ServerURL, tls: TLSContext?, through proxy: NamedProxy? = nil, within time: Duration? = nil)
+        throws(RequestFailure) -> Channel
+    {
         let resolver = Resolver(loop)
         let direct = Dialer(loop: loop, resolver: resolver, host: server.host, port: server.port)
         var outcome: Result<Channel, DialError>?
@@ -73,7 +80,7 @@ package struct BlockingClient {
             proxy.map { Dialer(loop: loop, resolver: resolver, host: $0.proxy.host, port: $0.proxy.port) } ?? direct,
             tunnel: proxy.map { ProxyTunnel(proxy: $0, target: direct.target) },
             tls: tls.map { TLSTarget(engine: TLSEngine(loop), context: $0, name: $0.serverName(for: server.host)) },
-            timeout: max(deadline - SystemClock.now, .milliseconds(1)), prepare: { _ in }, completion: { outcome = $0 })
+            timeout: max(time ?? (deadline - SystemClock.now), .milliseconds(1)), prepare: { _ in }, completion: { outcome = $0 })
         while true {
             if let outcome { return try outcome.mapError(RequestFailure.dial).get() }
             loop.runTurn(until: SystemClock.now + .seconds(1))
