@@ -2,6 +2,7 @@
 
 import PikoConfig
 import PikoHelperJobs
+import PikoJSON
 import PikoServerSettings
 import Testing
 
@@ -187,6 +188,12 @@ private struct Bucket {
             record.checked(window: UnixTime(seconds: first)..<UnixTime(seconds: last), retryAfter: .zero, now: .zero, random: 7)
             #expect(record.renewalTime(life).seconds == expected)
         }
+    }
+
+    @Test(arguments: [(100, false), (122_500, true)]) func aReleasedRecordKeepsItsRateLimit(until: Int, isLimited: Bool) throws {
+        let text = #"{"failures":1,"failed_at":100,"retry_at":102,"blocked_until":\#(until)}"#
+        let record = CertificateRecord(try #require(JSONValue(document: Array(text.utf8))))
+        #expect(record.isStuck == isLimited && record.cause == (isLimited ? .rateLimit : .other))
     }
 
     @Test func anotherCAOrAWrongClockEndsTheWait() {

@@ -126,6 +126,8 @@ extension CertificateRecord {
         for (name, path) in Self.times { self[keyPath: path] = json.time(name) }
         for (name, path) in Self.numbers { self[keyPath: path] = json.number(name) }
         for (name, path) in Self.texts { self[keyPath: path] = json.text(name) }
+        // Version 0.3.0 stored no cause.
+        if json["cause"] == nil, blockedUntil > failedAt { cause = .rateLimit }
     }
 
     var json: JSONValue {
