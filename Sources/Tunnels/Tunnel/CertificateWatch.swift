@@ -23,6 +23,8 @@ final class CertificateWatch {
     private let logger: Logger
     private let changed: (MissingCertificates) -> Void
     private var known: [String: String]?
+    /// The calls since the answer last changed.
+    private var repeats: Int64 = 0
     private var timer: CallbackTimer?
 
     private static let hostsMax = 64
@@ -39,17 +41,21 @@ final class CertificateWatch {
 
     private func ask(after seconds: Int64) { timer?.schedule(after: .seconds(min(max(seconds, 0), 86_400))) }
 
+    /// The seconds until the next call. A certificate may be missing for weeks, and a whole fleet must not keep asking.
+    static func pause(asked: Int64, repeats: Int64) -> Int64 { max(asked, 1 << min(repeats / 16, 8)) }
+
     private func ask() {
+        repeats += 1
         line.call(JSONValue(fields: ["call": .string("certificates")]).documentBytes) { [weak self] bytes in
             guard let self else { return }
-            guard let answer = bytes.flatMap({ JSONValue(document: $0) }) else { return ask(after: 2) }
-            // After a rollback, the server no longer knows the call.
-            if answer["error"] == nil { ask(after: max(answer.number("next_call"), 1)) }
+            guard let answer = bytes.flatMap({ JSONValue(document: $0) }) else { return ask(after: Self.pause(asked: 2, repeats: repeats)) }
             var reasons: [String: String] = [:]
             for host in (answer["missing"]?.allMembers ?? []).prefix(Self.hostsMax) {
                 reasons[host.name] = String((host.value.string ?? "").unicodeScalars.prefix(Self.textMax))
             }
             if reasons != known { report(reasons) }
+            // After a rollback, the server no longer knows the call.
+            if answer["error"] == nil { ask(after: Self.pause(asked: answer.number("next_call"), repeats: repeats)) }
         }
     }
 
@@ -61,7 +67,7 @@ final class CertificateWatch {
                 if !reason.isEmpty { $0.field("err", reason) }
             }
         }
-        known = reasons
+        (known, repeats) = (reasons, 0)
         changed(.hosts(reasons))
     }
 }
