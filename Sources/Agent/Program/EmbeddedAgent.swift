@@ -98,7 +98,7 @@ package final class EmbeddedAgent {
         var states: [String: EndpointState] = [:]
         for watch in listeners.watches {
             if watch.isConnected() {
-                states[watch.endpoint] = .connected(url: watch.addresses.first ?? watch.clientURL)
+                states[watch.endpoint] = .connected(url: watch.workingURL)
             } else if states[watch.endpoint] == nil {
                 states[watch.endpoint] = watch.failure.map { .failed($0) } ?? .connecting
             }

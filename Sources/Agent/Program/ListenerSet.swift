@@ -402,7 +402,8 @@ final class ListenerSet {
         }
         switch event {
         case .connected, .refused, .lost: noteChange(of: entry)
-        case .connecting, .certificates, .claimed, .draining: break
+        case .certificates: if entry.watch.addresses != known { changed() }
+        case .connecting, .claimed, .draining: break
         }
     }
 

@@ -35,6 +35,8 @@ final class ListenerWatch {
     var addresses: [String] { granted.filter { missingCertificate(of: $0) == nil } }
     /// The hosts of the other addresses. The reason is empty while an order is on its way.
     var uncertifiedHosts: [(host: String, reason: String)] { granted.compactMap(missingCertificate) }
+    /// One address for a listener of any kind. Nil while all of them lack a certificate.
+    var workingURL: String? { granted.isEmpty ? clientURL : addresses.first }
     /// Where clients reach a TLS listener, if the server passes TLS through on its HTTPS port.
     var passThroughAddress: String? {
         guard isTLS, let url = clientURL.flatMap({ try? ServerURL(settingText: $0) }), url.isSecure else { return nil }
