@@ -69,7 +69,7 @@ enum Tree {
         "Agent": ["Fleet", "JSON", "CAssets", "Tunnels", "Transport", "Authentication", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"],
         "AgentEntry": ["Agent"],
         "Kubernetes": ["JSON", "Agent", "Tunnels", "Transport", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"],
-        "CLI": ["Fleet", "Helpers", "HelperJobs", "ServerSettings", "JSON", "Transport", "Authentication", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"],
+        "CLI": ["Fleet", "Helpers", "HelperJobs", "ServerSettings", "JSON", "Tunnels", "Transport", "Authentication", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"],
         "DemoService": ["Reactor", "Wire", "Memory", "Base"],
         "TestKit": ["Reactor", "Wire", "Control", "Memory", "Base"],
     ]

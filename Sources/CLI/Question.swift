@@ -1,26 +1,27 @@
 // One question over one connection, waited for: the commands that ask a server do nothing else meanwhile, so they drive
 // a loop of their own until the answer is there or the time is over.
 internal import PikoBase
-package import PikoConfig
-package import PikoCrypto
+internal import PikoConfig
+internal import PikoCrypto
+internal import PikoHelpers
 internal import PikoMemory
-package import PikoReactor
+internal import PikoReactor
 internal import PikoTunnels
-package import PikoWire
+internal import PikoWire
 
 /// Asks questions, each within the same time.
-package struct Questioner {
+struct Questioner {
     /// The time for one question, from the look-up of the name to the last byte of the answer.
-    package static let timeMax = Duration.seconds(15)
+    static let timeMax = Duration.seconds(15)
     /// The longest answer.
-    package static let answerBytesMax = 16_777_216
+    static let answerBytesMax = 16_777_216
 
     private let client: BlockingClient
     private var loop: Loop { client.loop }
     private var deadline: Instant { client.deadline }
     private let answerBytesMax: Int
 
-    package init(within time: Duration = Questioner.timeMax, answerBytesMax: Int = Questioner.answerBytesMax) throws(CommandFailure) {
+    init(within time: Duration = Questioner.timeMax, answerBytesMax: Int = Questioner.answerBytesMax) throws(CommandFailure) {
         self.answerBytesMax = answerBytesMax
         do throws(RequestFailure) {
             client = try BlockingClient(within: time, bytesMax: answerBytesMax)
@@ -30,7 +31,7 @@ package struct Questioner {
     }
 
     /// Requests a JSON document, over TLS if `secure` is set.
-    package func get(
+    func get(
         _ target: String, from server: ServerURL, secure: TLSContext?, fields: [String] = [], method: Method = .get
     ) throws(CommandFailure) -> ClientResponse {
         let fields = ["User-Agent: piko/\(BuildInfo.version)", "Accept: application/json"] + fields
@@ -49,7 +50,7 @@ package struct Questioner {
     }
 
     /// Sends a line to a Unix socket and returns the line that comes back.
-    package func ask(_ line: [UInt8], at path: String) throws(CommandFailure) -> [UInt8] {
+    func ask(_ line: [UInt8], at path: String) throws(CommandFailure) -> [UInt8] {
         do throws(SystemError) {
             let stream = try Stream(loop, connectToUnix: path)
             defer { stream.closeNow() }
@@ -62,7 +63,7 @@ package struct Questioner {
     }
 
     /// The addresses of a name, or the address itself.
-    package func resolve(_ host: String, _ port: UInt16) throws(CommandFailure) -> [SocketAddress] {
+    func resolve(_ host: String, _ port: UInt16) throws(CommandFailure) -> [SocketAddress] {
         var result: Result<[SocketAddress], ResolveError>?
         let resolution = Resolver(loop).resolve(host: host, port: port) { result = $0 }
         while result == nil && loop.now < deadline { loop.runTurn(until: deadline) }
