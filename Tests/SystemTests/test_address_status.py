@@ -9,7 +9,7 @@ import pytest
 
 from clusters import wait_all_active
 from peer.http1 import wait_until
-from programs import SLOW
+from programs import SLOW, Program
 from support.acme import DOMAIN, KEY, issued, listed, setup  # noqa: F401
 from support.acme_ca import Refusal
 from support.domain import piko
@@ -102,6 +102,18 @@ def test_a_rollback_and_an_upgrade_keep_the_agent_and_the_storage(setup, share):
     assert re.search(r"^warn +configuration.*^fail +certificate +app", command(node, "diagnose")[1], re.M | re.S)
     assert command(node, "upgrade", "--binary", node.arguments[0])[0] == 0
     assert setup.serial(node, DOMAIN) and setup.ca.ordered().count(DOMAIN) == 1
+
+
+@pytest.mark.soak
+def test_an_older_agent_still_gets_its_certificate(setup, service):
+    node = setup.node(setup.config())
+    connect = ["--connect.url", node.upstream_url, "--connect.token", token(KEY)]
+    agent = Program([built(VERSION_0_3_0) / "piko", "agent", "http", "old", service().port, *connect])
+    try:
+        issued(node, f"old.{DOMAIN}")
+        assert setup.get(node, f"old.{DOMAIN}").status == 200
+    finally:
+        agent.stop()
 
 
 def test_check_and_diagnose_use_the_running_servers_settings(setup):
