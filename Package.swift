@@ -18,16 +18,10 @@ let swiftSettings: [SwiftSetting] = [
     .unsafeFlags(["-Xfrontend", "-enable-single-module-llvm-emission", "-Xfrontend", "-function-sections"], .when(configuration: .release)),
 ]
 
-/// Modules that do little for each request are compiled for size. Short-lived commands also skip the specialisation of generic code,
-/// which takes half of the compiler's time.
+/// Modules that do little for each request are compiled for size, which also takes less time.
 func settings(_ folder: String) -> [SwiftSetting] {
-    let flags: [String] =
-        switch folder {
-        case "CLI", "Helpers", "HelperJobs": ["-Osize", "-Xllvm", "-sil-disable-pass=generic-specializer"]
-        case "Config", "ServerSettings", "Control", "Fleet", "Supervisor", "Kubernetes": ["-Osize"]
-        default: []
-        }
-    return swiftSettings + (flags.isEmpty ? [] : [.unsafeFlags(flags, .when(configuration: .release))])
+    let cold = ["Config", "ServerSettings", "Control", "Fleet", "HelperJobs", "Helpers", "CLI", "Supervisor", "Kubernetes"]
+    return swiftSettings + (cold.contains(folder) ? [.unsafeFlags(["-Osize"], .when(configuration: .release))] : [])
 }
 
 /// Tests are as strict, but may touch memory through unsafe constructs without marking each of them.
