@@ -187,6 +187,7 @@ func refusal<Value: Configuration>(
               accept_terms: true
               directory: https://ca.test/dir
               email: a@b.test
+              weekly_limit: 70
               root_cas: ca.pem
               storage: /a
               names: ["*.b.test"]
@@ -262,7 +263,7 @@ func refusal<Value: Configuration>(
         (expected.acme.acceptsTerms, expected.acme.directory, expected.acme.email) = (true, "https://ca.test/dir", "a@b.test")
         (expected.acme.rootAuthorities, expected.acme.storage, expected.acme.names) = ("ca.pem", "/a", ["*.b.test"])
         (expected.acme.bindingID, expected.acme.bindingKey, expected.acme.bindingKeyFile) = ("id", "a2V5", "eab")
-        expected.acme.dnsAddress = ":53"
+        (expected.acme.dnsAddress, expected.acme.weeklyLimit) = (":53", 70)
         expected.proxy.nodeTLS.certificate = "e.pem"
         expected.proxy.nodeTLS.key = "e.key"
         expected.proxy.nodeTLS.rootAuthorities = "f.pem"

@@ -3,6 +3,7 @@
 import Testing
 
 @testable import PikoConfig
+@testable import PikoServerSettings
 
 @Suite struct PublicURLTests {
     @Test(arguments: ["", "https://*.piko.example.com", "http://*.localhost:8000", "https://example.com/*", "https://example.com"])
