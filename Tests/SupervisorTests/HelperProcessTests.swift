@@ -1,10 +1,10 @@
 // Runs a shell in place of a helper, to check how results and failures are reported.
 
 import PikoHelperJobs
-import PikoReactor
 import PikoTestKit
 import Testing
 
+@testable import PikoReactor
 @testable import PikoSupervisor
 
 private struct ShellJob: HelperJob {
@@ -38,7 +38,8 @@ private struct ShellJob: HelperJob {
             }
             helper = started
         }
-        #expect(loop.turn { helper == nil })
+        // A child that nobody reaps would make later exit tests wait forever.
+        #expect(loop.turn { helper == nil && loop.children.isEmpty })
         #expect(outcomes == [expected])
     }
 }

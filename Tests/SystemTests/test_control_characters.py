@@ -16,6 +16,7 @@ from peer import agent as agents
 from peer import http1
 from peer.http1 import Connection, wait_until
 from programs import BIN, DIES_WITH_US, SLOW
+from support.commands import run
 from support.tokens import SECRET, token
 
 IN_HEADER = "mark\x85\x9b2J\u061c\u200e\u200f\u202a\u202e\u2066\u2069\u2028é"
@@ -103,8 +104,10 @@ def test_files_tokens_and_arguments(tmp_path):
 def test_an_agents_name_in_the_fleets_list(new_node, real_agent, service, endpoint):
     node = new_node(workers=1, config=f'upstream: {{auth: {{hmac_secret_key: "{SECRET}"}}}}')
     real_agent(node.upstream, "http", endpoint, service().port, "--connect.token", token(sub=IN_HEADER))
+    listing = ["fleet", "list", "--server.url", f"http://127.0.0.1:{node.admin[1]}"]
+    wait_until(lambda: endpoint in run(*listing, "--output", "json").stdout, 15 * SLOW, "the agent in the inventory")
     for form in ("json", "yaml", "table", "csv"):
-        piko("fleet", "list", "--output", form, "--server.url", f"http://127.0.0.1:{node.admin[1]}")
+        piko(*listing, "--output", form)
     checked(node.log.encode())
 
 

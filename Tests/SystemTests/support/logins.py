@@ -15,7 +15,7 @@ from urllib.parse import parse_qsl, urlencode, urlsplit
 import jwt
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from peer.http1 import request
+from peer.http1 import request, wait_until
 from programs import SLOW
 
 KEY, OTHER_KEY = (f"the {which} key of logins, which is long enough" for which in ("first", "second"))
@@ -168,6 +168,10 @@ class Browser:
                 del self.jar[host][name]
         return answer
 
+    def redeem(self, url):
+        """A node takes 20 callbacks a second from one address, and a test can be faster."""
+        return wait_until(lambda: (answer := self.ask(url)).status != 429 and answer, 10 * SLOW, "a turn for the callback", 0.1)
+
     def follow(self, url, until=None):
         """The last answer, or the first URL that contains `until`."""
         for _ in range(10):
@@ -175,7 +179,7 @@ class Browser:
                 url = self.provider.authorise(dict(parse_qsl(urlsplit(url).query)))
             if until and until in url:
                 return url
-            answer = self.ask(url)
+            answer = self.redeem(url) if "/_piko/callback" in url else self.ask(url)
             if answer.status != 302:
                 assert not until, answer
                 return answer
