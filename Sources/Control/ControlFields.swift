@@ -16,6 +16,8 @@ public enum ControlField: UInt8, CaseIterable, Sendable {
     case leases = 3
     /// In `move`, without a value: the socket is a link for relayed requests, and not a client.
     case link = 4
+    /// In `move`: the client has sent only its TLS ClientHello. 0: the receiver may send it back; 1: it must serve it.
+    case steered = 5
     /// Never sent. A worker that knows this field takes up to `ControlLimits.settingsMax` settings.
     case manySettings = 8
     /// In `apply`, without a value: the `hostRoutes` messages since the last `apply` replace the operator's routes. A worker that
@@ -33,6 +35,10 @@ public enum ControlField: UInt8, CaseIterable, Sendable {
     case certificates = 10
     /// In `register`: a digest of the token's subject, or else of its ID. Orders of certificates are counted by it.
     case tokenOwner = 11
+    /// An `APICall`, in `apiCall`.
+    case api = 40
+    /// `UserUpdate`s, in `users`.
+    case users = 44
 }
 
 /// The fields that a process has announced. Processes with protocol 6 or 7 announce none.

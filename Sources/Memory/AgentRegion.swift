@@ -262,23 +262,24 @@ public final class AgentRegion {
     }
 
     /// The agent gets a request or a connection from the process with the slab.
-    public func begin(_ place: AgentPlace, slab: Int) {
+    public func begin(_ place: AgentPlace, slab: Int, count added: UInt64 = 1) {
         guard isOwn(place) else { return }
         let words = unsafe words(place.slot)
-        _ = unsafe words[Word.running].wrappingAdd(1, ordering: .relaxed)
+        _ = unsafe words[Word.running].wrappingAdd(added, ordering: .relaxed)
         let journal = unsafe journal(slab, place.slot)
         let noted = unsafe journal.pointee.load(ordering: .relaxed)
         let count = noted >> 32 == place.agent >> 32 ? noted & 0xffff_ffff : 0
-        unsafe journal.pointee.store((place.agent & ~0xffff_ffff) | min(count + 1, 0xffff_ffff), ordering: .relaxed)
+        unsafe journal.pointee.store((place.agent & ~0xffff_ffff) | min(count + added, 0xffff_ffff), ordering: .relaxed)
     }
 
     /// That is over.
-    public func end(_ place: AgentPlace, slab: Int) {
+    public func end(_ place: AgentPlace, slab: Int, count: UInt64 = 1) {
         let journal = unsafe journal(slab, place.slot)
         let noted = unsafe journal.pointee.load(ordering: .relaxed)
         guard noted >> 32 == place.agent >> 32, noted & 0xffff_ffff > 0 else { return }
-        unsafe journal.pointee.store(noted - 1, ordering: .relaxed)
-        if isOwn(place) { _ = unsafe words(place.slot)[Word.running].wrappingSubtract(1, ordering: .relaxed) }
+        let ended = min(count, noted & 0xffff_ffff)
+        unsafe journal.pointee.store(noted - ended, ordering: .relaxed)
+        if isOwn(place) { _ = unsafe words(place.slot)[Word.running].wrappingSubtract(ended, ordering: .relaxed) }
     }
 
     // MARK: Agents whose service is not there

@@ -67,7 +67,7 @@ public struct TrafficEntry: Equatable, Sendable {
 
 /// Where an endpoint is counted: its slot, and how to see that it is still its own.
 public struct TrafficPlace: Sendable {
-    fileprivate var slot: Int
+    public fileprivate(set) var slot: Int
     fileprivate var key: UInt64
     /// When it was looked for.
     fileprivate var since: UInt64

@@ -6,6 +6,8 @@ import PikoMemory
 public enum RelayCounter: Int, CaseIterable, Sendable {
     case requests = 247
     case socketPairs = 248
+    case steered = 441
+    case notSteered = 442
 }
 
 extension Counters {
@@ -19,5 +21,11 @@ extension MetricsText {
         metrics.counter(
             "piko_relay_socket_pairs_total", "Relays that needed their own socket pair: the other worker was older, or the link was full.",
             slot(snapshot, RelayCounter.socketPairs.rawValue))
+        metrics.counter(
+            "piko_connections_steered_total", "TLS clients that went to the worker with their tunnel before their handshake.",
+            slot(snapshot, RelayCounter.steered.rawValue))
+        metrics.counter(
+            "piko_connections_not_steered_total", "TLS clients that stayed at their worker because their endpoint or its worker was busy.",
+            slot(snapshot, RelayCounter.notSteered.rawValue))
     }
 }

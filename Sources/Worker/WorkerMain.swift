@@ -50,7 +50,7 @@ enum WorkerMain {
             loop.run()
             // Sends the last answers.
             if control.failure == nil { loop.runTurn(until: loop.now) }
-            control.worker?.telemetry.flushLog()
+            control.worker?.telemetry.flush()
             if let failure = control.failure { fail(failure) }
         } catch {
             fail("\(error)")

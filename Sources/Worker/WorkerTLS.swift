@@ -50,7 +50,7 @@ final class WorkerTLS {
     init(_ loop: Loop, config: ServerConfig, telemetry: WorkerTelemetry) {
         engine = TLSEngine(loop)
         engine.handshakeDone = { session in telemetry.handshakeDone(isResumed: session.isResumed) }
-        engine.handshakeFailed = { text, channel in telemetry.handshakeFailed(text, channel) }
+        engine.handshakeFailed = { text, channel in telemetry.handshakeFailed(text, peer: channel.peer, isServer: channel.isServer) }
         configure(config)
     }
 

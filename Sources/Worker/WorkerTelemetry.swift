@@ -22,6 +22,8 @@ final class WorkerTelemetry {
     private let region: CounterRegion
     /// The traffic of endpoints; nil in memory that a supervisor without it made.
     private let traffic: NamedTraffic?
+    private let endpointTally: TrafficTally?
+    private let nodeTally: TrafficTally?
     /// The totals of tenants.
     let usage: UsageCounter?
     private let nodeStart: UInt64
@@ -45,6 +47,8 @@ final class WorkerTelemetry {
         let memory = try SharedRegion(adopting: descriptor)
         region = try CounterRegion(opening: memory)
         traffic = NamedTraffic(opening: memory, behind: region)
+        endpointTally = traffic.map { TrafficTally(loop, $0.endpoints) }
+        nodeTally = traffic.map { TrafficTally(loop, $0.nodes) }
         self.usage = UsageCounter(loop, opening: try SharedRegion(adopting: usage))
         guard Int(setup.slab) < region.slabCount else { throw WorkerSetupError.noSlab }
         counters = Counters(slab: region.slab(Int(setup.slab)))
@@ -69,7 +73,10 @@ final class WorkerTelemetry {
     }
 
     /// Writes what waits for the turn's end: there is no next turn.
-    func flushLog() { sink.flush() }
+    func flush() {
+        for tally in [endpointTally, nodeTally, usage?.tally] { tally?.run() }
+        sink.flush()
+    }
 
     // MARK: Connections
 
@@ -134,11 +141,11 @@ final class WorkerTelemetry {
     /// A request goes to another node.
     func remoteRequest(_ node: PeerNode) {
         counters.add(.remoteRequests)
-        guard let traffic = traffic?.nodes else { return }
+        guard let traffic = traffic?.nodes, let nodeTally else { return }
         let seconds = loop.now.nanoseconds / 1_000_000_000
         if let known = node.traffic, traffic.isGood(known, now: seconds) {
             traffic.touch(known, now: seconds)
-            return traffic.add(known, .connections)
+            return nodeTally.add(known, .connections)
         }
         let name = Array(node.id.utf8)
         let place = traffic.place(of: name.span, now: seconds)
@@ -175,11 +182,11 @@ final class WorkerTelemetry {
         counters.add(.handshakes)
         if isResumed { counters.add(.handshakesResumed) }
     }
-    func handshakeFailed(_ text: String, _ channel: TLSChannel) {
+    func handshakeFailed(_ text: String, peer: @autoclosure () -> SocketAddress?, isServer: Bool) {
         counters.add(.handshakesFailed)
         log.debug(.server, "TLS handshake failed") {
-            if let peer = channel.peer { $0.field("peer", peer.description) }
-            $0.field("is_client", channel.isServer ? "no" : "yes")
+            if let peer = peer() { $0.field("peer", peer.description) }
+            $0.field("is_client", isServer ? "no" : "yes")
             $0.field("err", text)
         }
     }
@@ -258,12 +265,15 @@ final class WorkerTelemetry {
         if summary.status == 504 { counters.add(.requestTimeouts) }
         if summary.wasUpgraded { counters.add(.upgrades) }
         // One that became a byte stream is a connection, and no request that took so long.
-        if let endpoint, let traffic = traffic?.endpoints, summary.status != 101, let place = place(of: endpoint, traffic, summary) {
-            traffic.add(place, .status(summary.status))
-            if summary.status < 500, summary.failure?.isOfEndpoint == true { traffic.add(place, .cutResponses) }
-            traffic.add(place, .nanoseconds, (loop.now - summary.started).clampedNanoseconds)
-            traffic.add(place, .bytesIn, summary.requestBodyBytes)
-            traffic.add(place, .bytesOut, summary.responseBodyBytes)
+        if let endpoint, let traffic = traffic?.endpoints, let tally = endpointTally, summary.status != 101,
+            let place = place(of: endpoint, traffic, summary)
+        {
+            endpoint.work &+= 1 &+ (summary.requestBodyBytes &+ summary.responseBodyBytes) >> 15
+            tally.add(place, .status(summary.status))
+            if summary.status < 500, summary.failure?.isOfEndpoint == true { tally.add(place, .cutResponses) }
+            tally.add(place, .nanoseconds, (loop.now - summary.started).clampedNanoseconds)
+            tally.add(place, .bytesIn, summary.requestBodyBytes)
+            tally.add(place, .bytesOut, summary.responseBodyBytes)
         }
         if let endpoint, let usage, !endpoint.tenant.isEmpty, summary.attempts > 0, summary.status != 101 {
             var counted = counted

@@ -35,6 +35,9 @@ final class ConnectionDispatcher: AfterTurn {
     var fullChanged: () -> Void = {}
     /// One for each port, so that connections of a kind are dealt out evenly whatever comes between them.
     private var choices = [WorkerChoice](repeating: WorkerChoice(), count: ListenerKind.allCases.count)
+    private var sizes = [BatchSize](repeating: BatchSize(), count: ListenerKind.allCases.count)
+    /// The batches that got connections in this turn.
+    private var batches: [(worker: WorkerProcess, listener: ListenerKind)] = []
     private var waiting: [Waiting] = []
     var waitingCount: Int { waiting.count }
 
@@ -77,21 +80,37 @@ final class ConnectionDispatcher: AfterTurn {
         }
     }
 
-    private func put(_ connection: Waiting) {
-        let workers = processes.workers
-        // A connection that goes to a frozen worker is lost with it.
-        let avoidsStalled = workers.contains { $0.isServing && !$0.isStalled }
-        let chosen = choices[connection.listener.place].next(count: workers.count) { index in
-            guard workers[index].isServing, !(avoidsStalled && workers[index].isStalled) else { return nil }
-            let connections = workers[index].load.connections
-            return workers[index].hasRoom(room, connections, for: connection.listener) ? connections : nil
+    private func load(of worker: WorkerProcess, for listener: ListenerKind, evenStalled: Bool = false) -> UInt64? {
+        guard worker.isServing, evenStalled || !worker.isStalled else { return nil }
+        let connections = worker.load.connections
+        return worker.hasRoom(room, connections, for: listener) ? connections : nil
+    }
+
+    private func choose(for listener: ListenerKind) -> WorkerProcess? {
+        let place = listener.place
+        let size = sizes[place].next(at: loop.now)
+        if let last = batches.last, last.listener == listener, last.worker.batches[place].peers.count < size,
+            load(of: last.worker, for: listener) != nil
+        {
+            return last.worker
         }
-        guard let chosen else {
+        let workers = processes.workers
+        var chosen = choices[place].next(count: workers.count) { load(of: workers[$0], for: listener) }
+        // A connection that goes to a frozen worker is lost with it.
+        if chosen == nil, !workers.contains(where: { $0.isServing && !$0.isStalled }) {
+            chosen = choices[place].next(count: workers.count) { load(of: workers[$0], for: listener, evenStalled: true) }
+        }
+        guard let chosen else { return nil }
+        batches.append((workers[chosen], listener))
+        return workers[chosen]
+    }
+
+    private func put(_ connection: Waiting) {
+        guard let worker = choose(for: connection.listener) else {
             hold(connection)
-            if connection.listener.carriesTraffic, workers.contains(where: { $0.isServing }) { becameFull() }
+            if connection.listener.carriesTraffic, processes.workers.contains(where: { $0.isServing }) { becameFull() }
             return
         }
-        let worker = workers[chosen]
         worker.passed += 1
         gate.clients.given(worker.worker, connection.listener, connection.peer)
         let batch = connection.listener.place
@@ -142,6 +161,7 @@ final class ConnectionDispatcher: AfterTurn {
 
     /// A worker ended: what it was to get goes to others.
     func workerEnded(_ worker: WorkerProcess) {
+        batches.removeAll { $0.worker === worker }
         for listener in ListenerKind.allCases { takeBack(worker, listener) }
     }
 
@@ -167,9 +187,7 @@ final class ConnectionDispatcher: AfterTurn {
     }
 
     override func run() {
-        for worker in processes.workers {
-            for listener in ListenerKind.allCases { flush(worker, listener) }
-        }
+        while let (worker, listener) = batches.popLast() { flush(worker, listener) }
     }
 
     private func flush(_ worker: WorkerProcess, _ listener: ListenerKind) {

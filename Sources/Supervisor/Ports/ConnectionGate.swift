@@ -43,6 +43,8 @@ struct ConnectionGate {
         var access = AddressAccess()
         var speaksForClients = AddressBlocks()
         var connectionsMax = 0
+        /// Connections that are let in before all workers are counted again.
+        var headroom: UInt64 = 0
         var perAddressMax = 0
         var rate: ConnectionRate?
     }
@@ -78,7 +80,13 @@ struct ConnectionGate {
         let place = kind.place
         let isBrought = address.map(ports[place].speaksForClients.contains) ?? false
         if !isBrought, !ports[place].access.admits(address) { return .access }
-        if ports[place].connectionsMax > 0, open() >= UInt64(ports[place].connectionsMax) { return .connections }
+        if ports[place].headroom > 0 {
+            ports[place].headroom -= 1
+        } else if ports[place].connectionsMax > 0 {
+            let (count, limit) = (open(), UInt64(ports[place].connectionsMax))
+            if count >= limit { return .connections }
+            ports[place].headroom = (limit - count) / 16
+        }
         let isNode = address.map(clients.nodes.contains) ?? false
         if !isNode, ports[place].perAddressMax > 0, let address, clients.count(kind, address) >= ports[place].perAddressMax { return .address }
         if !isNode, ports[place].rate != nil, !ports[place].rate!.takes(now) { return .rate }

@@ -46,32 +46,47 @@ struct WorkerRoom: Equatable {
     }
 }
 
-/// Chooses among workers. The turn is kept between calls.
+/// Chooses among workers. It compares the one whose turn it is with the least loaded one that it has seen, so its cost does not grow with
+/// their number.
 struct WorkerChoice {
     private var turn = 0
-    /// Of this call; kept for its memory.
-    private var loads: [UInt64?] = []
+    private var lightest = 0
+
+    /// After passing over this many workers, the least loaded one is taken.
+    private static let passesMax = 4
 
     /// How much more than the least loaded one a worker may have and still get its turn: clients that come one after the other
     /// reach all workers, and so all agents, and not always the one that has a connection less.
     private static func slack(_ least: UInt64) -> UInt64 { 3 + least / 16 }
 
-    /// The index of the worker to take; nil when there is none. `load` is asked once for each; nil: not that one.
+    /// The index of the worker to take; nil when there is none. `load` is nil for a worker that takes no connection.
     mutating func next(count: Int, load: (Int) -> UInt64?) -> Int? {
-        guard count > 0 else { return nil }
-        loads.removeAll(keepingCapacity: true)
-        var least = UInt64.max
-        for index in 0..<count {
-            let connections = load(index)
-            loads.append(connections)
-            if let connections { least = min(least, connections) }
+        var least = (lightest < count ? load(lightest) : nil) ?? .max
+        var passes = 0
+        for _ in 0..<count {
+            turn = (turn + 1) % count
+            guard let connections = load(turn) else { continue }
+            if connections < least { (lightest, least) = (turn, connections) }
+            if connections - least <= Self.slack(least) { return turn }
+            passes += 1
+            if passes == Self.passesMax { break }
         }
-        for step in 1...count {
-            let index = (turn + step) % count
-            guard let connections = loads[index], connections - least <= Self.slack(least) else { continue }
-            turn = index
-            return index
-        }
-        return nil
+        return least == .max ? nil : lightest
+    }
+}
+
+/// How many connections of one turn go to the same worker, in one message. Long batches are for a steady stream of connections: a burst
+/// of a few, which may stay for long, is spread evenly.
+struct BatchSize {
+    private var second: UInt64 = 0
+    private var count = 0
+    private var countBefore = 0
+
+    /// Counts a connection, and returns the size.
+    mutating func next(at now: Instant) -> Int {
+        let current = now.nanoseconds / 1_000_000_000
+        if current != second { (second, count, countBefore) = (current, 0, current == second + 1 ? count : 0) }
+        count += 1
+        return min(1 + max(count, countBefore) / 128, 32)
     }
 }

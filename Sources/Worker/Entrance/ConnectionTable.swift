@@ -32,6 +32,8 @@ struct Arrival {
     var socket: Int32 = -1
     /// A trusted proxy opened it for itself, as for a health check, so access lists don't apply.
     var isVouchedFor = false
+    /// Set if a sibling has sent it before its TLS handshake.
+    var steered: (step: SteeringStep, sender: UInt32)?
 }
 
 /// Makes the connections of one port.
@@ -80,6 +82,8 @@ final class ConnectionTable {
         self.entrances = entrances
     }
 
+    var isRetiring: Bool { succession.isRetiring }
+
     // MARK: Arrivals
 
     /// A connection that the supervisor has just accepted. A load balancer's header comes before its TLS.
@@ -121,7 +125,7 @@ final class ConnectionTable {
         serve(channel, arrival, input: ByteBuffer())
     }
 
-    /// A connection that was served before, without TLS: with it, nothing moves. `input`: what was read from it and not served.
+    /// A connection that was at another worker. Nothing moves once TLS has begun. `input`: what was read from it and not served.
     func adopt(_ descriptor: consuming OwnedDescriptor, _ arrival: Arrival, input: consuming ByteBuffer) {
         guard !arrival.listener.carriesTraffic || telemetry.descriptors.admits(descriptor.raw) else { return telemetry.shed() }
         let channel: Stream
@@ -130,7 +134,8 @@ final class ConnectionTable {
         } catch {
             return dropped(arrival.listener, error)
         }
-        begin(channel, arrival.listener, isMoved: arrival.sibling != nil)
+        begin(channel, arrival.listener, isMoved: arrival.sibling != nil || arrival.steered != nil)
+        if arrival.steered != nil { return reception.adopt(steered: channel, arrival, input: input) }
         if arrival.listener == .tcp { return reception.adopt(channel, arrival, input: input) }
         entrances.lease(channel, arrival.listener)
         serve(channel, arrival, input: input)

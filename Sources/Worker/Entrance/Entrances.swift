@@ -28,8 +28,8 @@ final class Entrances {
     private var openings: [ObjectIdentifier: OpeningReader] = [:]
     /// Connections whose header is being read.
     private var readers: [ObjectIdentifier: ProxyHeaderReader] = [:]
-    /// Connections whose header was read, and whose TLS has not begun.
-    private var securing: [ObjectIdentifier: SecureBeginning] = [:]
+    /// Connections on their way to a sibling.
+    private var leaving: [ObjectIdentifier: LeavingStream] = [:]
     private var reports: [ClientReport] = []
     private var warning = WarningLimit()
     private var certificateWarning = WarningLimit()
@@ -172,7 +172,9 @@ final class Entrances {
     }
 
     /// Puts TLS on the connection, if the port speaks it. `rest`: what was read of it.
-    func secure(_ stream: Stream, _ arrival: Arrival, _ beginning: WorkerTLS.Beginning, _ rest: consuming ByteBuffer, _ done: @escaping Done) {
+    func secure(
+        _ stream: Stream, _ arrival: Arrival, _ beginning: WorkerTLS.Beginning, _ rest: consuming ByteBuffer, limit: Duration? = nil, _ done: Done
+    ) {
         switch beginning {
         case .plain: done(stream, arrival, rest)
         case .refused:
@@ -181,15 +183,20 @@ final class Entrances {
             done(nil, arrival, ByteBuffer())
         case .secure(let context):
             let time = rules(arrival.listener == .tcp ? .proxy : arrival.listener).headerTime
-            let beginning = SecureBeginning(tls.engine, stream, context, within: time, early: rest) { [unowned self] beginning, channel in
-                securing[ObjectIdentifier(beginning)] = nil
-                channel?.setNoDelay()
-                channel?.limitUnsent()
-                done(channel, arrival, ByteBuffer())
-            }
-            securing[ObjectIdentifier(beginning)] = beginning
-            beginning.start()
+            let attachment = stream.attachment.take()
+            let channel = try? TLSChannel(tls.engine, over: stream, context: context, early: rest.span, handshakeLimit: limit ?? time)
+            channel?.attachment = attachment
+            done(channel, arrival, ByteBuffer())
         }
+    }
+
+    /// Takes the socket out of the loop. `done` gets nil if the connection is gone.
+    func detach(_ stream: Stream, input: consuming ByteBuffer, _ done: @escaping (consuming OwnedDescriptor?, consuming ByteBuffer) -> Void) {
+        let left = LeavingStream(stream, input: input) { [unowned self] left, descriptor, input in
+            leaving[ObjectIdentifier(left)] = nil
+            done(descriptor, input)
+        }
+        leaving[ObjectIdentifier(left)] = left
     }
 
     private func refuse(_ stream: Stream, _ arrival: Arrival, _ rules: EntranceRules, _ counter: Counter, _ reason: StaticString) {
@@ -209,14 +216,14 @@ final class Entrances {
         telemetry.log.error(.server, "no certificate for the port; connections are dropped") { $0.field("port", listener.name) }
     }
 
-    /// Whether no header is being read, and no TLS put on what had one.
-    var isIdle: Bool { readers.isEmpty && openings.isEmpty && securing.isEmpty }
+    /// Whether no header is being read, and no connection is leaving.
+    var isIdle: Bool { readers.isEmpty && openings.isEmpty && leaving.isEmpty }
 
     /// Gives up connections that have not said who they are.
     func close() {
         for reader in Array(readers.values) { reader.giveUp() }
         for reader in Array(openings.values) { reader.giveUp() }
-        for beginning in Array(securing.values) { beginning.giveUp() }
+        for stream in Array(leaving.values) { stream.giveUp() }
     }
 
     // MARK: The connections of each address

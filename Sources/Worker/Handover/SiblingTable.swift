@@ -63,6 +63,11 @@ final class SiblingTable {
     /// Whether the sibling takes clients of `proxy.ports`. Workers of released builds don't, and they announce no features.
     func knowsTCPPorts(_ sibling: UInt32) -> Bool { links[sibling]?.features.isEmpty == false }
 
+    /// Whether TLS clients can be sent there before their handshake.
+    func takesHellos(_ sibling: UInt32) -> Bool {
+        isLinked(sibling) && links[sibling]?.features.contains(ControlFeatures(field: .steered)) == true
+    }
+
     /// The living siblings of the newest generation above this one.
     func successors(of generation: UInt32) -> [UInt32] {
         var newest = generation
@@ -144,7 +149,7 @@ final class SiblingTable {
     /// Sends a client's socket, and what was read from it, to the sibling. A client that can't be sent is closed.
     func move(
         _ descriptor: consuming OwnedDescriptor, to sibling: UInt32, listener: ListenerKind, client: PeerAddress,
-        moves: UInt8, input: Span<UInt8>
+        moves: UInt8, input: Span<UInt8>, step: SteeringStep? = nil
     ) {
         guard let link = links[sibling] else {
             telemetry.moveFailed()
@@ -155,7 +160,9 @@ final class SiblingTable {
         if isInline {
             moved = .inline([UInt8](copying: input))
         }
-        encode(.move(listener: listener, client: client, moves: moves, bytes: moved), for: link)
+        var fields = ControlFields()
+        if let step { fields.set(.steered, number: step.rawValue) }
+        encode(.move(listener: listener, client: client, moves: moves, bytes: moved), fields: fields, for: link)
         var descriptors = [descriptor.take()]
         if !isInline {
             guard let memory = try? MemoryFile.make(name: "piko-moved", holding: input) else {
@@ -308,7 +315,11 @@ private final class SiblingLink: MessageDelegate {
         }
         switch message {
         case .move where fields.bytes(.link) != nil: table.accept(link: descriptors.take(.streamSocket), from: sibling)
-        case .move(let listener, let client, let moves, let moved): take(listener, client, moves, moved, &descriptors)
+        case .move(_, let client, _, let moved) where fields.bytes(.steered) != nil:
+            let step = fields.number(.steered).flatMap(SteeringStep.init) ?? .returned
+            take(Arrival(listener: .proxy, peer: client, steered: (step, sibling)), moved, &descriptors)
+        case .move(let listener, let client, let moves, let moved):
+            take(Arrival(listener: listener, peer: client, moves: moves, sibling: sibling), moved, &descriptors)
         case .moveData(let endpoint, let agent, let isUsed, let token): takeData(endpoint, agent, isUsed, token, &descriptors)
         case .agentLeft(let endpoint, let agent): table.receiver.agentLeft(endpoint, agent)
         case .moveStreams(let handover, _): takeBridges(handover, &descriptors)
@@ -365,9 +376,7 @@ private final class SiblingLink: MessageDelegate {
     /// The most that a session may bring: what waits for its streams' windows, and for its socket.
     private static let sessionBytesMax = 1_073_741_824
 
-    private func take(
-        _ listener: ListenerKind, _ client: PeerAddress, _ moves: UInt8, _ moved: MovedBytes, _ descriptors: inout DescriptorList
-    ) {
+    private func take(_ arrival: Arrival, _ moved: MovedBytes, _ descriptors: inout DescriptorList) {
         guard let descriptor = descriptors.take(.streamSocket) else {
             table.telemetry.controlMessageRefused()
             return
@@ -384,7 +393,7 @@ private final class SiblingLink: MessageDelegate {
                 return
             }
         }
-        table.receiver.take(descriptor, Arrival(listener: listener, peer: client, moves: moves, sibling: sibling), input: input)
+        table.receiver.take(descriptor, arrival, input: input)
     }
 
     /// The most that a moved client may bring: a head, what was pipelined, and what was on its way.

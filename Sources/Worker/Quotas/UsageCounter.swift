@@ -21,11 +21,13 @@ struct CountedBytes {
 final class UsageCounter {
     private let loop: Loop
     private let region: TrafficRegion
+    let tally: TrafficTally
 
     init?(_ loop: Loop, opening memory: SharedRegion) {
         guard let region = TrafficRegion(opening: memory, at: 0) else { return nil }
         self.loop = loop
         self.region = region
+        tally = TrafficTally(loop, region)
     }
 
     /// The place of the endpoint's tenant; nil for an endpoint without a tenant.
@@ -42,14 +44,14 @@ final class UsageCounter {
     }
 
     func add(_ endpoint: Endpoint, _ column: TrafficColumn, _ amount: UInt64 = 1) {
-        if let place = place(of: endpoint) { region.add(place, column, amount) }
+        if let place = place(of: endpoint) { tally.add(place, column, amount) }
     }
 
     /// Adds the bytes that were not counted yet.
     func add(_ endpoint: Endpoint, received: UInt64, sent: UInt64, since counted: inout CountedBytes) {
         guard let place = place(of: endpoint) else { return }
-        if received > counted.received { region.add(place, .bytesIn, received - counted.received) }
-        if sent > counted.sent { region.add(place, .bytesOut, sent - counted.sent) }
+        if received > counted.received { tally.add(place, .bytesIn, received - counted.received) }
+        if sent > counted.sent { tally.add(place, .bytesOut, sent - counted.sent) }
         counted = CountedBytes(received: max(received, counted.received), sent: max(sent, counted.sent))
     }
 

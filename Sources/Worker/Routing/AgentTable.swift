@@ -18,7 +18,7 @@ struct ChosenAgent: Equatable {
 /// All agents, in this worker's eyes.
 final class AgentTable {
     private let region: AgentRegion
-    private let slab: Int
+    private let running: RunningTally
     private let worker: UInt32
     private let loop: Loop
     private let log: Logger
@@ -26,7 +26,7 @@ final class AgentTable {
     init(_ loop: Loop, _ region: AgentRegion, setup: WorkerSetup, log: Logger) {
         self.loop = loop
         self.region = region
-        slab = Int(setup.slab)
+        running = RunningTally(loop, region, slab: Int(setup.slab))
         worker = setup.worker
         self.log = log
     }
@@ -56,12 +56,20 @@ final class AgentTable {
         return found
     }
 
+    /// The worker that has all sessions of the endpoint on this node, if there is one.
+    func onlyWorker(of endpoint: String) -> UInt32? {
+        let name = Array(endpoint.utf8)
+        let workers = region.places(of: AgentRegion.key(name.span)).compactMap { region.load($0)?.worker }
+        return workers.allSatisfy { $0 == workers[0] } ? workers.first : nil
+    }
+
     /// Whose turn it is; nil: there is at most one agent, or the request was at all of them. `tried`: those that had it, in vain.
     /// `isLocal`: it came here for an agent of this worker. `isLinked`: whether requests can go to that worker.
     func choose(
         _ endpoint: Endpoint, tried: [AgentPlace], isLocal: Bool, affinity: Affinity, isLinked: (UInt32) -> Bool
     ) -> ChosenAgent? {
         let agents = agents(of: endpoint)
+        running.only = agents.count == 1 ? agents[0] : nil
         guard agents.count > 1 else { return nil }
         // A mark doesn't say which request it is for, so a sticky client's agent is chosen again.
         if isLocal, let place = agents.first(where: { isHere($0, endpoint) && region.takeSent($0) }), affinity == .none,
@@ -138,9 +146,9 @@ final class AgentTable {
 
     // MARK: What agents serve
 
-    func begin(_ place: AgentPlace) { region.begin(place, slab: slab) }
+    func begin(_ place: AgentPlace) { running.add(1, to: place) }
 
-    func end(_ place: AgentPlace) { region.end(place, slab: slab) }
+    func end(_ place: AgentPlace) { running.add(-1, to: place) }
 
     /// The agent could not reach its service.
     func failed(_ place: AgentPlace, _ endpoint: Endpoint) {

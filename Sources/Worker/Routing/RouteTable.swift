@@ -49,6 +49,8 @@ final class Endpoint {
     fileprivate(set) var lostAt: Instant?
     var waiting = WaitingRequests()
     private var isServingWaiting = false
+    /// What its clients have cost this worker: one for each request, and for each 32 KiB of a body.
+    var work: UInt64 = 0
     /// Where its traffic is counted.
     var traffic: TrafficPlace?
     /// Where its tenant's usage is counted.

@@ -1,5 +1,5 @@
 // Takes the connections whose socket alone does not say who serves them: those of `proxy.ports`, and those of a proxy port that is
-// shared with agents, passes TLS through or has automatic certificates.
+// shared with agents, passes TLS through, has automatic certificates or steers its TLS clients.
 //
 //     PROXY header ──► access list, limits ──► ClientHello or first head ──► client, agent, raw client or redirect
 //
@@ -42,16 +42,21 @@ final class Reception {
     private unowned let port: ProxyPort
     private let tls: WorkerTLS
     private let waits: CertificateWaits
+    private let steering: Steering
     private var tcpPorts: [TCPPort] = []
     private var redirect: HTTPSRedirect
     /// For connections of a shared port whose role is not known yet.
     private var unsorted: EntranceRules
 
     private static let redirectLimits = HeadLimits(bytesMax: 32_768)
+    /// Where only steering wants the ClientHello: how long to wait for it, and then for the handshake.
+    private static let steeringTime = Duration.milliseconds(250)
+    private static let handshakeTime = Duration.seconds(10)
 
     init(_ port: ProxyPort, tls: WorkerTLS, _ config: ServerConfig) {
         self.port = port
         self.tls = tls
+        steering = Steering(port)
         waits = CertificateWaits(port.context.loop, tls.automatic)
         redirect = HTTPSRedirect(config.proxy)
         unsorted = port.entrances.rules(.proxy)
@@ -73,8 +78,11 @@ final class Reception {
 
     /// Whether new connections of the port come here.
     func sorts(_ listener: ListenerKind) -> Bool {
-        listener == .tcp || listener == .proxy && (entrances.roles.isShared || port.config.passesTLSThrough || port.config.tls.isAutomatic)
+        listener == .tcp || listener == .proxy && (needsOpening || port.config.tls.isEnabled && port.routes.workerCount > 1)
     }
+
+    /// Whether a connection of the proxy port can't be served before its first bytes are known.
+    private var needsOpening: Bool { entrances.roles.isShared || port.config.passesTLSThrough || port.config.tls.isAutomatic }
 
     private func tcpPort(of stream: Stream) -> (port: TCPPort, number: UInt16)? {
         guard let number = stream.local?.port else { return nil }
@@ -107,6 +115,14 @@ final class Reception {
         RawConnection(port, arrival, target, channel: stream, early: input.span).start()
     }
 
+    /// Takes a TLS client whose ClientHello a sibling has read. A shared port's limits apply only now, so that none escapes them on its way.
+    func adopt(steered stream: Stream, _ arrival: Arrival, input: consuming ByteBuffer) {
+        var arrival = arrival
+        arrival.socket = stream.descriptor
+        if !entrances.roles.isShared { entrances.lease(stream, .proxy) }
+        sort(stream, arrival, input: input)
+    }
+
     /// Reads a load balancer's header if one is due, and applies the rules to the client.
     private func enter(
         _ stream: Stream, _ arrival: Arrival, _ rules: EntranceRules, isLimited: Bool,
@@ -128,7 +144,7 @@ final class Reception {
         let isSecure = port.config.tls.isEnabled
         let parser = HeadParser(kind: .request, limits: port.context.settings.headLimits)
         let goal: OpeningReader.Goal = isSecure ? .hello(TLSOpening(answersPostgres: port.config.passesTLSThrough)) : .head(parser)
-        entrances.read(goal, from: stream, within: unsorted.headerTime, input: input) { [self] in
+        entrances.read(goal, from: stream, within: needsOpening ? unsorted.headerTime : Self.steeringTime, input: input) { [self] in
             sort(stream, arrival, by: $0, input: $1)
         }
     }
@@ -142,13 +158,36 @@ final class Reception {
             }
             if isPostgres { return refuseName(stream, arrival, hello) }
             if hello.isChallenge, port.config.tls.isAutomatic { return answerChallenge(stream, arrival, hello, input: input) }
-            serve(stream, arrival, as: hello.serverName == entrances.roles.agentHost ? .upstream : .proxy, hello, input: input)
+            if hello.serverName == entrances.roles.agentHost { return serve(stream, arrival, as: .upstream, hello, input: input) }
+            guard let (sibling, step) = steering.destination(of: arrival, name: hello.serverName, socket: stream.descriptor) else {
+                return serve(stream, arrival, as: .proxy, hello, input: input)
+            }
+            send(stream, arrival, to: sibling, step, input: input)
         case .head(let head):
             let isAgent = input.withSpan(0..<input.count) { entrances.roles.isForAgents(head, $0) }
             serve(stream, arrival, as: isAgent ? .upstream : .proxy, input: input)
         // The clients' side has the right answer for these, and HTTP/2 starts with such a head.
         case .badHead, .badHello(.notTLS): serve(stream, arrival, as: .proxy, input: input)
+        case .badHello where !needsOpening, .timedOut where !needsOpening: serve(stream, arrival, as: .proxy, input: input)
+        case .ended where !needsOpening:
+            let peer = SocketAddress(encoded: arrival.peer.bytes.span)
+            port.telemetry.handshakeFailed("the connection ended in the TLS handshake", peer: peer, isServer: true)
+            port.connections.notServed(.proxy)
         case .badHello, .timedOut, .ended: failed(stream, arrival, outcome)
+        }
+    }
+
+    private func send(_ stream: Stream, _ arrival: Arrival, to sibling: UInt32, _ step: SteeringStep, input: consuming ByteBuffer) {
+        entrances.detach(stream, input: input) { [port] (descriptor: consuming OwnedDescriptor?, input: consuming ByteBuffer) in
+            defer { port.connections.notServed(.proxy) }
+            guard let descriptor else { return }
+            if port.siblings.takesHellos(sibling) {
+                let hello = [UInt8](copying: input.span)
+                port.siblings.move(descriptor, to: sibling, listener: .proxy, client: arrival.peer, moves: 0, input: hello.span, step: step)
+            } else {
+                port.connections.adopt(
+                    descriptor, Arrival(listener: .proxy, peer: arrival.peer, steered: (.returned, sibling)), input: input)
+            }
         }
     }
 
@@ -163,16 +202,19 @@ final class Reception {
         _ stream: Stream, _ arrival: Arrival, as role: ListenerKind, _ hello: ClientHello? = nil, input: consuming ByteBuffer
     ) {
         guard takeRole(role, stream, arrival) else { return }
-        guard tls.isAutomatic(role) else { return begin(stream, arrival, as: role, tls.beginning(role), input: input) }
+        guard tls.isAutomatic(role) else { return begin(stream, arrival, as: role, tls.beginning(role), hello?.serverName, input: input) }
         chooseCertificate(stream, arrival, as: role, name: hello?.serverName, mayWait: waits.hasRoom, input: input)
     }
 
     private func begin(
-        _ stream: Stream, _ arrival: Arrival, as role: ListenerKind, _ beginning: WorkerTLS.Beginning, input: consuming ByteBuffer
+        _ stream: Stream, _ arrival: Arrival, as role: ListenerKind, _ beginning: WorkerTLS.Beginning, _ name: String?,
+        input: consuming ByteBuffer
     ) {
         if role == .upstream { port.telemetry.connectionBecameAgent() }
         let sorted = Arrival(listener: role, peer: arrival.peer, socket: arrival.socket)
-        entrances.secure(stream, sorted, beginning, input) { [self] channel, arrival, input in
+        let isOffered = arrival.steered?.step == .offered
+        entrances.secure(stream, sorted, beginning, input, limit: needsOpening ? nil : Self.handshakeTime) { channel, arrival, input in
+            if isOffered, let channel { steering.keep(channel, name: name) }
             if let channel { port.connections.serve(channel, arrival, input: input) } else { port.connections.notServed(role) }
         }
     }
@@ -186,7 +228,7 @@ final class Reception {
         case .refused?:
             port.telemetry.count(CertificateCounter.handshakesRefused)
             turnAway(stream, arrival, .unknown, "no certificate for this name", alert: ClientHello.unrecognizedName, name: name)
-        case let beginning?: begin(stream, arrival, as: role, beginning, input: input)
+        case let beginning?: begin(stream, arrival, as: role, beginning, name, input: input)
         case nil:
             port.telemetry.count(CertificateCounter.handshakesWaited)
             let early = [UInt8](copying: input.span)

@@ -32,6 +32,12 @@ struct ServerNames {
         throw .misdirected("this host needs a TLS connection of its own")
     }
 
+    /// The endpoint that HTTP requests for this name will probably ask for.
+    func likelyEndpoint(of name: String) -> String? {
+        guard !isOwn(name) else { return nil }
+        return endpoint(of: name) ?? name.firstIndex(of: ".").map { String(name[..<$0]) }
+    }
+
     /// The endpoint's whole name.
     private func endpoint(of name: String) -> String? {
         let tenants = port.authentications.tenants

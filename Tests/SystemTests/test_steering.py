@@ -1,0 +1,97 @@
+"""A TLS client goes to the worker that has its endpoint's tunnel, unless the endpoint is busy."""
+
+import contextlib
+import ssl
+
+import pytest
+from clusters import status
+from peer import http1
+from peer.http1 import wait_until
+from programs import SLOW, metric
+from support.certificates import SecureConnection, certificates, client_context, port_tls  # noqa: F401
+from support.reload import changed
+
+pytestmark = pytest.mark.parametrize("transport", ["mux"])
+RELAYED = "piko_requests_relayed_total"
+STEERED = "piko_connections_steered_total"
+HOST = "web.example.com"
+
+
+async def serve(stream):
+    """Answers with the client's address, or with 8 MiB."""
+    while message := await http1.read_message(stream):
+        await stream.write(http1.response(body=bytes(8 << 20) if message.target == "/large" else message.all("x-forwarded-for")[0].encode()))
+
+
+@pytest.fixture
+def start(new_node, real_agent, service, certificates):  # noqa: F811
+    """Starts a node with an agent. Returns the node, and a function that connects a client."""
+    context = client_context(certificates)
+    with contextlib.ExitStack() as stack:
+
+        def make(*flags):
+            node = new_node(workers=4, arguments=[*port_tls(certificates, "proxy"), *flags])
+            real_agent(node.upstream, "http", "web", service(serve).port, "--grace-period", "1s")
+            return node, lambda name=HOST: stack.enter_context(SecureConnection(node.proxy, context, name, 20 * SLOW))
+
+        yield make
+
+
+def test_requests_of_a_quiet_endpoint_are_not_relayed(start):
+    node, connect = start()
+    clients = [connect() for _ in range(8)]
+    assert all(client.request(host=HOST).body.startswith(b"127.0.0.1") for client in clients)
+    assert metric(node, RELAYED) == 0 and metric(node, STEERED) >= 4
+    # The name is only a hint.
+    assert clients[0].request(host="other.example.com").status == 502
+    assert all(connect("other.example.com").request(host=HOST).status == 200 for _ in range(4))
+
+
+def test_a_crowd_uses_all_workers(start):
+    node, connect = start()
+    assert all(connect().request(host=HOST).status == 200 for _ in range(80))
+    assert metric(node, STEERED) == 16 and metric(node, "piko_connections_not_steered_total") > 0
+    assert min(worker["connections"] for worker in status(node, "workers")["workers"]) >= 12
+
+
+def test_clients_spread_out_when_their_endpoint_gets_busy(start):
+    node, connect = start()
+    clients = [connect() for _ in range(8)]
+
+    def is_dismissed():
+        return any(client.request(target="/large", host=HOST).all("connection") == ["close"] for client in clients)
+
+    wait_until(is_dismissed, 60 * SLOW, "a response that ends its connection")
+    before = metric(node, STEERED)
+    assert all(connect().request(host=HOST).status == 200 for _ in range(8))
+    assert metric(node, STEERED) == before
+
+
+def test_steered_clients_count_towards_their_address(start):
+    node, connect = start("--proxy.limits.max-connections-per-ip", "6")
+    clients = [connect() for _ in range(6)]
+    assert all(client.request(host=HOST).status == 200 for client in clients) and metric(node, STEERED) > 0
+
+    def is_admitted():
+        with contextlib.suppress(ConnectionError, ssl.SSLError):
+            return connect().request(host=HOST).status == 200
+
+    assert not is_admitted()
+    for client in clients:
+        client.close()
+        wait_until(is_admitted, 5 * SLOW, "room for another connection")
+
+
+def test_clients_come_during_an_upgrade(start):
+    node, connect = start()
+    old = set(node.workers())
+    changed(node, "upgrade")
+
+    def is_over():
+        with connect() as client:
+            assert client.request(host=HOST).status == 200
+        return not old & set(node.workers())
+
+    wait_until(is_over, 30 * SLOW, "the old workers' end")
+    before = metric(node, STEERED)
+    wait_until(lambda: is_over() and metric(node, STEERED) > before, 5 * SLOW, "a steered client")
