@@ -70,7 +70,13 @@ package enum AgentMain {
     }
 
     private static func withLogin(_ invocation: Invocation) throws(ProgramError) -> Invocation {
-        if invocation.command == .login || invocation.command == .logout { return invocation }
+        if [.login, .logout, .status].contains(invocation.command) { return invocation }
+        var invocation = invocation
+        do throws(ConfigError) {
+            if invocation.command == .connect { invocation = try ConnectCommand.forward(invocation) }
+        } catch {
+            throw ProgramError(error.message, status: 2)
+        }
         return try Profile.apply(to: invocation, environment: ProgramEnvironment.variables)
     }
 

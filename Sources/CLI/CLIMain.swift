@@ -43,10 +43,11 @@ enum CLIMain {
                 text = try SetupCommand.run(invocation)
             case .serverInvite:
                 return try InviteCommand.run(invocation)
+            case .serverInviteNode, .serverJoin, .serverApply, .serverNewKeys: return 2
             case .serverRun:
                 text = try become("piko-supervisor", words: invocation.words)
             case .agentCheck, .forwardCheck, .agentStart, .agentHTTP, .agentTCP, .agentDiagnose, .agentDiagnoseHTTP, .agentDiagnoseTCP, .forwardStart, .forwardTCP, .benchHTTP,
-                .agentRequests, .agentReplay, .agentPassword, .login, .logout:
+                .agentRequests, .agentReplay, .agentPassword, .login, .logout, .status, .connect:
                 text = try become("piko-agent", words: invocation.path.dropFirst() + invocation.words)
             case .kubernetes:
                 text = try become("piko-kubernetes", words: invocation.words)
@@ -61,6 +62,7 @@ enum CLIMain {
             case .tokenInspect: text = try TokenCommand.inspect(invocation)
             case .tokenKey: text = TokenCommand.makeSecret()
             case .fleetKey, .fleetList, .fleetShow, .fleetDiagnose, .fleetApply, .fleetForget: return try FleetCommand.run(invocation)
+            case .manage: return 2
             case .testCluster:
                 text = try TestCluster.run(invocation)
             case .completion:
@@ -84,7 +86,7 @@ enum CLIMain {
                     within: ControlCommand.changeTimeMax)
             case .serverDrain:
                 text = try ControlCommand.run("drain", invocation, [JSONMember("off", .bool(invocation.isOff))])
-            case .serverStatusRoutes:
+            case .serverStatusRoutes, .serverStatus:
                 text = try StatusCommand.run(invocation)
             case .serverCertificates: text = try CertificatesCommand.run(invocation)
             case .serverRelease:

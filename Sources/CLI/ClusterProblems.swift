@@ -26,7 +26,7 @@ enum ClusterProblems {
     }
 
     /// The nodes' problems come first, because they often cause those of endpoints.
-    static func ask(_ config: StatusConfig) throws(CommandFailure) -> JSONValue {
+    static func look(_ config: StatusConfig) throws(CommandFailure) -> (problems: [JSONValue], endpoints: [JSONValue]) {
         var rows: [Row] = []
         var ignored: String = ""
         let view: ClusterEndpoints.View = try ClusterEndpoints.look(config, warnings: &ignored) { node, reason in
@@ -34,7 +34,7 @@ enum ClusterProblems {
             rows.append(Row(isCritical: true, subject: node, kind: Problem.Kind.nodeUnreachable.rawValue, text: text))
         }
         rows += view.nodeProblems + view.endpointProblems
-        return .array((rows.filter(\.isCritical) + rows.filter { !$0.isCritical }).map(\.json))
+        return ((rows.filter(\.isCritical) + rows.filter { !$0.isCritical }).map(\.json), view.endpoints)
     }
 
     /// Several workers and nodes may report the same about an endpoint or another node. The earliest report stands for all.

@@ -4,16 +4,20 @@ import PikoConfig
 
 extension Commands {
     /// Everything: what `piko` understands.
-    static let piko = CommandSpec(
-        name: "piko", summary: agentProgram.summary, details: agentProgram.details,
-        examples: [
-            ExampleSpec("piko server", "Run a server:"),
-            ExampleSpec("piko agent http my-endpoint 3000", "Make the HTTP service on port 3000 reachable through it:"),
-            ExampleSpec("curl -H 'x-piko-endpoint: my-endpoint' http://localhost:8000", "Send a request:"),
-        ],
-        subcommands: [ServerCommands.server] + LoginCommands.all + [
-            agent, forward, kubernetes, token, FleetCommands.fleet, bench, test, completion, manual,
-        ])
+    static let piko: CommandSpec = {
+        var spec = CommandSpec(name: "piko", summary: agentProgram.summary, details: agentProgram.details)
+        spec.firstSteps = [
+            ExampleSpec("piko server --domain piko.example.com --acme.accept-terms", "on the server"),
+            ExampleSpec("piko server invite ada", "prints the next line"),
+            ExampleSpec("piko login https://piko.example.com --token TOKEN", "once, on the laptop"),
+            ExampleSpec("piko http 3000", "share port 3000"),
+        ]
+        spec.subcommands = [ServerCommands.server.listed(under: .operate)] + LoginCommands.all
+        spec.subcommands += [agent, forward, kubernetes].map { $0.listed(under: .operate) }
+        spec.subcommands += [token, FleetCommands.fleet].map { $0.listed(under: .access) }
+        spec.subcommands += [bench, test, completion, manual].map { $0.listed(under: .rare) }
+        return spec
+    }()
 
     static let manual = CommandSpec(
         name: "man", summary: "Print a manual page.",

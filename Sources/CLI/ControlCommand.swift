@@ -13,12 +13,14 @@ enum ControlCommand {
     /// The time for a reload or an upgrade: the server's own limits are shorter.
     static let changeTimeMax = Duration.seconds(120)
 
-    /// Asks for what `command` names, with `members` beside it, and prints the result as YAML.
+    /// Asks for what `command` names, with `members` beside it, and prints the result as YAML, or as a table for a terminal.
     static func run(
         _ command: String, _ invocation: Invocation, _ members: [JSONMember] = [], within time: Duration = Questioner.timeMax
     ) throws(CommandFailure) -> String {
         let config = try ConfigurationFile.load(ServerConfig.self, invocation, environment: ProgramEnvironment.variables)
-        return YAML.write(JSONAsYAML.convert(try answer(command, config, members, within: time), isSorted: false))
+        let answer = try answer(command, config, members, within: time)
+        let isTable = [.serverInfo, .serverWorkers].contains(invocation.command) && ProgramEnvironment.isTerminal(1)
+        return isTable ? StatusTable.write(answer, keys: "name") : YAML.write(JSONAsYAML.convert(answer, isSorted: false))
     }
 
     /// The answer of the first socket at which a server listens.
@@ -57,7 +59,7 @@ enum ControlCommand {
     }
 
     /// Where the server's socket may be, the likeliest place first.
-    private static func paths(_ config: ServerConfig, _ environment: [String: String]) -> [String] {
+    static func paths(_ config: ServerConfig, _ environment: [String: String]) -> [String] {
         var paths = config.server.controlSocket.isEmpty
             ? ControlSocketPath.candidates(environment: environment, userID: ProgramEnvironment.userIdentifier)
             : [config.server.controlSocket]
@@ -66,7 +68,7 @@ enum ControlCommand {
         return paths
     }
 
-    private static func ask(
+    static func ask(
         _ command: String, _ members: [JSONMember], at path: String, within time: Duration
     ) throws(CommandFailure) -> [UInt8] {
         var question = ByteBuffer()

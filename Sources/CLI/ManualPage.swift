@@ -43,7 +43,7 @@ enum ManualPage {
         page.section("DESCRIPTION")
         page.lead(root.details)
         page.section("COMMANDS")
-        page.lead("piko COMMAND --help lists a command's flags. So do the pages under SEE ALSO.")
+        page.lead("piko COMMAND --help-all lists a command's flags. So do the pages under SEE ALSO.")
         for (path, command) in tree(["piko"], root).dropFirst() {
             page.item((path + command.arguments.map(\.name)).joined(separator: " "), "", command.summary)
         }
@@ -52,7 +52,9 @@ enum ManualPage {
         }
         page.section("FLAGS OF ALL COMMANDS")
         writeCommonFlags(&page)
-        writeExamples(root, title: "EXAMPLES", &page)
+        page.section("EXAMPLES")
+        page.lead("Run the first two commands on the server, and the others on a laptop:")
+        for step in root.firstSteps { page.literal(step.line) }
         page.section("ENVIRONMENT")
         page.item(
             "HTTPS_PROXY, HTTP_PROXY, NO_PROXY", "",
@@ -123,7 +125,7 @@ enum ManualPage {
         if !command.briefFlags.isEmpty {
             for flag in command.briefFlags { page.item(flag.name, "", flag.help) }
             page.paragraphs("All flags of \(command.longForm) work too.")
-        } else if command.command != nil {
+        } else if command.command != nil, command.command != .serverStatus {
             var flags = command.flags
             if let given {
                 if !given.options.isEmpty && contains(flags, given.options) {
@@ -184,6 +186,7 @@ enum ManualPage {
 
     private static func writeCommonFlags(_ page: inout ManualText) {
         page.item("-h, --help", "", "Show help.")
+        page.item("--help-all", "", "Show help with all commands and flags.")
         page.item("-v, --version", "", "Show the version.")
     }
 

@@ -7,9 +7,20 @@ enum ServerCommands {
     static let server: CommandSpec = {
         var spec = Commands.supervisor
         spec.subcommands = [
-            DomainCommands.setup, DomainCommands.invite,
-            serverCheck, serverDiagnose, serverInfo, serverWorkers, serverReload, serverUpgrade, serverDrain, DisconnectFlags.command,
-            ClaimCommands.release, CertificateCommands.list, StatusCommands.serverUsage, StatusCommands.serverStatus,
+            DomainCommands.setup.listed(under: .setUp),
+            DomainCommands.invite.listed(under: .access),
+            serverCheck.listed(under: .setUp),
+            serverDiagnose.listed(under: .setUp),
+            serverInfo.listed(under: .rare),
+            serverWorkers.listed(under: .rare),
+            serverReload.listed(under: .operate),
+            serverUpgrade.listed(under: .operate),
+            serverDrain.listed(under: .operate),
+            DisconnectFlags.command.listed(under: .access),
+            ClaimCommands.release.listed(under: .access),
+            CertificateCommands.list.listed(under: .inspect),
+            StatusCommands.serverUsage.listed(under: .inspect),
+            StatusCommands.serverStatus.listed(under: .inspect),
         ]
         return spec
     }()
@@ -24,6 +35,7 @@ enum ServerCommands {
             Without flags, a running server does the checks with its own settings, user and limits. The exit status is 1 if a check fails.
             """,
         command: .serverDiagnose, flags: CommonFlags.all + [CommonFlags.output] + ServerConfig.keys.map(FlagSpec.init),
+        commonFlags: [CommonFlags.configPath.name, CommonFlags.output.name],
         examples: [
             ExampleSpec("piko server diagnose --config.path server.yaml", "Check before starting the server:"),
             ExampleSpec(
@@ -45,13 +57,13 @@ enum ServerCommands {
 
     private static let serverInfo = CommandSpec(
         name: "info", summary: "Show what a server on this machine is doing.",
-        details: "Asks a running server over its control socket for its version, ports and state, and prints them as YAML.",
+        details: "Asks a running server over its control socket for its version, ports and state. A pipe gets YAML.",
         command: .serverInfo, flags: controlFlags,
         examples: [ExampleSpec("piko server info", "Ask the server that uses the default control socket:")])
 
     private static let serverWorkers = CommandSpec(
         name: "workers", summary: "List the worker processes of a server on this machine.",
-        details: "Asks a running server over its control socket for its worker processes, and prints them as YAML.",
+        details: "Asks a running server over its control socket for its worker processes. A pipe gets YAML.",
         command: .serverWorkers, flags: controlFlags,
         examples: [ExampleSpec("piko server workers", "Ask the server that uses the default control socket:")])
 

@@ -15,6 +15,8 @@ enum StatusCommand {
         let environment = ProgramEnvironment.variables
         var config = try ConfigurationFile.load(StatusConfig.self, invocation, environment: environment)
         if config.token.isEmpty, let token = environment["PIKO_TOKEN"] { config.token = token }
+        config.url = LocalAdminPort.url(config, invocation)
+        if !config.isOutputChosen, ProgramEnvironment.isTerminal(1) { config.output = .table }
         let path = try path(of: invocation)
         if config.watch > .zero { return try StatusWatch.run(invocation.command, path, config) }
         do throws(CommandFailure) {
@@ -30,9 +32,10 @@ enum StatusCommand {
     /// What the command prints. `warnings`: lines for standard error.
     static func answer(_ command: Command, _ path: String, _ config: StatusConfig, warnings: inout String) throws(CommandFailure) -> JSONValue {
         if command == .serverStatusClusterSummary { return try ClusterSummary.ask(config) }
+        if command == .serverStatus { return try StatusOverview.ask(config) }
         if command == .serverUsage { return try ClusterUsage.ask(config, warnings: &warnings) }
         if command == .serverStatusEndpoints { return try ClusterEndpoints.ask(config, warnings: &warnings) }
-        if command == .serverStatusProblems { return try ClusterProblems.ask(config) }
+        if command == .serverStatusProblems { return .array(try ClusterProblems.look(config).problems) }
         if command == .serverStatusFailures { return .array(ClusterFailures.merge(try ClusterNodes.ask(path, config, warnings: &warnings))) }
         return select(try get(path, config), config)
     }
@@ -83,12 +86,13 @@ enum StatusCommand {
         case .json: return answer.documentText + "\n"
         case .csv: return StatusCSV.write(command.flatMap { StatusCSV.rows(of: answer, $0) } ?? answer)
         case .table where command == .serverStatusProblems && answer == .array([]): return "no problems\n"
+        case .table where command == .serverStatus: return StatusOverview.text(answer)
         case .table: return StatusTable.write(answer, keys: "endpoint")
         }
     }
 
     /// The settings of TLS; nil: none is wanted.
-    private static func secure(_ config: StatusConfig) throws(CommandFailure) -> TLSContext? {
+    static func secure(_ config: StatusConfig) throws(CommandFailure) -> TLSContext? {
         guard config.url.isSecure else { return nil }
         do {
             let context = try TLSClientFiles("server.tls", config.tls).read(FileContents.read).context()

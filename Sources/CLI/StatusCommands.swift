@@ -6,12 +6,14 @@ enum StatusCommands {
     static let serverStatus = CommandSpec(
         name: "status", summary: "Show the state of a server or its cluster.",
         details: """
-            Queries the admin port of a local or remote server and prints the result. Use --forward to query another node of its \
-            cluster.
+            Queries the admin port of a local or remote server and prints the result. Without a command, it shows a summary. \
+            Use --forward to query another node of its cluster.
             """,
+        command: .serverStatus, flags: statusFlags, commonFlags: ["server.url", "server.token", "forward", "output", "watch"],
+        examples: [ExampleSpec("piko server status", "Show the cluster's nodes, endpoints and problems:")],
         subcommands: [
-            statusProblems, statusEndpoints, statusFailures, statusNode, statusWorkers, statusPorts, ClaimCommands.statusRoutes,
-            statusUpstream, statusCluster, statusGossip,
+            statusProblems, statusEndpoints, statusFailures, statusNode, statusWorkers.listed(under: .rare), statusPorts,
+            ClaimCommands.statusRoutes, statusUpstream, statusCluster, statusGossip.listed(under: .rare),
         ])
 
     private static let statusProblems = CommandSpec(
@@ -21,7 +23,7 @@ enum StatusCommands {
             disks, descriptor limits, and services that fail or hang.
             """,
         command: .serverStatusProblems, flags: statusFlags,
-        examples: [ExampleSpec("piko server status problems --output table", "Find out what is broken, and what to do:")])
+        examples: [ExampleSpec("piko server status problems", "Find out what is broken, and what to do:")])
 
     private static let statusEndpoints = CommandSpec(
         name: "endpoints", summary: "Show the state of every endpoint of the cluster.",
@@ -31,8 +33,8 @@ enum StatusCommands {
             """,
         command: .serverStatusEndpoints, flags: statusFlags,
         examples: [
-            ExampleSpec("piko server status endpoints --output table", "List all endpoints:"),
-            ExampleSpec("piko server status endpoints --output table --forward node-2", "Ask a single node:"),
+            ExampleSpec("piko server status endpoints", "List all endpoints:"),
+            ExampleSpec("piko server status endpoints --forward node-2", "Ask a single node:"),
         ])
 
     private static let statusFailures = CommandSpec(
@@ -42,7 +44,7 @@ enum StatusCommands {
             row. Shows at most 100 rows.
             """,
         command: .serverStatusFailures, flags: statusFlags,
-        examples: [ExampleSpec("piko server status failures --output table", "Find out why requests fail, and since when:")])
+        examples: [ExampleSpec("piko server status failures", "Find out why requests fail, and since when:")])
 
     private static let statusNode = CommandSpec(
         name: "node", summary: "Show the server's totals and its workers.",
@@ -52,7 +54,7 @@ enum StatusCommands {
             """,
         command: .serverStatusNode, flags: statusFlags,
         examples: [
-            ExampleSpec("piko server status node --output table --watch 2s", "Watch the server on this machine:"),
+            ExampleSpec("piko server status node --watch 2s", "Watch the server on this machine:"),
             ExampleSpec("piko server status node --forward node-2", "Ask another node of its cluster:"),
         ])
 
@@ -63,13 +65,13 @@ enum StatusCommands {
             reload that starts new workers, several generations may run.
             """,
         command: .serverStatusWorkers, flags: statusFlags,
-        examples: [ExampleSpec("piko server status workers --output table --watch 1s", "Watch a reload:")])
+        examples: [ExampleSpec("piko server status workers --watch 1s", "Watch a reload:")])
 
     private static let statusPorts = CommandSpec(
         name: "ports", summary: "Show the server's ports and where they lead.",
         details: "Lists the ports for clients and agents, including proxy.ports, each with its route, TLS and state.",
         command: .serverStatusPorts, flags: statusFlags,
-        examples: [ExampleSpec("piko server status ports --output table", "Find a TCP port whose endpoint has no agent:")])
+        examples: [ExampleSpec("piko server status ports", "Find a TCP port whose endpoint has no agent:")])
 
     private static let statusFlags = StatusConfig.flags(StatusConfig.common)
 
@@ -81,7 +83,7 @@ enum StatusCommands {
             """,
         command: .serverUsage, flags: statusFlags,
         examples: [
-            ExampleSpec("piko server usage --output table", "Show the totals as a table:"),
+            ExampleSpec("piko server usage", "Show the totals as a table:"),
             ExampleSpec("piko server usage --output csv > usage.csv", "Save them for billing:"),
         ])
 
@@ -107,7 +109,7 @@ enum StatusCommands {
                     traffic.
                     """,
                 command: .serverStatusUpstreamTunnels, flags: statusFlags,
-                examples: [ExampleSpec("piko server status upstream tunnels --output table", "Show them as a table:")]),
+                examples: [ExampleSpec("piko server status upstream tunnels", "Show them as a table:")]),
             CommandSpec(
                 name: "traffic", summary: "List the traffic of each endpoint.",
                 details: """
@@ -115,7 +117,7 @@ enum StatusCommands {
                     are counted separately; the rest are added up as "other".
                     """,
                 command: .serverStatusUpstreamTraffic, flags: statusFlags,
-                examples: [ExampleSpec("piko server status upstream traffic --output table --watch 2s", "Watch it:")]),
+                examples: [ExampleSpec("piko server status upstream traffic --watch 2s", "Watch it:")]),
         ])
 
     private static let nodeArgument = [
@@ -130,7 +132,7 @@ enum StatusCommands {
                 name: "summary", summary: "Show totals for the whole cluster.",
                 details: "Shows each node's numbers and the totals for the cluster. Nodes that don't answer are listed without numbers.",
                 command: .serverStatusClusterSummary, flags: statusFlags,
-                examples: [ExampleSpec("piko server status cluster summary --output table --watch 2s", "Watch the cluster:")]),
+                examples: [ExampleSpec("piko server status cluster summary --watch 2s", "Watch the cluster:")]),
             CommandSpec(
                 name: "nodes", summary: "List the nodes.",
                 details: """
@@ -139,7 +141,7 @@ enum StatusCommands {
                     """,
                 command: .serverStatusClusterNodes, flags: statusFlags + StatusConfig.flags(StatusConfig.ofNodes),
                 examples: [
-                    ExampleSpec("piko server status cluster nodes --output table", "Show all nodes as a table:"),
+                    ExampleSpec("piko server status cluster nodes", "Show all nodes as a table:"),
                     ExampleSpec("piko server status cluster nodes --status unreachable", "Show unreachable nodes:"),
                 ]),
             CommandSpec(
@@ -157,7 +159,7 @@ enum StatusCommands {
                 name: "nodes", summary: "List the nodes and their gossip versions.",
                 details: "Lists the nodes that the server knows by gossip, each with the latest version received.",
                 command: .serverStatusGossipNodes, flags: statusFlags,
-                examples: [ExampleSpec("piko server status gossip nodes --output table", "Show them as a table:")]),
+                examples: [ExampleSpec("piko server status gossip nodes", "Show them as a table:")]),
             CommandSpec(
                 name: "node", summary: "Show every entry of one node.",
                 details: "Shows all gossip entries that the server has for a node, ordered by version.",
@@ -186,7 +188,7 @@ extension Commands {
                 examples: [
                     ExampleSpec("piko test cluster", "Run three nodes:"),
                     ExampleSpec("piko agent http my-endpoint 3000", "Connect an agent:"),
-                    ExampleSpec("piko server status cluster nodes --output table", "Show the cluster's nodes:"),
+                    ExampleSpec("piko server status cluster nodes", "Show the cluster's nodes:"),
                 ])
         ])
 }

@@ -23,6 +23,7 @@ struct StatusConfig: Configuration {
     /// The node that answers; empty: the one that is asked.
     var forward = ""
     var output = OutputFormat.yaml
+    private(set) var isOutputChosen = false
     /// How often the question is asked again; zero: once.
     var watch = Duration.zero
     /// Of `cluster nodes`: only nodes of this status; empty: all.
@@ -33,14 +34,18 @@ struct StatusConfig: Configuration {
     /// What all of the commands take.
     static let common: [Setting<StatusConfig>] =
         [
-            Setting("server.url", \.url, "The URL of the server's admin port."),
+            Setting(
+                "server.url", \.url,
+                "The URL of the server's admin port. If the default is closed and no token is set, Piko finds the server on this machine."),
             Setting(
                 "server.token", \.token, check: StatusConfig.token,
                 "The token for the admin port, if it requires one. Defaults to $PIKO_TOKEN."),
             Setting(
                 "forward", \.forward, check: ClusterRule.nodeID,
                 "Forward the request to the node with this name."),
-            Setting("output", \.output, "The output format. original is the original Piko's YAML, which lists nodes under \"nodes:\"."),
+            Setting(
+                "output", \.output,
+                "The output format. A terminal gets a table by default. original is the original Piko's YAML, which lists nodes under \"nodes:\"."),
             Setting(
                 "watch", \.watch, check: { $0 == .zero || $0 >= .milliseconds(100) ? nil : "is below 100ms" },
                 "Repeat at this interval until interrupted, and add rates per second. 0 runs once."),
@@ -65,6 +70,8 @@ struct StatusConfig: Configuration {
     @Sendable private static func token(_ text: String) -> String? {
         text.utf8.allSatisfy { $0 > 0x20 && $0 < 0x7f } ? nil : "contains a character that is not allowed in a token"
     }
+
+    mutating func deriveDefaults(_ given: GivenSettings) throws(ConfigError) { isOutputChosen = given.has("output") }
 
     func validate() throws(ConfigError) { try tls.validate("server.tls") }
 }

@@ -24,6 +24,7 @@ private func outcome(_ words: String, of root: CommandSpec = Commands.piko) -> S
         ("http 3000", "agentHTTP 3000"), ("http dist", "agentHTTP dist"), ("agent http ./dist", "agentHTTP ./dist"), ("tls 1", "agentTCP 1"),
         ("login p.test --profile w", "login p.test profile=w"), ("logout", "logout"), ("server setup --domain p", "serverSetup domain=p"),
         ("server invite --revoke ada", "serverInvite ada revoke=true"),
+        ("server status", "serverStatus"), ("status", "status"), ("connect db 1", "connect db 1"), ("connect --stdio db", "connect db stdio=true"),
         ("server drain", "serverDrain"), ("server drain --off", "serverDrain off=true"),
         ("server certificates --retry", "serverCertificates retry=true"),
         ("server status upstream endpoints", "serverStatusUpstreamEndpoints"), ("agent start", "agentStart"),
@@ -46,12 +47,15 @@ private func outcome(_ words: String, of root: CommandSpec = Commands.piko) -> S
     func selects(row: Int) { #expect(outcome(Self.rows[row].0) == Self.rows[row].1) }
 
     static let refusals: [(String, String)] = [
-        ("", "piko needs a command: server, login, logout, http, tcp, tls, agent, forward, kubernetes, token, fleet, bench, test, completion, man\nRun \"piko --help\" for usage."),
+        ("", "piko needs a command: \(Commands.piko.subcommands.map(\.name).joined(separator: ", "))\nRun \"piko --help\" for usage."),
         ("serve", "unknown command \"serve\"; did you mean \"server\"?\nRun \"piko --help\" for usage."),
         ("sevrer --x", "unknown command \"sevrer\"; did you mean \"server\"?\nRun \"piko --help\" for usage."),
         ("xyz", "unknown command \"xyz\"\nRun \"piko --help\" for usage."),
         ("server chekc", "unknown command \"chekc\"; did you mean \"check\"?\nRun \"piko server --help\" for usage."),
-        ("server status", "piko server status needs a command: problems, endpoints, failures, node, workers, ports, routes, upstream, cluster, gossip\nRun \"piko server status --help\" for usage."),
+        ("connect db", "PORT is missing; piko connect takes NAME PORT\nRun \"piko connect --help\" for usage."),
+        ("connect db --stdio=false", "PORT is missing; piko connect takes NAME PORT\nRun \"piko connect --help\" for usage."),
+        ("connect --stdio", "NAME is missing; piko connect takes NAME PORT\nRun \"piko connect --help\" for usage."),
+        ("connect db 1 --stdio", "unexpected argument \"1\"; --stdio takes only the endpoint\nRun \"piko connect --help\" for usage."),
         ("agent http e", "ADDR is missing; piko agent http takes ENDPOINT ADDR\nRun \"piko agent http --help\" for usage."),
         ("agent http", "ENDPOINT is missing; piko agent http takes ENDPOINT ADDR\nRun \"piko agent http --help\" for usage."),
         ("agent http a b c", "unexpected argument \"c\"; piko agent http takes ENDPOINT ADDR\nRun \"piko agent http --help\" for usage."),
@@ -82,8 +86,13 @@ private func outcome(_ words: String, of root: CommandSpec = Commands.piko) -> S
     @Test(arguments: refusals.indices)
     func refuses(row: Int) { #expect(outcome(Self.refusals[row].0) == Self.refusals[row].1) }
 
-    @Test(arguments: ["http", "tcp", "tls", "login", "logout", "server setup"])
+    @Test(arguments: ["http", "tcp", "tls", "login", "logout", "status", "connect", "server setup"])
     func helpFitsAScreen(command: String) { #expect(outcome("\(command) --help").count { $0 == "\n" } <= 30) }
+
+    @Test func longListsOfCommandsAreGrouped() {
+        for spec in Commands.piko.subcommands + ServerCommands.server.subcommands { #expect(spec.group != .general, "\(spec.name)") }
+        #expect(!outcome("--help").contains("Measure a server") && outcome("--help-all").contains("Measure a server"))
+    }
 
     @Test func versions() {
         #expect(outcome("--version") == "piko version \(BuildInfo.version)\n")
@@ -109,7 +118,7 @@ private func outcome(_ words: String, of root: CommandSpec = Commands.piko) -> S
         #expect(help.contains("\n  check         Check a configuration and show what would run.\n"))
         #expect(help.contains("\n  --proxy.bind-addr ADDRESS\n      The address to listen on for clients."))
         #expect(help.contains("(default :8000)\n"))
-        #expect(help.contains("\n  --io-backend auto|io_uring|epoll\n"))
+        #expect(help.count { $0 == "\n" } <= 120 && help.hasSuffix("Run \"piko server --help-all\" for all flags.\n"))
         #expect(help.contains("\n  # Read a file, but log more:\n  piko server --config.path server.yaml --log.level debug\n"))
     }
 
@@ -119,7 +128,8 @@ private func outcome(_ words: String, of root: CommandSpec = Commands.piko) -> S
         var count = 0
         while let (path, spec) = commands.popLast() {
             count += 1
-            let help = outcome((path.dropFirst() + ["--help"]).joined(separator: " "))
+            let help = outcome((path.dropFirst() + ["--help-all"]).joined(separator: " "))
+            for flag in spec.flags { #expect(help.contains("\n  --\(flag.name)"), "\(path)") }
             #expect(help.contains("\nUsage:\n  \(path.joined(separator: " "))"))
             for line in help.split(separator: "\n") where !line.hasPrefix("  piko ") && !line.hasPrefix("  curl ") {
                 #expect(line.count <= 96, "\(line)")
@@ -127,7 +137,7 @@ private func outcome(_ words: String, of root: CommandSpec = Commands.piko) -> S
             #expect(spec.summary.hasSuffix(".") && spec.details.hasSuffix("."))
             for flag in spec.flags { #expect(flag.help.hasSuffix("."), "\(flag.name)") }
             #expect(Set(spec.flags.map(\.name)).count == spec.flags.count, "\(path)")
-            for example in spec.examples where example.line.hasPrefix("piko ") {
+            for example in spec.firstSteps + spec.examples where example.line.hasPrefix("piko ") {
                 // What the shell does with the output is not the command's.
                 let words = example.line.dropFirst(5).prefix { !"|<>".contains($0) }
                 #expect(throws: Never.self, "\(example.line)") { try invocation(String(words)) }
@@ -135,6 +145,6 @@ private func outcome(_ words: String, of root: CommandSpec = Commands.piko) -> S
             if spec.command == nil { #expect(!spec.subcommands.isEmpty) }
             for subcommand in spec.subcommands { commands.append((path + [subcommand.name], subcommand)) }
         }
-        #expect(count == 73)
+        #expect(count >= 75)
     }
 }

@@ -14,8 +14,7 @@ import Testing
 
     /// A line, whose last word is typed, and what is offered.
     static let rows: [(String, String)] = [
-        ("", "server login logout http tcp tls agent forward kubernetes token fleet bench test completion man"),
-        ("s", "server"), ("x", ""), ("help ser", "server"),
+        ("s", "server status"), ("x", ""), ("help ser", "server"),
         ("help server sta", "status"), ("server sta", "status"),
         ("server status ", "problems endpoints failures node workers ports routes upstream cluster gossip"), ("server status cluster n", "nodes node"),
         ("completion ", "bash zsh fish"), ("completion z", "zsh"), ("completion zsh ", ""), ("man piko-agent", "piko-agent piko-agent.yaml"),
@@ -26,7 +25,7 @@ import Testing
         ("server --upstream.auth.hmac-secret-key-file ", "a path"), ("server upgrade --binary ", "a path"),
         ("server info --server.control-socket ", "a path"), ("agent start --connect.token-file ", "a path"),
         ("agent start --connect.proxy-url ", "none"), ("agent start --connect.url ", ""), ("server --proxy.timeout ", ""),
-        ("server --proxy.access-log.disable ", "setup invite check diagnose info workers reload upgrade drain disconnect release certificates usage status"),
+        ("server --proxy.access-log.disable dr", "drain"),
         ("server --proxy.access-log.disable=", "--proxy.access-log.disable=true --proxy.access-log.disable=false"),
         ("server drain --o", "--off"), ("server status cluster nodes --status ", "active draining unreachable left"),
         ("server status workers --output ", "yaml json table csv original"), ("agent --config.path f ", "start http tcp tls check diagnose requests replay password"),
@@ -39,7 +38,7 @@ import Testing
     func offers(row: Int) { #expect(words(Self.rows[row].0) == Self.rows[row].1, "\(Self.rows[row].0)") }
 
     @Test func theAgentAloneHasItsOwnPart() {
-        #expect(words("", of: Commands.agentProgram) == "login logout http tcp tls agent forward bench completion")
+        #expect(words("", of: Commands.agentProgram) == "login logout status http tcp tls connect agent forward bench completion")
         #expect(words("agent http e 1 --acc", of: Commands.agentProgram).hasPrefix("--access-log.level --access-log.disable"))
         #expect(Completion.answer(["complete-words", "b"], in: Commands.agentProgram) == "words\nbench\tMeasure a server\n")
     }

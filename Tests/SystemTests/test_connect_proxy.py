@@ -275,7 +275,7 @@ def test_what_can_not_be_used_is_said(program, line, value):
 
 def test_help_tells(program):
     for command in ("agent", "forward"):
-        one = program(command, "start", "--help")
+        one = program(command, "start", "--help-all")
         assert one.wait() == 0
         assert "--connect.proxy-url URL|none" in one.output and "--connect.proxy-url-file" in one.output and "NO_PROXY" in one.output
 

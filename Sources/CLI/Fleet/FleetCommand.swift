@@ -16,6 +16,7 @@ enum FleetCommand {
         if invocation.command == .fleetKey { return Output.print(try enrolmentToken(invocation)) ? 0 : 1 }
         var config = try ConfigurationFile.load(FleetToolConfig.self, invocation, environment: ProgramEnvironment.variables)
         if config.status.token.isEmpty { config.status.token = ProgramEnvironment.variables["PIKO_TOKEN"] ?? "" }
+        if config.controlSocket.isEmpty { config.status.url = LocalAdminPort.url(config.status, invocation) }
         do throws(CommandFailure) {
             let (text, isGood) = try answer(invocation, config)
             return Output.print(text) && isGood ? 0 : 1

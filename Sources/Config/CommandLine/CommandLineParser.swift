@@ -140,10 +140,11 @@ public struct CommandLineParser: Sendable {
                 words.flagsEnded = true
             } else {
                 if word == "--version" || word == "-v" { return .show("piko version \(BuildInfo.version)\n") }
-                if word == "--help" || word == "-h" { words.wantsHelp = true } else { try words.takeFlag(word) }
+                if word == "--help-all" { words.wantsAll = true }
+                if ["--help", "-h", "--help-all"].contains(word) { words.wantsHelp = true } else { try words.takeFlag(word) }
             }
         }
-        if words.wantsHelp { return .show(HelpText.make(words.command, path: words.path)) }
+        if words.wantsHelp { return .show(HelpText.make(words.command, path: words.path, showsAll: words.wantsAll)) }
         words.expandPaths(home)
         return .run(try words.invocation())
     }
@@ -158,6 +159,7 @@ private struct Words {
     var arguments: [String] = []
     var flags: [FlagValue] = []
     var wantsHelp = false
+    var wantsAll = false
     var flagsEnded = false
 
     init(path: [String], command: CommandSpec, rest: ArraySlice<String>) {
@@ -248,9 +250,10 @@ private struct Words {
             let names = command.subcommands.map(\.name)
             throw failure("\(path.joined(separator: " ")) needs a command: \(names.joined(separator: ", "))")
         }
-        let isStdio = flags.contains { $0.name == ForwardConfig.stdioFlag.name }
-        if isStdio, let extra = arguments.first { throw failure("unexpected argument \"\(extra)\"; --stdio takes only the endpoint") }
-        if !isStdio, arguments.count < command.arguments.count, !command.omitsEndpoint(arguments) {
+        let isStdio = action == .connect ? ConnectCommand.usesStdio(flags) : flags.contains { $0.name == ForwardConfig.stdioFlag.name }
+        let needed = !isStdio ? command.arguments.count(where: { !$0.isOptional }) : action == .connect ? 1 : 0
+        if isStdio, let extra = arguments.dropFirst(needed).first { throw failure("unexpected argument \"\(extra)\"; --stdio takes only the endpoint") }
+        if arguments.count < needed, !command.omitsEndpoint(arguments) {
             if let first = arguments.first, let near = NearestName.find(first, among: command.subcommands.map(\.name)) {
                 throw failure("unknown command \"\(first)\"; did you mean \"\(near)\"?")
             }

@@ -24,10 +24,19 @@ public enum Command: Equatable, Sendable {
     case serverSetup
     /// `piko server invite NAME`
     case serverInvite
+    case serverInviteNode, serverJoin, serverApply, serverNewKeys
+    /// `piko users …`, `piko tenants …`, `piko server admin-key` and `piko server page`
+    case manage
     /// `piko login URL`
     case login
     /// `piko logout`
     case logout
+    /// `piko status`
+    case status
+    /// `piko connect NAME PORT`
+    case connect
+    /// `piko server status`
+    case serverStatus
     /// `piko server release`
     case serverRelease
     case serverCertificates
@@ -149,11 +158,14 @@ public struct ArgumentSpec: Equatable, Sendable {
     public var help: String
     /// The only words that it can be; empty: whatever the command understands.
     public var values: [String]
+    /// Only the last arguments can be optional.
+    public var isOptional: Bool
 
-    public init(name: String, help: String, values: [String] = []) {
+    public init(name: String, help: String, values: [String] = [], isOptional: Bool = false) {
         self.name = name
         self.help = help
         self.values = values
+        self.isOptional = isOptional
     }
 }
 
@@ -180,14 +192,18 @@ public struct CommandSpec: Equatable, Sendable {
     public var command: Command?
     public var arguments: [ArgumentSpec]
     public var flags: [FlagSpec]
-    /// The flags that help shows first; empty: it has no groups.
+    /// The flags that `--help` shows; the others need `--help-all`. Empty: `--help` shows all.
     public var commonFlags: [String]
     /// Flags of which at least one must be given; empty: none has to.
     public var needsOneOf: [String]
     public var examples: [ExampleSpec]
     public var subcommands: [CommandSpec]
-    /// If not empty, help shows only these flags, one a line, and refers to `longForm` for the others.
+    /// If not empty, `--help` shows only these flags, one a line.
     public var briefFlags: [ArgumentSpec] = []
+    /// Where the help of the command above lists it.
+    public var group = CommandGroup.general
+    /// Command lines that help shows before everything else.
+    public var firstSteps: [ExampleSpec] = []
 
     public init(
         name: String, summary: String, details: String, command: Command? = nil, arguments: [ArgumentSpec] = [],

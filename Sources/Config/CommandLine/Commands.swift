@@ -48,7 +48,7 @@ public enum Commands {
             Piko exposes services behind NAT or firewalls. An agent next to the service connects to the server and registers an \
             endpoint. The server forwards requests for that endpoint to the agent.
             """,
-        subcommands: LoginCommands.all + [agent, forward, bench, completion])
+        subcommands: LoginCommands.all + [agent, forward] + [bench, completion].map { $0.listed(under: .rare) })
 
     // MARK: piko agent
 
@@ -90,7 +90,7 @@ public enum Commands {
         command: .agentHTTP, arguments: endpointArguments,
         flags: CommonFlags.all + ListenerConfig.keys(ListenerConfig.optionSettings) + AgentConfig.keys.map(FlagSpec.init)
             + [LoginCommands.profile, LoginCommands.untilHangup, LoginCommands.singlePage],
-        commonFlags: CommandSpec.commonAgentFlags + ["host", "inspect", "host-header", "basic-auth", "qr", "log.format"],
+        commonFlags: CommandSpec.commonAgentFlags + ["host", "inspect", "host-header", "basic-auth", "secret-link", "qr", "log.format"],
         examples: [
             ExampleSpec("piko agent http 3000 --inspect", "Expose port 3000 under a generated name, and inspect its requests:"),
             ExampleSpec("piko agent http my-endpoint 3000", "Forward requests to port 3000 of this machine:"),

@@ -7,16 +7,15 @@ enum HelpText {
     static let columnsMax = 96
 
     /// The help of the command that the words `path` select.
-    static func make(_ command: CommandSpec, path: [String]) -> String {
+    static func make(_ command: CommandSpec, path: [String], showsAll: Bool) -> String {
         let name = path.joined(separator: " ")
         var lines: [String] = []
         for paragraph in command.details.pieces(between: "\n\n") {
             lines += wrap(String(paragraph), indent: 0) + [""]
         }
+        if !command.firstSteps.isEmpty { lines += ["Get started:"] + columns(command.firstSteps.map { ($0.line, "# " + $0.help) }) + [""] }
         lines += usage(command, name: name)
-        if !command.subcommands.isEmpty {
-            lines += ["", "Commands:"] + columns(command.subcommands.map { ($0.name, $0.summary) })
-        }
+        lines += subcommands(command, showsAll: showsAll)
         if !command.arguments.isEmpty {
             lines += ["", "Arguments:"] + columns(command.arguments.map { ($0.name, $0.help) })
         }
@@ -26,27 +25,43 @@ enum HelpText {
                 lines += wrap("# " + example.help, indent: 2) + ["  " + example.line]
             }
         }
-        if !command.briefFlags.isEmpty {
+        let hidesFlags = !showsAll && !(command.briefFlags.isEmpty && command.commonFlags.isEmpty)
+        if hidesFlags, !command.briefFlags.isEmpty {
             lines += ["", "Flags:"] + columns(command.briefFlags.map { ($0.name, $0.help) })
-            return (lines + ["All flags of \"\(command.longForm) --help\" work too."]).joined(separator: "\n") + "\n"
+        } else {
+            for group in command.helpGroups.prefix(hidesFlags ? 1 : .max) { lines += ["", "\(group.title):"] + group.flags.flatMap(flag) }
+            if showsAll, !command.commonFlags.isEmpty { lines += ["", "Flags of all commands:"] }
+            lines += columns([("-h, --help", "Show help."), ("-v, --version", "Show the version.")])
+            if hidesFlags || !command.subcommands.isEmpty { lines.append("") }
         }
-        for group in command.helpGroups {
-            lines += ["", "\(group.title):"]
-            for flag in group.flags { lines += self.flag(flag) }
-        }
-        if !command.commonFlags.isEmpty { lines += ["", "Flags of all commands:"] }
-        lines += ["  -h, --help", "      Show this help.", "  -v, --version", "      Show the version."]
-        if !command.subcommands.isEmpty {
-            lines += ["", "Run \"\(name) COMMAND --help\" for more about a command."]
+        if !command.subcommands.isEmpty { lines.append("Run \"\(name) COMMAND --help\" for more about a command.") }
+        if hidesFlags || !showsAll && command.subcommands.contains(where: { $0.group == .rare }) {
+            lines.append("Run \"\(name) --help-all\" for all \(hidesFlags ? "flags" : "commands").")
         }
         return lines.joined(separator: "\n") + "\n"
+    }
+
+    private static func subcommands(_ command: CommandSpec, showsAll: Bool) -> [String] {
+        let width = command.subcommands.reduce(0) { max($0, $1.name.count) }
+        var lines: [String] = []
+        for group in CommandGroup.allCases {
+            let members = command.subcommands.filter { $0.group == group }
+            if members.isEmpty { continue }
+            lines += ["", group.rawValue + ":"]
+            if group == .rare, !showsAll {
+                lines += wrap(members.map(\.name).joined(separator: ", "), indent: 2)
+            } else {
+                lines += columns(members.map { ($0.name, $0.summary) }, widthMin: width)
+            }
+        }
+        return lines
     }
 
     private static func usage(_ command: CommandSpec, name: String) -> [String] {
         var lines = ["Usage:"]
         if command.command != nil {
-            var arguments = command.arguments.map(\.name)
-            if !command.briefFlags.isEmpty, arguments.count == 2 { arguments[0] = "[\(arguments[0])]" }
+            var arguments = command.arguments.map { $0.isOptional ? "[\($0.name)]" : $0.name }
+            if arguments.count == 2, !command.briefFlags.isEmpty, command.omitsEndpoint([""]) { arguments[0] = "[\(arguments[0])]" }
             lines.append(([("  " + name)] + arguments + ["[flags]"]).joined(separator: " "))
         }
         if !command.subcommands.isEmpty { lines.append("  \(name) COMMAND") }
@@ -61,8 +76,8 @@ enum HelpText {
     }
 
     /// Names in a column of their own, the text beside them.
-    private static func columns(_ rows: [(String, String)]) -> [String] {
-        let width = rows.reduce(0) { max($0, $1.0.count) }
+    private static func columns(_ rows: [(String, String)], widthMin: Int = 0) -> [String] {
+        let width = rows.reduce(widthMin) { max($0, $1.0.count) }
         return rows.flatMap { row in
             let name = row.0 + String(repeating: " ", count: width - row.0.count)
             var lines = wrap(row.1, indent: width + 4)
@@ -89,5 +104,5 @@ enum HelpText {
 
 extension CommandSpec {
     /// The command whose help lists all flags of a command that has `briefFlags`.
-    package var longForm: String { command == .serverSetup ? "piko server" : "piko agent \(name)" }
+    package var longForm: String { command == .serverSetup ? "piko server" : command == .connect ? "piko forward" : "piko agent \(name)" }
 }

@@ -2,7 +2,7 @@
 
 /// The commands and their flags.
 package enum LoginCommands {
-    package static let all = [login, logout, http, tcp, tls]
+    package static let all = [login, logout, status, http, tcp, tls, ConnectCommand.spec].map { $0.listed(under: .share) }
 
     static let profile = FlagSpec(
         name: "profile", placeholder: "NAME", help: "Use the server and token that piko login stored under this name, such as default.")
@@ -18,7 +18,7 @@ package enum LoginCommands {
         name: profile.name, placeholder: "NAME", defaultText: "default", help: "The login's name. Use one for each server.")
 
     private static let login = CommandSpec(
-        name: "login", summary: "Store a server and a token for piko http, tcp and tls.",
+        name: "login", summary: "Store a server and a token on this machine.",
         details: """
             Checks that the server accepts the token, and stores both under $XDG_CONFIG_HOME/piko, where only you can read them. The \
             token is sent to no other server.
@@ -35,9 +35,17 @@ package enum LoginCommands {
         details: "Removes the server and token that piko login stored. The token stays valid until it expires or is revoked.",
         command: .logout, flags: [ownProfile], examples: [ExampleSpec("piko logout", "Remove the default login:")])
 
+    private static let status = CommandSpec(
+        name: "status", summary: "Show your login, what you may use, and what is online.",
+        details: """
+            Asks the server of your login which endpoints you may share and reach, and which of them are online. The exit status is 1 if \
+            the server is unreachable or refuses your token. Operators use piko server status.
+            """,
+        command: .status, flags: [ownProfile, CommonFlags.output], examples: [ExampleSpec("piko status", "Check the default login:")])
+
     private static let name = ArgumentSpec(name: "NAME", help: "Optional. The default is generated, and is the same on the next run.")
     private static let address = ArgumentSpec(name: "ADDR", help: "A port of this machine, host:port or unix:PATH.")
-    private static let profileRow = ArgumentSpec(name: "--profile NAME", help: "Use another login.")
+    static let profileRow = ArgumentSpec(name: "--profile NAME", help: "Use another login.")
 
     private static let http = short(
         "http", "Share an HTTP service or a folder.", "Gives a local HTTP service or a folder a public address.",
@@ -47,6 +55,7 @@ package enum LoginCommands {
             ExampleSpec("piko http ada-docs ./dist", "Share a folder under a name of your choice:"),
         ],
         [
+            ArgumentSpec(name: "--secret-link DURATION", help: "Admit only visitors who have the link, for a time such as 1d."),
             ArgumentSpec(name: "--basic-auth USER:PASSWORD", help: "Ask visitors for a password."),
             ArgumentSpec(name: "--allow-email EMAIL", help: "Admit only this person, after a login. Also: --allow-domain."),
             ArgumentSpec(name: "--allow-ip BLOCK", help: "Admit only these addresses."),
@@ -57,11 +66,11 @@ package enum LoginCommands {
         ])
 
     private static let tcp = short(
-        "tcp", "Share a TCP service.", "Shares a local TCP service. Clients reach it with piko forward, or at a public port.",
+        "tcp", "Share a TCP service.", "Shares a local TCP service. Clients reach it with piko connect, or at a public port.",
         address: address,
         [
             ExampleSpec("piko tcp ada-db 5432", "Share a database:"),
-            ExampleSpec("piko forward 5432 ada-db --profile default", "Reach it from another machine with the same login:"),
+            ExampleSpec("piko connect ada-db 5432", "Reach it from another machine:"),
         ], [ArgumentSpec(name: "--port NUMBER|any", help: "Claim a public port, if your token permits it.")])
 
     private static let tls = short(

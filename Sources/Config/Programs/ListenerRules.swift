@@ -1,4 +1,4 @@
-// What an HTTP listener demands of its visitors: an email address, a network address, or a webhook's signature (docs/visitors.md).
+// What an HTTP listener demands of its visitors: an email address, a network address, a link or a signature (docs/visitors.md).
 
 import PikoText
 
@@ -11,6 +11,7 @@ public enum WebhookScheme: String, Sendable, SettingWord {
 public struct ListenerRules: Equatable, Sendable {
     public var people = EmailList()
     public var addresses: [String] = []
+    public var secretLink = LinkLifetime()
     public var webhook = WebhookScheme.off
     public var webhookSecretFile = ""
     /// The contents of that file.
@@ -35,6 +36,9 @@ public struct ListenerRules: Equatable, Sendable {
             Setting(
                 "allow_ip", list: \.rules.addresses, placeholder: "BLOCK", check: Rule.addressBlock, isGuard: true,
                 "Admit only visitors from this address or CIDR block."),
+            Setting(
+                "secret_link", \.rules.secretLink, isGuard: true,
+                "Admit only visitors who have opened a secret link. The link works for this long, also if the agent restarts."),
             Setting("verify_webhook", \.rules.webhook, "Admit only requests that carry a valid webhook signature of this scheme."),
             Setting(
                 "webhook_secret_file", \.rules.webhookSecretFile, placeholder: "FILE", isGuard: true,
@@ -49,13 +53,14 @@ public struct ListenerRules: Equatable, Sendable {
 
     /// Whether a key that came out empty would leave the listener open.
     static func isGuard(_ key: String) -> Bool {
-        ["allow_email", "allow_domain", "allow_ip", "webhook_secret_file"].contains { key.hasSuffix($0) }
+        ["allow_email", "allow_domain", "allow_ip", "secret_link", "webhook_secret_file"].contains { key.hasSuffix($0) }
     }
 
     func validate(_ path: String, _ kind: ListenerProtocol) throws(ConfigError) {
         if kind != .http, needsVisitors || webhook != .off {
             throw ConfigError("\(path): allow_email, allow_domain, allow_ip and verify_webhook only work for http listeners")
         }
+        if kind != .http, secretLink.value != nil { throw ConfigError("\(path).secret_link: only works for http listeners") }
         if (webhook == .off) != webhookSecretFile.isEmpty {
             throw ConfigError("\(path): verify_webhook and webhook_secret_file need each other; set both")
         }

@@ -13,6 +13,7 @@ enum SharedEndpoints {
         Guard(keys: "basic_auth", isSet: { $0.basicAuth.isEnabled }, copy: { $1.basicAuth = $0.basicAuth }),
         Guard(keys: "allow_email or allow_domain", isSet: { !$0.rules.people.isEmpty }, copy: { $1.rules.people = $0.rules.people }),
         Guard(keys: "allow_ip", isSet: { !$0.rules.addresses.isEmpty }, copy: { $1.rules.addresses = $0.rules.addresses }),
+        Guard(keys: "secret_link", isSet: { $0.rules.secretLink.value != nil }, copy: { $1.rules.secretLink = $0.rules.secretLink }),
         Guard(keys: "verify_webhook", isSet: { $0.rules.webhook != .off }) {
             ($1.rules.webhook, $1.rules.webhookSecretFile) = ($0.rules.webhook, $0.rules.webhookSecretFile)
         },
