@@ -93,6 +93,8 @@ public struct Upgraded {
     public var publicURL: String?
     /// How many other tunnels serve the endpoint, if the server says so.
     public var otherTunnels: Int = 0
+    /// Tells nodes behind one URL apart. Set if the request had `x-piko-avoid` and the server knows that header.
+    public var nodeTag: UInt64?
     /// The answer to `x-piko-offer`. Nil if the server doesn't know that header.
     public var offer: String?
     /// Set if the server takes calls in the session: the seconds until the token ends it, or 0 for never.
@@ -266,6 +268,9 @@ public final class UpgradeClient: ChannelDelegate {
         }
         for field in head.fields where field.value.count <= 9 && equalsIgnoringCase(bytes, field.name, "x-piko-other-tunnels") {
             result.otherTunnels = Int(String(decoding: [UInt8](copying: bytes.extracting(field.value)), as: UTF8.self)) ?? 0
+        }
+        for field in head.fields where field.value.count <= 20 && equalsIgnoringCase(bytes, field.name, "x-piko-node-tag") {
+            result.nodeTag = UInt64(String(decoding: [UInt8](copying: bytes.extracting(field.value)), as: UTF8.self))
         }
         for field in head.fields where field.value.count <= 20 && equalsIgnoringCase(bytes, field.name, "x-piko-calls") {
             result.secondsLeft = UInt64(String(decoding: [UInt8](copying: bytes.extracting(field.value)), as: UTF8.self))

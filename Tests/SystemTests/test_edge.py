@@ -146,8 +146,7 @@ def test_what_runs_outlives_a_pause_of_the_node(new_node, agent_file, endpoint):
 WRONG = [
     ("connect:\n  urls: [ftp://a]\n", 'connect.urls: "ftp://a" is not an http or https URL'),
     ("connect:\n  urls: [http://a, http://a:80/]\n", "connect.urls: names http://a twice"),
-    ("connect:\n  urls: [http://a]\n  redundancy: 2\n", "connect.redundancy: is 2, but connect.urls has 1"),
-    ("connect:\n  redundancy: 2\n", "connect.redundancy: is 2, but connect.url is one server"),
+    ("connect:\n  urls: [http://a, http://b]\n  redundancy: 3\n", "connect.redundancy: is 3, but connect.urls has 2"),
     ("connect:\n  url: http://c\n  urls: [http://a, http://b]\n", "set either connect.url or connect.urls"),
     ("connect:\n  redundancy: 9\n", "is not between 1 and 8"),
 ]

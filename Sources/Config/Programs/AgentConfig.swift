@@ -26,8 +26,14 @@ public struct AgentConfig: Configuration {
 
         public init() {}
 
-        /// The servers, at least one. Those of `urls` were checked when they were read.
+        /// The servers, at least one. A single URL may lead to several nodes, so it is there once for each tunnel.
         public var servers: [ServerURL] {
+            let named = named
+            return named.count == 1 ? Array(repeating: named[0], count: max(redundancy, 1)) : named
+        }
+
+        /// Those of `urls` were checked when they were read.
+        private var named: [ServerURL] {
             urls.isEmpty ? [url] : urls.compactMap { try? ServerURL(settingText: $0) }
         }
 
@@ -35,7 +41,7 @@ public struct AgentConfig: Configuration {
         static let serversMax = 32
 
         func validate() throws(ConfigError) {
-            let servers = servers
+            let servers = named
             if !urls.isEmpty, url != Connect().url, !servers.contains(url) {
                 throw ConfigError("connect.url: set either connect.url or connect.urls")
             }
@@ -43,9 +49,9 @@ public struct AgentConfig: Configuration {
             if let twice = servers.indices.first(where: { servers[..<$0].contains(servers[$0]) }) {
                 throw ConfigError("connect.urls: names \(servers[twice].settingText) twice")
             }
-            if redundancy > servers.count {
+            if redundancy > servers.count, servers.count > 1 {
                 throw ConfigError(
-                    "connect.redundancy: is \(redundancy), but \(urls.isEmpty ? "connect.url is one server" : "connect.urls has \(servers.count)"); each tunnel needs a different server, so add URLs to connect.urls")
+                    "connect.redundancy: is \(redundancy), but connect.urls has \(servers.count); each tunnel needs a different server, so add URLs to connect.urls")
             }
         }
     }
@@ -95,8 +101,8 @@ public struct AgentConfig: Configuration {
             Setting(
                 "connect.redundancy", \.connect.redundancy, check: Rule.within(1...8),
                 """
-                How many servers from connect.urls each listener stays connected to. With 2, a listener stays reachable when one \
-                node fails.
+                How many nodes each listener stays connected to: those of connect.urls, or those behind connect.url. With 2, a \
+                listener stays reachable when one node fails.
                 """),
             Setting(
                 "connect.timeout", \.connect.timeout, check: Rule.positive,

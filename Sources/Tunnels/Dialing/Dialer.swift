@@ -154,10 +154,19 @@ package final class Dialer {
     }
 
     private func remember(_ found: [SocketAddress]) {
+        // A new answer with the same addresses must not bring a demoted one forward.
+        let fresh = found.map { Destination.network($0) }
+        if fresh.count == addresses.count, fresh.allSatisfy(addresses.contains) { return resolvedAt = loop.now }
         let preferred = addresses.first
         addresses = DialMachine.order(found, family: \.isIPv4).map { .network($0) }
         resolvedAt = loop.now
         if let preferred { prefer(preferred) }
+    }
+
+    /// The peer at `address` has turned us away: the next dial tries it last.
+    func demote(_ address: SocketAddress) {
+        guard let index = addresses.firstIndex(of: .network(address)) else { return }
+        addresses.append(addresses.remove(at: index))
     }
 
     /// `address` connected: the next dial tries it first.

@@ -87,7 +87,7 @@ extension TokenConfig {
 package final class ServerConnector {
     let loop: Loop
     private let resolver: Resolver
-    private let dialer: Dialer
+    fileprivate let dialer: Dialer
     /// To the proxy that was used last.
     private var proxyDialer: Dialer?
     let url: ServerURL
@@ -433,6 +433,8 @@ package final class ConnectAttempt {
             finish(.success(connection))
         case .failure(let failure):
             if !target.isProbe { connector.sendsEarlyData = false }
+            // Another address of the name may lead to a node that takes the session.
+            if target.isPaced, failure.status ?? 503 == 503, let peer { connector.dialer.demote(peer) }
             if failure.status == 401, target.showsToken, let keeper = connector.keeper, keeper.enrols {
                 // The device may have slept through its token's life.
                 keeper.tokenWasRefused(token)

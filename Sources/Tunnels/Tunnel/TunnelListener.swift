@@ -56,6 +56,13 @@ package final class TunnelListener {
     var report: (TunnelEvent) -> Void = { _ in }
     /// Told of what the choice of a server depends on. The server to ask from now on; nil: the same.
     var chooseServer: (ServerStep) -> ServerConnector? = { _ in nil }
+    /// The listener's other tunnels, if all have one URL. They take turns to connect, and each avoids the nodes of the others.
+    var siblings: () -> [TunnelListener] = { [] }
+    private var nodeTag: UInt64?
+    private var turnTimer: CallbackTimer?
+    private static let turnPause = Duration.milliseconds(50)
+    private static let turnPausesMax = 40
+    private var takenNodes: [UInt64] { siblings().compactMap { $0.current == nil ? nil : $0.nodeTag } }
     /// How many servers there are to choose from.
     var serverCount = 1
     /// The receive window of each stream.
@@ -253,10 +260,15 @@ package final class TunnelListener {
             connectFailed(ConnectError(status: 501, description: "the server does not offer the direct transport"))
             return
         }
+        if let tag = connection.upgraded.nodeTag, takenNodes.contains(tag) {
+            carrier.close()
+            return connectFailed(ConnectError(status: 503, description: "another tunnel of this listener reached that node first"))
+        }
         if let error = claims?.take(connection.upgraded, server: connector.url) {
             carrier.close()
             return connectFailed(error)
         }
+        nodeTag = connection.upgraded.nodeTag
         previous = current
         current = TunnelSession(
             carrier, connection, keepAlive: keepAlive, windowBytes: windowBytes, listener: self, loop: loop)
@@ -373,7 +385,12 @@ package final class TunnelListener {
         tellIfFinished()
     }
 
-    private func connect() {
+    private func connect(pauses: Int = 0) {
+        if pauses < Self.turnPausesMax, siblings().contains(where: { $0.attempt != nil }) {
+            turnTimer = CallbackTimer(loop) { [unowned self] in connect(pauses: pauses + 1) }
+            turnTimer?.schedule(after: Self.turnPause)
+            return
+        }
         var target = ConnectTarget("/piko/v1/upstream/\(endpoint)")
         var offers =
             (pool != nil ? ["\(Direct.transport)"] : []) + (service.needsClients ? ["\(Direct.preambles)"] : [])
@@ -381,6 +398,7 @@ package final class TunnelListener {
         if service.carriesGRPC { offers.append("\(GRPC.offer)") }
         target.fields = ["x-piko-transport: \(offers.joined(separator: ", "))", "x-piko-listener: \(String(id, radix: 16))"]
         if let claims { target.fields.append(claims.field) }
+        if !siblings().isEmpty { target.fields.append("x-piko-avoid: \(([0] + takenNodes).map(String.init).joined(separator: ","))") }
         target.hasDigest = transport == .auto
         target.isPaced = true
         refusedWay = nil
@@ -400,6 +418,7 @@ package final class TunnelListener {
     }
 
     private func cancelConnect() {
+        turnTimer?.cancel()
         attempt?.cancel()
         attempt = nil
     }
@@ -413,8 +432,7 @@ package final class TunnelListener {
     }
 
     private func closeAll() {
-        attempt?.cancel()
-        attempt = nil
+        cancelConnect()
         timer?.cancel()
         let sessions = retired + (current.map { [$0] } ?? [])
         current = nil

@@ -24,6 +24,9 @@ struct DataCredentials {
     /// With the keys of the cluster and of this node.
     init(_ setup: WorkerSetup) { self.init(keys: setup.clusterKeys + [setup.directKey]) }
 
+    /// Lets agents tell this node from others without learning its name. It comes from the node's own key.
+    var nodeTag: UInt64 { keys[keys.count - 1].code(for: Array("node tag".utf8).span).prefix(8).reduce(0) { $0 << 8 | UInt64($1) } }
+
     private static var now: UInt64 { SystemClock.unixNanoseconds / 1_000_000_000 }
 
     /// Appends a credential for an agent's data connections of the endpoint. `limit`: when the agent's token ends.

@@ -98,6 +98,9 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
                 && HeadDigest.check(head, bytes) != .rewritten
         }
         guard port.admission.admitsTunnels else { throw HTTPError(status: 503, reason: "draining", cause: .draining) }
+        if avoidedNodes?.contains(port.credentials.nodeTag) == true {
+            return respondError(HTTPError(status: 503, reason: "the listener has a tunnel here already; connect.redundancy needs another node"))
+        }
         let hasPreambles = withHeadBytes { bytes in Direct.names(head, bytes, .xPikoTransport, Direct.preambles) }
         let quotas = (permission?.quotas ?? []) + (tenant?.tunnelQuotas ?? [])
         var terms = TunnelTerms(
@@ -147,6 +150,14 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
         }
     }
 
+    /// The nodes at which the listener has its other tunnels; nil if it does not ask for different nodes.
+    private var avoidedNodes: [UInt64]? {
+        withHeadBytes { bytes in
+            guard let value = head.value(named: "x-piko-avoid", in: bytes) else { return nil }
+            return String(decoding: value, as: UTF8.self).split(separator: ",").compactMap { UInt64($0) }
+        }
+    }
+
     /// Who the agent is, as far as it is known.
     private var origin: TunnelOrigin {
         var origin = TunnelOrigin()
@@ -188,6 +199,7 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
         if !granted.isEmpty { answer.append("x-piko-transport: \(granted.joined(separator: ", "))\r\n") }
         if let url = port.publicURL(of: tunnel.endpoint) { answer.append("x-piko-public-url: \(url)\r\n") }
         if tunnel.origin.isOurs, port.connections.entrances.tls.isAutomatic(.proxy) { answer.append(AddressReport(tunnel, port).header) }
+        if avoidedNodes != nil { answer.append("x-piko-node-tag: \(port.credentials.nodeTag)\r\n") }
         if otherTunnels > 0, tunnel.origin.isOurs { answer.append("x-piko-other-tunnels: \(otherTunnels)\r\n") }
         if let offer = tunnel.offer { answer.append(OfferHeader.answer(offer.offer, for: tunnel.endpoint, port.authentications.visitors)) }
         if tunnel.origin.isOurs, withHeadBytes({ bytes in head.value(named: "x-piko-calls", in: bytes) != nil }) {
