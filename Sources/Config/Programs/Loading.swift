@@ -12,11 +12,12 @@ extension Configuration {
     }
 
     /// The same. `beforeFiles` sees the settings before the files that they name are read, and may create those files.
+    /// The invocation's file and flags win over the `stored` files, and each of those wins over the ones before it.
     public init<Failure: Error>(
-        _ invocation: Invocation, environment: [String: String],
+        _ invocation: Invocation, stored: [ConfigFile] = [], environment: [String: String],
         read: (_ path: String, _ bytesMax: Int) throws(Failure) -> [UInt8], beforeFiles: (Self) throws(ConfigError) -> Void
     ) throws(ConfigError) {
-        try self.init(invocation, file: try Self.file(invocation, read), environment: environment)
+        try self.init(invocation, stored: stored, file: try Self.file(invocation, read), environment: environment)
         try beforeFiles(self)
         try readFiles(read)
         try judgeFiles(isStrict: !invocation.tolerates)
@@ -24,7 +25,7 @@ extension Configuration {
     }
 
     /// The file that the invocation names.
-    static func file<Failure: Error>(
+    package static func file<Failure: Error>(
         _ invocation: Invocation, _ read: (_ path: String, _ bytesMax: Int) throws(Failure) -> [UInt8]
     ) throws(ConfigError) -> ConfigFile? {
         guard let path = invocation.configPath else { return nil }
@@ -38,15 +39,11 @@ extension Configuration {
     /// The configuration that the invocation asks for: defaults, then the file, then flags, then the command's arguments.
     /// `file` is the one that `invocation.configPath` names, if it names one.
     public init(
-        _ invocation: Invocation, file: ConfigFile?, environment: [String: String]
+        _ invocation: Invocation, stored: [ConfigFile] = [], file: ConfigFile?, environment: [String: String]
     ) throws(ConfigError) {
         self.init()
-        var findings = try apply(invocation, file: file, environment: environment)
-        let effective = Self.effective(invocation.flags, Self.schema.settings)
-        findings.yield(to: effective, Self.schema.settings)
-        var tolerated = try findings.tolerated + Self.apply(invocation.flags, Self.schema.settings, to: &self)
-        let flags = Set(effective.map(\.name))
-        let given = Set(findings.places.keys).union(Self.schema.settings.filter { flags.contains($0.flag) }.map(\.path))
+        let (findings, given) = try applyAll(invocation, stored: stored, file: file, environment: environment)
+        var tolerated = findings.tolerated
         do throws(ConfigError) {
             try deriveDefaults(GivenSettings(paths: given, environment: environment))
         } catch {
@@ -68,6 +65,31 @@ extension Configuration {
 }
 
 extension Configuration {
+    /// What the files and flags say, without derived defaults and checks across keys. `paths` has the keys and sections that they name.
+    package static func given(
+        _ invocation: Invocation, stored: [ConfigFile], file: ConfigFile?, environment: [String: String]
+    ) throws(ConfigError) -> (value: Self, paths: Set<String>) {
+        var value = Self()
+        let (findings, paths) = try value.applyAll(invocation, stored: stored, file: file, environment: environment)
+        if let first = findings.tolerated.first, !invocation.tolerates { throw ConfigError(first.message) }
+        return (value, paths)
+    }
+
+    private mutating func applyAll(
+        _ invocation: Invocation, stored: [ConfigFile], file: ConfigFile?, environment: [String: String]
+    ) throws(ConfigError) -> (FileFindings, given: Set<String>) {
+        var lower: [FileFindings] = []
+        for file in stored { lower.append(try apply(file.normalised, home: HomeFolder())) }
+        var findings = try apply(invocation, file: file, environment: environment)
+        findings.tolerated += lower.flatMap(\.tolerated)
+        let effective = Self.effective(invocation.flags, Self.schema.settings)
+        findings.yield(to: effective, Self.schema.settings)
+        findings.tolerated += try Self.apply(invocation.flags, Self.schema.settings, to: &self)
+        let flags = Set(effective.map(\.name))
+        let inFiles = Set((lower + [findings]).flatMap(\.places.keys))
+        return (findings, inFiles.union(Self.schema.settings.filter { flags.contains($0.flag) }.map(\.path)))
+    }
+
     /// Takes what the file says, if there is one. Returns what else is known of it.
     fileprivate mutating func apply(
         _ invocation: Invocation, file: ConfigFile?, environment: [String: String]

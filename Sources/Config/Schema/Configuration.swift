@@ -74,7 +74,7 @@ public struct ConfigFile: Equatable, Sendable {
     }
 
     /// A large file has room for all routes, ports and tenants. Aliases can't make a small one that costly.
-    var limits: YAMLLimits {
+    package var limits: YAMLLimits {
         var limits = YAMLLimits()
         limits.textBytesMax = Self.bytesMax
         limits.nodesMax = max(limits.nodesMax, min(bytes.count / 4, 262_144))

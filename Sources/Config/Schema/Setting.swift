@@ -228,11 +228,11 @@ public struct SettingList<Root>: Sendable {
     public let help: String
     /// The path, help and form of each key of an element, for documentation.
     public let elementKeys: [SettingKey]
-    let count: @Sendable (Root) -> Int
+    package let count: @Sendable (Root) -> Int
     let append: @Sendable (inout Root) -> Void
     let removeAll: @Sendable (inout Root) -> Void
     /// The keys of the element at an index: "listeners.0.timeout".
-    let settings: @Sendable (Int) -> [Setting<Root>]
+    package let settings: @Sendable (Int) -> [Setting<Root>]
 
     @_semantics("optimize.sil.specialize.generic.never") @inline(never)
     package init<Element: Sendable>(
