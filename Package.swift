@@ -118,6 +118,7 @@ let package = Package(
         library("ServerSettings", ["Config", "JSON", "Memory", "Base"]),
         library("HelperJobs", ["ServerSettings", "Config", "JSON", "Base"]),
         library("Telemetry", ["JSON", "Base", "Memory"]),
+        optimisedLibrary("Records", ["Crypto", "JSON", "Base"]),
         optimisedLibrary("Gossip", ["Crypto", "Base"]),
 
         // Layer 3: the edge to the kernel, and the byte channels above it.
@@ -130,12 +131,12 @@ let package = Package(
 
         // Layer 4: the library for applications, and the programs.
         library("Piko", ["Tunnels", "Transport", "Reactor", "Config", "Telemetry", "Memory", "Base"]),
-        program("Supervisor", ["HelperJobs", "Reactor", "Gossip", "Authentication", "Crypto", "Control", "Config", "Telemetry", "Memory", "Base"]),
+        program("Supervisor", ["Records", "HelperJobs", "Reactor", "Gossip", "Authentication", "Crypto", "Control", "Config", "Telemetry", "Memory", "Base"]),
         program("Worker", ["HelperJobs", "CAssets", "Transport", "Reactor", "Wire", "Control", "Authentication", "Crypto", "Config", "Telemetry", "Memory", "Base"]),
         library("Agent", ["Fleet", "CAssets", "Tunnels", "Transport", "Authentication", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"]),
         program("AgentEntry", ["Agent"], linking: agentLinking),
         program("Kubernetes", ["Agent", "Tunnels", "Transport", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"], linking: agentLinking),
-        program("CLI", ["Fleet", "Helpers", "Transport", "Authentication", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"]),
+        program("CLI", ["Records", "Fleet", "Helpers", "Transport", "Authentication", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"]),
         program("DemoService", ["Reactor", "Wire", "Memory", "Base"]),
 
         // Layer 5: tests.
@@ -148,7 +149,7 @@ let package = Package(
         tests("AuthenticationTests", ["Authentication", "Crypto", "Telemetry", "Memory", "Base"], exclude: ["compare_pyjwt"]),
         .executableTarget(name: "PikoTokenVerdicts", dependencies: modules(["Authentication", "Crypto", "Telemetry", "Memory", "Base"]), path: "Tests/TokenVerdicts", swiftSettings: testSettings),
         tests("GossipTests", ["Gossip", "Base"]),
-        optimisedLibrary("ClusterSimulator", ["Gossip", "Base"], path: "Tests/ClusterSimulator"),
+        optimisedLibrary("ClusterSimulator", ["Records", "Gossip", "Base"], path: "Tests/ClusterSimulator"),
         .executableTarget(
             name: "PikoSimulate", dependencies: modules(["ClusterSimulator", "Gossip", "Base"]), path: "Tests/Simulate", swiftSettings: testSettings),
         tests("SimulationTests", ["ClusterSimulator"]),

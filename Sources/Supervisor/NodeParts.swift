@@ -24,6 +24,8 @@ final class NodeParts {
     /// The path by which the server was started, symbolic links as they were; nil: it is not known.
     let startedAs: String?
     let state: StateFolder
+    let calls: NodeCalls
+    let records: RecordStore
 
     init(
         loop: Loop, log: Logger, ports: ListenerTable, invocation: Invocation, own: HeldProgram, program: HeldProgram, room: WorkerRoom,
@@ -32,6 +34,8 @@ final class NodeParts {
         (self.loop, self.log, self.ports, self.invocation, self.own, self.program) = (loop, log, ports, invocation, own, program)
         (self.room, self.services, self.serviceSettings, self.startedAs) = (room, services, serviceSettings, startedAs)
         state = StateFolder(loop, log: log)
+        calls = NodeCalls(loop)
+        records = RecordStore(in: state, calls: calls)
     }
 
     /// Where the programs stand now that it was started from.

@@ -23,7 +23,7 @@ final class Readiness {
     }
 
     /// Whether `/ready` reports success.
-    var isReady: Bool { mayBeReady && !isOutOfUse && !(cluster()?.join.holdsReadiness ?? false) }
+    var isReady: Bool { mayBeReady && !isOutOfUse && !parts.records.holdsReadiness && !(cluster()?.join.holdsReadiness ?? false) }
 
     /// Whether other nodes should avoid this node.
     var isLeaving: Bool { isOutOfUse || isEnding }

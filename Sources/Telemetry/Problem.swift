@@ -9,6 +9,7 @@ public struct Problem: Equatable, Sendable {
         case certificate
         case stateFolder = "state_dir"
         case stateLost = "state_lost"
+        case records
         case configuration
         case descriptorLimit = "descriptor_limit"
         case workerStalled = "worker_stalled"

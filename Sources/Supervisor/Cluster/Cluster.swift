@@ -10,6 +10,7 @@ import PikoControl
 import PikoGossip
 import PikoMemory
 import PikoReactor
+import PikoRecords
 import PikoServerSettings
 import PikoTelemetry
 
@@ -37,7 +38,12 @@ final class Cluster {
     let registry: Registry
     private let ports: ListenerTable
     private(set) var machine: GossipMachine
-    private let port: GossipPort
+    private var port: GossipPort
+    private let calls: NodeCalls
+    let digests = RecordDigests()
+    /// Addresses to join besides those of `cluster.join`.
+    var formerPeers: [String] = [] { didSet { if formerPeers != oldValue { joinAll() } } }
+    private var configuredPeers: [String] = []
     private let book: AddressBook
     let join: ClusterJoin
     private(set) var rebalance: ClusterRebalance?
@@ -56,7 +62,7 @@ final class Cluster {
     private(set) var packetsTooLong: UInt64 = 0
     private(set) var packetsNotSent: UInt64 = 0
 
-    private static let version = BuildInfo.version + GossipNote.versionMark
+    private static let version = BuildInfo.version + RecordDigests.versionMark + GossipNote.versionMark
     private static let leaveMax = Duration.seconds(1)
 
     /// A member that begins: `sockets` are its port.
@@ -66,6 +72,7 @@ final class Cluster {
         log = node.log
         registry = node.registry
         ports = node.ports
+        calls = node.parts.calls
         let relay = PortRelay()
         port = try GossipPort(node.loop, sockets, owner: relay)
         portRelay = relay
@@ -91,6 +98,7 @@ final class Cluster {
         log = node.log
         registry = node.registry
         ports = node.ports
+        calls = node.parts.calls
         let relay = PortRelay()
         port = try GossipPort(node.loop, sockets, owner: relay)
         portRelay = relay
@@ -122,6 +130,7 @@ final class Cluster {
 
     private func connect(_ config: ServerConfig) {
         portRelay.cluster = self
+        port.exchanges.callArrived = calls.accept
         registry.nodeID = machine.local.id
         clock = CallbackTimer(loop) { [unowned self] in handle(.timer) }
         book.changed = { [unowned self] text in
@@ -130,7 +139,10 @@ final class Cluster {
         book.inUse = { [unowned self] in
             known.values.filter { $0.status != .left }.flatMap { [$0.proxyAddress, $0.adminAddress] }
         }
-        join.found = { [unowned self] addresses in handle(.join(addresses.map { GossipAddress($0.description) })) }
+        join.found = { [unowned self] addresses in
+            configuredPeers = addresses.map(\.description)
+            joinAll()
+        }
         join.changed = { [unowned self] in joinChanged() }
         join.lookUpFailed = { [unowned self] host, reason in
             guard lookUpWarning.isDue(loop.now) else { return }
@@ -141,6 +153,8 @@ final class Cluster {
         }
         rebalance = ClusterRebalance(self, config.upstream.rebalance)
     }
+
+    private func joinAll() { handle(.join((configuredPeers + formerPeers).map { GossipAddress($0) })) }
 
     private static func makeJoin(
         _ node: Node, _ config: ServerConfig, _ port: GossipPort, _ advertised: AdvertisedAddresses, hasJoined: Bool, hasServed: Bool
@@ -228,6 +242,29 @@ final class Cluster {
         takeUpAttributes(config)
         join.change(config.cluster.joinAddresses(defaultPort: port.address.port))
         rebalance?.change(config.upstream.rebalance)
+    }
+
+    /// Begins a new life under the same ID, and forgets all members. With `sockets`, the gossip port moves to them.
+    func restart(_ config: ServerConfig, _ sockets: consuming GossipSockets?) throws(SystemError) {
+        if let sockets {
+            let next = try GossipPort(loop, sockets, owner: portRelay)
+            next.exchanges.callArrived = calls.accept
+            port.close()
+            port = next
+        }
+        port.exchanges.closeAll()
+        let entries = machine.endpoints(of: id)
+        keys = GossipConfiguration(config).keys
+        advertised = AdvertisedAddresses(config, gossip: port.address, ports: ports)
+        let local = LocalNode(
+            id: id, incarnation: SystemClock.unixNanoseconds / 1_000_000, address: GossipAddress(advertised.gossip), attributes: [:])
+        machine = GossipMachine(configuration: GossipConfiguration(config), node: local, seed: Random.number(), now: loop.now)
+        reconfigure(config)
+        for (entry, count) in entries { handle(.setEndpoint(entry, count: count)) }
+        for other in known.keys { forget(other) }
+        setDraining(isDraining)
+        joinAll()
+        handle(.timer)
     }
 
     /// Keys of the configuration that can't be changed while the node runs.
@@ -356,12 +393,7 @@ final class Cluster {
     private func perform(_ change: GossipChange) {
         switch change {
         case .nodeAppeared(let other), .nodeChanged(let other): nodeChanged(other)
-        case .nodeRemoved(let id, _):
-            known[id] = nil
-            registry.removeNode(id)
-            owner.clusterChanged(.nodeGone(id))
-            owner.clusterChanged(.membersChanged)
-            log.info(.cluster, "a node is forgotten") { $0.field("other_node", id) }
+        case .nodeRemoved(let id, _): forget(id)
         case .endpoint(let id, let endpoint, let count):
             guard let other = known[id], other.status != .left else { return }
             tell(endpoint, of: id, count: count)
@@ -374,6 +406,15 @@ final class Cluster {
                 }
             }
         }
+    }
+
+    private func forget(_ id: String) {
+        known[id] = nil
+        digests.forget(id)
+        registry.removeNode(id)
+        owner.clusterChanged(.nodeGone(id))
+        owner.clusterChanged(.membersChanged)
+        log.info(.cluster, "a node is forgotten") { $0.field("other_node", id) }
     }
 
     private func nodeChanged(_ other: GossipNode) {
@@ -422,6 +463,7 @@ final class Cluster {
 
     private func tell(_ entry: String, of node: String, count: UInt32) {
         guard GossipNote.isNote(entry) else { return registry.setRemote(entry, node: node, count: count) }
+        digests.take(entry, of: node, isPresent: count > 0)
         if let note = GossipNote(entry) { owner.clusterChanged(.note(note, node: node, isPresent: count > 0)) }
     }
 
@@ -445,6 +487,13 @@ final class Cluster {
         guard let other = known[id], !["", advertised.admin].contains(other.adminAddress), let admin = book.address(other.adminAddress)
         else { return nil }
         return AdminReach.leadsToNode(admin, gossip: SocketAddress(text: other.address.text), machine: SocketAddress.ofMachine) ? admin : nil
+    }
+
+    /// Where another node takes calls; nil while its name is being looked up.
+    func callAddress(of id: String) throws(CallFailure) -> SocketAddress? {
+        guard let other = known[id], other.status != .left else { throw .unknownNode }
+        if RecordDigests.lacksRecords(other) { throw .tooOld }
+        return book.address(other.address.text)
     }
 
     var exchanges: GossipExchangeCounters { port.exchanges.counters }

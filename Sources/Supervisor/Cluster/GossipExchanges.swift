@@ -9,6 +9,7 @@ import PikoBase
 import PikoGossip
 import PikoMemory
 import PikoReactor
+import PikoRecords
 
 /// What was counted of the exchanges.
 struct GossipExchangeCounters {
@@ -42,6 +43,8 @@ final class GossipExchanges {
     private var nextStream: UInt64 = 1
     private var heldBytes = 0
     private(set) var counters = GossipExchangeCounters()
+    /// Takes over a connection that begins with `CallWire.preamble`, and the bytes behind it.
+    var callArrived: (Stream, _ host: String, [UInt8]) -> Void = { stream, _, _ in stream.close() }
 
     init(_ loop: Loop, limits: Limits = Limits(), owner: any GossipPortOwner) {
         self.loop = loop
@@ -66,6 +69,10 @@ final class GossipExchanges {
             }
             exchange.waitsForReply = true
             owner.requestArrived(message, from: GossipAddress(peer.description), stream: number)
+        }
+        exchange.divert = { [unowned self] bytes in
+            accepted[number] = nil
+            callArrived(stream, peer.host, bytes)
         }
         accepted[number] = exchange
         exchange.start()
@@ -167,6 +174,7 @@ private final class GossipExchange: ChannelDelegate {
     private var held = 0
     let host: String
     var waitsForReply = false
+    var divert: (([UInt8]) -> Void)?
 
     private static let headerBytes = 4
 
@@ -232,6 +240,13 @@ private final class GossipExchange: ChannelDelegate {
         held += bytes.count
         input.append(bytes.span)
         guard input.count >= Self.headerBytes else { return }
+        if let divert, [UInt8](copying: input.span.extracting(0..<Self.headerBytes)) == CallWire.preamble {
+            let rest = [UInt8](copying: input.span.extracting(Self.headerBytes..<input.count))
+            done = nil
+            timer.cancel()
+            giveBack()
+            return divert(rest)
+        }
         var length = 0
         for index in 0..<Self.headerBytes { length |= Int(input.span[index]) << (8 * index) }
         if exchanges.isTooLong(length) { return end(nil) }

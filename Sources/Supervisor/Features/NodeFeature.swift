@@ -3,6 +3,7 @@
 import PikoControl
 import PikoGossip
 import PikoJSON
+import PikoRecords
 import PikoTelemetry
 
 /// Every feature gets every event. By default it ignores them.
@@ -14,6 +15,10 @@ protocol NodeFeature: AnyObject {
     /// `Lifecycle.setup` has changed.
     func configurationChanged()
     func clusterChanged(_ event: ClusterEvent)
+    /// Records were written here or elsewhere, or have expired. Records from the disk cause no event at the start.
+    func recordsChanged(_ keys: [RecordKey])
+    /// `RecordStore.standing` has changed.
+    func recordsStateChanged()
 
     /// A new worker has its configuration, but no connections yet.
     func workerJoined(_ process: WorkerProcess)
@@ -70,6 +75,8 @@ extension NodeFeature {
     func stop() {}
     func configurationChanged() {}
     func clusterChanged(_ event: ClusterEvent) {}
+    func recordsChanged(_ keys: [RecordKey]) {}
+    func recordsStateChanged() {}
     func workerJoined(_ process: WorkerProcess) {}
     func workerEnded(_ worker: UInt32) {}
     func receive(_ request: FeatureRequest, from process: WorkerProcess) {}

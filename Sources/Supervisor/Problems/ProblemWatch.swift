@@ -29,7 +29,7 @@ final class ProblemWatch {
     static let lossMemory = Duration.seconds(900)
     private static let mistakesMax = 100
     /// Other problems get a log line where they happen.
-    private static let loggedKinds: Set<Problem.Kind> = [.certificate, .stateFolder, .descriptorLimit, .workerStalled]
+    private static let loggedKinds: Set<Problem.Kind> = [.certificate, .stateFolder, .descriptorLimit, .workerStalled, .records]
     /// Only workers know the other kinds.
     private static let ownKinds = loggedKinds.union([
         .workerFailed, .logDropped, .nodeLost, .oldNode, .configuration, .stateLost, .duplicateDevice,

@@ -4,6 +4,7 @@
 
 import PikoBase
 import PikoReactor
+import PikoRecords
 import PikoTelemetry
 import PikoText
 
@@ -100,6 +101,7 @@ final class StateFolder {
                 "was missing and has been created anew, so earlier invites may no longer work (a key that came from the gossip key is the "
                     + "same again; to end its invites, overwrite it with the output of piko token key)"
             case "revoked.yaml": "was missing and has been created empty, so revoked tokens may work again"
+            case RecordFile.name: "was damaged, so users, revocations and certificates may be missing unless another node has them"
             case StateFormat.leases.name: "was damaged, so other endpoints may claim the hosts and ports that it held"
             case StateFormat.usage.name: "was damaged or came from another run, so its totals are not counted"
             case StateFormat.tenantNames.name: "was damaged or came from another run, so a domain may have changed its tenant"

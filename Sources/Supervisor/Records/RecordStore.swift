@@ -1,0 +1,175 @@
+// The node's records, as features read and write them. See docs/dev/records.md.
+
+import PikoBase
+import PikoReactor
+import PikoRecords
+
+/// Gives a `Replica` its disk and network, and decides which writes this node accepts.
+final class RecordStore: ReplicaHost {
+    enum Progress: String {
+        /// The node may lack what other nodes have stored.
+        case catchingUp = "catching_up"
+        /// It has pulled from its peers, or expects none.
+        case caughtUp = "caught_up"
+        /// It expected peers and reached none, so it serves what it has.
+        case isolated
+    }
+
+    /// What `RecordsFeature` has found out about the cluster. The lists are sorted.
+    struct Standing: Equatable {
+        var progress = Progress.catchingUp
+        var hasMetPeer = false
+        var peers: [String] = []
+        var olderNodes: [String] = []
+        var unreachable: [String] = []
+        /// Live nodes of a cluster that has no key.
+        var unshared: [String] = []
+    }
+
+    var standing = Standing()
+    /// Whether the node waits for its peers' records before it is ready.
+    var holdsReadiness = false
+    /// Never runs inside itself: changes that it makes follow in another call.
+    var changed: ([RecordKey]) -> Void = { _ in }
+    var pulled: () -> Void = {}
+    /// Whether the disk had no records when this program started.
+    private(set) var startedEmpty = true
+    private(set) var writes: (complete: UInt64, incomplete: UInt64, refused: UInt64) = (0, 0, 0)
+    private(set) var openWrites = 0
+    private(set) lazy var replica = Replica(author: RecordAuthor(node: "", run: Random.number()), host: self)
+    private(set) lazy var log = RecordLog(in: folder, of: replica)
+    let keyring: RecordsKeyring
+    let knownPeers: KnownPeers
+    private let folder: StateFolder
+    private let calls: NodeCalls
+    private var unannounced: [RecordKey] = []
+    private var isAnnouncing = false
+
+    private static let service = "records"
+    /// The Helm chart sets it if the state folder ends with its pod.
+    private static let isTemporary = ProgramEnvironment.variables["PIKO_STATE_IS_TEMPORARY"] == "1"
+
+    init(in folder: StateFolder, calls: NodeCalls) {
+        self.folder = folder
+        self.calls = calls
+        keyring = RecordsKeyring(in: folder, calls: calls)
+        knownPeers = KnownPeers(in: folder)
+        calls.serve(Self.service) { [unowned self] request, _, reply in
+            log.refresh()
+            replica.answer(request, reply: reply)
+        }
+    }
+
+    /// Reads the state folder. Call it before any feature reads records.
+    func open() {
+        keyring.refresh()
+        log.refresh()
+        startedEmpty = map.isEmpty
+    }
+
+    /// The stored records, for decisions before the node exists. Damage is reported when the node reads them again.
+    static func peek(_ folder: String, kinds: Set<RecordKind>? = nil) -> RecordMap {
+        guard !folder.isEmpty, let bytes = try? FileContents.readFile("\(folder)/\(RecordFile.name)", bytesMax: RecordFile.bytesMax)
+        else { return RecordMap() }
+        return (try? RecordFile(reading: bytes, kinds: kinds))?.map ?? RecordMap()
+    }
+
+    // MARK: Reading
+
+    /// Don't keep it: the next write would have to copy it.
+    var map: RecordMap { replica.map }
+    subscript(key: RecordKey) -> Record? { map[key] }
+    func value(_ key: RecordKey) -> [UInt8]? { map.value(key) }
+    func records(of kind: RecordKind) -> [Record] { map.records(of: kind) }
+
+    var nodeID: String { calls.cluster()?.id ?? "" }
+    var progress: Progress { standing.progress }
+    var isCaughtUp: Bool { progress == .caughtUp }
+    /// Whether this program has pulled another node's records.
+    var hasMetPeer: Bool { standing.hasMetPeer }
+    /// The other live nodes that share records.
+    var peers: [String] { standing.peers }
+    /// The members whose version has no records.
+    var olderNodes: [String] { standing.olderNodes }
+
+    // MARK: Writing
+
+    var whyWritesWouldNotLast: String? { Self.whyNotLasting(folder.path()) }
+
+    static func whyNotLasting(_ folder: String) -> String? {
+        folder.isEmpty ? RecordLog.noFolder : isTemporary ? "the state folder ends with its pod; set the chart's state.persistent" : nil
+    }
+
+    /// Why an ordinary write would be refused now.
+    var refusal: RecordRefusal? {
+        if let reason = whyWritesWouldNotLast { return .wouldNotLast(reason) }
+        if !olderNodes.isEmpty { return .olderNodes(olderNodes) }
+        return progress == .catchingUp ? .catchingUp : nil
+    }
+
+    /// Makes all the changes or none. Reads see them when this returns. `done` may run at once.
+    /// A write that has an ending or `isBestEffort` applies despite `refusal` and despite a failing disk.
+    func write(_ changes: [RecordChange], isBestEffort: Bool = false, done: @escaping (WriteOutcome) -> Void = { _ in }) {
+        let isKept = isBestEffort || changes.contains(where: \.isEnding)
+        let finish = { [self, standing] (outcome: WriteOutcome) in
+            var outcome = outcome
+            openWrites -= 1
+            if outcome.refusal == nil {
+                (outcome.tooOld, outcome.unreachable) = (standing.olderNodes, standing.unreachable)
+                for node in standing.unshared { outcome.lacking[node] = CallFailure.noClusterKey.description }
+                if outcome.isComplete { writes.complete += 1 } else { writes.incomplete += 1 }
+            } else {
+                writes.refused += 1
+            }
+            done(outcome)
+        }
+        openWrites += 1
+        if !isKept, let refusal { return finish(WriteOutcome(refusal: refusal)) }
+        log.refresh()
+        replica.author.node = nodeID
+        replica.write(changes, isKept: isKept, done: finish)
+    }
+
+    // MARK: The key
+
+    var key: RecordsKey? { keyring.key }
+
+    /// Returns the records key. If there is none, makes one and gives it to all members.
+    func ensureKey(_ done: @escaping (Result<RecordsKey, CallFailure>) -> Void) {
+        keyring.ensure(members: peers + olderNodes + standing.unreachable + standing.unshared, done: done)
+    }
+
+    /// Changes the key at this node only, and forgets the nodes that have the old one. Returns why it can't.
+    func replaceKey(_ key: RecordsKey) -> String? {
+        if let reason = keyring.replace(key) { return reason }
+        knownPeers.forget()
+        calls.cluster()?.formerPeers = []
+        replica.setPeers([:])
+        pulled()
+        return nil
+    }
+
+    // MARK: ReplicaHost
+
+    var now: Instant { folder.loop.now }
+    var unixSeconds: UInt64 { StateFolder.now }
+    func append(_ records: [Record], isKept: Bool) -> String? { log.append(records, isKept: isKept) }
+    func sync(_ done: @escaping (String?) -> Void) { log.sync { [self] in done($0 ?? whyWritesWouldNotLast) } }
+    func pullEnded() { pulled() }
+
+    func call(_ peer: String, _ request: [UInt8], _ done: @escaping (Result<[UInt8], CallFailure>) -> Void) {
+        calls.call(peer, Self.service, request, done: done)
+    }
+
+    func recordsChanged(_ keys: [RecordKey]) {
+        unannounced += keys
+        guard !isAnnouncing else { return }
+        isAnnouncing = true
+        while !unannounced.isEmpty {
+            let keys = unannounced
+            unannounced = []
+            changed(keys)
+        }
+        isAnnouncing = false
+    }
+}

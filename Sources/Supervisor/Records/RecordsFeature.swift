@@ -1,0 +1,167 @@
+// Connects the records to the cluster: follows its members, announces the digest, and decides when the node has caught up.
+
+import PikoBase
+import PikoGossip
+import PikoJSON
+import PikoReactor
+import PikoRecords
+import PikoServerSettings
+import PikoTelemetry
+
+/// Starts before the features that use records, and stops after them.
+final class RecordsFeature: NodeFeature {
+    private let parts: NodeParts
+    private let store: RecordStore
+    private let lifecycle: Lifecycle
+    private let cluster: () -> Cluster?
+    private let stateChanged: () -> Void
+    private let knownPeers: KnownPeers
+    private let report: RecordsReport
+    /// Nil while the feature does not run.
+    private var started: Instant?
+    private var nextAnnouncement = Instant(nanoseconds: 0)
+    private lazy var follower = CallbackTimer(parts.loop) { [unowned self] in follow() }
+    private lazy var announcer = CallbackTimer(parts.loop) { [unowned self] in announce() }
+    private lazy var refresher = CallbackTimer(parts.loop) { [unowned self] in refresh() }
+
+    private static let refreshInterval = Duration.seconds(5)
+    private static let announceInterval = Duration.milliseconds(200)
+    /// How long a node waits for peers that it remembers, or whose calls fail.
+    private static let searchTime = Duration.seconds(2)
+    /// How long it waits for a transfer that is under way.
+    private static let catchUpTimeMax = Duration.seconds(60)
+
+    init(_ parts: NodeParts, lifecycle: Lifecycle, cluster: @escaping () -> Cluster?, stateChanged: @escaping () -> Void) {
+        self.parts = parts
+        self.lifecycle = lifecycle
+        self.cluster = cluster
+        self.stateChanged = stateChanged
+        store = parts.records
+        knownPeers = store.knownPeers
+        report = RecordsReport(parts)
+        parts.calls.cluster = cluster
+        parts.calls.secrets = { [unowned self] in store.keyring.secrets(lifecycle.setup.config) }
+        store.pulled = { [unowned self] in follow() }
+    }
+
+    private var hasClusterKey: Bool { !lifecycle.setup.config.cluster.gossip.secretKeys.isEmpty }
+
+    func start() {
+        started = parts.loop.now
+        knownPeers.read()
+        cluster()?.formerPeers = hasClusterKey ? knownPeers.addresses : []
+        cluster()?.digests.changed = { [unowned self] in if started != nil { follower.schedule(after: .zero) } }
+        // The other features have not started yet, and read the state themselves.
+        update()
+        refresher.schedule(after: Self.refreshInterval)
+    }
+
+    func stop() {
+        started = nil
+        for timer in [follower, announcer, refresher] { timer.cancel() }
+        store.changed = { _ in }
+        store.log.stop()
+        parts.calls.stop()
+    }
+
+    func configurationChanged() { if started != nil { refresher.schedule(after: .zero) } }
+
+    /// Gossip reports new members one by one, so this waits for the end of the message.
+    func clusterChanged(_ event: ClusterEvent) {
+        if case .membersChanged = event, started != nil { follower.schedule(after: .zero) }
+    }
+
+    func recordsChanged(_ keys: [RecordKey]) { announceSoon() }
+
+    private func refresh() {
+        store.keyring.refresh()
+        store.log.refresh()
+        knownPeers.read()
+        follow()
+        report.refresh()
+        refresher.schedule(after: Self.refreshInterval)
+    }
+
+    private func follow() {
+        guard started != nil else { return }
+        let before = store.standing
+        update()
+        store.replica.tick()
+        guard store.standing != before else { return }
+        if store.progress != before.progress { report.progressChanged() }
+        stateChanged()
+    }
+
+    private func update() {
+        var standing = RecordStore.Standing(hasMetPeer: store.hasMetPeer || store.replica.peers.contains(where: \.wasPulled))
+        var digests: [String: UInt64] = [:]
+        for member in (cluster()?.known ?? [:]).values.sorted(by: { $0.id < $1.id }) where member.status != .left {
+            if RecordDigests.lacksRecords(member) {
+                standing.olderNodes.append(member.id)
+            } else if member.status == .unreachable {
+                standing.unreachable.append(member.id)
+            } else if hasClusterKey {
+                standing.peers.append(member.id)
+                digests[member.id] = cluster()?.digests.digest(of: member.id) ?? 0
+            } else {
+                standing.unshared.append(member.id)
+            }
+        }
+        store.replica.setPeers(digests)
+        standing.progress = progress(standing)
+        store.standing = standing
+        if standing.progress != .catchingUp { store.holdsReadiness = false }
+        if standing.progress == .catchingUp || !store.replica.isSettled { follower.schedule(after: Replica.tickInterval) }
+        announceSoon()
+    }
+
+    private func progress(_ standing: RecordStore.Standing) -> RecordStore.Progress {
+        guard !store.isCaughtUp, hasClusterKey, let cluster = cluster(), let started else { return .caughtUp }
+        let waited = parts.loop.now - started
+        let isPulling = waited < Self.catchUpTimeMax && store.replica.peers.contains { !$0.wasPulled && $0.failure == nil }
+        if isPulling { return store.progress }
+        if standing.hasMetPeer { return .caughtUp }
+        let expectsNobody = knownPeers.addresses.isEmpty && cluster.join.state == .joined && standing.unreachable.isEmpty
+        if standing.peers.isEmpty, expectsNobody || !standing.olderNodes.isEmpty { return .caughtUp }
+        let searchTime = min(Self.searchTime, lifecycle.setup.config.cluster.readyTimeout)
+        return cluster.join.holdsReadiness || waited < searchTime ? store.progress : .isolated
+    }
+
+    private func announceSoon() {
+        if started != nil, !announcer.isScheduled { announcer.schedule(at: max(nextAnnouncement, parts.loop.now)) }
+    }
+
+    private func announce() {
+        guard let cluster = cluster() else { return }
+        nextAnnouncement = parts.loop.now + Self.announceInterval
+        cluster.digests.publish(store.peers.isEmpty ? 0 : store.map.digest, in: cluster)
+        guard !store.map.isEmpty || store.key != nil else { return }
+        knownPeers.remember(store.replica.peers.filter(\.wasPulled).compactMap { cluster.known[$0.name]?.address.text })
+    }
+
+    // MARK: Commands and reports
+
+    var commands: [String: ControlCommand] {
+        [
+            "records-key": { [store] _, reply in
+                store.ensureKey {
+                    switch $0 {
+                    case .success(let key): reply(.object([JSONMember("fingerprint", .string(key.clusterID))]))
+                    case .failure(let failure): reply(.object([JSONMember("error", .string(failure.description))]))
+                    }
+                }
+            }
+        ]
+    }
+
+    func report(at path: String) -> Report? { path == "records" ? Report(report.json) : nil }
+    var problems: [Problem] { report.problems }
+    func render(into metrics: inout MetricsWriter) { report.render(into: &metrics) }
+    var unfinishedWork: UnfinishedWork? { store.openWrites > 0 ? .slow(refusal: nil) : nil }
+
+    /// The next program reads the records from the disk.
+    func objection(toProgram report: JSONValue) -> String? {
+        guard store.log.isBehind, let failure = store.log.failure else { return nil }
+        return "some records are only in memory, and an upgrade would lose them: \(failure)"
+    }
+}

@@ -1,0 +1,116 @@
+// The node's records key: reads its file, and gives a running cluster its first one. See docs/security.md.
+
+import Glibc
+import PikoBase
+import PikoReactor
+import PikoRecords
+import PikoServerSettings
+import PikoTelemetry
+
+/// Supplies the secrets of calls between nodes.
+final class RecordsKeyring {
+    private(set) var key: RecordsKey?
+    /// Why the key's file can't be used.
+    private(set) var failure: String?
+    private let folder: StateFolder
+    private let calls: NodeCalls
+    /// Who waits for the key that this node is handing out.
+    private var waiting: [(Result<RecordsKey, CallFailure>) -> Void] = []
+
+    /// Names a key file outside the state folder, such as a mounted Secret.
+    static let fileVariable = "PIKO_RECORDS_KEY_FILE"
+    private static let givenPath = ProgramEnvironment.variables[fileVariable].flatMap { $0.isEmpty ? nil : $0 }
+    private static let service = "records-key"
+
+    init(in folder: StateFolder, calls: NodeCalls) {
+        self.folder = folder
+        self.calls = calls
+        calls.serve(Self.service) { [unowned self] request, sender, reply in reply(Array((take(request, from: sender) ?? "").utf8)) }
+    }
+
+    private var path: String? { Self.givenPath ?? (folder.path().isEmpty ? nil : "\(folder.path())/\(RecordsKey.fileName)") }
+
+    /// An unreadable key closes all calls: falling back to the gossip key would admit its holders.
+    func secrets(_ config: ServerConfig) -> Result<[[UInt8]], CallFailure> {
+        if key == nil, let failure { return .failure(.failed(failure)) }
+        let secrets = config.cluster.gossip.keyBytes.map { RecordsKey.callSecret(key, gossipKey: $0, cluster: config.cluster.id) }
+        return secrets.isEmpty ? .failure(.noClusterKey) : .success(secrets)
+    }
+
+    /// Reads the file again. A running node keeps its last good key, and restores a missing file.
+    func refresh() {
+        guard let path else { return }
+        do throws(SystemError) {
+            let found = RecordsKey(text: String(decoding: try FileContents.readFile(path, bytesMax: 4_096), as: UTF8.self))
+            key = found ?? key
+            failure = found == nil ? "\(path) must hold one word of 32 to 256 characters; copy it from another node" : nil
+        } catch {
+            let isMissing = Self.givenPath == nil && (error.code == ENOENT || error.code == ENOTDIR)
+            failure = isMissing ? key.flatMap(replace) : error.description
+        }
+    }
+
+    /// Changes the key at this node only. Returns why it can't.
+    func replace(_ new: RecordsKey) -> String? {
+        guard Self.givenPath == nil else { return "the records key comes from \(Self.fileVariable); change that file" }
+        guard let path else { return RecordLog.noFolder }
+        do throws(SystemError) {
+            try FileContents.replace(path, with: Array(new.text.utf8))
+        } catch {
+            return error.description
+        }
+        (key, failure) = (new, nil)
+        folder.log.info(.cluster, "stored the records key") { $0.field("fingerprint", new.clusterID) }
+        return nil
+    }
+
+    // MARK: The first key
+
+    /// Makes a key if there is none. First asks whether all members can take it, because a node that misses it is locked out.
+    func ensure(members: [String], done: @escaping (Result<RecordsKey, CallFailure>) -> Void) {
+        refresh()
+        if let key, waiting.isEmpty { return done(.success(key)) }
+        waiting.append(done)
+        guard waiting.count == 1 else { return }
+        ask(members, []) { [self] refusal in
+            if let refusal = refusal ?? obstacle { return finish(.failure(.failed("cannot create a records key: \(refusal)"))) }
+            let new = RecordsKey(bytes: Random.bytes(32))
+            ask(members, Array(new.text.utf8)) { [self] refusal in
+                guard let reason = replace(new) ?? refusal else { return finish(.success(new)) }
+                finish(.failure(.failed("a node lacks the new records key; copy \(RecordsKey.fileName) to its state folder: \(reason)")))
+            }
+        }
+    }
+
+    private func finish(_ result: Result<RecordsKey, CallFailure>) {
+        let served = waiting
+        waiting = []
+        for done in served { done(result) }
+    }
+
+    private func ask(_ members: [String], _ request: [UInt8], done: @escaping (_ refusal: String?) -> Void) {
+        guard !members.isEmpty else { return done(nil) }
+        var (awaited, refusals) = (members.count, [String]())
+        for member in members {
+            calls.call(member, Self.service, request) { result in
+                switch result {
+                case .success(let text): if !text.isEmpty { refusals.append("\(member): \(String(decoding: text, as: UTF8.self))") }
+                case .failure(let failure): refusals.append("\(member): \(failure)")
+                }
+                awaited -= 1
+                if awaited == 0 { done(refusals.isEmpty ? nil : refusals.sorted().joined(separator: "; ")) }
+            }
+        }
+    }
+
+    /// Why this node can't take a first key. A key is never replaced by a call, so new keys never travel under old ones.
+    private var obstacle: String? { key != nil ? "it has a records key already" : failure ?? RecordStore.whyNotLasting(folder.path()) }
+
+    /// An empty request only asks. Returns why the node refuses.
+    private func take(_ request: [UInt8], from sender: String) -> String? {
+        if let obstacle { return obstacle }
+        if request.isEmpty { return waiting.isEmpty ? nil : "it is creating a key itself; try again" }
+        guard let new = RecordsKey(text: String(decoding: request, as: UTF8.self)) else { return "the key of \(sender) is malformed" }
+        return replace(new)
+    }
+}

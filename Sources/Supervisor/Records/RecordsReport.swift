@@ -1,0 +1,87 @@
+// What operators see of the records: a status route, problems and metrics. None of it shows a name or a value.
+
+import PikoBase
+import PikoJSON
+import PikoRecords
+import PikoTelemetry
+
+/// Describes a `RecordStore`.
+final class RecordsReport {
+    private let store: RecordStore
+    private let calls: NodeCalls
+    private let log: Logger
+    private let knownPeers: KnownPeers
+    /// When each current fault was first seen, in seconds since 1970.
+    private var since: [String: UInt64] = [:]
+
+    /// Gossip notices a dead node sooner, and reports it itself.
+    private static let peerPatienceSeconds: UInt64 = 5
+
+    init(_ parts: NodeParts) {
+        (store, calls, log) = (parts.records, parts.calls, parts.log)
+        knownPeers = store.knownPeers
+    }
+
+    func progressChanged() {
+        guard store.isCaughtUp, store.hasMetPeer else { return }
+        log.info(.cluster, "caught up with the cluster's records") { $0.field("records", store.map.count) }
+    }
+
+    /// Notes when faults begin.
+    func refresh() { _ = problems }
+
+    var problems: [Problem] {
+        var (found, current) = ([Problem](), [String: UInt64]())
+        func add(_ fault: String, _ severity: Problem.Severity, of subject: Problem.Subject = .thisNode, _ text: String) {
+            let start = since[fault] ?? StateFolder.now
+            current[fault] = start
+            guard subject == .thisNode || start + Self.peerPatienceSeconds <= StateFolder.now else { return }
+            found.append(Problem(.records, severity, of: subject, since: start, VisibleText.escaping(text)))
+        }
+        let map = store.map
+        if let failure = store.log.failure { add("disk", .critical, "cannot store records: \(failure)") }
+        if let failure = store.keyring.failure { add("key", .critical, "cannot use the records key: \(failure)") }
+        if store.progress == .isolated {
+            let advice = knownPeers.addresses.isEmpty ? "check cluster.join" : "if it is the only node now, remove \(knownPeers.path)"
+            add("isolated", .warning, "this node got no other node's records, so it may lack recent changes and revocations; \(advice)")
+        }
+        if map.count >= map.limits.recordsMax / 10 * 9 || map.bytes >= map.limits.bytesMax / 10 * 9 {
+            add("room", .warning, "the records use over 90% of their limit; remove users or domains that you no longer need")
+        }
+        if !store.standing.unshared.isEmpty, !map.isEmpty {
+            add("unshared", .warning, "other nodes don't get this node's records: \(CallFailure.noClusterKey)")
+        }
+        for peer in store.replica.peers {
+            if let failure = peer.failure { add("node \(peer.name)", .critical, of: .node(peer.name), "cannot share records: \(failure)") }
+        }
+        since = current
+        return found
+    }
+
+    var json: JSONValue {
+        .object([
+            JSONMember("state", .string(store.progress.rawValue)),
+            JSONMember("records", .integer(Int64(store.map.count))),
+            JSONMember("bytes", .integer(Int64(store.map.bytes))),
+            JSONMember("digest", .string(String(store.map.digest, radix: 16))),
+            JSONMember("key_fingerprint", store.key.map { .string($0.clusterID) } ?? .null),
+            JSONMember("peers", .array(store.peers.map { .string($0) })),
+            JSONMember("older_nodes", .array(store.olderNodes.map { .string($0) })),
+        ])
+    }
+
+    func render(into metrics: inout MetricsWriter) {
+        metrics.gauge("piko_records", "Shared records that have a value.", UInt64(store.map.count))
+        metrics.gauge("piko_records_bytes", "Size of the shared records, as it counts towards their limit.", UInt64(store.map.bytes))
+        metrics.gauge("piko_records_caught_up", "1 if the node has caught up with the cluster's records.", store.isCaughtUp ? 1 : 0)
+        metrics.family("piko_records_writes_total", .counter, "Writes of records at this node. Complete: every live node confirmed it.")
+        let writes = store.writes
+        for (outcome, count) in [("complete", writes.complete), ("incomplete", writes.incomplete), ("refused", writes.refused)] {
+            metrics.value(count, [("outcome", outcome)])
+        }
+        metrics.counter("piko_records_dropped_total", "Records of other nodes that found no room.", store.replica.recordsDropped)
+        metrics.counter("piko_cluster_calls_total", "Calls to other nodes' supervisors.", calls.made)
+        metrics.counter("piko_cluster_calls_failed_total", "Calls to other nodes' supervisors that got no answer.", calls.failed)
+        metrics.counter("piko_cluster_calls_refused_total", "Incoming calls that proved no key or exceeded a limit.", calls.refused)
+    }
+}
