@@ -25,6 +25,9 @@ static const uint8_t style_css[] = {
 static const uint8_t icon_svg[] = {
 #embed "page/icon.svg"
 };
+static const uint8_t openapi_json[] = {
+#embed "page/openapi.json"
+};
 static const uint8_t inspector_html[] = {
 #embed "page/inspector/index.html"
 };
@@ -58,6 +61,7 @@ static const struct {
     [CASSETS_HEALTH_JS] = {health_js, sizeof health_js},
     [CASSETS_STYLE_CSS] = {style_css, sizeof style_css},
     [CASSETS_ICON_SVG] = {icon_svg, sizeof icon_svg},
+    [CASSETS_OPENAPI_JSON] = {openapi_json, sizeof openapi_json},
     [CASSETS_INSPECTOR_HTML] = {inspector_html, sizeof inspector_html},
     [CASSETS_INSPECTOR_CSS] = {inspector_css, sizeof inspector_css},
     [CASSETS_INSPECTOR_APP_JS] = {inspector_app_js, sizeof inspector_app_js},

@@ -119,6 +119,7 @@ enum ControlType: UInt16 {
     case revoked = 33
     case hostRoutes = 40
     case leases = 41
+    case users = 44
     case login = 105
     case workerReady = 64
     case register = 65
@@ -136,6 +137,7 @@ enum ControlType: UInt16 {
     case inquiryPage = 85
     case applied = 86
     case offers = 87
+    case apiCall = 110
     case move = 128
     case moveData = 129
     case agentLeft = 130
@@ -225,6 +227,8 @@ extension ControlMessage {
         case .statusRequest: .statusRequest
         case .drained: .drained
         case .leases: .leases
+        case .users: .users
+        case .apiCall: .apiCall
         case .offers: .offers
         case .login: .login
         case .pong: .pong
@@ -362,7 +366,7 @@ extension ControlMessage {
         case .sessionTaken(let handover, let isTaken):
             buffer.append(handover)
             buffer.append(UInt8(isTaken ? 1 : 0))
-        case .shutdown, .workerReady, .drained, .noMore, .leases, .offers, .login:
+        case .shutdown, .workerReady, .drained, .noMore, .leases, .offers, .login, .users, .apiCall:
             break
         }
     }

@@ -104,8 +104,9 @@ extension ControlMessage {
         case .credentials: return .credentials(bytes: try cursor.u64(bytes))
         case .shutdown: return .shutdown
         case .leases: return .leases
+        case .users: return .users
         case .login: return .login
-        case .offers, .workerReady, .register, .release, .inquiryPage, .unregister, .lookup, .statusRequest, .drained, .pong, .dial, .dialAdmin, .reportRequest,
+        case .apiCall, .offers, .workerReady, .register, .release, .inquiryPage, .unregister, .lookup, .statusRequest, .drained, .pong, .dial, .dialAdmin, .reportRequest,
             .keyMissing, .clients, .applied, .move, .moveData, .agentLeft, .moveStreams, .moveSession, .sessionTaken, .noMore:
             throw .unexpectedType(type.rawValue)
         }
@@ -155,6 +156,7 @@ extension ControlMessage {
             return .statusRequest(request: request, kind: try cursor.statusKind(bytes))
         case .drained: return .drained
         case .offers: return .offers
+        case .apiCall: return .apiCall
         case .login: return .login
         case .pong: return .pong(try cursor.u64(bytes))
         case .dial: return .dial(request: try cursor.u64(bytes), node: try cursor.node(bytes))
@@ -197,7 +199,7 @@ extension ControlMessage {
         case .hello, .configure, .accepted, .sibling, .siblingGone, .routes, .routeChanged, .registered, .refused,
             .statusPage, .ready, .drain, .shutdown, .retire, .siblingRetires, .admitTunnels, .ping, .node,
             .nodeGone, .dialed, .dialFailed, .shed, .reportPage, .credentials, .tokenKeys, .inquire, .settings, .tenant, .apply, .revoked,
-            .hostRoutes, .leases:
+            .hostRoutes, .leases, .users:
             throw .unexpectedType(type.rawValue)
         }
     }

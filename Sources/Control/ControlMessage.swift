@@ -97,6 +97,8 @@ public enum ControlMessage: Equatable, Sendable {
     case hostRoutes([String])
     /// Its field `leases` changes the worker's table. Only for workers that know that field.
     case leases
+    /// Its field `users` changes the worker's table. Only for workers that know that field.
+    case users
     /// In both directions, with the field `login`.
     case login
     /// A part of the list of revoked tokens, which replaces the one before with its last part. Since version 7.
@@ -122,6 +124,8 @@ public enum ControlMessage: Equatable, Sendable {
     case drained
     /// Its field `offers` repeats the offers of open tunnels. Only for supervisors that know that field.
     case offers
+    /// Its field `api` holds a request of the admin port. Only for supervisors that know that field.
+    case apiCall
     /// The answer to `ping`.
     case pong(UInt64)
     /// Asks for a connection to another node's proxy port: a worker can make none. Answered by `dialed` or `dialFailed`.
@@ -385,7 +389,7 @@ extension ControlMessage {
             .retire, .siblingRetires, .admitTunnels, .ping, .workerReady, .register, .release, .unregister, .lookup, .statusRequest,
             .drained, .pong, .agentLeft, .sessionTaken, .noMore, .node, .nodeGone, .dialFailed, .dial, .shed,
             .reportPage, .tokenKeys, .keyMissing, .dialAdmin, .reportRequest, .clients,
-            .inquire, .inquiryPage, .settings, .tenant, .apply, .revoked, .applied, .hostRoutes, .leases, .offers, .login:
+            .inquire, .inquiryPage, .settings, .tenant, .apply, .revoked, .applied, .hostRoutes, .leases, .offers, .login, .users, .apiCall:
             0
         }
     }

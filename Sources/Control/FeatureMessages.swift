@@ -13,11 +13,15 @@ public enum FeatureRequest: Equatable, Sendable {
     case fleetOrder(request: UInt64, FleetOrder?)
     /// Spends a device's proof, whose nonce was made at `time`. `proofSpent` answers it.
     case spendProof(request: UInt64, digest: UInt64, time: Instant)
+    /// A report with the same number answers it.
+    case api(request: UInt64, APICall)
 }
 
 /// From the supervisor to a worker.
 public enum FeatureUpdate: Equatable, Sendable {
     case leases([LeaseUpdate])
+    /// Changes to the table of users, one a line.
+    case users([String])
     case login(LoginAnswer)
     /// Descriptor: a memory file of this size, which holds `CertificateUpdate`s.
     case certificates(bytes: UInt64)

@@ -73,6 +73,9 @@ extension FeatureRequest {
         case .login:
             guard let question = LoginQuestion(lines: fields.lines(.login)) else { return nil }
             self = .login(question)
+        case .apiCall:
+            guard let request = APICall.request(fields) else { return nil }
+            self = request
         case .reportRequest(0, fleetPath): self = .inventory(fields.lines(.inventory).compactMap(InventoryUpdate.init))
         case .reportRequest(let request, fleetPath):
             guard let order = fields.bytes(.orders) else { return nil }
@@ -90,6 +93,7 @@ extension FeatureRequest {
         switch self {
         case .offers(let lines): ControlFields.pages(.offers, lines: lines.map(\.text)).map { ControlPacket(.offers, $0) }
         case .login(let question): [ControlPacket(.login, ControlFields(.login, line: question.text))]
+        case .api(let request, let call): [call.packet(number: request)]
         case .inventory(let updates):
             ControlFields.pages(.inventory, lines: updates.map(\.text)).map {
                 ControlPacket(.reportRequest(request: 0, path: fleetPath), $0)
@@ -110,6 +114,7 @@ extension FeatureUpdate {
     public init?(_ message: ControlMessage, _ fields: ControlFields) {
         switch message {
         case .leases: self = .leases(fields.lines(.leases).compactMap(LeaseUpdate.init))
+        case .users: self = .users(fields.lines(.users))
         case .login:
             guard let answer = LoginAnswer(fields.lines(.login).joined(separator: "\n")) else { return nil }
             self = .login(answer)
@@ -130,6 +135,7 @@ extension FeatureUpdate {
     public var packets: [ControlPacket] {
         switch self {
         case .leases(let updates): ControlFields.pages(.leases, lines: updates.map(\.text)).map { ControlPacket(.leases, $0) }
+        case .users(let lines): ControlFields.pages(.users, lines: lines).map { ControlPacket(.users, $0) }
         case .login(let answer): [ControlPacket(.login, ControlFields(.login, line: answer.text))]
         case .certificates(let bytes): [ControlPacket(.credentials(bytes: bytes), ControlFields(.certificates, line: ""))]
         case .fleetOrder(let tunnel, let order): [Self.packet(tunnel: tunnel, order: order)]

@@ -23,9 +23,12 @@ package struct KeySetJob: HelperJob {
     package static let word = "fetch-key-set"
     package static let bytesMax = 262_144
     package let url: String
+    /// Whether the host must have a public address. An older helper refuses the extra argument.
+    package let isPublicOnly: Bool
+    package static let publicMark = "public"
 
-    package init(url: String) { self.url = url }
+    package init(url: String, isPublicOnly: Bool = false) { (self.url, self.isPublicOnly) = (url, isPublicOnly) }
 
-    package var arguments: [String] { [url] }
+    package var arguments: [String] { isPublicOnly ? [url, Self.publicMark] : [url] }
     package var environment: [String: String] { [:] }
 }

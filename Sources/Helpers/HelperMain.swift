@@ -27,6 +27,8 @@ package enum HelperMain {
         case (ACMEHelper.orderWord, 0, _): return { ACMEOrder.run(try HelperLine()) }
         case (ACMEHelper.dnsWord, 0, _): return { try DNSResponder.run(try HelperLine()) }
         case (KeySetJob.word, 2, let time?): return answering { try KeySetClient.fetch(KeySetJob(url: arguments[0]), within: time) }
+        case (KeySetJob.word, 3, let time?) where arguments[1] == KeySetJob.publicMark:
+            return answering { try KeySetClient.fetch(KeySetJob(url: arguments[0], isPublicOnly: true), within: time) }
         case (LoginJob.word, 1, let time?):
             guard let job = LoginJob(environment: ProgramEnvironment.variables) else { return nil }
             // The helper's own user may not be allowed to read the file.

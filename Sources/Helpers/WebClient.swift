@@ -3,6 +3,7 @@
 import PikoBase
 import PikoConfig
 import PikoCrypto
+import PikoHelperJobs
 import PikoReactor
 import PikoTransport
 import PikoTunnels
@@ -16,6 +17,8 @@ final class WebClient {
     private var context: TLSContext?
     /// The servers that only a direct connection has reached.
     private var direct: Set<String> = []
+    /// Whether only HTTPS at a public address is allowed.
+    var isPublicOnly = false
 
     /// `roots`: the CAs to trust, as PEM; empty for the system's. `rootsKey`: the setting that names them.
     init(roots: [UInt8] = [], rootsKey: String = "SSL_CERT_FILE", bytesMax: Int = 262_144) {
@@ -31,6 +34,7 @@ final class WebClient {
         let fields = ["User-Agent: piko/\(BuildInfo.version)"] + fields
         let request = ClientRequest(method, url.target, host: server.authority, fields: fields, body: body)
         let client = try BlockingClient(within: time, bytesMax: bytesMax)
+        if isPublicOnly { return try client.send(request, over: try connectPublicly(client, to: server, within: time)) }
         guard server.isSecure else { return try client.send(request, to: server, tls: nil) }
         do throws(RequestFailure) {
             return try client.send(request, over: try connect(client, to: server, within: time))
@@ -55,6 +59,24 @@ final class WebClient {
             return channel
         }
         return try client.connect(to: server, tls: tls)
+    }
+
+    /// Connects to the addresses that it has checked, because a second look-up could give others.
+    private func connectPublicly(_ client: BlockingClient, to server: ServerURL, within time: Duration) throws(RequestFailure) -> Channel {
+        var found: [SocketAddress]?
+        let lookup = Resolver(client.loop).resolve(host: server.host, port: server.port) { found = (try? $0.get()) ?? [] }
+        while found == nil, client.loop.now < client.deadline { client.loop.runTurn(until: client.deadline) }
+        if found == nil { lookup.cancel() }
+        var failure = RequestFailure.local("\(server.host) has no public HTTPS address")
+        try trust()?.configuredName = server.host
+        for address in (found ?? []).map(\.ip) where server.isSecure && address.isPublic {
+            do throws(RequestFailure) {
+                return try connect(client, to: ServerURL(host: address.description, port: server.port, isSecure: true), within: time)
+            } catch {
+                failure = error
+            }
+        }
+        throw failure
     }
 
     private func proxy(for server: ServerURL) throws(RequestFailure) -> NamedProxy? {

@@ -405,14 +405,14 @@ extension Node: WorkerPoolOwner {
         case .inquiryPage(let request, let bytes, let last): inquiries.page(from: process.worker, request, bytes, isLast: last)
         case .drained:
             if lifecycle.isFrozen { process.hasDrained = true } else { lifecycle.handle(.workerDrained(process.worker)) }
-        case .pong, .offers, .login: break
+        case .pong, .offers, .login, .apiCall: break
         case .applied(let generation):
             if case .adapting(let task) = lifecycle.change, generation == process.generation { task.settled(process.worker) }
         case .keyMissing(let port): keys.keyIsMissing(at: port)
         case .clients(let listener, let came, let went):
             pool.dispatcher.gate.clients.changed(process.worker, listener, came: came, went: went)
         case .hello, .configure, .settings, .tenant, .hostRoutes, .leases, .apply, .revoked, .accepted, .sibling, .siblingGone, .routes, .routeChanged,
-            .registered, .refused,
+            .registered, .refused, .users,
             .statusPage, .ready, .drain, .shutdown, .retire, .siblingRetires, .admitTunnels, .ping, .node,
             .nodeGone, .dialed, .dialFailed, .shed, .reportPage, .inquire, .tokenKeys, .credentials, .move, .moveData, .agentLeft,
             .moveStreams, .moveSession, .sessionTaken,

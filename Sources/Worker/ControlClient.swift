@@ -150,7 +150,7 @@ final class ControlClient: MessageDelegate {
             if id == worker.setup.worker { worker.retirement.part() } else { worker.siblings.part(id) }
         case .admitTunnels(let admits): worker.admitTunnels(admits)
         case .ping(let number): supervisor.send(.pong(number))
-        case .leases, .login: break
+        case .leases, .login, .users: break
         case .shed(let count): worker.tunnels.shed(Int(count))
         case .reportPage(let request, let status, let bytes, let last):
             worker.questions.reportPage(request, status, bytes, isLast: last)
@@ -168,7 +168,7 @@ final class ControlClient: MessageDelegate {
             }
         case .settings, .tenant, .hostRoutes, .apply: changeConfiguration(message, fields, worker)
         case .hello, .configure, .credentials, .shutdown, .workerReady, .applied, .register, .release, .unregister, .lookup, .statusRequest, .drained, .move, .moveData,
-            .agentLeft, .offers, .pong, .dial, .dialAdmin, .reportRequest, .inquiryPage, .keyMissing, .clients, .moveStreams, .moveSession, .sessionTaken, .noMore:
+            .agentLeft, .offers, .apiCall, .pong, .dial, .dialAdmin, .reportRequest, .inquiryPage, .keyMissing, .clients, .moveStreams, .moveSession, .sessionTaken, .noMore:
             end("control socket: unexpected message")
         }
     }

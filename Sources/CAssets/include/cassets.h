@@ -25,7 +25,8 @@
 #define CASSETS_INSPECTOR_DECODE_JS 11
 #define CASSETS_INSPECTOR_CONVERT_JS 12
 #define CASSETS_LISTS_JS 13
-#define CASSETS_COUNT 14
+#define CASSETS_OPENAPI_JSON 14
+#define CASSETS_COUNT 15
 
 /* The length of a file; 0 when there is none of this number. */
 size_t cassets_length(int file);

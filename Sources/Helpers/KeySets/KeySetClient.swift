@@ -11,7 +11,9 @@ enum KeySetClient {
         guard let url = FetchURL(job.url) else { throw CommandFailure("not an http or https URL") }
         let answer: ClientResponse
         do throws(RequestFailure) {
-            answer = try WebClient(bytesMax: KeySetJob.bytesMax).send(.get, url, fields: ["Accept: application/json"], within: time)
+            let web = WebClient(bytesMax: KeySetJob.bytesMax)
+            web.isPublicOnly = job.isPublicOnly
+            answer = try web.send(.get, url, fields: ["Accept: application/json"], within: time)
         } catch {
             if case .response(.tooLarge) = error { throw CommandFailure("larger than \(KeySetJob.bytesMax) bytes") }
             throw CommandFailure(error.description)

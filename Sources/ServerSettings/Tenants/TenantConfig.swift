@@ -29,6 +29,11 @@ public struct TenantConfig: Equatable, Sendable {
     public var isSuspended = false
     /// Whether it comes from `upstream.tenants_dir`.
     public internal(set) var isFromFile = false
+    /// The random ID of a tenant that is a record. Empty for tenants from configuration files.
+    public var ownerID = ""
+
+    /// What its devices' keys are derived from, so that a later tenant of this name admits none of them.
+    public var fleetScope: String { ownerID.isEmpty ? id : "\(id)/\(ownerID)" }
 
     /// The same tenant, marked as one from `upstream.tenants_dir`.
     public var inFile: TenantConfig {

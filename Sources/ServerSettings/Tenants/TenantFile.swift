@@ -31,9 +31,6 @@ public enum TenantFile {
         var file = ConfigFile(name: path, bytes: bytes).normalised
         if file.isBlank { throw ConfigError("\(path): is empty") }
         if let environment { file = try EnvironmentExpansion.expand(file, environment: environment) }
-        var tenant = TenantConfig()
-        tenant.id = id
-        tenant.isFromFile = true
         let root: YAMLNode
         do throws(YAMLError) {
             root = try YAML.read(file.bytes.span, variables: file.variables, limits: limits)
@@ -43,13 +40,21 @@ public enum TenantFile {
         guard textBytes(of: root) <= bytesMax else {
             throw ConfigError("\(path): is larger than \(bytesMax) bytes with its aliases and variables expanded")
         }
-        var decoder = ConfigDecoder(schema: schema, fileName: path, home: home)
-        try decoder.decode(root, into: &tenant)
-        if let first = decoder.tolerated.first { throw ConfigError(first.message) }
+        var tenant = try decode(root, tenant: id, fileName: path, home: home).inFile
         if let problem = TenantRule.id(id) { throw ConfigError("\(path): its name \"\(id)\" \(problem)") }
         if tenant.id != id { throw ConfigError("\(path): id: is \"\(tenant.id)\", but the file's name is \"\(id)\"") }
         try tenant.auth.readFiles("\(path): auth", read)
         try tenant.proxyAuth.readFiles("\(path): proxy_auth", read)
+        return tenant
+    }
+
+    /// The tenant that the keys describe. Reads no key files.
+    public static func decode(_ root: YAMLNode, tenant id: String, fileName: String, home: HomeFolder) throws(ConfigError) -> TenantConfig {
+        var tenant = TenantConfig()
+        tenant.id = id
+        var decoder = ConfigDecoder(schema: schema, fileName: fileName, home: home)
+        try decoder.decode(root, into: &tenant)
+        if let first = decoder.tolerated.first { throw ConfigError(first.message) }
         return tenant
     }
 
@@ -69,6 +74,11 @@ public enum TenantFile {
         return limits
     }()
     private static let schema = Schema<TenantConfig>(TenantConfig.settings)
+}
+
+extension ServerConfig.Upstream {
+    /// Whether configuration files define tenants. Only those tenants shut out the tokens of `upstream.auth`.
+    public var hasFileTenants: Bool { !tenantsFolder.isEmpty || tenants.contains { $0.ownerID.isEmpty } }
 }
 
 extension ServerConfig {

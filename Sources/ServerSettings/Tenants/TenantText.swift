@@ -26,13 +26,15 @@ public struct TenantLimit: SettingValue {
 }
 
 extension TenantConfig {
-    private static let byPath: [String: Setting<TenantConfig>] = Dictionary(uniqueKeysWithValues: settings.map { ($0.path, $0) })
+    /// Only the text form has the owner's ID. No file may set it.
+    private static let textSettings = settings + [Setting<TenantConfig>("owner_id", \.ownerID, "")]
+    private static let byPath: [String: Setting<TenantConfig>] = Dictionary(uniqueKeysWithValues: textSettings.map { ($0.path, $0) })
     private static let defaults: [String: [String]] = Dictionary(
-        uniqueKeysWithValues: settings.map { ($0.path, $0.texts(TenantConfig())) })
+        uniqueKeysWithValues: textSettings.map { ($0.path, $0.texts(TenantConfig())) })
 
     /// The tenant's name and every setting that differs from its default.
     public var flattened: [(String, String)] {
-        Self.settings.flatMap { setting in
+        Self.textSettings.flatMap { setting in
             let texts = setting.texts(self)
             return setting.isRequired || texts != Self.defaults[setting.path] ? texts.map { (setting.path, $0) } : []
         }

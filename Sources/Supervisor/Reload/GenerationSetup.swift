@@ -72,7 +72,7 @@ extension ServerConfig {
         var plain = withoutTenants
         var large: [(String, String)] = []
         for tenant in upstream.tenants {
-            if tenant.isLarge || tenant.isFromFile && !tenant.claims.ports.isEmpty {
+            if tenant.isLarge || !tenant.ownerID.isEmpty || tenant.isFromFile && !tenant.claims.ports.isEmpty {
                 large += tenant.packed.map { (Self.largePrefix + $0.0, $0.1) }
             } else {
                 plain.upstream.tenants.append(tenant)

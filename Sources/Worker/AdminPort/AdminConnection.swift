@@ -20,6 +20,8 @@ final class AdminConnection: HTTPConnection, TrackedConnection {
     private var route = AdminRoute.health
     private var path = ""
     private var order: OrderRequest?
+    /// The request that waits while the supervisor checks its admin key.
+    private var unchecked: AdminTarget?
     private var forward: AdminForward?
     private var forwardedTo = ""
     private var timer: CallbackTimer?
@@ -50,8 +52,57 @@ final class AdminConnection: HTTPConnection, TrackedConnection {
 
     override func requestArrived() {
         let target = AdminTarget(withHeadBytes { bytes in ReservedPath.text(bytes.extracting(head.originTarget)) ?? "" })
+        unchecked = nil
+        if AdminRoute(path: target.path) == .api { return readCall() }
+        guard port.authentications.admin.isEnabled, let key = withHeadBytes({ APIAccess.key(head, $0) }) else {
+            return serve(target, hasKey: false)
+        }
+        var call = APICall(method: "GET", target: APICall.root + "access")
+        (call.key, call.client, unchecked) = (key, peer.ip?.description ?? "", target)
+        send(call)
+    }
+
+    private func readCall() {
+        var call: APICall
         do throws(HTTPError) {
-            if target.path != OrderRequest.path { try authorise(target) }
+            call = try withHeadBytes { bytes throws(HTTPError) in try APIAccess.call(head, bytes, from: peer, port.authentications) }
+        } catch {
+            return respondError(status: error.status, error.reason)
+        }
+        guard call.key != nil else { return send(call) }
+        limitRouting(until: context.loop.now + Self.forwardTime)
+        HeldBody.hold(
+            self, bytesMax: APICall.bodyBytesMax, reserve: { _ in true }, see: { call.body += [UInt8](copying: $0) },
+            done: { [unowned self] error in
+                if let error { respondError(status: error.status, error.reason) } else { send(call) }
+            })
+    }
+
+    override func routingTimedOut() {
+        if HeldBody.cancel(self) { respondError(status: 408, "the body took too long") }
+    }
+
+    private func send(_ call: APICall) {
+        route = .api
+        report.removeAll()
+        statusRequest = port.questions.call(self, call)
+        if statusRequest == nil { return respondError(status: 429, "too many API requests at once; try again") }
+        waitFor(Self.forwardTime)
+    }
+
+    private func callAnswered(_ status: UInt16) {
+        let answer = [UInt8](copying: report.span)
+        report = ByteBuffer()
+        if let target = unchecked.take(), status == 200 { return serve(target, hasKey: true) }
+        let end = answer.firstIndex(of: 0x0A) ?? -1
+        if end > 0 { responseEdits.fields += answer[..<end] + [0x0D, 0x0A] }
+        let body = answer[(end + 1)...]
+        respond(status: Int(status), contentType: "application/json; charset=utf-8", fields: APIAccess.fields, body: body.span)
+    }
+
+    private func serve(_ target: AdminTarget, hasKey: Bool) {
+        do throws(HTTPError) {
+            if target.path != OrderRequest.path, !hasKey { try authorise(target) }
             order = try withHeadBytes { bytes throws(HTTPError) in
                 target.path == OrderRequest.path ? try OrderRequest(head, bytes, for: target.forward, from: peer, port) : nil
             }
@@ -79,6 +130,7 @@ final class AdminConnection: HTTPConnection, TrackedConnection {
         case .ready:
             respond(status: port.admission.isReady ? 200 : 503, contentType: "text/plain", body: Span())
         case .metrics: ask("metrics")
+        case .api: notFound()
         case .endpoints:
             entries = []
             statusRequest = port.questions.askStatus(self, kind: .endpoints)
@@ -163,6 +215,7 @@ final class AdminConnection: HTTPConnection, TrackedConnection {
         guard isLast, isRouting else { return }
         statusRequest = nil
         endWaiting()
+        if route == .api { return callAnswered(status) }
         if route == .metrics {
             if status != 200 { report.removeAll() }
             return respondMetrics()

@@ -9,7 +9,7 @@ import PikoMemory
 
 /// A file of the page.
 enum AdminPage: Int32, CaseIterable {
-    case index, app, lists, health, tables, style, icon
+    case index, app, lists, health, tables, style, icon, openAPI
 
     /// Where the page is; what comes to `folder` without its slash is sent there.
     static let folder = "/ui/"
@@ -23,6 +23,7 @@ enum AdminPage: Int32, CaseIterable {
         case .tables: "tables.js"
         case .style: "style.css"
         case .icon: "icon.svg"
+        case .openAPI: "openapi.json"
         }
     }
 
@@ -35,6 +36,7 @@ enum AdminPage: Int32, CaseIterable {
         case .tables: CASSETS_TABLES_JS
         case .style: CASSETS_STYLE_CSS
         case .icon: CASSETS_ICON_SVG
+        case .openAPI: CASSETS_OPENAPI_JSON
         }
     }
 
@@ -50,6 +52,7 @@ enum AdminPage: Int32, CaseIterable {
         case .app, .lists, .health, .tables: "text/javascript; charset=utf-8"
         case .style: "text/css; charset=utf-8"
         case .icon: "image/svg+xml"
+        case .openAPI: "application/json"
         }
     }
 

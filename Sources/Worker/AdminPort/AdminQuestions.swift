@@ -21,7 +21,10 @@ final class AdminQuestions {
     /// Whether the pause follows a greeting. It then holds new questions too.
     private var isSettling = false
     private var next: UInt64 = 1
+    /// API calls that the supervisor has not answered, even if their clients have left. They carry bodies, so their number is limited.
+    private var sentCalls: Set<UInt64> = []
 
+    private static let callsMax = 64
     /// Connections to admin ports have numbers of their own, beside those of connections to proxy ports.
     private static let dialMark: UInt64 = 1 << 63
     /// A new program first has to hear from the workers which devices are online.
@@ -35,6 +38,7 @@ final class AdminQuestions {
 
     private func greeted() {
         for request in Array(asking.keys) { asking[request]?.isSent = false }
+        sentCalls = []
         isSettling = true
         pause.schedule(after: Self.pauseTime)
     }
@@ -49,6 +53,11 @@ final class AdminQuestions {
         return request
     }
 
+    /// Returns nil if too many calls are open.
+    func call(_ connection: AdminConnection, _ call: APICall) -> UInt64? {
+        sentCalls.count < Self.callsMax ? ask(connection) { FeatureRequest.api(request: $0, call).packets[0] } : nil
+    }
+
     private func sendWaiting() {
         isSettling = false
         for request in asking.keys.sorted() { send(request) }
@@ -57,6 +66,11 @@ final class AdminQuestions {
     private func send(_ request: UInt64) {
         // Between two programs, an order would lose its field. The next greeting sends it.
         guard let question = asking[request], !question.isSent, question.fields.isEmpty || !supervisor.features.isEmpty else { return }
+        if question.message == .apiCall {
+            guard supervisor.features.contains(ControlFeatures(field: .api)) else { return }
+            guard sentCalls.count < Self.callsMax else { return retry(request) }
+            sentCalls.insert(request)
+        }
         asking[request]?.isSent = true
         supervisor.send(question.message, fields: question.fields)
     }
@@ -79,6 +93,7 @@ final class AdminQuestions {
     }
 
     func reportPage(_ request: UInt64, _ status: UInt16, _ page: [UInt8], isLast: Bool) {
+        if isLast { sentCalls.remove(request) }
         guard let question = asking[request] else { return }
         // An order that gets 503 was not carried out.
         if status == 503, isLast, !question.fields.isEmpty { return retry(request) }

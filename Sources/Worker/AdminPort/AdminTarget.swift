@@ -1,5 +1,6 @@
 // What a request on the admin port is for: a route, and whether another node is to answer it (`?forward=NODE`).
 
+import PikoControl
 import PikoText
 
 /// A document about the cluster, one of the fixed pages, or a file of the page for people.
@@ -13,6 +14,8 @@ enum AdminRoute: Equatable {
     /// A file of the page, and where it is.
     case page(AdminPage)
     case pageMoved
+    /// Below `/api/v1/`. The supervisor finds the route.
+    case api
 
     /// Whether it is part of the page for people, which each node has itself.
     var isOfPage: Bool {
@@ -26,7 +29,7 @@ enum AdminRoute: Equatable {
     var isOpen: Bool {
         switch self {
         case .health, .ready, .page, .pageMoved: true
-        case .metrics, .endpoints, .report: false
+        case .metrics, .endpoints, .report, .api: false
         }
     }
 
@@ -45,6 +48,8 @@ enum AdminRoute: Equatable {
             "/status/problems", "/status/ports", "/status/certificates":
             self = .report(String(path.dropFirst("/status/".count)))
         case "/debug/loops", "/debug/connections": self = .report(String(path.dropFirst()))
+        case APICall.root + "openapi.json": self = .page(.openAPI)
+        case _ where path.hasPrefix(APICall.root): self = .api
         case "/", "/ui": self = .pageMoved
         default:
             if let page = AdminPage(path: path) {
