@@ -45,6 +45,8 @@ package enum AgentMain {
             show(try LoginCommand.logIn(invocation, environment: ProgramEnvironment.variables))
         case .logout:
             show(try LoginCommand.logOut(invocation, environment: ProgramEnvironment.variables))
+        case .status:
+            try status(invocation)
         case .agentRequests:
             try InspectorCommand(invocation).list()
         case .agentReplay:
@@ -92,6 +94,12 @@ package enum AgentMain {
 
     private static func diagnose(_ invocation: Invocation) throws(ProgramError) -> Int32 {
         let (text, status) = try AgentDiagnosis.run(invocation, variables: ProgramEnvironment.variables)
+        write(text, to: 1)
+        return status
+    }
+
+    private static func status(_ invocation: Invocation) throws(ProgramError) -> Int32 {
+        let (text, status) = try LoginStatus.run(invocation, environment: ProgramEnvironment.variables)
         write(text, to: 1)
         return status
     }

@@ -29,7 +29,7 @@ def window(public, service, endpoint, tmp_path):
 
 def test_screen_follows_the_window_and_ends_with_it(window, public, endpoint, host):
     with window(*INSPECT) as screen:
-        screen.wait(rf"\AStatus +online at .*\nAddress +https://{endpoint}\.piko\.example\.com *\nService .*\nInspector +http://127")
+        screen.wait(rf"\AStatus +online at .*\nAddress +https://{endpoint}\.piko\.example\.com *\nAccess +public.*\nService .*\nInspector +http://127")
         for number in range(70):
             request(public.proxy, target=f"/{number}/{'x' * 250}", host=host)
         screen.wait("70 done, 0 failed, 0 running, p50 ")

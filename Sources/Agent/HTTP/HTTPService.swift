@@ -43,6 +43,7 @@ struct HTTPServiceSettings {
     var gate: VisitorGate?
     var visitors: VisitorCheck?
     var webhooks: WebhookGate?
+    var link: LinkGate?
 }
 
 /// Serves the streams of an HTTP listener.
@@ -143,7 +144,7 @@ final class HTTPService: TunnelService, ChecksVisitors {
     /// Applies the passwords and rules of the listener that replaces this one.
     func takeGate(of successor: HTTPService) {
         let next = successor.settings
-        (settings.gate, settings.visitors, settings.webhooks) = (next.gate, next.visitors, next.webhooks)
+        (settings.gate, settings.visitors, settings.webhooks, settings.link) = (next.gate, next.visitors, next.webhooks, next.link)
     }
 
     override func use(_ tls: TLSTarget?) { self.tls = tls }
@@ -225,6 +226,8 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
     private var dial: ChannelDial?
     private var log: AccessLogRecord
     private var capture: Capture?
+    /// The secret link that admitted the current request.
+    private var link: LinkGate?
     /// Why the service is unreachable, while the answer waits for the rest of an inspected body.
     private var delayedError: DialError?
     /// The request at hand was sent over a connection that had served others before.
@@ -261,6 +264,10 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
             ErrorBody.write("user name or password missing or wrong", into: &body)
             return respond(status: 401, contentType: "application/json", fields: BasicCredentials.challenge, body: body.span)
         }
+        if !isReplay, let gate = listener.settings.link {
+            guard gate.admits(self) else { return }
+            link = gate
+        }
         if head.method == .connect {
             respondError(status: 405, "method not allowed")
             return
@@ -275,7 +282,9 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
     }
 
     private func serve() {
-        if let origin = listener.settings.origin { ExchangeRules.edit(self, withHeadBytes { origin.edits(head, $0) }) }
+        var edits = listener.settings.origin.flatMap { origin in withHeadBytes { origin.edits(head, $0) } }
+        if listener.settings.link != nil { edits = withHeadBytes { [edits] in LinkCookie.removing(head, $0, besides: edits) } }
+        if edits != nil { ExchangeRules.edit(self, edits) }
         if let routes = listener.routes { return follow(routes) }
         sendToService()
     }
@@ -415,6 +424,7 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
 
     override func exchangeFinished() {
         _ = HeldBody.cancel(self)
+        link.take()?.finished(self)
         warnOfRefusedResponse()
         let duration = context.loop.now - summary.started
         service.metrics.requestEnded(
@@ -443,6 +453,7 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
     }
 
     override func connectionClosed() {
+        link.take()?.finished(self)
         service.http2.cancel(for: self)
         dial?.cancel()
         dial = nil

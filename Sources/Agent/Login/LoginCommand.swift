@@ -49,8 +49,7 @@ enum LoginCommand {
         let bytes = Array(token.agent.utf8)
         let claims = try? TokenClaims.unproven(of: bytes.span)
         let names = claims?.endpoints?.names ?? []
-        let own = names.first.map { $0.hasSuffix("*") ? $0.dropLast() + "login" : $0 }
-        try check(config, token: token.agent, endpoint: own ?? "login", environment: environment)
+        try check(config, token: token.agent, claims: claims, environment: environment)
         let server = Profile.Server(url: config.url.settingText, forwardURL: config.forwardURL)
         try profile.write(server, [.agentToken: bytes, .clientToken: Array(token.client.utf8), .authorities: authorities])
         let user = claims?.subject.map { " as " + String(decoding: $0, as: UTF8.self) } ?? ""
@@ -66,7 +65,8 @@ enum LoginCommand {
     }
 
     /// Asks for a tunnel without the WebSocket headers. A server checks the token first and then refuses, so no endpoint is registered.
-    private static func check(_ login: LoginConfig, token: String, endpoint: String, environment: [String: String]) throws(ProgramError) {
+    static func check(_ login: LoginConfig, token: String, claims: TokenClaims?, environment: [String: String]) throws(ProgramError) {
+        let endpoint = claims?.endpoints?.names?.first.map { $0.hasSuffix("*") ? $0.dropLast() + "login" : $0 } ?? "login"
         let path = "\(login.url.pathPrefix)/piko/v1/upstream/\(PercentText.encode(endpoint))"
         let fields = ["User-Agent: piko-login"] + (token.isEmpty ? [] : ["Authorization: Bearer \(token)"])
         let request = ClientRequest(.get, path, host: login.url.authority, fields: fields)
@@ -90,7 +90,7 @@ enum LoginCommand {
         throw ProgramError("\(url) does not take agents: it answered \(response.status)\(message.isEmpty ? "" : " \(message)"); \(hint)")
     }
 
-    private static func send(_ request: ClientRequest, _ login: LoginConfig, environment: [String: String]) throws(ProgramError)
+    static func send(_ request: ClientRequest, _ login: LoginConfig, environment: [String: String]) throws(ProgramError)
         -> ClientResponse
     {
         let url = login.url

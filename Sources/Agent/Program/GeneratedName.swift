@@ -46,11 +46,16 @@ enum GeneratedName {
         return prefix + (prefix.utf8.count + name.utf8.count > 63 ? String(name.drop { $0 != "-" }.dropFirst()) : name)
     }
 
+    /// Where this user's programs keep their state.
+    static func stateHome(_ environment: [String: String]) -> String? {
+        let places: [String?] = [environment["XDG_STATE_HOME"], environment["HOME"].map { $0 + "/.local/state" }]
+        return places.compactMap(\.self).first { $0.hasPrefix("/") }
+    }
+
     /// Reads this user's seed, or creates it.
     static func seed(environment: [String: String]) throws(ProgramError) -> [UInt8] {
         let advice: String = "pass a name (piko agent http NAME ADDR), or set XDG_STATE_HOME to a writable folder"
-        let places: [String?] = [environment["XDG_STATE_HOME"], environment["HOME"].map { $0 + "/.local/state" }]
-        guard let state: String = places.compactMap({ $0 }).first(where: { $0.hasPrefix("/") }) else {
+        guard let state: String = stateHome(environment) else {
             throw ProgramError("cannot generate an endpoint name without a home folder; \(advice)")
         }
         do throws(SystemError) {

@@ -118,6 +118,7 @@ final class ListenerSet {
 
     private let context: ProgramContext
     private let registry: MetricsRegistry
+    private lazy var links = SecretLinks(context, environment: ProgramEnvironment.variables)
     private var config: AgentConfig
     /// In the order of the configuration.
     private var servers: [ServerConnector]
@@ -312,8 +313,10 @@ final class ListenerSet {
         let dialer = Dialer(loop: context.loop, resolver: context.resolver, to: listener.address)
         switch listener.protocol {
         case .http:
+            var settings = HTTPServiceSettings(listener)
+            settings.link = links.gate(for: listener, in: config)
             return HTTPService(
-                endpoint: listener.endpointID, loop: context.loop, dialer: dialer, tls: tls, settings: HTTPServiceSettings(listener),
+                endpoint: listener.endpointID, loop: context.loop, dialer: dialer, tls: tls, settings: settings,
                 metrics: registry.metrics(of: listener.endpointID), logger: context.logger)
         case .tcp, .tls:
             return TCPService(
@@ -394,6 +397,9 @@ final class ListenerSet {
     private func note(_ event: TunnelEvent, of entry: Entry) {
         let known: [String] = entry.watch.addresses
         entry.watch.note(event)
+        if let link = entry.watch.service?.settings.link, let url = entry.watch.addresses.first, url != known.first {
+            links.save(link, address: url)
+        }
         for url in entry.watch.addresses where !known.contains(url) {
             context.logger.info(.main, "public address") {
                 $0.field("endpoint-id", entry.endpoint)

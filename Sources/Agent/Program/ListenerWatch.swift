@@ -16,6 +16,8 @@ final class ListenerWatch {
     private let isTLS: Bool
     let asksForInspector: Bool
     let tls: ClientTLS
+    /// What the agent demands of visitors, in words.
+    let guards: [String]
     var isConnected: () -> Bool = { false }
     weak var anyService: TunnelService?
     var service: HTTPService? { anyService as? HTTPService }
@@ -51,6 +53,11 @@ final class ListenerWatch {
         isTLS = config.protocol == .tls
         asksForInspector = config.isInspected
         tls = config.tls
+        let rules = config.rules
+        guards = [
+            (rules.secretLink.value != nil, "a secret link"), (config.basicAuth.isEnabled, "a password"), (!rules.people.isEmpty, "a login"),
+            (!rules.addresses.isEmpty, "an IP allow list"), (rules.webhook != .off, "webhook signatures"),
+        ].filter(\.0).map(\.1)
         target = (isHTTP && !config.address.isURL && config.address.unixSocket == nil ? "http://" : "") + config.address.settingText
     }
 

@@ -68,7 +68,7 @@ final class LiveScreen: LogSink {
     /// The query is left out, because it may hold secrets and screens get shared.
     func requestEnded(on connection: HTTPConnection, after duration: Duration, isReplay: Bool) {
         let second: UInt64 = SystemClock.unixNanoseconds / 1_000_000_000
-        if second != timestamp.second { timestamp = (second, Timestamp.text(unixSeconds: second)) }
+        if second != timestamp.second { timestamp = (second, Timestamp.text(unixSeconds: LocalTime.shifted(second))) }
         func text(_ bytes: Span<UInt8>) -> String { String(decoding: [UInt8](copying: bytes.extracting(first: 300)), as: UTF8.self) }
         let line: RequestLine = connection.withHeadBytes { (bytes: Span<UInt8>) in
             RequestLine(
@@ -99,7 +99,8 @@ final class LiveScreen: LogSink {
         let before: ScreenLayout = layout
         layout.facts = state.facts
         let showsQRCode = showsQRCode && state.listeners.first?.uncertifiedHosts.isEmpty == true
-        let url: String? = showsQRCode ? state.listeners.first?.publicURL : nil
+        let link = state.listeners.first?.service?.settings.link?.link
+        let url: String? = showsQRCode ? state.listeners.first?.publicURL.map { link?.url(at: $0) ?? $0 } : nil
         if url != encodedURL { (encodedURL, layout.qrCode) = (url, url.flatMap(QRCode.init)?.lines ?? []) }
         if showsQRCode, layout.qrCode.isEmpty, state.listeners.first?.isConnected() == true {
             layout.facts.append(

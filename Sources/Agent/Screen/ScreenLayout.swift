@@ -59,7 +59,7 @@ struct ScreenLayout {
 
     private func table(_ columns: Int, _ rows: Int) -> [String] {
         guard let requests else { return [] }
-        let heading: String = requests.isEmpty ? "No requests yet. Ctrl+C quits." : RequestLine.heading
+        let heading: String = requests.isEmpty ? "No requests yet. Ctrl+C quits." : RequestLine.localHeading
         return [paint(TerminalText.clip(heading, columns), .faint)]
             + requests.prefix(rows).map {
                 paint(TerminalText.clip($0.text, columns), $0.status >= 500 ? .bad : $0.status >= 400 ? .warning : .normal)

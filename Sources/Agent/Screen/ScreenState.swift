@@ -51,7 +51,7 @@ struct ScreenState {
 
     var facts: [Fact] {
         var facts: [Fact] = [status]
-        for listener in listeners.prefix(Self.listenersMax) { facts += [address(of: listener), Fact("Service", listener.target)] }
+        for listener in listeners.prefix(Self.listenersMax) { facts += [address(of: listener)] + access(to: listener) + [Fact("Service", listener.target)] }
         if listeners.count > Self.listenersMax {
             facts.append(Fact("More", "\(listeners.count - Self.listenersMax) listeners are not shown"))
         }
@@ -78,6 +78,21 @@ struct ScreenState {
         return Fact("Status", "online at \(listeners.first?.server ?? "")", .good)
     }
 
+    /// The agent knows only its own guards. The server's operator may add rules.
+    private func access(to listener: ListenerWatch) -> [Fact] {
+        if listener.guards.isEmpty {
+            guard listener.isConnected() else { return [] }
+            let isPublic = listener.isHTTP || !listener.addresses.isEmpty || listener.passThroughAddress != nil
+            return [Fact("Access", isPublic ? "public, unless the server restricts it" : "clients that the server admits")]
+        }
+        let text = "protected by " + listener.guards.joined(separator: " and ")
+        guard let link = listener.service?.settings.link?.link else { return [Fact("Access", text, .good)] }
+        guard link.secondsLeft > 0 else { return [Fact("Access", "closed: the secret link has ended; restart for a new one", .bad)] }
+        let access = Fact("Access", "\(text) until \(TerminalText.localTime(link.end))", .good)
+        guard listener.isConnected(), listener.uncertifiedHosts.isEmpty || !listener.addresses.isEmpty else { return [access] }
+        return [Fact("Link", link.url(at: listener.addresses.first ?? "https://HOST"), .strong), access]
+    }
+
     /// The address, or a command that reaches the endpoint. Without a public URL, the command assumes the default proxy port.
     private func address(of listener: ListenerWatch) -> Fact {
         if let url: String = listener.addresses.first { return Fact("Address", url, .strong) }
@@ -85,7 +100,7 @@ struct ScreenState {
         guard listener.isConnected(), let server: ServerURL = connect.servers.first else { return Fact("Endpoint", listener.endpoint) }
         if !listener.isHTTP, let profile: String = Profile.name(ofTokenFile: connect.token.file) {
             if let address: String = listener.passThroughAddress { return Fact("Address", address, .strong) }
-            return Fact("Try", "piko forward 9000 \(listener.endpoint) --profile \(profile)", .strong)
+            return Fact("Try", "piko connect \(listener.endpoint) 9000" + (profile == "default" ? "" : " --profile \(profile)"), .strong)
         }
         let url: String = listener.clientURL ?? ServerURL(host: server.host, port: 8000, isSecure: server.isSecure).settingText
         let tenant: String = connect.token.tenantID

@@ -1,6 +1,8 @@
 // Text for a terminal: escaping, fitting, and the one-line form of a request.
 
 internal import PikoBase
+internal import PikoReactor
+internal import PikoTelemetry
 
 /// Formats text in which every character is one column wide.
 enum TerminalText {
@@ -27,6 +29,12 @@ enum TerminalText {
         return lines + [String(rest)]
     }
 
+    /// For example "2026-03-01 14:30".
+    static func localTime(_ unixSeconds: UInt64) -> String {
+        let text = Timestamp.text(unixSeconds: LocalTime.shifted(unixSeconds))
+        return "\(text.prefix(10)) \(text.dropFirst(11).prefix(5))"
+    }
+
     static func duration(_ duration: Duration) -> String {
         let tenths: UInt64 = duration.clampedNanoseconds / 100_000
         if tenths < 100 { return "\(tenths / 10).\(tenths % 10)ms" }
@@ -37,6 +45,7 @@ enum TerminalText {
 /// One request as a row of a table. The path comes last, because it may be clipped.
 struct RequestLine {
     static let heading: String = "UTC      STATUS TIME    REQUEST"
+    static let localHeading = "AT       STATUS TIME    REQUEST"
 
     /// As in RFC 3339.
     var timestamp: String

@@ -23,6 +23,7 @@ final class StatusService {
     private let features: [any NodeFeature]
     private let cluster: () -> Cluster?
     private var history = LoadHistory()
+    private var online = OnlineSearch()
 
     init(
         _ parts: NodeParts, lifecycle: Lifecycle, identity: NodeIdentity, memory: NodeMemory, traffic: NamedTraffic?, registry: Registry,
@@ -53,6 +54,7 @@ final class StatusService {
         case "ports": send(Report(PortReport.json(lifecycle.setup.config, parts.ports, registry.routes)), to: link, request)
         case "upstream/traffic": send(Report(trafficReport), to: link, request)
         case "endpoints": send(Report(EndpointReport.json(registry, traffic, now: parts.loop.now)), to: link, request)
+        case _ where path.hasPrefix(OnlineSearch.path): send(online.report(at: path, registry.routes), to: link, request)
         case "failures": ask("failures", "failures", [], link, request)
         case "problems": ask("problems", "problems", [], own: problems.check().map(\.json), link, request)
         case "history":

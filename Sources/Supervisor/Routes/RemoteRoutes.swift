@@ -149,6 +149,13 @@ struct RemoteRoutes {
     /// How many agents listen on the endpoint at all other nodes.
     func listeners(of endpoint: String) -> UInt32 { (routes[endpoint] ?? []).reduce(0) { $0 &+ $1.count } }
 
+    var endpoints: [String] { routes.keys.map(\.text) }
+
+    /// The endpoints that at least one reachable node has.
+    var reachableEndpoints: [String] {
+        routes.compactMap { $0.value.contains { slots[Int($0.node)]?.status != .unreachable } ? $0.key.text : nil }
+    }
+
     /// Up to `countMax` endpoints that only unreachable nodes have, each with one of those nodes.
     func stranded(countMax: Int) -> [(endpoint: String, node: String)] {
         guard slots.contains(where: { $0?.status == .unreachable }) else { return [] }

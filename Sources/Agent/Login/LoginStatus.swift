@@ -1,0 +1,75 @@
+// `piko status`. An invite has a token for sharing and one for reaching, and each goes only to its own address.
+
+internal import PikoAuthentication
+internal import PikoBase
+internal import PikoConfig
+internal import PikoJSON
+internal import PikoReactor
+internal import PikoTransport
+internal import PikoTunnels
+internal import PikoWire
+
+/// Asks the server of a stored login.
+struct LoginStatus {
+    private let profile: Profile
+    private let server: Profile.Server
+    private let environment: [String: String]
+
+    /// The text to print, and the exit status.
+    static func run(_ invocation: Invocation, environment: [String: String]) throws(ProgramError) -> (String, Int32) {
+        let profile = try Profile(invocation.profile, environment: environment)
+        guard let server = try profile.read() else {
+            throw ProgramError("you are not logged in; run \(profile.loginCommand), or piko server status if you operate the server")
+        }
+        let status = LoginStatus(profile: profile, server: server, environment: environment)
+        let share = try status.rights(.agentToken, at: server.url)
+        let canReach = !server.forwardURL.isEmpty && profile.existing(.clientToken, server) != nil && share["error"] == nil
+        let reach = canReach ? try status.rights(.clientToken, at: server.forwardURL) : nil
+        let answer = JSONValue(fields: ["profile": .string(profile.name), "server": .string(server.url), "share": share, "reach": reach])
+        let text = (try? invocation.diagnosisOutput()) == "json" ? answer.documentText + "\n" : LoginStatusText.make(answer)
+        return (text, share["error"] == nil && reach?["error"] == nil ? 0 : 1)
+    }
+
+    /// What the server says about one token. If it can't say, the token's own claims.
+    private func rights(_ file: Profile.File, at address: String) throws(ProgramError) -> JSONValue {
+        var login = LoginConfig()
+        var bytes: [UInt8] = []
+        do {
+            login.url = try ServerURL(settingText: address)
+            if let path = profile.existing(file, server) { bytes = try FileContents.readFile(path, bytesMax: 32_800) }
+        } catch {
+            throw ProgramError("cannot read the login in \(profile.folder); run \(profile.loginCommand) again")
+        }
+        login.authorityFile = profile.existing(.authorities, server) ?? ""
+        let token = String(decoding: bytes.filter { $0 > 0x20 }, as: UTF8.self)
+        let claims = try? TokenClaims.unproven(of: bytes.span)
+        do throws(ProgramError) {
+            let fields = token.isEmpty ? [] : ["Authorization: Bearer \(token)"]
+            let request = ClientRequest(.get, login.url.pathPrefix + "/_piko/v1/status", host: login.url.authority, fields: fields)
+            let response = try LoginCommand.send(request, login, environment: environment)
+            let body = response.body
+            let answer = try? JSONValue.parse(body.span)
+            if response.status == 200, let answer, answer["endpoints"]?.array != nil {
+                return answer.updating(fields: ["source": .string("server")])
+            }
+            // Older servers lack the route. The check of a login works everywhere, and explains a refusal.
+            if file == .agentToken { try LoginCommand.check(login, token: token, claims: claims, environment: environment) }
+            if ![400, 404, 421].contains(response.status) {
+                throw ProgramError("\(address) answered \(response.status) \(answer?["error"]?.string ?? ""); ask its operator")
+            }
+            return Self.rights(claims, error: nil)
+        } catch {
+            return Self.rights(claims, error: error.description)
+        }
+    }
+
+    private static func rights(_ claims: TokenClaims?, error: String?) -> JSONValue {
+        let scope = claims?.claimable.scope ?? ClaimScope()
+        return JSONValue(fields: [
+            "user": .string(String(decoding: claims?.subject ?? [], as: UTF8.self)),
+            "expiry": claims?.expiry.map { JSONValue(unsigned: $0) }, "endpoints": JSONValue(strings: claims?.endpoints?.names ?? ["*"]),
+            "hosts": JSONValue(strings: scope.hosts), "ports": JSONValue(strings: scope.portTexts), "source": .string("token"),
+            "error": error.map { .string($0) },
+        ])
+    }
+}

@@ -1,0 +1,38 @@
+// Lays out the answer of `piko status` for people.
+
+internal import PikoJSON
+internal import PikoText
+
+/// The layout.
+enum LoginStatusText {
+    static func make(_ status: JSONValue) -> String {
+        let (share, reach) = (status["share"] ?? .null, status["reach"] ?? .null)
+        func list(_ value: JSONValue?) -> String { (value?.allStrings ?? []).joined(separator: ", ") }
+        let facts: [(String, String)] = [
+            ("User", share.text("user")), ("Server", status.text("server")),
+            ("Until", share["expiry"]?.integer.map { TerminalText.localTime(UInt64(clamping: $0)) } ?? ""),
+            ("May share", list(share["endpoints"])), ("Own hosts", list(share["hosts"])), ("Own ports", list(share["ports"])),
+            ("May reach", list(reach["endpoints"])), ("Problem", share.text("error") + reach.text("error")),
+        ]
+        var lines = facts.filter { !$0.1.isEmpty }.map { TerminalText.pad($0.0, 11) + $0.1 }
+        if share["error"] == nil { lines += [""] + online(share, reach, profile: status.text("profile")) }
+        return lines.map { TerminalText.safe($0) + "\n" }.joined()
+    }
+
+    private static func online(_ share: JSONValue, _ reach: JSONValue, profile: String) -> [String] {
+        guard share.text("source") == "server" else { return ["This is what your token says. The server does not list what is online."] }
+        let (own, reachable) = (share["online"]?.array ?? [], reach["online"]?.array ?? [])
+        let rows = own + reachable.filter { row in !own.contains { $0["name"] == row["name"] } }
+        let isWhole = share["complete"] == .bool(true) && (reach == .null || reach["complete"] == .bool(true))
+        if rows.isEmpty { return [isWhole ? "Nothing is online." : "The server can't list what is online now. Try again."] }
+        let width = rows.reduce(6) { max($0, $1.text("name").count) } + 2
+        let lines = rows.map { row in
+            let name = row.text("name")
+            // Another user may have chosen the name, and the command is meant to be pasted.
+            let word = !name.hasPrefix("-") && name.utf8.allSatisfy { ASCII.isAlphanumeric($0, or: "-_.") } ? name : "NAME"
+            let command = "piko connect \(word) PORT" + (profile == "default" ? "" : " --profile \(profile)")
+            return TerminalText.pad(name, width) + (row["url"]?.string ?? (reach == .null ? "-" : command))
+        }
+        return [TerminalText.pad("ONLINE", width) + "ADDRESS"] + lines + (isWhole ? [] : ["More endpoints may be online."])
+    }
+}

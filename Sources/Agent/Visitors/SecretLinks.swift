@@ -1,0 +1,70 @@
+// Gives each endpoint its secret link, and keeps the links' files. The log names the file and never the key.
+
+internal import PikoConfig
+internal import PikoCrypto
+internal import PikoReactor
+internal import PikoTelemetry
+
+/// The links of one agent.
+final class SecretLinks {
+    private struct Entry {
+        weak var gate: LinkGate?
+    }
+
+    private let context: ProgramContext
+    private let folder: String?
+    /// By the link's ID. Listeners of one endpoint share a gate, also while one replaces another.
+    private var entries: [String: Entry] = [:]
+
+    init(_ context: ProgramContext, environment: [String: String]) {
+        self.context = context
+        let ofService = environment["STATE_DIRECTORY"]?.split(separator: ":").first.map(String.init)
+        folder = (ofService ?? GeneratedName.stateHome(environment).map { $0 + "/piko" }).map { $0 + "/links" }
+    }
+
+    /// Nil if the listener has no secret link. If several listeners serve its endpoint, the shortest lifetime counts.
+    func gate(for listener: ListenerConfig, in config: AgentConfig) -> LinkGate? {
+        guard let own = listener.rules.secretLink.value else { return nil }
+        let endpoint = listener.endpointID
+        let lifetime = config.listeners.reduce(own) { $1.endpointID == endpoint ? min($0, $1.rules.secretLink.value ?? $0) : $0 }
+        let seconds = UInt64(clamping: lifetime.components.seconds)
+        // A server sees the keys that pass through it, so each server gets its own.
+        let place = config.connect.servers.map(\.settingText).sorted() + [config.connect.token.tenantID, endpoint]
+        let id = GeneratedName.letters(SHA256.hash(place.joined(separator: "\n")).prefix(16))
+        let known = entries[id]?.gate
+        if let known, known.link.seconds == seconds { return known }
+        let stored = file(id).flatMap(SecretLink.init(file:)).flatMap { $0.seconds == seconds && $0.secondsLeft > 0 ? $0 : nil }
+        let link = stored ?? SecretLink(seconds: seconds)
+        let gate = known ?? LinkGate(link, id: id, loop: context.loop)
+        gate.link = link
+        entries = entries.filter { $0.value.gate != nil }
+        entries[id] = Entry(gate: gate)
+        if stored == nil { save(gate, address: "") }
+        context.logger.info(.main, "secret link") {
+            $0.field("endpoint-id", endpoint)
+            $0.field("file", file(id) ?? "")
+            $0.field("until", Timestamp.text(unixSeconds: link.end))
+        }
+        return gate
+    }
+
+    /// A link that can't be saved still guards its service.
+    func save(_ gate: LinkGate, address: String) {
+        guard let folder, let file = file(gate.id) else { return warn("the home folder is unknown") }
+        do throws(SystemError) {
+            try FileAccess.makeFolders(folder)
+            try gate.link.save(to: file, address: address)
+        } catch {
+            warn(error.description)
+        }
+    }
+
+    private func file(_ id: String) -> String? { folder.map { "\($0)/\(id).json" } }
+
+    private func warn(_ reason: String) {
+        context.logger.warn(.main, "cannot save the secret link, so it ends with this agent") {
+            $0.field("err", reason)
+            $0.field("hint", "set XDG_STATE_HOME to a writable folder")
+        }
+    }
+}
