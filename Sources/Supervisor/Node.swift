@@ -49,6 +49,10 @@ final class Node {
         parts, lifecycle: lifecycle, registry: registry, oldNodes: oldNodes, counters: counters, cluster: currentCluster)
     /// They get each event in this order, and stop in reverse.
     private lazy var features: [any NodeFeature] = [
+        RecordsFeature(parts, lifecycle: lifecycle, cluster: currentCluster) { [unowned self] in
+            for feature in features { feature.recordsStateChanged() }
+            readiness.announce()
+        },
         leases,
         FleetFeature(parts, registry: registry, oldNodes: oldNodes, counters: counters, cluster: currentCluster),
         CertificateFeature(parts, lifecycle: lifecycle, registry: registry, leases: leases, counters: counters, memory: memory),
@@ -133,6 +137,7 @@ final class Node {
     private func connectParts() {
         parts.log.counters = counters
         parts.state.path = { [unowned lifecycle] in lifecycle.setup.config.stateFolder }
+        parts.records.open()
         registry.nodesChanged = { [unowned pool] nodes in
             pool.dispatcher.gate.clients.nodes = Set(nodes.compactMap { $0.proxyAddress?.ip })
         }
@@ -164,6 +169,7 @@ final class Node {
     /// Starts the workers. From here on the machine decides.
     func start(_ controlServer: ControlServer?) {
         self.controlServer = controlServer
+        parts.records.holdsReadiness = true
         runClocks()
         cluster?.start()
         keySets.want(setup.config)
@@ -181,6 +187,7 @@ final class Node {
         tls.start()
         pool.watch()
         revocations.start()
+        parts.records.changed = { [features] keys in for feature in features { feature.recordsChanged(keys) } }
         for feature in features { feature.start() }
         portUpdater.chooseCongestionControl()
         keyTimer?.schedule(after: TokenKeyring.refreshEvery)
