@@ -150,7 +150,9 @@ enum ManualPage {
 
     /// The flags that all commands have below the one that the third word selects, if that is a group: `piko server status`.
     private static func sharedNear(_ path: [String], _ group: CommandSpec) -> [FlagSpec] {
-        guard let parent = group.subcommands.first(where: { $0.name == path[2] }), parent.command == nil else { return [] }
+        guard let parent = group.subcommands.first(where: { $0.name == path[2] }),
+            parent.command == nil || parent.command == .serverStatus
+        else { return [] }
         return commonFlags(of: parent)
     }
 

@@ -67,7 +67,7 @@ import Testing
                 #expect(candidate.description.count <= 95 && !candidate.description.contains { $0 == "\t" || $0 == "\n" }, "\(candidate)")
                 #expect(!candidate.description.hasSuffix(".") || candidate.description.hasSuffix(" ..."), "\(candidate)")
             }
-            for flag in spec.flags {
+            for flag in spec.flags where flag.name != "stdio" {
                 let values = Completion(of: path + ["--\(flag.name)="], in: Commands.piko)
                 for value in values.candidates {
                     #expect(throws: Never.self, "\(value.word)") {

@@ -128,7 +128,7 @@ def test_a_mistake_never_leaves_the_service_open(site, laptop, tmp_path):
     "flags, access", [([], "public"), (["--basic-auth", "a:b"], "protected by a password"), (["--secret-link", "1d"], "protected by a secret")]
 )
 def test_the_screen_shows_the_protection_and_local_time(site, laptop, service, flags, access):
-    laptop.environment["TZ"] = "XXX-5:30"
+    laptop.environment["TZ"] = "IST-5:30"
     agent = laptop.start("http", "ada-screen", service().port, "--log.format", "plain", *flags)
     wait_until(lambda: "Address: " in agent.log and f"Access: {access}" in agent.log, DEADLINE, agent.tail)
     start = int(time.time())

@@ -117,7 +117,7 @@ class Site:
     # ---- Processes ----
 
     def launch(self, name, *words):
-        self.programs.append(Program([self.build / "piko", *words], name=name))
+        self.programs.append(Program([self.build / "piko", *words], name=name, environment={"XDG_STATE_HOME": str(self.folder)}))
         return self.programs[-1]
 
     def start_nodes(self, *addresses):

@@ -111,7 +111,8 @@ COMPANIONS = [
 GATES = re.compile(
     r"bind_addr|\.addr$|protocol$|client_cas|jwks\.endpoint|acme\.|forward_auth|endpoints\.0\.login|suspended|upstream\.host|server\.domain|"
     r"server\.user|cluster\.join$|^connect\.(url|tenant_id|token|proxy_url|tls)|^(enrol|control)\.|\.hosts$|\.port$|"
-    r"^(listeners|ports)\.0\.(endpoint_id|basic_auth|allow_(email|domain|ip)|.*webhook|http_version|health\.grpc)|congestion_control")
+    r"^(listeners|ports)\.0\.(endpoint_id|basic_auth|secret_link|allow_(email|domain|ip)|.*webhook|http_version|health\.grpc)|"
+    r"congestion_control")
 
 
 def companions(path):

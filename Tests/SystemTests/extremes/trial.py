@@ -219,7 +219,8 @@ class Trial:
         """Whether the program has logged that it runs."""
         words = ["server"] if name == "server" else ["forward" if name == "forward" else "agent", "start"]
         with contextlib.chdir(self.folder.path):
-            program = self.programs[name] = Program([BIN / "piko", *words, *self.folder.write(name, settings)], name=name)
+            program = self.programs[name] = Program([BIN / "piko", *words, *self.folder.write(name, settings)], name=name,
+                                                    environment={"XDG_STATE_HOME": str(self.folder.path)})
         if logs_json(settings):
             self.wait(lambda: program.logged(started) or program.process.poll() is not None, f"{name} starts")
         assert program.process.poll() is None or not self.must_serve, f"{name} does not start: {program.log[-600:]}"
