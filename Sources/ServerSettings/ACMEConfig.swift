@@ -63,7 +63,7 @@ public struct ACMEConfig: Equatable, Sendable {
             "Verify the directory's HTTPS with the CAs in this PEM file. Defaults to the system's CAs."),
         Setting(
             "storage", \.storage, placeholder: "FOLDER",
-            "The folder for certificates and keys. All nodes of a cluster must share it. Defaults to acme in server.state_dir."),
+            "A folder for certificates and keys that all nodes share. By default, nodes exchange them and keep them in server.state_dir."),
         Setting(
             "names", list: \.names, placeholder: "NAME", check: nameRule,
             "More host names or wildcards that get certificates, beside those of proxy.public_url, routes and claims."),
@@ -139,16 +139,21 @@ public struct ACMEConfig: Equatable, Sendable {
         return rest
     }
 
-    private func validateCluster(_ proxy: ServerConfig.Proxy) throws(ConfigError) {
-        if storage.isEmpty {
-            throw ConfigError("acme.storage: is not set, but this node joins a cluster; name a folder that all nodes share")
+    private func validateCluster(_ proxy: ServerConfig.Proxy, hasKey: Bool) throws(ConfigError) {
+        if storage.isEmpty, !hasKey {
+            throw ConfigError(
+                """
+                acme.storage: is not set, and nodes exchange certificates only with a cluster key; set cluster.gossip.secret_key_files, or \
+                name a folder that all nodes share
+                """)
         }
         guard proxy.nodeTLS.serverName.isEmpty, !proxy.nodeTLS.skipsVerification, !proxy.tls.hasFiles else { return }
         throw ConfigError("proxy.tls.client.server_name: nodes need a name to verify each other; set one such as node.piko.example.com")
     }
 
     func validate(_ config: ServerConfig) throws(ConfigError) {
-        if isEnabled, !config.cluster.join.isEmpty { try validateCluster(config.proxy) }
+        let hasKey = !config.cluster.gossip.secretKeys.isEmpty || !config.cluster.gossip.secretKeyFiles.isEmpty
+        if isEnabled, !config.cluster.join.isEmpty { try validateCluster(config.proxy, hasKey: hasKey) }
         if !isEnabled, !names.isEmpty || hasDNS {
             throw ConfigError("acme.\(hasDNS ? "dns" : "names"): has no effect without acme.accept_terms; read the CA's terms and set it")
         }

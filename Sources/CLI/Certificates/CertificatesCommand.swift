@@ -16,7 +16,11 @@ enum CertificatesCommand {
             throw CommandFailure(error.description)
         }
         let config = try ConfigurationFile.load(ServerConfig.self, invocation, environment: ProgramEnvironment.variables)
-        let answer = try ControlCommand.answer("certificates", config, [JSONMember("retry", .bool(invocation.retriesOrders))])
+        var members = [JSONMember("retry", .bool(invocation.retriesOrders)), JSONMember("new_account", .bool(invocation.wantsNewAccount))]
+        if let flag = invocation.flags.last(where: { $0.name == CertificateCommands.renew.name }) {
+            members.append(JSONMember("renew", .string(flag.value)))
+        }
+        let answer = try ControlCommand.answer("certificates", config, members)
         if isJSON { return answer.documentText + "\n" }
         guard answer["enabled"] == .bool(true) else { return "automatic certificates are off; acme.accept_terms turns them on\n" }
         let rows = answer["certificates"]?.array ?? []

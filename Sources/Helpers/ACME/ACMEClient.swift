@@ -78,7 +78,7 @@ final class ACMEClient {
         account = job.accountURL
         let pem = Array(job.accountKey.utf8)
         guard let key = try? SigningKey(pem: pem), key.algorithm == .es256, let point = ACMECrypto.point(of: pem) else {
-            throw ACMEProblem("account.json in acme.storage is unreadable or damaged; restore it, or remove it to get a new account")
+            throw ACMEProblem("account.json in acme.storage is damaged; restore it, or run piko server certificates --new-account")
         }
         self.key = key
         let (x, y) = (Self.encoded(Array(point[..<32])), Self.encoded(Array(point[32...])))

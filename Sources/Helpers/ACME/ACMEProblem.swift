@@ -88,7 +88,7 @@ struct ACMEProblem: Error, Equatable {
         case ("externalAccountRequired", _): return (.other, "set acme.eab.key_id and acme.eab.hmac_key")
         case ("invalidContact", _), ("unsupportedContact", _): return (.other, "correct acme.email")
         case (_, .challenge(let kind)): return explain(kind, job)
-        case ("unauthorized", _): return (.other, "if the account is deactivated, remove account.json from acme.storage to get a new one")
+        case ("unauthorized", _): return (.other, "if the account is deactivated, run piko server certificates --new-account")
         case ("", _) where status > 0: return (.other, "check acme.directory")
         case (_, .newAccount) where job.email.isEmpty: return (.other, "some CAs need acme.email")
         default: return nil

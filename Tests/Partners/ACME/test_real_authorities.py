@@ -22,6 +22,7 @@ from peer.http1 import wait_until
 from programs import DIES_WITH_US, SLOW, certificate_folder, metric
 from support.acme import failure, issued, listed, setup  # noqa: F401
 from support.acme_ca import DAY
+from support.fleets import CLUSTER_KEY
 from support.reload import changed, command, configure
 
 DOMAIN = "piko.example.org"
@@ -270,7 +271,13 @@ class WatchedBalancer(Balancer):
             self.open.remove(writer)
 
 
-def test_three_nodes_order_200_domains_once_while_one_is_killed(tmp_path, clusters, peers):
+@pytest.mark.parametrize("storage", ["records", "folder"])
+def test_three_nodes_order_200_domains_once_while_one_is_killed(tmp_path, clusters, peers, storage):
+    def settings(host, proxy):
+        (tmp_path / host).mkdir(0o700, exist_ok=True)
+        text = config(tmp_path, redirect=f"{host}:80", proxy=proxy, **({"storage": ""} if storage == "records" else {}))
+        return f"{text}server: {{state_dir: {tmp_path / host}}}\n"
+
     names = [f"shop.customer{number}.test" for number in range(200)]
     routes = {"routes": [{"host": name, "endpoint_id": "shop"} for name in names]}
     redirects = [(f"127.0.0.{number}", 80) for number in (11, 12, 13)]
@@ -278,11 +285,11 @@ def test_three_nodes_order_200_domains_once_while_one_is_killed(tmp_path, cluste
     with pebble(tmp_path, http=balancer.address[1]) as (context, log):
         nodes = []
         for host, _ in redirects:
-            nodes.append(clusters.node(join=nodes[:1], config=config(tmp_path, redirect=f"{host}:80", proxy={})))
+            nodes.append(clusters.node(join=nodes[:1], config=settings(host, {}), arguments=CLUSTER_KEY))
         wait_all_active(nodes)
         started = time.monotonic()
         for node, (host, _) in zip(nodes, redirects, strict=True):
-            configure(node, config(tmp_path, redirect=f"{host}:80", proxy=routes))
+            configure(node, settings(host, routes))
             changed(node, "reload")
         wait_until(lambda: len(nodes[0].logged("certificate issued")) >= 15, 120 * SLOW, nodes[0].tail)
         # The balancer first stops using the node, as after a failed health check. Otherwise the CA's requests would die with it.
@@ -296,9 +303,10 @@ def test_three_nodes_order_200_domains_once_while_one_is_killed(tmp_path, cluste
         print(f"\n{orders} orders, {certificates} certificates in {time.monotonic() - started:.0f} s")
         # An order is lost only if its node dies before the CA's answer has told it the order's URL.
         assert certificates == 200 and orders <= 200 + 4
+        assert log.read_text().count("accounts in memory") == 1 and (tmp_path / "acme").exists() == (storage == "folder")
         assert all(served(context, name, nodes[1].proxy) == served(context, name, nodes[2].proxy) for name in names)
 
-        for number in range(10_000):
+        for number in range(10_000 if storage == "folder" else 200):
             with pytest.raises(ssl.SSLError, match="UNRECOGNIZED_NAME"):
                 served(context, f"stranger{number}.customer{number % 200}.test", nodes[1 + number % 2].proxy)
         assert log.read_text().count("Added order") == orders

@@ -112,9 +112,31 @@ final class CertificateCache {
     func reload(_ name: String) {
         guard !unsaved.contains(name) else { return }
         if let stored = storage.certificate(name), stored.life != schedule[name].life, stored.isUsable { install(stored, of: name) }
+        reloadRecord(name)
+    }
+
+    private func reloadRecord(_ name: String) {
         var record = storage.record(name) ?? schedule[name].record
         record.follow(schedule[name].life, directory: storage.directory)
         schedule[name].record = record
+    }
+
+    /// Takes over what other nodes have written to the records. A new node gets thousands of names at once, so it leaves the check of
+    /// a first certificate to the sweep.
+    func adopt(_ names: Set<String>, now: UnixTime) {
+        var added: [String] = []
+        for name in names where schedule.running[name] == nil {
+            if certificates[name] == nil, let stored = storage.certificate(name) {
+                (certificates[name], schedule[name].life, schedule[name].deferral) = (stored, stored.life, nil)
+                added.append(name)
+                reloadRecord(name)
+            } else {
+                reload(name)
+            }
+            schedule.changedElsewhere(name, isOrdering: schedule[name].record.retryAt <= now, now: now)
+        }
+        send(added)
+        publish(names)
     }
 
     /// Writes the record, and the certificate if it is new. After a failure, the copy in memory stays in use.
@@ -129,7 +151,7 @@ final class CertificateCache {
     /// updates that a worker may have lost for want of descriptors. Returns whether a certificate has changed.
     func sweep(now: Instant) -> Bool {
         if unswept.isEmpty, now >= nextSweep {
-            (unswept, nextSweep) = (Array(storage.names().union(schedule.names.keys)), now + .seconds(60))
+            (unswept, nextSweep) = (Array(storage.namesOfFiles().union(schedule.names.keys)), now + .seconds(60))
         }
         var (swept, hasChanged): ([String], Bool) = ([], false)
         // OpenSSL needs a millisecond for a certificate.

@@ -4,18 +4,21 @@ import PikoControl
 import PikoJSON
 import PikoMemory
 import PikoReactor
+import PikoRecords
 import PikoTelemetry
 
 /// Passes the node's events to the keeper, and reports on all certificates.
 final class CertificateFeature: NodeFeature {
     private let keeper: CertificateKeeper
+    private let records: CertificateRecords
     private let lifecycle: Lifecycle
     private let memory: NodeMemory
     private var files: [CertificateFile] = []
     private var knownDates: [CertificateDates] = []
 
     init(_ parts: NodeParts, lifecycle: Lifecycle, registry: Registry, leases: LeaseKeeper, counters: Counters, memory: NodeMemory) {
-        keeper = CertificateKeeper(parts, lifecycle: lifecycle, registry: registry, leases: leases, counters: counters)
+        records = CertificateRecords(parts)
+        keeper = CertificateKeeper(parts, lifecycle: lifecycle, registry: registry, leases: leases, records: records, counters: counters)
         self.lifecycle = lifecycle
         self.memory = memory
     }
@@ -23,6 +26,7 @@ final class CertificateFeature: NodeFeature {
     func start() { keeper.start() }
     func stop() { keeper.stop() }
     func configurationChanged() { keeper.configurationChanged() }
+    func recordsChanged(_ keys: [RecordKey]) { records.storeChanged(keys) }
     func workerJoined(_ process: WorkerProcess) { keeper.fill(process) }
 
     func tunnelRegistered(_ tunnel: UInt64, endpoint: String, at process: WorkerProcess) {
@@ -33,11 +37,30 @@ final class CertificateFeature: NodeFeature {
 
     var commands: [String: ControlCommand] {
         [
-            "certificates": { [keeper] request, reply in
+            "certificates": { [unowned self] request, reply in
                 if request["retry"] == .bool(true) { keeper.retry() }
-                reply(CertificateReport(keeper).json)
+                reply(replaceKeys(request).map { JSONValue(fields: ["error": .string($0)]) } ?? CertificateReport(keeper).json)
             }
         ]
+    }
+
+    /// Carries out `--renew` and `--new-account`. Returns why it can't.
+    private func replaceKeys(_ request: JSONValue) -> String? {
+        let (name, wantsAccount) = (request["renew"]?.string?.lowercased(), request["new_account"] == .bool(true))
+        guard name != nil || wantsAccount else { return nil }
+        guard let issuer = keeper.issuer else { return "automatic certificates are off; acme.accept_terms turns them on" }
+        if keeper.solver.gate.isStalled { return "acme.storage does not respond; check the mount" }
+        if let name, keeper.cache?.schedule[name].life == nil {
+            return "--renew: that name has no certificate; see piko server certificates"
+        }
+        do throws(SystemError) {
+            if let name { try issuer.renew(name) }
+            if wantsAccount { try issuer.replaceAccount() }
+        } catch {
+            return "\(error); check acme.storage, and try again"
+        }
+        keeper.retry()
+        return nil
     }
 
     func report(at path: String) -> Report? { path == "certificates" ? Report(CertificateReport(keeper).json) : nil }

@@ -19,7 +19,7 @@ final class CertificateKeeper {
 
     /// Nil while ACME is off.
     private(set) var cache: CertificateCache?
-    private var issuer: Issuer?
+    private(set) var issuer: Issuer?
     private(set) lazy var solver = Solver(
         DNSSolver(parts.loop, log: parts.log, program: program), gate: StorageGate(parts.loop), feed: feed, registry: registry)
     private(set) var names = CertificateNames(ServerConfig(), covered: [])
@@ -31,6 +31,8 @@ final class CertificateKeeper {
     private let leases: LeaseKeeper
     private let counters: Counters
     private let feed: CertificateFeed
+    private let records: CertificateRecords
+    private let turns: OrderTurns
     private var isRunning = false
     /// While true, no order or check starts. Running ones go on.
     var isPaused = false { didSet { if oldValue, !isPaused, cache != nil { planSoon() } } }
@@ -51,13 +53,16 @@ final class CertificateKeeper {
     /// Each start may write files, so a pass makes only a few before the loop goes on.
     private static let startsMax = 4
 
-    init(_ parts: NodeParts, lifecycle: Lifecycle, registry: Registry, leases: LeaseKeeper, counters: Counters) {
+    init(_ parts: NodeParts, lifecycle: Lifecycle, registry: Registry, leases: LeaseKeeper, records: CertificateRecords, counters: Counters)
+    {
         self.parts = parts
         self.lifecycle = lifecycle
         self.registry = registry
         self.leases = leases
         self.counters = counters
         feed = CertificateFeed(processes: registry.processes, log: parts.log)
+        (self.records, turns) = (records, OrderTurns(records))
+        records.changed = { [unowned self] in recordsChanged($0) }
         solver.heard = { [unowned self] in heard($0, $1) }
     }
 
@@ -87,6 +92,7 @@ final class CertificateKeeper {
         for timer in [planner, ticker, surveyor] { timer.cancel() }
         issuer?.cancelAll()
         if !solver.gate.isStalled { issuer?.catchUp() }
+        cache?.storage.close()
         solver.dns.listen(at: "")
     }
 
@@ -96,7 +102,8 @@ final class CertificateKeeper {
         let former = names
         names = CertificateNames(config, covered: Set(files.flatMap(\.hostNames)))
         let root = config.acme.isEnabled ? config.certificateFolder : nil
-        let isNew = root != cache?.storage.root || config.acme.directory != cache?.storage.directory
+        let isOtherKind = config.acme.storage.isEmpty != (cache?.storage is ReplicatedStorage)
+        let isNew = isOtherKind || root != cache?.storage.root || config.acme.directory != cache?.storage.directory
         if isNew { open(root) }
         solver.dns.listen(at: config.acme.dnsAddress, isFiltered: config.server.isFiltered)
         solver.configure(zones: names.zones, server: Wildcard.base(of: names.main))
@@ -115,12 +122,20 @@ final class CertificateKeeper {
     private func open(_ root: String?) {
         issuer?.cancelAll()
         if cache != nil { feed.send([.init(kind: .noCertificates)]) }
-        (cache, issuer, uncertifiable, solver.gate.folder) = (nil, nil, [:], "")
+        cache?.storage.close()
+        (cache, issuer, uncertifiable, solver.gate.folder, solver.shared) = (nil, nil, [:], "", nil)
         guard let root else { return }
-        let storage = CertificateStorage(root: root, directory: config.acme.directory)
+        let storage: CertificateStorage
+        if config.acme.storage.isEmpty {
+            storage = ReplicatedStorage(root: root, directory: config.acme.directory, parts.loop, records, turns)
+            solver.shared = SharedChallenges(records)
+        } else {
+            storage = CertificateStorage(root: root, directory: config.acme.directory)
+        }
         let cache = CertificateCache(storage, rules: names, feed: feed, log: parts.log)
         let issuer = Issuer(parts, cache, solver, counters: counters, program: program)
         issuer.ended = { [unowned self] in jobEnded(isIssued: $0) }
+        issuer.mayStart = { [unowned self] in isRunning && !isPaused }
         (self.cache, self.issuer, solver.gate.folder) = (cache, issuer, storage.notesFolder)
     }
 
@@ -211,6 +226,7 @@ final class CertificateKeeper {
         guard !isPlanning else { return }
         // A node that is starting or draining could not answer challenges.
         guard lifecycle.machine.isServing else { return planner.schedule(after: .milliseconds(100)) }
+        if cache?.storage.isBusy == true { return planner.schedule(after: .milliseconds(10)) }
         isPlanning = true
         solver.gate.pass { [unowned self] in
             isPlanning = false
@@ -232,6 +248,7 @@ final class CertificateKeeper {
             issuer.begin(name, config.acme, now: now)
             if name.hasPrefix("*") { surveyIfWildcardFails() }
             starts += 1
+            if cache.storage.isBusy { break }
         }
         release(unwanted)
         // With many names, planning takes at most a fifth of the supervisor's time.
@@ -256,6 +273,7 @@ final class CertificateKeeper {
         isTicking = false
         guard isRunning, let cache, let issuer else { return }
         if !cache.storage.isPrepared { try? cache.storage.prepare() }
+        solver.adoptShared()
         if cache.storage.isPrepared { solver.poll(now: parts.loop.now) }
         if cache.sweep(now: parts.loop.now) { planSoon() }
         ticks += 1
@@ -274,6 +292,17 @@ final class CertificateKeeper {
         cache.schedule.changedElsewhere(name, isOrdering: news == .ordering, now: .now)
         cache.publish([name])
         if name.hasPrefix("*") { surveyIfWildcardFails() }
+        planSoon()
+    }
+
+    private func recordsChanged(_ keys: [String]) {
+        guard isRunning, let cache, let storage = cache.storage as? ReplicatedStorage else { return }
+        solver.shared?.changed(keys.filter { $0.hasPrefix(SharedChallenges.prefix) })
+        solver.adoptShared()
+        let changed = storage.adopt(keys)
+        if changed.isEmpty { return }
+        cache.adopt(changed, now: .now)
+        if changed.contains(where: { $0.hasPrefix("*") }) { surveyIfWildcardFails() }
         planSoon()
     }
 

@@ -94,6 +94,11 @@ struct CertificateReport {
             let text = "acme.storage does not respond (\(cache.storage.root)), so nothing is ordered or renewed; check the mount"
             add(.critical, since: now - keeper.solver.gate.silence, text)
         }
+        if let count = (cache.storage as? ReplicatedStorage)?.unshared.count, count > 0 {
+            add(
+                .warning, "the records have no room for more certificates (\(count) files are only on this node); set a shared acme.storage"
+            )
+        }
         if let failure = keeper.solver.dns.failure { add(.warning, failure) }
         guard !keeper.config.acme.hasDNS, let limit = keeper.names.weeklyLimit else { return problems }
         // One token gets half of the limit, so the advice has to come before that.

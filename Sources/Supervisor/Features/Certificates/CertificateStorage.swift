@@ -1,4 +1,4 @@
-// The files in `acme.storage`, which the nodes of a cluster share. docs/dev/certificates.md describes them.
+// The files in `acme.storage`, which the nodes of a cluster may share. docs/dev/certificates.md describes them.
 //
 // Every file is replaced as a whole, and only by the holder of its lock.
 
@@ -29,8 +29,8 @@ struct StoredCertificate {
     var isUsable: Bool { (try? ACMECrypto.context(file, name: "check")) != nil }
 }
 
-/// Reads and writes one storage folder for one CA.
-final class CertificateStorage {
+/// Reads and writes one storage folder for one CA. `ReplicatedStorage` adds the cluster's records behind the same interface.
+class CertificateStorage {
     let root: String
     let directory: String
     /// As it was last read or written.
@@ -38,8 +38,8 @@ final class CertificateStorage {
     private(set) var isPrepared = false
     /// Gets the path of a file that is damaged, or that is missing and gets other contents.
     var lost: (String) -> Void = { _ in }
-    /// The CA's own folder. Nodes that differ in `acme.directory` must not replace each other's certificates.
-    private let authority: String
+    /// The CA's own folder in `root`. Nodes that differ in `acme.directory` must not replace each other's certificates.
+    let authority: String
     private var ledgerStamp: FileStamp?
     /// Changes that wait for the ledger's lock. Nil removes an entry.
     private var unwritten: [String: OrderLedger.Entry?] = [:]
@@ -50,16 +50,17 @@ final class CertificateStorage {
         self.root = root
         self.directory = directory
         let plain = directory.drop { $0 != "/" }.dropFirst(2).prefix(200).map { $0.isLetter || $0.isNumber || $0 == "." ? $0 : "-" }
-        authority = "\(root)/ca/\(String(plain))"
+        authority = "ca/\(String(plain))"
     }
 
+    private var folder: String { "\(root)/\(authority)" }
     var notesFolder: String { "\(root)/notes" }
 
     /// Creates the folders that are missing. Throws if others can write to one: they could plant links and challenges.
     func prepare() throws(SystemError) {
         try makeParents(of: root)
-        let own = ["certificates", "state", "locks"].map { "\(authority)/\($0)" }
-        for folder in [ProgramEnvironment.realPath(root) ?? root, notesFolder, "\(root)/ca", authority] + own {
+        let own = ["certificates", "state", "locks"].map { "\(folder)/\($0)" }
+        for folder in [ProgramEnvironment.realPath(root) ?? root, notesFolder, "\(root)/ca", folder] + own {
             try FileContents.makePrivateDirectory(folder)
         }
         isPrepared = true
@@ -73,9 +74,17 @@ final class CertificateStorage {
         try FileContents.makePrivateDirectory(String(path[..<slash]))
     }
 
-    private func path(_ folder: String, _ name: String, _ suffix: String) -> String {
-        "\(authority)/\(folder)/\(name.hasPrefix("*") ? "_" + name.dropFirst() : name)\(suffix)"
-    }
+    func path(_ item: StorageItem) -> String { "\(folder)/\(item.path)" }
+
+    func read(_ item: StorageItem) -> [UInt8]? { try? FileContents.readFile(path(item), bytesMax: Self.fileBytesMax) }
+
+    func write(_ item: StorageItem, _ bytes: [UInt8]) throws(SystemError) { try FileContents.replace(path(item), with: bytes) }
+
+    /// Repeats the writes that have failed or had to wait.
+    func catchUp() { if !unwritten.isEmpty { _ = try? changeLedger { _ in } } }
+
+    /// Completes the folder for the next program.
+    func close() {}
 
     /// The parts of the storage that belong to other CAs.
     var others: [CertificateStorage] {
@@ -83,75 +92,81 @@ final class CertificateStorage {
         return all.map { CertificateStorage(root: root, directory: "//\($0)") }.filter { $0.authority != authority }
     }
 
-    private func json(_ path: String) -> JSONValue? {
-        guard let bytes = try? FileContents.readFile(path, bytesMax: Self.fileBytesMax) else { return nil }
+    private func json(_ item: StorageItem) -> JSONValue? {
+        guard let bytes = read(item) else { return nil }
         let json = try? JSONValue.parse(bytes.span)
-        if json == nil { lost(path) }
+        if json == nil { lost(path(item)) }
         return json
     }
+
+    // MARK: Locks
+
+    /// Whether `takeTurn` has to wait.
+    var isBusy: Bool { false }
+
+    /// Excludes the nodes that don't see this folder's locks. `done` gets the name's turn and then the account's, or nil if another
+    /// node has one of them.
+    func takeTurn(for name: String, _ done: @escaping ([Turn]?) -> Void) { done([]) }
+
+    private func lockPath(_ name: String) -> String { "\(folder)/locks/\(StorageItem.fileName(name))" }
+
+    func lock(_ name: String) throws(SystemError) -> FileLock? { try FileLock(lockPath(name)) }
+
+    func lockAccount() throws(SystemError) -> FileLock? { try FileLock("\(folder)/account.lock") }
 
     // MARK: Names
 
     /// All names that have a certificate or a record.
-    func names() -> Set<String> {
-        var found: Set<String> = []
-        for (folder, suffix) in [("certificates", ".pem"), ("state", ".json")] {
-            for file in (try? FileContents.names(in: "\(authority)/\(folder)")) ?? [] where file.hasSuffix(suffix) {
-                let name = file.dropLast(suffix.count)
-                found.insert(name.hasPrefix("_") ? "*" + name.dropFirst() : String(name))
-            }
+    func names() -> Set<String> { namesOfFiles() }
+
+    func namesOfFiles() -> Set<String> {
+        let paths = ["certificates", "state"].flatMap { part in
+            ((try? FileContents.names(in: "\(folder)/\(part)")) ?? []).map { "\(part)/\($0)" }
         }
-        return found
+        return Set(paths.compactMap { StorageItem(path: $0)?.name })
     }
 
-    func lock(_ name: String) throws(SystemError) -> FileLock? { try FileLock(path("locks", name, "")) }
-
-    func stamp(_ name: String) -> FileStamp? { FileStamp(of: path("certificates", name, ".pem")) }
+    func stamp(_ name: String) -> FileStamp? { FileStamp(of: path(.certificate(name))) }
 
     func certificate(_ name: String) -> StoredCertificate? {
-        let path = path("certificates", name, ".pem")
-        guard var bytes = try? FileContents.readFile(path, bytesMax: Self.fileBytesMax) else { return nil }
+        guard var bytes = read(.certificate(name)) else { return nil }
         let certificate = StoredCertificate(file: &bytes)
-        if certificate == nil { lost(path) }
+        if certificate == nil { lost(path(.certificate(name))) }
         return certificate
     }
 
     func save(_ certificate: StoredCertificate, of name: String) throws(SystemError) {
         var bytes = certificate.file.withSpan { span in span.indices.map { span[$0] } }
         defer { SecretBytes.wipe(&bytes) }
-        try FileContents.replace(path("certificates", name, ".pem"), with: bytes)
+        try write(.certificate(name), bytes)
     }
 
-    func record(_ name: String) -> CertificateRecord? { json(path("state", name, ".json")).map { CertificateRecord($0) } }
+    func record(_ name: String) -> CertificateRecord? { json(.state(name)).map { CertificateRecord($0) } }
 
-    func save(_ record: CertificateRecord, of name: String) throws(SystemError) {
-        try FileContents.replace(path("state", name, ".json"), with: record.json.documentBytes)
-    }
+    func save(_ record: CertificateRecord, of name: String) throws(SystemError) { try write(.state(name), record.json.documentBytes) }
 
     func remove(_ name: String) {
-        for (folder, suffix) in [("certificates", ".pem"), ("state", ".json"), ("locks", "")] {
-            FileContents.remove(path(folder, name, suffix))
-        }
+        for file in [path(.certificate(name)), path(.state(name)), lockPath(name)] { FileContents.remove(file) }
     }
 
     // MARK: The account
 
     /// The URL is empty until the CA has registered the key.
-    var account: (key: String, url: String)? { json("\(authority)/account.json").map { ($0.text("key"), $0.text("url")) } }
+    var account: (key: String, url: String)? { json(.account).map { ($0.text("key"), $0.text("url")) } }
 
-    var hasAccountFile: Bool { FileStamp(of: "\(authority)/account.json") != nil }
+    /// Also true for a damaged one.
+    var hasAccount: Bool { FileStamp(of: path(.account)) != nil }
 
-    func lockAccount() throws(SystemError) -> FileLock? { try FileLock("\(authority)/account.lock") }
+    var isRegistered: Bool { account?.url.isEmpty == false }
 
     func saveAccount(key: String, url: String) throws(SystemError) {
-        if !hasAccountFile, names().contains(where: { stamp($0) != nil }) { lost("\(authority)/account.json") }
-        let account = JSONValue(fields: ["key": .string(key), "url": .string(url)])
-        try FileContents.replace("\(authority)/account.json", with: account.documentBytes)
+        if !hasAccount, names().contains(where: { stamp($0) != nil }) { lost(path(.account)) }
+        try write(.account, JSONValue(fields: ["key": .string(key), "url": .string(url)]).documentBytes)
     }
 
     // MARK: The ledger
 
-    private var ledgerPath: String { "\(authority)/orders" }
+    private var ledgerPath: String { "\(folder)/orders" }
 
     func readLedger() { try? refreshLedger() }
 
@@ -176,16 +191,26 @@ final class CertificateStorage {
         var changed = ledger
         change(&changed)
         if changed != ledger || !unwritten.isEmpty { try FileContents.replace(ledgerPath, with: changed.text) }
+        for attempt in Set(ledger.entries.keys).union(changed.entries.keys) where ledger.entries[attempt] != changed.entries[attempt] {
+            ledgerChanged(attempt, changed.entries[attempt])
+        }
         (ledger, ledgerStamp, unwritten) = (changed, FileStamp(of: ledgerPath), [:])
         return true
     }
 
-    /// Records an attempt's end, now or with a later `flushLedger`.
+    /// Records an attempt's end, now or with a later `catchUp`.
     func settle(_ attempt: String, _ entry: OrderLedger.Entry?, then change: (inout OrderLedger) -> Void = { _ in }) {
-        unwritten.updateValue(entry, forKey: attempt)
-        ledger.entries[attempt] = entry
+        enter(attempt, entry)
+        ledgerChanged(attempt, entry)
         _ = try? changeLedger(change)
     }
 
-    func flushLedger() { if !unwritten.isEmpty { _ = try? changeLedger { _ in } } }
+    /// Changes an entry in memory. The file follows with the next write.
+    func enter(_ attempt: String, _ entry: OrderLedger.Entry?) {
+        unwritten.updateValue(entry, forKey: attempt)
+        ledger.entries[attempt] = entry
+    }
+
+    /// Called for each entry that this node changes.
+    func ledgerChanged(_ attempt: String, _ entry: OrderLedger.Entry?) {}
 }

@@ -1,5 +1,6 @@
 // Runs the jobs that the schedule finds due, under the locks that all nodes share, and stores their results.
 
+import Glibc
 import PikoBase
 import PikoConfig
 import PikoCrypto
@@ -13,6 +14,8 @@ final class Issuer {
     private(set) var jobs: [String: RunningJob] = [:]
     /// Called after each job. The flag says whether it brought a certificate.
     var ended: (Bool) -> Void = { _ in }
+    /// Asked when the other nodes have answered a request for a turn.
+    var mayStart: () -> Bool = { true }
     private let parts: NodeParts
     private let cache: CertificateCache
     private let solver: Solver
@@ -39,10 +42,22 @@ final class Issuer {
 
     /// Starts what is due for the name, or holds the name back.
     func begin(_ name: String, _ config: ACMEConfig, now: UnixTime) {
-        defer { cache.publish([name]) }
         let known = cache.schedule[name].deferral
+        var isAdmitted = false
+        reporting(name, known) { isAdmitted = cache.schedule.admit(name, by: storage.ledger, now: now) }
+        guard isAdmitted else { return }
+        storage.takeTurn(for: name) { [weak self] turns in
+            guard let self, mayStart() else { return }
+            guard let turns else { return hold(name, for: storage.isRegistered ? .seconds(2) : .milliseconds(250)) }
+            reporting(name, known) { () throws(SystemError) in try start(name, config, turns, now: .now) }
+        }
+    }
+
+    /// Runs a step, and reports why it has held the name back, unless that is `known`.
+    private func reporting(_ name: String, _ known: Deferral?, _ step: () throws(SystemError) -> Void) {
+        defer { cache.publish([name]) }
         do throws(SystemError) {
-            if cache.schedule.admit(name, by: storage.ledger, now: now) { try start(name, config, now: now) }
+            try step()
             guard known == nil, let deferral = cache.schedule[name].deferral else { return }
             counters.count(CertificateCounter.ordersDeferred)
             parts.log.warn(.server, "an order must wait for a rate limit") {
@@ -51,14 +66,18 @@ final class Issuer {
                 $0.field("until", deferral.until.text)
             }
         } catch {
-            let text = "\(error); check that acme.storage (\(storage.root)) has free space, and that only the server can write to it"
-            let deferral = Deferral(until: now + .seconds(10), text: text, cause: .other)
+            let advice =
+                error.code == EROFS
+                ? "is mounted writable; under systemd, add it to the unit's ReadWritePaths="
+                : "has free space, and that only the server can write to it"
+            let text = "\(error); check that acme.storage (\(storage.root)) \(advice)"
+            let deferral = Deferral(until: .now + .seconds(10), text: text, cause: .other)
             if known?.text != text { report(name, text, nextAttempt: deferral.until) }
-            cache.schedule.postpone(name, deferral, now: now)
+            cache.schedule.postpone(name, deferral, now: .now)
         }
     }
 
-    private func start(_ name: String, _ config: ACMEConfig, now: UnixTime) throws(SystemError) {
+    private func start(_ name: String, _ config: ACMEConfig, _ turns: [Turn], now: UnixTime) throws(SystemError) {
         try storage.prepare()
         guard let lock = try storage.lock(name) else { return hold(name, for: .seconds(2)) }
         cache.reload(name)
@@ -68,17 +87,17 @@ final class Issuer {
             return
         }
         let running = RunningJob(parts, solver, name: name, hook: config.dnsHook)
-        running.locks = [lock]
+        running.locks = [lock, turns.first]
         // Only one job at a time may create and register the account.
-        if storage.account?.url.isEmpty != false {
+        if !storage.isRegistered {
             guard let lock = try storage.lockAccount() else { return hold(name, for: .milliseconds(250)) }
-            running.locks.append(lock)
-            if !storage.hasAccountFile { try storage.saveAccount(key: try Self.newKey(), url: "") }
+            running.accountLocks = [lock, turns.last]
+            if !storage.hasAccount { try storage.saveAccount(key: try Self.newKey(), url: "") }
         }
         var job = try makeJob(next.task, name, config, now: now)
         if next.task == .order, try !reserve(name, now: now) { return }
         job.key = cache.schedule[name].record.key
-        try running.start(program(), job) { [unowned self] in take($0, of: name, next.task) }
+        try running.start(program(), job) { [unowned self, key = job.accountKey] in take($0, of: name, next.task, accountKey: key) }
         jobs[name] = running
         cache.schedule.started(next.task, for: name, now: now)
         if !cache.schedule[name].isValid(at: now) { solver.announce(.ordering, name) }
@@ -124,15 +143,29 @@ final class Issuer {
         return job
     }
 
+    // MARK: Operators
+
+    /// The next job registers the new key.
+    func replaceAccount() throws(SystemError) { try storage.saveAccount(key: try Self.newKey(), url: "") }
+
+    /// Makes a certificate due, also at the other nodes. Every order has a new key.
+    func renew(_ name: String) throws(SystemError) {
+        guard let lock = try storage.lock(name) else { throw SystemError(code: EBUSY, call: "lock \(name)") }
+        cache.reload(name)
+        cache.schedule[name].record.renewAt = .now
+        try cache.save(name)
+        withExtendedLifetime(lock) { solver.announce(.changed, name) }
+    }
+
     // MARK: Results
 
-    private func take(_ message: OrderMessage, of name: String, _ task: CertificateJob.Task) {
+    private func take(_ message: OrderMessage, of name: String, _ task: CertificateJob.Task, accountKey: String) {
         var isIssued = false
         switch (message, task) {
         case (.account(let url), _):
-            // If this fails, the next job asks the CA again.
-            if let key = storage.account?.key { try? storage.saveAccount(key: key, url: url) }
-            if let job = jobs[name] { job.locks = Array(job.locks.prefix(1)) }
+            // If this fails, the next job asks the CA again. Meanwhile, the operator or a healed partition may have replaced the key.
+            if storage.account?.key == accountKey { try? storage.saveAccount(key: accountKey, url: url) }
+            jobs[name]?.accountLocks = []
             return
         case (.order(let url), _):
             cache.schedule[name].record.order = url
@@ -207,7 +240,7 @@ final class Issuer {
 
     /// Writes what an earlier failure has left unwritten.
     func catchUp() {
-        storage.flushLedger()
+        storage.catchUp()
         for name in cache.unsaved where jobs[name] == nil {
             guard (try? storage.prepare()) != nil, let lock = try? storage.lock(name), (try? cache.save(name)) != nil else { return }
             withExtendedLifetime(lock) { solver.announce(.changed, name) }

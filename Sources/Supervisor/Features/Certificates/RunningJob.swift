@@ -10,8 +10,9 @@ import PikoText
 
 /// One order or one check, until its result.
 final class RunningJob {
-    /// Locks that are held until the end.
-    var locks: [FileLock] = []
+    /// Locks and turns that are held until the end, or until the account is registered.
+    var locks: [AnyObject?] = []
+    var accountLocks: [AnyObject?] = []
     private let loop: Loop
     private let log: Logger
     private let solver: Solver
@@ -77,7 +78,7 @@ final class RunningJob {
         let told = step
         cancel()
         told?(result)
-        locks = []
+        (locks, accountLocks) = ([], [])
     }
 
     private func proceed() { helper?.send(JSONValue.object([]).documentBytes) }
@@ -105,7 +106,7 @@ final class RunningJob {
                 if let failure { self?.withStorage { $0.fail(failure) } } else { self?.proceed() }
             }
         }
-        let id = solver.post(challenge)
+        let id = solver.post(challenge, for: name)
         let deadline = loop.now + Self.confirmationTime
         posted = id
         watch = CallbackTimer(loop) { [unowned self] in withStorage { $0.confirm(id, needsDNS: challenge.kind == .dns, until: deadline) } }
@@ -120,7 +121,7 @@ final class RunningJob {
         if lacksDNS { return fail(solver.dns.failure ?? "the name server for acme.dns.bind_addr does not respond") }
         log.warn(.server, "other nodes have not picked up a challenge, so it may fail") {
             $0.field("nodes", missing)
-            $0.field("hint", "all nodes need acme.accept_terms and the same shared folder as acme.storage")
+            $0.field("hint", "all nodes need the same acme settings, and a cluster key or one shared acme.storage")
         }
         proceed()
     }

@@ -1,7 +1,7 @@
 // The open challenges of the whole cluster, and the notes by which nodes tell each other about them and about new certificates.
 //
 // A note is a small file in the shared storage, which anyone may delete after six minutes. A node confirms that it can answer
-// a challenge by creating NOTE.NODE beside it.
+// a challenge by creating NOTE.NODE beside it. Nodes without a shared folder exchange their challenges as `SharedChallenges`.
 
 import PikoBase
 import PikoConfig
@@ -41,6 +41,11 @@ struct Challenge {
         guard let kind, (1...512).contains(answer.utf8.count), host.utf8.count <= DomainName.bytesMax else { return nil }
         (self.kind, self.host, self.answer) = (kind, host, answer)
     }
+
+    init?(note: JSONValue) {
+        guard let host = ACMEConfig.certificateName(note.text("name")) else { return nil }
+        self.init(ChallengeKind(rawValue: note.text("challenge")), host: host, answer: note.text("answer"))
+    }
 }
 
 /// Publishes challenges on this node and reads those of the others.
@@ -53,12 +58,15 @@ final class Solver {
     let gate: StorageGate
     /// Called with another node's news about a name.
     var heard: (News, String) -> Void = { _, _ in }
+    /// Nil with `acme.storage`.
+    var shared: SharedChallenges? { didSet { shared?.canAnswer = { [unowned self] in canAnswer($0) } } }
     private let feed: CertificateFeed
     private let registry: Registry
     private var zones: [String] = []
     private var server = ""
     private var open: [String: (challenge: Challenge, item: CertificateFeed.Item?)] = [:]
     private var own: Set<String> = []
+    private var recorded: Set<String> = []
     private var seen: Set<String> = []
     /// False until the notes were read. After an upgrade, the workers keep the challenges that they have until then.
     private var isInformed = false
@@ -116,12 +124,13 @@ final class Solver {
     }
 
     /// Returns the challenge's ID.
-    func post(_ challenge: Challenge) -> String {
+    func post(_ challenge: Challenge, for name: String) -> String {
         let note = JSONValue(fields: [
             "challenge": .string(challenge.kind.rawValue), "name": .string(challenge.host), "answer": .string(challenge.answer),
         ])
         let id = write(note)
         own.insert(id)
+        shared?.post(note, id: id, for: name)
         open[id] = (challenge, challenge.item)
         publish()
         return id
@@ -129,6 +138,7 @@ final class Solver {
 
     func withdraw(_ id: String) {
         own.remove(id)
+        shared?.withdraw(id)
         open[id] = nil
         for file in [id] + peers.map({ "\(id).\($0)" }) where !gate.isStalled { FileContents.remove("\(folder)/\(file)") }
         publish()
@@ -138,14 +148,28 @@ final class Solver {
     func unconfirmed(_ id: String) -> [String] {
         // Unlike a failed look-up of a name, a listing is not cached by NFS clients.
         let files = Set((try? FileContents.names(in: folder)) ?? [])
-        return peers.filter { !files.contains("\(id).\($0)") }
+        let confirmers = shared?.confirmers(of: id) ?? []
+        return peers.filter { !confirmers.contains($0) && !files.contains("\(id).\($0)") }
+    }
+
+    private func canAnswer(_ id: String) -> Bool { open[id].map { $0.challenge.kind != .dns || dns.isCurrent } ?? false }
+
+    /// Opens and closes the challenges that other nodes have put into the records.
+    func adoptShared() {
+        shared?.expire(after: Self.noteLife)
+        let notes = shared?.notes.filter { !own.contains($0.key) } ?? [:]
+        guard Set(notes.keys) != recorded else { return }
+        for id in recorded where notes[id] == nil { open[id] = nil }
+        for (id, note) in notes where open[id] == nil { open[id] = Challenge(note: note).map { ($0, $0.item) } }
+        recorded = Set(notes.keys)
+        publish()
     }
 
     /// Reads the other nodes' notes.
     func poll(now: Instant) {
         guard !folder.isEmpty, let listing = try? FileContents.names(in: folder) else { return }
         let files = Set(listing)
-        let gone = open.keys.filter { !files.contains($0) && !own.contains($0) }
+        let gone = open.keys.filter { !files.contains($0) && !own.contains($0) && !recorded.contains($0) }
         var hasChanged = !gone.isEmpty || !isInformed
         isInformed = true
         for id in gone { open[id] = nil }
@@ -159,16 +183,13 @@ final class Solver {
             else { continue }
             seen.insert(id)
             if let kind = News(rawValue: note.text("news")) { news.append((kind, name)) }
-            guard let challenge = Challenge(ChallengeKind(rawValue: note.text("challenge")), host: name, answer: note.text("answer")) else {
-                continue
-            }
+            guard let challenge = Challenge(note: note) else { continue }
             open[id] = (challenge, challenge.item)
             hasChanged = true
         }
         if hasChanged { publish() }
         for (kind, name) in news { heard(kind, name) }
-        for (id, entry) in open where !own.contains(id) && !files.contains("\(id).\(registry.nodeID)") {
-            guard entry.challenge.kind != .dns || dns.isCurrent else { continue }
+        for id in open.keys where files.contains(id) && !own.contains(id) && !files.contains("\(id).\(registry.nodeID)") && canAnswer(id) {
             try? FileContents.replace("\(folder)/\(id).\(registry.nodeID)", with: [], isDurable: false)
         }
     }
