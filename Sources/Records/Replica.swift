@@ -29,7 +29,7 @@ public final class Replica {
         public fileprivate(set) var wasPulled = false
         /// Why the last pull failed, or left the two maps different.
         public fileprivate(set) var failure: String?
-        fileprivate var digest: UInt64 = 0
+        public fileprivate(set) var digest: UInt64 = 0
         /// Both digests at the last complete pull.
         fileprivate var compared: (theirs: UInt64, ours: UInt64)?
         fileprivate var pull: RecordPull?
@@ -73,7 +73,7 @@ public final class Replica {
             map.limits = limits
             map.witness(clock)
         } else {
-            records.removeAll { $0 == map[$0.key] }
+            records.removeAll { record in map[record.key].map { $0.merged(with: record) == $0 } ?? false }
             map.insert(records)
             map.witness(stored.clock)
         }

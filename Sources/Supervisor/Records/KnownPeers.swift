@@ -30,6 +30,6 @@ final class KnownPeers {
         let live = live.prefix(Self.addressesMax)
         guard !folder.path().isEmpty, !live.allSatisfy(addresses.contains) else { return }
         let new = Array((live + addresses.filter { !live.contains($0) }).prefix(Self.addressesMax))
-        if (try? FileContents.replace(path, with: new.flatMap { "\($0)\n".utf8 })) != nil { addresses = new }
+        if (try? FileContents.replace(path, with: new.flatMap { "\($0)\n".utf8 }, isDurable: false)) != nil { addresses = new }
     }
 }

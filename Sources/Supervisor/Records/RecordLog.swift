@@ -32,10 +32,17 @@ final class RecordLog {
     private var tail: [UInt8]?
     private var waiting: [Completion] = []
     private var nextRewrite = Instant(nanoseconds: 0)
+    /// The file is new and its name is not durable yet, or one damaged byte would cost many records.
+    private var wantsRewrite = false
+    private var lastFailure = Instant(nanoseconds: 0)
     private var isStopped = false
 
     static let noFolder = "server.state_dir is not set"
     private static let slackBytes = 1 << 20
+    private static let frameRecordsMax = 256
+    private static let rereadTime = Duration.seconds(4)
+    /// How long a refused write stays a problem if no other write follows.
+    private static let failureMemory = Duration.seconds(60)
 
     init(in folder: StateFolder, of replica: Replica) {
         self.folder = folder
@@ -46,7 +53,9 @@ final class RecordLog {
 
     /// Merges a file that has appeared or changed, and repeats a write that failed. Call it every few seconds.
     func refresh() {
-        if running == nil, !isInPlace { read() }
+        let quiet = folder.loop.now - lastFailure
+        if running == nil, !isInPlace, !isUnreadable || quiet >= Self.rereadTime { read() }
+        if !isBehind, !isUnreadable, quiet >= Self.failureMemory { failure = nil }
         advance()
     }
 
@@ -102,6 +111,7 @@ final class RecordLog {
         let reason = write(frame)
         if reason == nil || isKept { tail? += frame }
         if reason != nil, isKept { isBehind = true }
+        if reason == nil, records.count > max(Self.frameRecordsMax, replica.map.count / 8) { wantsRewrite = true }
         return reason
     }
 
@@ -111,8 +121,8 @@ final class RecordLog {
         do throws(SystemError) {
             if file == nil {
                 let header = RecordFile.bytes(of: RecordMap(), marker: marker)
-                try FileContents.replace(path, with: header, if: { FileStamp(of: path) == nil })
-                (file, size) = (try WritableFile(path), header.count)
+                try FileContents.replace(path, with: header, isDurable: false, if: { FileStamp(of: path) == nil })
+                (file, size, wantsRewrite) = (try WritableFile(path), header.count, true)
             }
             try file?.write(frame, at: size)
             size += frame.count
@@ -133,7 +143,8 @@ final class RecordLog {
     private func advance() {
         guard running == nil else { return }
         if directory.isEmpty || isUnreadable { return answerWaiting(failure ?? Self.noFolder) }
-        if isBehind || (size > 2 * replica.map.bytes + Self.slackBytes && !isStopped), nextRewrite <= folder.loop.now { return rewrite() }
+        let isWasteful = size > 2 * replica.map.bytes + Self.slackBytes && !isStopped
+        if isBehind || wantsRewrite || isWasteful, nextRewrite <= folder.loop.now { return rewrite() }
         if isBehind { return answerWaiting(failure ?? "\(path) is not up to date") }
         guard let file, syncedSize < size else { return answerWaiting(nil) }
         let header = RecordFile.header(marker: marker, confirmed: size, clock: replica.map.clock)
@@ -146,7 +157,7 @@ final class RecordLog {
     }
 
     private func rewrite() {
-        tail = []
+        (tail, wantsRewrite) = ([], false)
         start { [map = replica.map, marker, path] () throws(SystemError) in
             let bytes = RecordFile.bytes(of: map, marker: marker)
             try FileContents.replace(path, with: bytes)
@@ -197,6 +208,6 @@ final class RecordLog {
                 $0.field("hint", "check that server.state_dir exists, is writable and has free space")
             }
         }
-        failure = reason
+        (failure, lastFailure) = (reason, folder.loop.now)
     }
 }

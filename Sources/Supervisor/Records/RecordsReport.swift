@@ -52,7 +52,9 @@ final class RecordsReport {
             add("unshared", .warning, "other nodes don't get this node's records: \(CallFailure.noClusterKey)")
         }
         for peer in store.replica.peers {
-            if let failure = peer.failure { add("node \(peer.name)", .critical, of: .node(peer.name), "cannot share records: \(failure)") }
+            guard let failure = peer.failure else { continue }
+            let severity: Problem.Severity = peer.digest == map.digest ? .warning : .critical
+            add("node \(peer.name)", severity, of: .node(peer.name), "cannot share records: \(failure)")
         }
         since = current
         return found

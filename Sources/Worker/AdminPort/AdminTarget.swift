@@ -45,7 +45,7 @@ enum AdminRoute: Equatable {
         case "/status/upstream/endpoints": self = .endpoints
         case "/status/cluster/nodes", "/status/gossip/nodes", "/status/node", "/status/workers", "/status/upstream/tunnels",
             "/status/upstream/traffic", "/status/usage", "/status/endpoints", "/status/failures", "/status/history",
-            "/status/problems", "/status/ports", "/status/certificates":
+            "/status/problems", "/status/ports", "/status/certificates", "/status/records":
             self = .report(String(path.dropFirst("/status/".count)))
         case "/debug/loops", "/debug/connections": self = .report(String(path.dropFirst()))
         case APICall.root + "openapi.json": self = .page(.openAPI)
