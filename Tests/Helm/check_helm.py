@@ -61,7 +61,7 @@ def render(chart, values, name="piko"):
         for text in re.split(r"(?m)^---\s*$", files[path]):
             if text.strip():
                 texts.append(f"---\n# Source: {path}\n{text.strip()}\n")
-    return re.sub(r'gossip-key: "[A-Za-z0-9+/=]{64}"', "gossip-key: Z2VuZXJhdGVkIGF0IHRoZSBmaXJzdCBpbnN0YWxsYXRpb24=", "".join(texts))
+    return re.sub(r'(gossip|records)-key: "[A-Za-z0-9+/=]{64}"', r"\1-key: Z2VuZXJhdGVkIGF0IHRoZSBmaXJzdCBpbnN0YWxsYXRpb24=", "".join(texts))
 
 
 # ---- What is asked of every render ----

@@ -315,6 +315,8 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: status.podIP
+            - name: PIKO_STATE_IS_TEMPORARY
+              value: "1"
           ports:
             - name: proxy
               containerPort: 8000

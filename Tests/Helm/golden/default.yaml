@@ -53,6 +53,7 @@ metadata:
 type: Opaque
 data:
   gossip-key: Z2VuZXJhdGVkIGF0IHRoZSBmaXJzdCBpbnN0YWxsYXRpb24=
+  records-key: Z2VuZXJhdGVkIGF0IHRoZSBmaXJzdCBpbnN0YWxsYXRpb24=
 ---
 # Source: piko/templates/network-policy.yaml
 apiVersion: networking.k8s.io/v1
@@ -333,6 +334,10 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: status.podIP
+            - name: PIKO_RECORDS_KEY_FILE
+              value: "/etc/piko-secrets/gossip/records-key"
+            - name: PIKO_STATE_IS_TEMPORARY
+              value: "1"
           ports:
             - name: proxy
               containerPort: 8000

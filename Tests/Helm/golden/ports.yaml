@@ -56,6 +56,7 @@ metadata:
 type: Opaque
 data:
   gossip-key: Z2VuZXJhdGVkIGF0IHRoZSBmaXJzdCBpbnN0YWxsYXRpb24=
+  records-key: Z2VuZXJhdGVkIGF0IHRoZSBmaXJzdCBpbnN0YWxsYXRpb24=
 ---
 # Source: piko/templates/network-policy.yaml
 apiVersion: networking.k8s.io/v1
@@ -351,6 +352,8 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: status.podIP
+            - name: PIKO_RECORDS_KEY_FILE
+              value: "/etc/piko-secrets/gossip/records-key"
           ports:
             - name: proxy
               containerPort: 8000

@@ -95,6 +95,8 @@ gossip:
   existingSecret: ""
   # -- The keys in that Secret, in the order of their use: the first signs, all verify (docs/running-a-cluster.md says how they change).
   secretKeys: [gossip-key]
+  # -- The entry of existingSecret that holds the records key (docs/security.md). The Secret that the chart makes always has one.
+  recordsKey: ""
 
 tls:
   proxy:

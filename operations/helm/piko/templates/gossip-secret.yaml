@@ -1,8 +1,8 @@
-{{- /* Made once: an upgrade finds the Secret and writes the same key again, and it stays when the release goes. */}}
+{{- /* Made once: an upgrade finds the Secret and writes the same keys again, and it stays when the release goes. */}}
 {{- if and .Values.gossip.auth (not .Values.gossip.existingSecret) }}
 {{- $found := lookup "v1" "Secret" .Release.Namespace (include "piko.gossipSecret" .) }}
-{{- $key := "" }}
-{{- if and $found $found.data }}{{ $key = index $found.data "gossip-key" | default "" }}{{ end }}
+{{- $keys := dict }}
+{{- if and $found $found.data }}{{ $keys = $found.data }}{{ end }}
 apiVersion: v1
 kind: Secret
 metadata:
@@ -14,5 +14,7 @@ metadata:
     helm.sh/resource-policy: keep
 type: Opaque
 data:
-  gossip-key: {{ $key | default (randAlphaNum 48 | b64enc) | quote }}
+  {{- range list "gossip-key" "records-key" }}
+  {{ . }}: {{ get $keys . | default (randAlphaNum 48 | b64enc) | quote }}
+  {{- end }}
 {{- end }}

@@ -91,6 +91,15 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: status.podIP
+            {{- /* Variables, because an earlier image would refuse unknown keys and flags. */}}
+            {{- with and .Values.gossip.auth (ternary "records-key" .Values.gossip.recordsKey (empty .Values.gossip.existingSecret)) }}
+            - name: PIKO_RECORDS_KEY_FILE
+              value: {{ printf "/etc/piko-secrets/gossip/%s" . | quote }}
+            {{- end }}
+            {{- if not .Values.state.persistent }}
+            - name: PIKO_STATE_IS_TEMPORARY
+              value: "1"
+            {{- end }}
             {{- with .Values.env }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
