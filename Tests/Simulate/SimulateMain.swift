@@ -1,6 +1,7 @@
 // Simulated clusters from the command line: many seeds, or the figures of docs/dev/gossip.md.
 //
 //   PikoSimulate seeds FIRST COUNT [long]                runs so many random lives of small clusters; names the seeds that fail
+//   PikoSimulate records FIRST COUNT                     the same for histories of records
 //   PikoSimulate dissemination NODES TRIALS [LOSS]       LOSS: packets in a thousand
 //   PikoSimulate death NODES TRIALS [LOSS]
 //   PikoSimulate suspicions NODES SECONDS LOSS [SEED]
@@ -19,6 +20,10 @@ import PikoGossip
         let begun = seconds()
         switch (arguments.first ?? "", numbers.count) {
         case ("seeds", 2): seeds(UInt64(numbers[0]), UInt64(numbers[1]), isLong: arguments.last == "long")
+        case ("records", 2):
+            let failures = (numbers[0]..<numbers[0] + numbers[1]).compactMap { RecordScenario(seed: UInt64($0)).run() }
+            print((failures + ["\(numbers[1]) histories from \(numbers[0]): \(failures.count) failed"]).joined(separator: "\n"))
+            exit(failures.isEmpty ? 0 : 1)
         case ("dissemination", 2...): Figures(nodes: numbers[0]).dissemination(trials: numbers[1], loss: numbers.dropFirst(2).first ?? 0)
         case ("death", 2...): Figures(nodes: numbers[0]).death(trials: numbers[1], loss: numbers.dropFirst(2).first ?? 0)
         case ("suspicions", 3...):
@@ -27,7 +32,7 @@ import PikoGossip
         case ("traffic", 3): Figures(nodes: numbers[0], isSigned: true).traffic(changes: numbers[1], time: .seconds(numbers[2]))
         case ("endpoints", 2): Figures.endpoints(numbers[0], owners: numbers[1], memory: residentBytes, seconds: seconds)
         default:
-            print("usage: PikoSimulate seeds|dissemination|death|suspicions|traffic|endpoints NUMBERS; see the head of its source")
+            print("usage: PikoSimulate seeds|records|dissemination|death|suspicions|traffic|endpoints NUMBERS; see the head of its source")
             exit(2)
         }
         if arguments.first != "seeds" { print("    (took \(Int(seconds() - begun)) s)") }

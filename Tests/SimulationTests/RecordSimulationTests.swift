@@ -1,0 +1,12 @@
+// A sample of the histories in `RecordScenario`. `script/check records` runs 10,000, and PIKO_SEED replays one.
+
+import PikoClusterSimulator
+import Testing
+
+@Suite struct RecordSimulationTests {
+    @Test func historiesOfRecords() {
+        for seed in SimulationTests.seed.map({ $0...$0 }) ?? 1...60 {
+            if let failure = RecordScenario(seed: seed).run() { Issue.record("\(failure)") }
+        }
+    }
+}
