@@ -36,7 +36,7 @@ struct StatusConfig: Configuration {
         [
             Setting(
                 "server.url", \.url,
-                "The URL of the server's admin port. If the default is closed and no token is set, Piko finds the server on this machine."),
+                "The URL of the server's admin port. If the default is closed and no token is set, Piko finds the local server."),
             Setting(
                 "server.token", \.token, check: StatusConfig.token,
                 "The token for the admin port, if it requires one. Defaults to $PIKO_TOKEN."),

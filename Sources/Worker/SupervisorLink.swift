@@ -11,6 +11,8 @@ final class SupervisorLink {
     private var nextNumber: UInt64 = 1
     /// The tagged fields that the supervisor understands. An upgrade changes them. A worker starts under its own build.
     var features = ControlFeatures.own { didSet { for observer in observers { observer() } } }
+    /// Gets the pages of reports that the admin port did not ask for.
+    var otherReportPage: (_ request: UInt64, _ page: [UInt8], _ isLast: Bool) -> Void = { _, _, _ in }
     private var observers: [() -> Void] = []
 
     /// `failed` is told why the supervisor can't be told anything any more.

@@ -125,7 +125,8 @@ def test_a_mistake_never_leaves_the_service_open(site, laptop, tmp_path):
 
 
 @pytest.mark.parametrize(
-    "flags, access", [([], "public"), (["--basic-auth", "a:b"], "protected by a password"), (["--secret-link", "1d"], "protected by a secret")]
+    "flags, access",
+    [([], "public"), (["--basic-auth", "a:b"], "protected by a password"), (["--secret-link", "1d"], "protected by a secret")],
 )
 def test_the_screen_shows_the_protection_and_local_time(site, laptop, service, flags, access):
     laptop.environment["TZ"] = "IST-5:30"

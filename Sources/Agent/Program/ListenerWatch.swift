@@ -55,7 +55,8 @@ final class ListenerWatch {
         tls = config.tls
         let rules = config.rules
         guards = [
-            (rules.secretLink.value != nil, "a secret link"), (config.basicAuth.isEnabled, "a password"), (!rules.people.isEmpty, "a login"),
+            (rules.secretLink.value != nil, "a secret link"), (config.basicAuth.isEnabled, "a password"),
+            (!rules.people.isEmpty, "a login"),
             (!rules.addresses.isEmpty, "an IP allow list"), (rules.webhook != .off, "webhook signatures"),
         ].filter(\.0).map(\.1)
         target = (isHTTP && !config.address.isURL && config.address.unixSocket == nil ? "http://" : "") + config.address.settingText

@@ -51,7 +51,9 @@ struct ScreenState {
 
     var facts: [Fact] {
         var facts: [Fact] = [status]
-        for listener in listeners.prefix(Self.listenersMax) { facts += [address(of: listener)] + access(to: listener) + [Fact("Service", listener.target)] }
+        for listener in listeners.prefix(Self.listenersMax) {
+            facts += [address(of: listener)] + access(to: listener) + [Fact("Service", listener.target)]
+        }
         if listeners.count > Self.listenersMax {
             facts.append(Fact("More", "\(listeners.count - Self.listenersMax) listeners are not shown"))
         }

@@ -94,7 +94,7 @@ final class AdminQuestions {
 
     func reportPage(_ request: UInt64, _ status: UInt16, _ page: [UInt8], isLast: Bool) {
         if isLast { sentCalls.remove(request) }
-        guard let question = asking[request] else { return }
+        guard let question = asking[request] else { return supervisor.otherReportPage(request, page, isLast) }
         // An order that gets 503 was not carried out.
         if status == 503, isLast, !question.fields.isEmpty { return retry(request) }
         if isLast { asking[request] = nil }

@@ -127,6 +127,7 @@ struct RequestPhases {
         case .method:
             if head.method == .connect { throw HTTPError(status: 501, reason: "CONNECT is not supported") }
             if !origin.isRelayed, !origin.isCheck { try port.entrances.roles.checkClient(head, bytes) }
+            if TokenStatus.isAsked(head, bytes), try answersStatus(client, head, bytes) { return .awaitAnswer }
         case .loginSteps:
             guard let login = port.authentications.visitors.login, !origin.isCheck else { break }
             return LoginSteps.outcome(client, head, bytes, origin, login)
@@ -239,6 +240,18 @@ struct RequestPhases {
             // A tenant's own tokens name its endpoints without the tenant.
             let name = target.tenant?.proxy == nil ? endpoint.bytes : endpoint.ownBytes
             return try tokens(port).authorise(head, bytes, endpoint: name, port.authentications)
+        } catch {
+            try draw(addressQuota(head, bytes, port), port)
+            throw error
+        }
+    }
+
+    /// The request ends here if this returns true. A failure counts against the rate of the client's address.
+    private mutating func answersStatus(_ client: ProxyConnection, _ head: borrowing Head, _ bytes: Span<UInt8>) throws(HTTPError) -> Bool {
+        let port = client.port
+        guard !origin.isRelayed, !origin.isCheck else { return false }
+        do throws(HTTPError) {
+            return try port.tokenStatus?.answers(client: client, bytes, from: origin.client(head, bytes, port.entrances).ip) == true
         } catch {
             try draw(addressQuota(head, bytes, port), port)
             throw error

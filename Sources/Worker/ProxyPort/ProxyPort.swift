@@ -35,6 +35,9 @@ final class ProxyPort: Port {
     var http2Warning = WarningLimit()
     var cookies = CookieGuard()
     var fleet: WorkerFleet!
+    private(set) lazy var tokenStatus = (connections.ports[ListenerKind.upstream.place] as? UpstreamPort).map {
+        TokenStatus($0, leases: leases, supervisor: supervisor)
+    }
 
     init(
         _ context: HTTPContext, _ config: ServerConfig.Proxy, telemetry: WorkerTelemetry, admission: Admission, entrances: Entrances,

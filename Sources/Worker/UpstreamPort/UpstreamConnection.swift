@@ -43,6 +43,7 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
         if PathProbeAnswer.takes(self, self, port.connections, port.telemetry) { return }
         do throws(HTTPError) {
             try withHeadBytes { bytes throws(HTTPError) in try port.connections.entrances.roles.checkAgent(head, bytes, isSecure: isSecure) }
+            if try withHeadBytes({ bytes throws(HTTPError) in try port.tokenStatus?.answers(agent: self, bytes, from: peer.ip) }) == true { return }
             if let message = withHeadBytes({ bytes in port.connections.entrances.roles.refusalOfClientPath(head, bytes) }) {
                 return refuse(status: 421, message, fields: "x-piko-cause: misdirected\r\n")
             }

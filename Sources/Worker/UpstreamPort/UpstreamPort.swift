@@ -1,5 +1,6 @@
 // What all connections of the upstream port share.
 
+import PikoBase
 import PikoConfig
 import PikoControl
 import PikoMemory
@@ -18,6 +19,7 @@ final class UpstreamPort: Port {
     let data: DataTable
     let connections: ConnectionTable
     var fleet: WorkerFleet!
+    var tokenStatus: TokenStatus? { (connections.ports[ListenerKind.proxy.place] as? ProxyPort)?.tokenStatus }
 
     init(
         _ context: HTTPContext, telemetry: WorkerTelemetry, admission: Admission,

@@ -59,7 +59,9 @@ def test_a_secret_link_works_until_its_end(chromium, clusters, provider, program
     again = share("app", *flags)
     shows(site, "a line")
     assert chromium.execute_async_script(ECHO, socket) == "hello"
-    closed = wait_until(lambda: chromium.execute_script("return window.closedAt"), link["end"] - time.time() + DEADLINE, "the end", slowest=1)
+    closed = wait_until(
+        lambda: chromium.execute_script("return window.closedAt"), link["end"] - time.time() + DEADLINE, "the end", slowest=1
+    )
     assert 0 <= closed - link["end"] < 2 * SLOW
     shows(site + "later", "This site is private")
     shows(link["url"], "has ended")

@@ -1,0 +1,103 @@
+// `GET /_piko/v1/status`, for `piko status`: what the request's token may use at this port, and which of those endpoints are online.
+// A port without tokens has no such route, because its endpoints' names may be their only protection.
+
+import PikoAuthentication
+import PikoBase
+import PikoConfig
+import PikoControl
+import PikoJSON
+import PikoMemory
+import PikoReactor
+import PikoTelemetry
+import PikoTransport
+import PikoWire
+
+/// The route, at the proxy port and the upstream port.
+final class TokenStatus {
+    /// Requests in a second, of one user and of all.
+    private static let rateMax = (user: 10, all: 200)
+
+    private let questions: OnlineQuestions
+    private unowned let upstream: UpstreamPort
+    private let leases: LeaseTable
+    private var second: UInt64 = 0
+    /// Who has asked in that second, once for each request.
+    private var askers: [String] = []
+
+    init(_ upstream: UpstreamPort, leases: LeaseTable, supervisor: SupervisorLink) {
+        (self.upstream, self.leases) = (upstream, leases)
+        questions = OnlineQuestions(upstream.context.loop, supervisor)
+    }
+
+    static func isAsked(_ head: borrowing Head, _ bytes: Span<UInt8>) -> Bool {
+        head.method == .get && equals(bytes, head.originTarget, "/_piko/v1/status")
+    }
+
+    /// Returns true if it will answer the request.
+    func answers(agent: HTTPConnection, _ bytes: Span<UInt8>, from address: IPAddress?) throws(HTTPError) -> Bool {
+        guard Self.isAsked(agent.head, bytes) else { return false }
+        let all = upstream.authentications
+        let tenant = try all.tenants.ofAgent(agent.head, bytes, portHasKeys: all.upstream.isEnabled)
+        guard let permission = try permission(agent.head, bytes, tenant?.upstream ?? all.upstream) else { return false }
+        if tenant?.access.admits(address) == false { throw TenantTable.notAllowed }
+        try answer(agent, bytes, permission, tenant)
+        return true
+    }
+
+    /// The same for a client that has asked for the route.
+    func answers(client: HTTPConnection, _ bytes: Span<UInt8>, from address: IPAddress?) throws(HTTPError) -> Bool {
+        let all = upstream.authentications
+        let tenant = try all.tenants.ofClient(client.head, bytes)
+        guard let permission = try permission(client.head, bytes, tenant?.proxy ?? all.proxy) else { return false }
+        // The port's tokens learn nothing about a tenant here.
+        let own = tenant?.proxy == nil ? nil : tenant
+        if own?.proxyAccess.admits(address) == false { throw TenantTable.notAllowed }
+        try answer(client, bytes, permission, own)
+        return true
+    }
+
+    private func permission(_ head: borrowing Head, _ bytes: Span<UInt8>, _ keys: PortAuthentication) throws(HTTPError) -> TokenPermission?
+    {
+        try keys.authenticate(head, bytes, upstream.authentications)
+        return try? keys.permission(head, bytes, now: SystemClock.unixSeconds)
+    }
+
+    private func answer(_ connection: HTTPConnection, _ bytes: Span<UInt8>, _ permission: TokenPermission, _ tenant: Tenant?)
+        throws(HTTPError)
+    {
+        if tenant?.isSuspended == true { throw TenantTable.suspended(status: 403) }
+        let prefix = String(decoding: tenant?.prefix ?? [], as: UTF8.self)
+        // A tenant makes its own subjects, so it counts as one user.
+        try count(prefix.isEmpty ? "\(permission.claims.holder)" : prefix)
+        let patterns = (permission.endpoints.names ?? ["*"]).filter { !$0.utf8.contains(EndpointName.separator) }
+        let head = [UInt8](copying: bytes)
+        questions.ask(patterns.map { prefix + $0 }) { [unowned self, weak connection] names, isComplete in
+            // The connection may serve another request by now.
+            guard let connection, connection.isRouting, connection.withHeadBytes({ [UInt8](copying: $0) }) == head else { return }
+            let permitted = Set(names).filter { permission.endpoints.permits(Array($0.utf8.dropFirst(prefix.utf8.count))) }
+            let scope = permission.claims.scope
+            let body = JSONValue(fields: [
+                "user": .string(permission.identity.subject), "expiry": permission.expiry.map { JSONValue(unsigned: $0) },
+                "endpoints": JSONValue(strings: permission.endpoints.names ?? ["*"]), "hosts": JSONValue(strings: scope.hosts),
+                "ports": JSONValue(strings: scope.portTexts), "online": .array(permitted.sorted().map(row)), "complete": .bool(isComplete),
+            ]).documentBytes
+            connection.respond(status: 200, contentType: "application/json", fields: "Cache-Control: no-store\r\n", body: body.span)
+        }
+    }
+
+    private func row(_ name: String) -> JSONValue {
+        let endpoint = upstream.routes.endpoint(named: name)
+        let url = leases.kind(of: name) ?? .http == .http ? upstream.publicURL(of: endpoint) : nil
+        return JSONValue(fields: ["name": .string(endpoint.ownName), "url": url.map { .string($0) }])
+    }
+
+    private func count(_ user: String) throws(HTTPError) {
+        let now = upstream.context.loop.now.nanoseconds / 1_000_000_000
+        if now != second { (second, askers) = (now, []) }
+        guard askers.count < Self.rateMax.all, askers.count(where: { $0 == user }) < Self.rateMax.user else {
+            upstream.telemetry.refusedByQuota(.refusedQuotaRequests)
+            throw HTTPError(status: 429, reason: "too many requests", cause: .requestLimit)
+        }
+        askers.append(user)
+    }
+}
