@@ -43,7 +43,10 @@ enum CLIMain {
                 text = try SetupCommand.run(invocation)
             case .serverInvite:
                 return try InviteCommand.run(invocation)
-            case .serverInviteNode, .serverJoin, .serverApply, .serverNewKeys: return 2
+            case .serverInviteNode: text = try ClusterCommands.inviteNode(invocation)
+            case .serverJoin: text = try JoinCommand.run(invocation)
+            case .serverApply: return try ClusterCommands.apply(invocation)
+            case .serverNewKeys: text = try ClusterCommands.newKeys(invocation)
             case .serverRun:
                 text = try become("piko-supervisor", words: invocation.words)
             case .agentCheck, .forwardCheck, .agentStart, .agentHTTP, .agentTCP, .agentDiagnose, .agentDiagnoseHTTP, .agentDiagnoseTCP, .forwardStart, .forwardTCP, .benchHTTP,
@@ -103,7 +106,7 @@ enum CLIMain {
     }
 
     /// Executes a program that stands beside this one. Returns only by throwing.
-    private static func become(_ program: String, words: [String]) throws(CommandFailure) -> String {
+    static func become(_ program: String, words: [String]) throws(CommandFailure) -> String {
         guard let path = ProgramEnvironment.siblingPath(program) else {
             throw CommandFailure("piko: can't find its own path (is /proc mounted?), so it can't find \(program)")
         }

@@ -4,6 +4,7 @@ internal import PikoBase
 internal import PikoConfig
 internal import PikoCrypto
 internal import PikoHelpers
+internal import PikoNodeState
 internal import PikoReactor
 internal import PikoServerSettings
 
@@ -152,13 +153,20 @@ enum ConfigurationFile {
             if let bytes = standIns[path] { return bytes }
             return try FileContents.read(path, bytesMax: bytesMax)
         }
-        do throws(ConfigError) {
-            return try Value(invocation, environment: environment, read: read) { value in
+        return try reporting { () throws(ConfigError) in
+            guard type == ServerConfig.self else { return try Value(invocation, environment: environment, read: read) }
+            return try StoredSettings(invocation, environment: environment).load(read: read) { (value: Value) in
                 guard let config = value as? ServerConfig else { return }
                 for (path, kind) in DomainFiles.used(by: config) where FileAccess.isMissing(path) {
                     standIns[path] = Array((kind == .revocations ? DomainFiles.emptyRevocations : TokenCommand.makeSecret()).utf8)
                 }
             }
+        }
+    }
+
+    static func reporting<Value>(_ body: () throws(ConfigError) -> Value) throws(CommandFailure) -> Value {
+        do {
+            return try body()
         } catch {
             throw CommandFailure(error.description)
         }

@@ -9,6 +9,10 @@ enum ServerCommands {
         spec.subcommands = [
             DomainCommands.setup.listed(under: .setUp),
             DomainCommands.invite.listed(under: .access),
+            ClusterCommands.inviteNode.listed(under: .setUp),
+            JoinCommand.spec.listed(under: .setUp),
+            ClusterCommands.apply.listed(under: .operate),
+            ClusterCommands.newKeys.listed(under: .rare),
             serverCheck.listed(under: .setUp),
             serverDiagnose.listed(under: .setUp),
             serverInfo.listed(under: .rare),

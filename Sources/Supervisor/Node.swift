@@ -47,6 +47,8 @@ final class Node {
     /// The one feature that the node calls by name: it decides whether a tunnel registers.
     private lazy var leases = LeaseKeeper(
         parts, lifecycle: lifecycle, registry: registry, oldNodes: oldNodes, counters: counters, cluster: currentCluster)
+    private lazy var editor: SettingsEditor = .init(parts, lifecycle: lifecycle) { [unowned self] in reloader }
+    private lazy var sharedSettings = SharedSettings(parts, editor: editor)
     /// They get each event in this order, and stop in reverse.
     private lazy var features: [any NodeFeature] = [
         RecordsFeature(parts, lifecycle: lifecycle, cluster: currentCluster) { [unowned self] in
@@ -56,6 +58,8 @@ final class Node {
         leases,
         FleetFeature(parts, registry: registry, oldNodes: oldNodes, counters: counters, cluster: currentCluster),
         CertificateFeature(parts, lifecycle: lifecycle, registry: registry, leases: leases, counters: counters, memory: memory),
+        sharedSettings,
+        NodeInviter(parts, lifecycle: lifecycle, editor: editor, shared: sharedSettings, cluster: currentCluster),
         LoginService(parts, lifecycle: lifecycle, counters: counters, helper: keySets.helper),
     ]
     private(set) lazy var tenants = TenantStore(

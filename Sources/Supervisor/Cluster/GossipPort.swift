@@ -46,7 +46,7 @@ struct GossipSockets: ~Copyable {
     }
 
     /// A port that the kernel chooses is chosen for TCP; for UDP somebody may have that number, then another one is tried.
-    private static func open(_ address: SocketAddress) throws(SystemError) -> GossipSockets {
+    static func open(_ address: SocketAddress) throws(SystemError) -> GossipSockets {
         var attempts = address.port == 0 ? 16 : 1
         while true {
             let listener = try Listener.bind(address)

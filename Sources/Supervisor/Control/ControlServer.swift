@@ -133,7 +133,11 @@ private final class ControlConnection: ChannelDelegate {
     /// Whether a request is being answered.
     private(set) var isWaiting = false
 
-    private static let lineBytesMax = 65_536
+    /// How much of the input is known to have no line end.
+    private var searched = 0
+
+    /// Shared settings come in one line.
+    private static let lineBytesMax = JSONValue.bytesMax
 
     init(_ stream: Stream, answer: @escaping Answerer, ended: @escaping (ObjectIdentifier) -> Void) {
         self.stream = stream
@@ -186,7 +190,7 @@ private final class ControlConnection: ChannelDelegate {
     }
 
     private func advance() {
-        while !isWaiting, let length = Self.lineLength(input.span) {
+        while !isWaiting, let length = lineLength() {
             isWaiting = true
             let request = parse(length)
             input.consume(length + 1)
@@ -199,10 +203,9 @@ private final class ControlConnection: ChannelDelegate {
     }
 
     /// The bytes before the first line's end.
-    private static func lineLength(_ bytes: Span<UInt8>) -> Int? {
-        var index = 0
-        while index < bytes.count, bytes[index] != 0x0a { index += 1 }
-        return index < bytes.count ? index : nil
+    private func lineLength() -> Int? {
+        while searched < input.count, input.span[searched] != 0x0a { searched += 1 }
+        return searched < input.count ? exchange(&searched, with: 0) : nil
     }
 
     private func parse(_ length: Int) -> Result<JSONValue, JSONError> {

@@ -3,6 +3,7 @@
 import PikoAuthentication
 import PikoConfig
 import PikoCrypto
+import PikoNodeState
 import PikoReactor
 import PikoServerSettings
 
@@ -10,12 +11,23 @@ import PikoServerSettings
 enum DomainState {
     /// Reads the configuration. An existing key is never replaced. `formerFolder`: the running server's state folder.
     static func load(_ invocation: Invocation, formerFolder: String = "") throws(ConfigError) -> ServerConfig {
-        try ServerConfig(invocation, environment: ProgramEnvironment.variables, read: FileContents.read) { config throws(ConfigError) in
-            try create(for: config, formerFolder: formerFolder)
+        let stored = try StoredSettings(invocation, environment: ProgramEnvironment.variables)
+        for name in [StoredSettings.nodeName, StoredSettings.sharedName] where !formerFolder.isEmpty {
+            guard FileAccess.owner(of: "\(formerFolder)/\(name)") != nil, FileAccess.isMissing("\(stored.folder)/\(name)") else { continue }
+            throw ConfigError("server.state_dir: \(formerFolder) has this node's settings; stop the server, and move that folder")
+        }
+        return try stored.load(read: FileContents.read) { (config: ServerConfig) throws(ConfigError) in
+            try create(for: config, formerFolder: formerFolder, derivesKeys: !stored.hasClusterKey)
         }
     }
 
-    private static func create(for config: ServerConfig, formerFolder: String) throws(ConfigError) {
+    /// The contents of a key's file.
+    static func newKey(_ bytes: [UInt8] = Random.bytes(SecretStrength.bytesMin)) -> [UInt8] {
+        Array((NewToken.secret(of: bytes) + "\n").utf8)
+    }
+
+    /// `derivesKeys`: nodes that were given one cluster key by hand need the same token keys, and have no other way to get them.
+    private static func create(for config: ServerConfig, formerFolder: String, derivesKeys: Bool) throws(ConfigError) {
         guard !config.server.domain.isEmpty else { return }
         let folder = config.server.stateFolder
         if folder == DomainDefaults.systemStateFolder, ProgramEnvironment.userIdentifier == 0, FileAccess.owner(of: folder) ?? 0 != 0 {
@@ -32,7 +44,7 @@ enum DomainState {
         // If the list goes missing later, an empty one must not bring revoked tokens back.
         let createsList = isFirstStart || FileAccess.isMissing(DomainFiles(folder: folder).invites)
         let missing = files.filter { FileAccess.isMissing($0.path) && ($0.kind != .revocations || createsList) }
-        let clusterKey = try DomainFiles.clusterKey(of: config, FileContents.readFile)
+        let clusterKey = derivesKeys ? try DomainFiles.clusterKey(of: config, FileContents.readFile) : nil
         do throws(SystemError) {
             try FileAccess.makeFolders(folder)
             guard !missing.isEmpty else { return }
@@ -40,10 +52,12 @@ enum DomainState {
             try FileAccess.asOwner(of: folder) { () throws(SystemError) in
                 try FileAccess.locking(folder) { () throws(SystemError) in
                     for (path, kind) in missing where FileAccess.isMissing(path) {
-                        if [folder, formerFolder].contains(where: { wasUsed(path, in: $0) }) {
+                        let isLost = [folder, formerFolder].contains { wasUsed(path, in: $0) }
+                        if isLost {
                             try FileContents.replace("\(path)\(StateFolder.lossMark)\(StateFolder.now)", with: [])
                         }
-                        try FileContents.replace(path, with: Array(contents(kind, clusterKey).utf8))
+                        // Someone may have deleted the key to end its tokens.
+                        try FileContents.replace(path, with: contents(kind, isLost ? nil : clusterKey))
                     }
                 }
             }
@@ -61,10 +75,9 @@ enum DomainState {
         return [terms.agents.keyFile, terms.clients.keyFile, terms.revocationFile].contains { $0.hasSuffix("/\(name)") }
     }
 
-    private static func contents(_ kind: DomainFiles.Kind, _ clusterKey: [UInt8]?) -> String {
-        if kind == .revocations { return DomainFiles.emptyRevocations }
+    private static func contents(_ kind: DomainFiles.Kind, _ clusterKey: [UInt8]?) -> [UInt8] {
+        if kind == .revocations { return Array(DomainFiles.emptyRevocations.utf8) }
         let purpose = kind.rawValue
-        let derived = clusterKey.map { MessageAuthentication(key: $0).code(for: purpose.utf8Span.span) }
-        return NewToken.secret(of: derived ?? Random.bytes(SecretStrength.bytesMin)) + "\n"
+        return clusterKey.map { newKey(MessageAuthentication(key: $0).code(for: purpose.utf8Span.span)) } ?? newKey()
     }
 }

@@ -32,13 +32,21 @@ struct NodeCredentials {
         do throws(TLSFileError) {
             for (port, files) in secure { ports[port] = try files.read(FileContents.read) }
             for port in config.proxy.ports.withTLS { tcpPorts[port.number] = try TLSServerFiles(port.setting, port.tls).read(FileContents.read) }
-            nodes = try Self.readNodes(config.proxy.nodeTLS)
+            nodes = try Self.readNodes(config.proxy.nodeTLS, alsoTrusting: ownAuthorities(config))
         } catch {
             throw ConfigError(error.description)
         }
     }
 
-    private static func readNodes(_ tls: ClientTLS) throws(TLSFileError) -> TLSClientMaterial? {
+    /// The nodes of a domain share their certificates or their CA, which the system may not know.
+    private func ownAuthorities(_ config: ServerConfig) -> [UInt8] {
+        guard !config.server.domain.isEmpty else { return [] }
+        let roots = config.acme.isEnabled ? try? FileContents.readFile(config.acme.rootAuthorities, bytesMax: 1 << 20) : nil
+        let files = (ports[.proxy]?.certificates.map(\.certificate) ?? []) + [roots ?? []]
+        return files.filter { (try? TLSContext(clientTrusting: .authorities($0))) != nil }.flatMap { $0 + [0x0a] }
+    }
+
+    private static func readNodes(_ tls: ClientTLS, alsoTrusting own: [UInt8]) throws(TLSFileError) -> TLSClientMaterial? {
         var files = TLSClientFiles(setting: "proxy.tls.client", trustsEveryone: tls.skipsVerification)
         if !tls.certificate.isEmpty { files.pair = TLSFilePair(certificate: tls.certificate, key: tls.key) }
         files.rootAuthorities = tls.rootAuthorities
@@ -47,10 +55,11 @@ struct NodeCredentials {
         // A worker can't read the system's.
         for path in SystemAuthorities.paths {
             guard let bytes = try? FileContents.read(path, bytesMax: 8 << 20), !bytes.isEmpty else { continue }
-            material.trust = .authorities(bytes)
+            material.trust = .authorities(own + bytes)
             return material
         }
-        return nil
+        material.trust = .authorities(own)
+        return own.isEmpty ? nil : material
     }
 
     func isSame(as other: NodeCredentials) -> Bool {

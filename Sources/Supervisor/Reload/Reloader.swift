@@ -86,9 +86,9 @@ final class Reloader {
         self.portsMoved = portsMoved
     }
 
-    /// Reads the configuration again and applies it. `done` receives the outcome.
-    func reload(_ workers: NewWorkers = .ifNeeded, _ done: @escaping (ReloadOutcome) -> Void) {
-        if tenants.isUpdating { return tenants.afterUpdate { [unowned self] in reload(workers, done) } }
+    /// Reads the configuration again and applies it. `done` receives the outcome. `movesGossip`: the caller restarts gossip then.
+    func reload(_ workers: NewWorkers = .ifNeeded, movesGossip: Bool = false, _ done: @escaping (ReloadOutcome) -> Void) {
+        if tenants.isUpdating { return tenants.afterUpdate { [unowned self] in reload(workers, movesGossip: movesGossip, done) } }
         guard lifecycle.change.isNone, lifecycle.machine.mayReload else {
             return refuse(lifecycle.change.conflict(forUpgrade: false) ?? "the node is \(lifecycle.machine.stateName)", done)
         }
@@ -103,14 +103,17 @@ final class Reloader {
             let features = registry.processes.workers.filter(\.link.hasGreeted).map { ($0.worker, $0.link.features) }
             try RuleSupport.check(config, after: lifecycle.setup.config, oldNodes: oldNodes.names, workers: features)
             outcome.kept = try fixedKeys(config)
-            begin(config, workers, outcome, done)
+            begin(config, workers, outcome, movesGossip: movesGossip, done)
         } catch {
             refuse(error.description, done)
         }
     }
 
     /// Applies a configuration, except for the keys that need a restart.
-    func begin(_ config: ServerConfig, _ workers: NewWorkers, _ given: ReloadOutcome, _ done: @escaping (ReloadOutcome) -> Void) {
+    func begin(
+        _ config: ServerConfig, _ workers: NewWorkers, _ given: ReloadOutcome, movesGossip: Bool = false,
+        _ done: @escaping (ReloadOutcome) -> Void
+    ) {
         var outcome = given
         var config = config
         if config.server.controlSocket != lifecycle.setup.config.server.controlSocket {
@@ -118,11 +121,11 @@ final class Reloader {
             outcome.changed.removeAll { $0 == "server.control_socket" }
             outcome.kept.append("server.control_socket: needs a restart")
         }
-        for key in Cluster.fixedKeys(lifecycle.setup.config, config) {
+        for key in Cluster.fixedKeys(lifecycle.setup.config, config) where !movesGossip {
             outcome.changed.removeAll { $0 == key }
             outcome.kept.append("\(key): needs a restart")
         }
-        config.cluster = lifecycle.setup.config.cluster.reloaded(with: config.cluster)
+        if !movesGossip { config.cluster = lifecycle.setup.config.cluster.reloaded(with: config.cluster) }
         if config.server.ioBackend != lifecycle.setup.config.server.ioBackend {
             outcome.kept.append("server.io_backend: applied to the workers; the supervisor needs a restart")
         }

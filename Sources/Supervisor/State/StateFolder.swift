@@ -98,8 +98,7 @@ final class StateFolder {
         let what =
             switch name {
             case "agents.key", "clients.key":
-                "was missing and has been created anew, so earlier invites may no longer work (a key that came from the gossip key is the "
-                    + "same again; to end its invites, overwrite it with the output of piko token key)"
+                "was missing and has been created anew, so earlier invites no longer work here (all nodes need the same file)"
             case "revoked.yaml": "was missing and has been created empty, so revoked tokens may work again"
             case RecordFile.name: "was damaged, so users, revocations and certificates may be missing unless another node has them"
             case StateFormat.leases.name: "was damaged, so other endpoints may claim the hosts and ports that it held"

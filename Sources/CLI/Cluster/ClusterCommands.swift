@@ -1,0 +1,120 @@
+// The commands that grow a cluster and change what its nodes share.
+
+internal import PikoBase
+internal import PikoConfig
+internal import PikoHelpers
+internal import PikoJSON
+internal import PikoNodeState
+internal import PikoReactor
+internal import PikoServerSettings
+
+/// `piko server invite-node`, `apply` and `new-keys`. Each asks the server on this machine.
+enum ClusterCommands {
+    static let address = FlagSpec(
+        name: "address", placeholder: "IP[:PORT]", help: "Where other nodes reach this machine. Piko picks an address if you don't.")
+
+    static let inviteNode = CommandSpec(
+        name: "invite-node", summary: "Let another machine join this server's cluster.",
+        details: """
+            Prints a piko server join command that works once. The first time, it also opens the gossip port to other machines, and \
+            makes this server's settings those of the cluster. The server needs a domain, and keeps serving.
+            """,
+        command: .serverInviteNode,
+        flags: [address, FlagSpec(name: "ttl", placeholder: "DURATION", defaultText: "1h", help: "How long the token works, up to 1h.")]
+            + ServerCommands.controlFlags,
+        examples: [ExampleSpec("piko server invite-node --address 10.0.0.1", "Let nodes talk over a private network:")])
+
+    static let apply = CommandSpec(
+        name: "apply", summary: "Change routes, rules and other settings on all nodes.",
+        details: """
+            Each key in FILE replaces that shared setting, and null removes it. Files that the keys name are sent along. Nothing \
+            changes unless every reachable node accepts the result. The exit status is 1 if a node does not use it.
+            """,
+        command: .serverApply, arguments: [ArgumentSpec(name: "FILE", help: "Settings, written as in a server's configuration file.")],
+        flags: ServerCommands.controlFlags, examples: [ExampleSpec("piko server apply shared.yaml", "Run it on any node:")])
+
+    static let newKeys = CommandSpec(
+        name: "new-keys", summary: "Lock out a machine that you no longer trust.",
+        details: """
+            Gives this node new keys, and tells no other node. It keeps all records and settings. The machines that you trust must \
+            join it again, and every user needs a new invite.
+            """,
+        command: .serverNewKeys,
+        flags: [FlagSpec(name: "yes", placeholder: "BOOL", isTruth: true, help: "Confirm that all invites end.")]
+            + ServerCommands.controlFlags, examples: [ExampleSpec("piko server new-keys --yes", "Run it on one node only:")])
+
+    static func value(_ flag: String, _ invocation: Invocation) -> String? { invocation.flags.last { $0.name == flag }?.value }
+
+    private static func ask(_ command: String, _ invocation: Invocation, _ request: JSONValue) throws(CommandFailure) -> JSONValue {
+        let config = try ConfigurationFile.load(ServerConfig.self, invocation, environment: ProgramEnvironment.variables)
+        return try ControlCommand.answer(command, config, request.allMembers, within: ControlCommand.changeTimeMax)
+    }
+
+    static func inviteNode(_ invocation: Invocation) throws(CommandFailure) -> String {
+        guard let life = try? Duration(settingText: value("ttl", invocation) ?? "1h"), life > .zero, life <= JoinToken.lifeMax else {
+            throw CommandFailure("piko: --ttl: is not a duration of up to 1h (for example 10m)")
+        }
+        let request = JSONValue(fields: [
+            "address": .text(value("address", invocation)), "milliseconds": .count(life.clampedNanoseconds / 1_000_000),
+        ])
+        let answer = try ask("invite-node", invocation, request)
+        let address = SocketAddress(text: answer.text("address"))
+        let short = address.flatMap { $0.port == JoinCommand.usualPort && $0.isIPv4 ? $0.host : nil } ?? answer.text("address")
+        let flags = (answer["flags"]?.allMembers ?? []).flatMap { ["--\($0.name)", $0.value.string ?? ""] }
+        Output.complain(
+            "The new machine must reach \(answer.text("address")) by TCP and UDP. Run this there within \(life.settingText):\n")
+        return (["piko", "server", "join", short, "--token", answer.text("token")] + flags).map(shellWord).joined(separator: " ") + "\n"
+    }
+
+    private static func shellWord(_ text: String) -> String {
+        if text.allSatisfy({ $0.isLetter || $0.isNumber || "-_./:".contains($0) }) { return text }
+        return "'" + text.map { $0 == "'" ? "'\\''" : String($0) }.joined() + "'"
+    }
+
+    static func apply(_ invocation: Invocation) throws(CommandFailure) -> Int32 {
+        let (request, local) = try ConfigurationFile.reporting { () throws(ConfigError) in try readPatch(invocation) }
+        let answer = try ask("apply", invocation, request)
+        let nodes = (answer["nodes"]?.allMembers ?? []).map { (name: $0.name, complaint: $0.value.string ?? "") }
+        var lines = nodes.map { "\($0.name): \($0.complaint.isEmpty ? "applied" : $0.complaint)" }
+        lines += (answer["unreachable"]?.allStrings ?? []).map { "\($0): unreachable; it gets the settings when it returns" }
+        let skipped = local + (answer["skipped"]?.allStrings ?? [])
+        if !skipped.isEmpty { lines.append("Not applied, because each machine has its own: \(skipped.joined(separator: ", "))") }
+        let isPrinted = Output.print(lines.map { VisibleText.escaping($0) + "\n" }.joined())
+        if let failure = answer["failure"]?.string { throw CommandFailure("piko: \(failure)") }
+        return isPrinted && nodes.allSatisfy(\.complaint.isEmpty) ? 0 : 1
+    }
+
+    private static func readPatch(_ invocation: Invocation) throws(ConfigError) -> (request: JSONValue, local: [String]) {
+        let (path, environment) = (invocation.arguments[0], ProgramEnvironment.variables)
+        let file: ConfigFile
+        do throws(SystemError) {
+            file = ConfigFile(name: path, bytes: try FileContents.read(path, bytesMax: ConfigFile.bytesMax))
+        } catch {
+            throw ConfigError("\(error)")
+        }
+        var bare = invocation
+        bare.flags.removeAll { $0.name == "server.control-socket" }
+        let expanded = invocation.expandsEnvironment ? try EnvironmentExpansion.expand(file.normalised, environment: environment) : file
+        let nulls = SettingValues.nulls(in: expanded)
+        let values = try SettingValues(bare, file: file, environment: environment).removing(nulls)
+        let bundle = try SettingsBundle(values.filter(SharedKeys.contains), read: FileContents.read)
+        if bundle.values.texts.isEmpty, nulls.isEmpty {
+            throw ConfigError("\(path): has no setting that nodes share; docs/running-a-cluster.md lists them")
+        }
+        try SharedKeys.checkSize(bundle)
+        let request = JSONValue(fields: ["settings": bundle.json, "remove": JSONValue(strings: nulls)])
+        return (request, values.keys.filter { !SharedKeys.contains($0) })
+    }
+
+    static func newKeys(_ invocation: Invocation) throws(CommandFailure) -> String {
+        guard value("yes", invocation)?.lowercased() == "true" else {
+            throw CommandFailure("piko: new keys end every invite and separate this node from all others; add --yes to go on")
+        }
+        let answer = try ask("new-keys", invocation, .null)
+        let (nodes, secrets) = (answer["nodes"]?.allStrings ?? [], answer["secrets"]?.allStrings ?? [])
+        var lines = ["This node has new keys. Give each user a new invite."]
+        if !nodes.isEmpty { lines.append("These nodes are locked out until they join again: \(nodes.joined(separator: ", "))") }
+        if !secrets.isEmpty { lines.append("They also know these settings, so replace them: \(secrets.joined(separator: ", "))") }
+        return (lines + ["docs/running-a-cluster.md lists the remaining steps."]).map { VisibleText.escaping($0) + "\n" }.joined()
+    }
+}

@@ -1,0 +1,82 @@
+// `piko server join`: fetches a cluster's keys and settings, and starts this machine's node.
+
+internal import PikoBase
+internal import PikoConfig
+internal import PikoHelpers
+internal import PikoJSON
+internal import PikoNodeState
+internal import PikoReactor
+internal import PikoRecords
+internal import PikoServerSettings
+internal import PikoText
+
+/// Checks all that it can before it uses the token up.
+enum JoinCommand {
+    static let usualPort = ServerConfig().cluster.gossip.bindAddress.port
+
+    static let spec = CommandSpec(
+        name: "join", summary: "Make this machine a node of a cluster.",
+        details: """
+            Gets the keys and settings from the node that ran piko server invite-node. With the Debian package, root's command sets up \
+            the service. Otherwise the node runs in the foreground, and a plain piko server starts it again later. Flags of piko server \
+            become this node's own settings.
+            """,
+        command: .serverJoin, arguments: [ArgumentSpec(name: "ADDRESS", help: "The inviting node, as invite-node printed it.")],
+        flags: [
+            FlagSpec(name: "token", placeholder: "TOKEN", help: "The token. Without this flag, it is read from standard input."),
+            ClusterCommands.address,
+        ] + ServerConfig.keys.map(FlagSpec.init), commonFlags: ["token", "address", "server.state-dir"],
+        examples: [ExampleSpec("piko server join 10.0.0.1 --token TOKEN", "Run the line that invite-node printed:")])
+
+    static func run(_ invocation: Invocation) throws(CommandFailure) -> String {
+        let target = invocation.arguments[0]
+        guard let (host, port) = AddressText.split(target, defaultPort: usualPort) else {
+            throw CommandFailure("piko: \"\(VisibleText.escaping(target))\" is not an address (for example 10.0.0.1 or 10.0.0.1:8003)")
+        }
+        let install = try NodeInstall(invocation)
+        let text = ClusterCommands.value("token", invocation) ?? Console.readSecret(prompt: "Token: ", bytesMax: 1_024)
+        guard let token = JoinToken(text: trimmed(text)) else {
+            throw CommandFailure("piko: the token is incomplete or mistyped; copy all of it from piko server invite-node")
+        }
+        guard let peer = try Questioner().resolve(host, port).first else { throw CommandFailure("piko: \(host) has no address") }
+        let address = try ownAddress(ClusterCommands.value("address", invocation) ?? "", towards: peer, isFree: !install.isService)
+        let request = JSONValue(fields: [
+            "time": .count(SystemClock.unixNanoseconds / 1_000_000_000), "address": .string(address.advertised.description),
+            "flags": JSONValue(strings: invocation.flags.map(\.name)),
+        ])
+        let answer = try GuestCall.ask(peer, token, request)
+        do throws(CommandFailure) {
+            let settings = try ConfigurationFile.reporting { () throws(ConfigError) in try SharedKeys.bundle(answer["settings"]) }
+            let proxy = ClusterCommands.value("proxy.bind-addr", invocation) ?? settings.values["proxy.bind_addr"]
+            let id = (ClusterCommands.value("cluster.node-id-prefix", invocation) ?? "") + Hex.encode(Random.bytes(4))
+            var node = address.settings(nodeID: id, proxy: proxy)
+            node.texts["cluster.join"] = answer["peers"]?.allStrings
+            var files = settings.stateFiles(as: StoredSettings.sharedName)
+            for name in JoinToken.tokenKeyNames + [StoredSettings.clusterKeyName, RecordsKey.fileName] {
+                files[name] = answer["keys"]?[name]?.base64Bytes
+            }
+            files[StoredSettings.nodeName] = node.yaml
+            let domain = settings.values["server.domain"]
+            let note = "This machine is a node of \(domain). Add its public address to the DNS records \(domain) and *.\(domain).\n"
+            return try install.start(files: files, note: note)
+        } catch {
+            throw CommandFailure("\(error.message)\nThe token is used now. Get a new one with piko server invite-node.")
+        }
+    }
+
+    /// `isFree`: whether no server of ours may hold the port.
+    private static func ownAddress(_ text: String, towards peer: SocketAddress, isFree: Bool) throws(CommandFailure) -> NodeAddress {
+        guard let source = SocketAddress.source(towards: peer), let usual = SocketAddress(address: "\(source)", port: peer.port) else {
+            throw CommandFailure("piko: this machine has no route to \(peer); invite-node --address chooses another address")
+        }
+        let address = try ConfigurationFile.reporting { () throws(ConfigError) in
+            try NodeAddress(text, usual: usual, machine: SocketAddress.ofMachine)
+        }
+        do throws(SystemError) {
+            if isFree { _ = try Listener.bind(address.bound) }
+        } catch {
+            throw CommandFailure("piko: cannot open the gossip port \(address.bound): \(error); choose another with --address IP:PORT")
+        }
+        return address
+    }
+}

@@ -1,0 +1,223 @@
+// `piko server invite-node`, the answer to `piko server join`, and `piko server new-keys`: who has the cluster's keys.
+
+import PikoBase
+import PikoConfig
+import PikoCrypto
+import PikoGossip
+import PikoJSON
+import PikoNodeState
+import PikoReactor
+import PikoRecords
+import PikoServerSettings
+import PikoTelemetry
+
+/// Lets other machines join a server that has a domain.
+final class NodeInviter: NodeFeature {
+    private typealias Turn = SettingsEditor.Turn
+
+    private let parts: NodeParts
+    private let lifecycle: Lifecycle
+    private let editor: SettingsEditor
+    private let shared: SharedSettings
+    private let cluster: () -> Cluster?
+    private var invitations = Invitations()
+    private var keysDifferSince: UInt64?
+
+    /// A digest of the token keys, by which a node notices that it has others.
+    private static let digestKey = RecordKey(.settings, "token-keys")
+    /// In seconds. Nodes refuse each other's requests at twice as much.
+    private static let clockDifferenceMax: Int64 = 15
+    private static let peersMax = 16
+
+    init(_ parts: NodeParts, lifecycle: Lifecycle, editor: SettingsEditor, shared: SharedSettings, cluster: @escaping () -> Cluster?) {
+        self.parts = parts
+        self.lifecycle = lifecycle
+        self.editor = editor
+        self.shared = shared
+        self.cluster = cluster
+    }
+
+    private var config: ServerConfig { lifecycle.setup.config }
+
+    func start() {
+        parts.calls.guestSecrets = { [unowned self] in invitations.secrets }
+        parts.calls.serveGuest = { [unowned self] secret, request, reply in
+            do throws(ConfigError) {
+                reply(try redeem(secret, JSONValue(document: request) ?? .null).documentBytes)
+            } catch {
+                parts.log.warn(.cluster, "a machine could not join") { $0.field("err", error.message) }
+                reply(JSONValue(fields: ["error": .string(error.message)]).documentBytes)
+            }
+        }
+    }
+
+    var commands: [String: ControlCommand] { ["invite-node": editor.command(invite), "new-keys": editor.command(replaceKeys)] }
+    var unfinishedWork: UnfinishedWork? { editor.isBusy ? .brief : nil }
+
+    var problems: [Problem] {
+        let differs = parts.records.value(Self.digestKey).map { !parts.records.peers.isEmpty && $0 != keyDigest } ?? false
+        keysDifferSince = differs ? keysDifferSince ?? StateFolder.now : nil
+        let text = "agents.key or clients.key differs from the cluster's, so invites fail here; join this node again"
+        return keysDifferSince.map { [Problem(.configuration, .critical, since: $0, text)] } ?? []
+    }
+
+    private var tokenKeys: [String: [UInt8]] {
+        var files: [String: [UInt8]] = [:]
+        for name in JoinToken.tokenKeyNames { files[name] = try? FileContents.readFile("\(config.stateFolder)/\(name)", bytesMax: 65_536) }
+        return files
+    }
+
+    private var keyDigest: [UInt8] { SHA256.hash(tokenKeys.sorted { $0.key < $1.key }.flatMap(\.value)) }
+
+    // MARK: Inviting
+
+    private func invite(_ request: JSONValue, _ turn: Turn) throws(ConfigError) {
+        guard !config.server.domain.isEmpty, let cluster = cluster() else {
+            throw ConfigError("only a server with --domain can invite nodes; other servers need cluster.join (docs/cluster-by-hand.md)")
+        }
+        if let refusal = parts.records.refusal { throw ConfigError(refusal.description) }
+        let life = min(.milliseconds(request.number("milliseconds")), JoinToken.lifeMax)
+        var stored = try editor.read()
+        let text = request.text("address")
+        if !config.isAlone, text.isEmpty || [text, "\(text):\(cluster.gossipAddress.port)"].contains(cluster.machine.local.address.text) {
+            return publish(try firstSettings(stored), life: life, turn)
+        }
+        guard config.isAlone || cluster.known.isEmpty && stored.hasClusterKey else {
+            throw ConfigError("--address: the cluster knows this node as \(cluster.machine.local.address.text); leave the flag out")
+        }
+        let address = try chooseAddress(text, stored, current: cluster.gossipAddress)
+        stored.node = stored.node.removing(["cluster.gossip.advertise_addr", "proxy.advertise_addr"])
+            .merging(address.settings(nodeID: cluster.id, proxy: config.proxy.bindAddress.settingText))
+        let first = try firstSettings(stored)
+        var files = [StoredSettings.nodeName: stored.node.yaml]
+        if config.isAlone { files[StoredSettings.clusterKeyName] = DomainState.newKey() }
+        var sockets: GossipSockets?
+        do throws(SystemError) {
+            if address.bound != cluster.gossipAddress { sockets = try GossipSockets.open(address.bound) }
+        } catch {
+            throw ConfigError("cannot open the gossip port \(address.bound): \(error); choose another with --address IP:PORT")
+        }
+        try editor.reload(with: files, movesGossip: true) { [unowned self] failure in
+            if let failure { return turn.fail(failure) }
+            do throws(SystemError) {
+                try cluster.restart(config, sockets.take())
+            } catch {
+                return turn.fail("cannot move the gossip port: \(error); restart the server")
+            }
+            publish(first, life: life, turn)
+        }
+    }
+
+    private func chooseAddress(_ text: String, _ stored: StoredSettings, current: SocketAddress) throws(ConfigError) -> NodeAddress {
+        let machine = SocketAddress.ofMachine
+        var usual = AdvertisedAddresses.best(parts.ports.addresses(.proxy)) ?? AdvertisedAddresses.best(machine) ?? current
+        usual.port = current.port
+        let address = try NodeAddress(text, usual: usual, machine: machine)
+        guard stored.given["cluster.gossip.bind_addr"].isEmpty || address.bound == current else {
+            throw ConfigError("cluster.gossip.bind_addr: keeps other machines out; remove it from the server's file and flags")
+        }
+        return address
+    }
+
+    /// The first node's settings become the cluster's. Nil later, when an outdated file of this node must not undo an `apply`.
+    private func firstSettings(_ stored: StoredSettings) throws(ConfigError) -> SettingsBundle? {
+        let current = try shared.current()
+        guard parts.records.value(Self.digestKey) == nil || current.values["server.domain"].isEmpty else { return nil }
+        let own = try stored.ownSharedPart()
+        let bundle = try SettingsBundle(current.values.merging(own.values), files: current.files.merging(own.files) { $1 })
+        try SharedKeys.checkSize(bundle)
+        return bundle
+    }
+
+    private func publish(_ settings: SettingsBundle?, life: Duration, _ turn: Turn) {
+        parts.records.ensureKey { [unowned self] result in
+            if case .failure(let error) = result { return turn.fail(error.description) }
+            let changes = (settings.map { [SharedSettings.change(to: $0)] } ?? []) + [.set(Self.digestKey, keyDigest)]
+            guard settings != nil || cluster()?.known.isEmpty == true else { return issue(life, turn) }
+            parts.records.write(changes) { [unowned self] outcome in
+                if let refusal = outcome.refusal { turn.fail(refusal.description) } else { issue(life, turn) }
+            }
+        }
+    }
+
+    private func issue(_ life: Duration, _ turn: Turn) {
+        turn.attempt { () throws(ConfigError) in
+            let (token, flags) = (JoinToken(secret: Random.bytes(JoinToken.secretBytes)), try neededFlags())
+            guard invitations.add(token.secret, life: life, now: parts.loop.now) else {
+                throw ConfigError("\(Invitations.countMax) tokens are unused; use one, or wait until they expire")
+            }
+            AuditLog(parts.log).note(action: "node.invite", object: config.server.domain, detail: "for \(life.settingText)")
+            turn.finish(
+                JSONValue(fields: [
+                    "address": .text(cluster()?.machine.local.address.text), "token": .string(token.text),
+                    "flags": .object(flags.map { JSONMember($0.name, .string($0.value)) }),
+                ]))
+        }
+    }
+
+    private func neededFlags() throws(ConfigError) -> [FlagValue] {
+        SharedKeys.neededFlags(own: try editor.read().own, shared: try shared.current().values)
+    }
+
+    // MARK: Joining
+
+    /// A refusal leaves the token as it is.
+    private func redeem(_ secret: [UInt8], _ request: JSONValue) throws(ConfigError) -> JSONValue {
+        if let refusal = invitations.refusal(of: secret, now: parts.loop.now) {
+            throw ConfigError("\(refusal); get a new one with piko server invite-node")
+        }
+        let ahead = request.number("time") - Int64(StateFolder.now)
+        guard abs(ahead) <= Self.clockDifferenceMax else {
+            throw ConfigError("the new machine's clock is \(abs(ahead)) s \(ahead > 0 ? "ahead" : "behind"); synchronise both clocks")
+        }
+        let given = request["flags"]?.allStrings ?? []
+        if let flag = try neededFlags().first(where: { !given.contains($0.name) }) {
+            throw ConfigError("each node needs its own --\(flag.name); add that flag (the inviting node has \(flag.value))")
+        }
+        guard let cluster = cluster(), let recordsKey = parts.records.key, let clusterKey = config.cluster.gossip.secretKeys.first else {
+            throw ConfigError("the node has lost its cluster key; run piko server invite-node again")
+        }
+        let peers = [cluster.machine.local.address.text] + cluster.activeNodes.compactMap { cluster.known[$0]?.address.text }
+        if peers.contains(request.text("address")) {
+            throw ConfigError("a running node has the address \(request.text("address")); choose another with --address")
+        }
+        var files = tokenKeys
+        (files[StoredSettings.clusterKeyName], files[RecordsKey.fileName]) = (Array(clusterKey.utf8), Array(recordsKey.text.utf8))
+        let settings = try shared.current()
+        invitations.use(secret)
+        AuditLog(parts.log).note(action: "node.join", object: String(request.text("address").prefix(64)), author: "join token")
+        return JSONValue(fields: [
+            "settings": settings.json, "keys": .object(files.map { JSONMember($0.key, JSONValue(base64: $0.value)) }),
+            "peers": JSONValue(strings: Array(peers.prefix(Self.peersMax))),
+        ])
+    }
+
+    // MARK: New keys
+
+    /// Leaves the cluster with all its records. The new keys reach other machines only through `join`.
+    private func replaceKeys(_ request: JSONValue, _ turn: Turn) throws(ConfigError) {
+        var stored = try editor.read()
+        guard stored.hasClusterKey || config.isAlone else {
+            throw ConfigError("this server's keys come from its own configuration; replace them there (docs/cluster-by-hand.md)")
+        }
+        var files = tokenKeys.mapValues { _ in DomainState.newKey() }
+        if stored.hasClusterKey {
+            stored.node = stored.node.removing(["cluster.join"])
+            (files[StoredSettings.nodeName], files[StoredSettings.clusterKeyName]) = (stored.node.yaml, DomainState.newKey())
+        }
+        let (nodes, secrets) = (cluster()?.activeNodes ?? [], try shared.current().values.secretKeys)
+        invitations = Invitations()
+        try editor.reload(with: files) { [unowned self] failure in
+            if let failure { return turn.fail(failure) }
+            if let reason = parts.records.replaceKey(RecordsKey(bytes: Random.bytes(32))) {
+                return turn.fail("cannot replace the key of the records: \(reason); run the command again")
+            }
+            // Without new sockets, this can't fail.
+            try? cluster()?.restart(config, nil)
+            AuditLog(parts.log).note(action: "keys.replace", object: config.server.domain)
+            parts.records.write([.set(Self.digestKey, keyDigest)], isBestEffort: true) { _ in
+                turn.finish(JSONValue(fields: ["nodes": JSONValue(strings: nodes), "secrets": JSONValue(strings: secrets)]))
+            }
+        }
+    }
+}
