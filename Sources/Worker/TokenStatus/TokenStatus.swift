@@ -19,13 +19,13 @@ final class TokenStatus {
 
     private let questions: OnlineQuestions
     private unowned let upstream: UpstreamPort
-    private let leases: LeaseTable
+    private let kind: (_ endpoint: String) -> EndpointKind?
     private var second: UInt64 = 0
     /// Who has asked in that second, once for each request.
     private var askers: [String] = []
 
-    init(_ upstream: UpstreamPort, leases: LeaseTable, supervisor: SupervisorLink) {
-        (self.upstream, self.leases) = (upstream, leases)
+    init(_ upstream: UpstreamPort, supervisor: SupervisorLink, kind: @escaping (_ endpoint: String) -> EndpointKind?) {
+        (self.upstream, self.kind) = (upstream, kind)
         questions = OnlineQuestions(upstream.context.loop, supervisor)
     }
 
@@ -87,7 +87,7 @@ final class TokenStatus {
 
     private func row(_ name: String) -> JSONValue {
         let endpoint = upstream.routes.endpoint(named: name)
-        let url = leases.kind(of: name) ?? .http == .http ? upstream.publicURL(of: endpoint) : nil
+        let url = kind(name) ?? .http == .http ? upstream.publicURL(of: endpoint) : nil
         return JSONValue(fields: ["name": .string(endpoint.ownName), "url": url.map { .string($0) }])
     }
 
