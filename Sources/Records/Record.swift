@@ -81,6 +81,13 @@ public struct Record: Equatable, Sendable {
         return restrictions.reduce(192 + key.name.utf8.count + weight(latest)) { $0 + weight($1.write) }
     }
 
+    /// Identifies the record with its contents, at every node.
+    var hash: UInt64 {
+        var writer = RecordWriter()
+        writer.record(self)
+        return writer.hash
+    }
+
     func merged(with other: Record) -> Record {
         if isEnded != other.isEnded { return isEnded ? self : other }
         if isEnded { return other.latest < latest ? other : self }

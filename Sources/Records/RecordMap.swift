@@ -128,9 +128,7 @@ public struct RecordMap: Sendable {
     private mutating func put(_ record: Record) {
         remove(record.key)
         witness(record.latest.stamp.clock)
-        var writer = RecordWriter()
-        writer.record(record)
-        let entry = Entry(record: record, hash: writer.hash)
+        let entry = Entry(record: record, hash: record.hash)
         kinds[record.key.kind, default: [:]][record.key] = entry
         index(entry, isPresent: true)
     }

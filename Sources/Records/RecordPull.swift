@@ -11,7 +11,6 @@ struct RecordPull {
     private(set) var records: [Record] = []
     private(set) var clock: UInt64 = 0
     private var wanted: ArraySlice<UInt64> = []
-    private var fetched: Set<UInt64> = []
     private var bytes = 0
     private var comparisons = 0
     /// Whether a wanted record has changed at the other node since the last comparison.
@@ -35,11 +34,17 @@ struct RecordPull {
     mutating func next(after answer: RecordMessage, map: RecordMap) -> Step {
         switch answer {
         case .hashes(let hashes, let clock) where wanted.isEmpty:
+            // Keep only what the other node still has. If it has lost its disk, the rest may be half of a batch.
+            let current = Set(records.isEmpty ? [] : hashes)
+            var fetched: Set<UInt64> = []
+            records = records.filter { record in
+                let hash = record.hash
+                return current.contains(hash) && fetched.insert(hash).inserted
+            }
             wanted = hashes.filter { !fetched.contains($0) && map.record(withHash: $0) == nil }[...]
             (self.clock, isStale) = (clock, false)
             comparisons += 1
         case .records(let page, let covered) where covered > 0 && covered <= wanted.count:
-            fetched.formUnion(wanted.prefix(covered))
             wanted = wanted.dropFirst(covered)
             records += page
             bytes = page.reduce(bytes) { $0 + $1.weight }

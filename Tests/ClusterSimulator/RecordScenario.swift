@@ -165,7 +165,7 @@ public final class RecordScenario {
         var written: [Record] = []
         run.replica.write(changes, isKept: changes[0].isEnding) { [weak self, disks] outcome in
             let holders = outcome.confirmed.compactMap { Int($0) }.map { disks[$0] }
-            self?.confirmed += written.map { ($0, holders) }
+            for record in written { self?.noteConfirmed(record, on: holders) }
         }
         written = changes.compactMap { run.replica.map[$0.key] }.filter { $0.expires == nil }
     }
@@ -177,13 +177,25 @@ public final class RecordScenario {
         runs[node]?.replica.map.all.filter { $0.expires == nil }.sorted { $0.key < $1.key } ?? []
     }
 
+    private func noteConfirmed(_ record: Record, on holders: [SimulatedDisk]) {
+        confirmed.append((record, holders))
+        for disk in holders where disks.contains(where: { $0 === disk }) && !Self.includes(disk.synced, record) {
+            fail("a node has confirmed \(record.key) before its disk had it")
+        }
+    }
+
+    private static func includes(_ map: RecordMap, _ record: Record) -> Bool {
+        if map[record.key] == record { return true }
+        var merged = map
+        merged.insert([record])
+        return merged.digest == map.digest
+    }
+
     private func checkConfirmedWrites() {
-        guard var map = runs[0]?.replica.map else { return }
+        guard let map = runs[0]?.replica.map else { return }
         for (record, holders) in confirmed where holders.contains(where: { holder in disks.contains { $0 === holder } }) {
-            let found = map[record.key]
-            map.insert([record])
-            if map[record.key] != found { fail("a confirmed write of \(record.key) is lost") }
-            guard let found, !found.isEnded else { continue }
+            if !Self.includes(map, record) { fail("a confirmed write of \(record.key) is lost") }
+            guard let found = map[record.key], !found.isEnded else { continue }
             let unseen = record.restrictiveValues.filter { !seenRestrictions.contains($0) }
             if !unseen.isEmpty, !(unseen + [found.value]).allSatisfy(found.restrictiveValues.contains) {
                 fail("a write has beaten a restriction of \(record.key) that it had not seen")

@@ -10,7 +10,8 @@ final class SimulatedDisk {
     var bytes = RecordFile.bytes(of: RecordMap(), marker: marker)
     lazy var syncedSize = bytes.count
     var isFull = false
-    /// The endings that a sync has covered.
+    /// The records and the endings that a sync has covered.
+    var synced = RecordMap()
     var endings: Set<RecordKey> = []
 }
 
@@ -61,7 +62,7 @@ final class SimulatedReplica: ReplicaHost {
                 (disk.bytes, isBehind) = (RecordFile.bytes(of: replica.map, marker: SimulatedDisk.marker), false)
             }
             if isBehind { return done("the disk is full") }
-            (disk.syncedSize, disk.endings) = (disk.bytes.count, endings)
+            (disk.syncedSize, disk.synced, disk.endings) = (disk.bytes.count, replica.map, endings)
             done(nil)
         }
     }

@@ -51,6 +51,23 @@ private let ada = key("ada")
         #expect(lifted.value(ada) == [2] && lifted[ada]?.restrictions.count == RecordLimits.restrictionsMax)
     }
 
+    @Test(arguments: [true, false])
+    func aPullMergesNoHalfOfABatch(_ isWiped: Bool) throws {
+        var peer = try RecordMap().after([.set(ada, [1]), .set(key("bob"), [1])])
+        peer.limits.bytesMax = 1_280
+        var (own, pull, answers) = (RecordMap(), RecordPull(), 0)
+        var step = RecordPull.Step.ask(.compare(own.bucketDigests))
+        while case .ask(let request) = step {
+            if answers == 2 { peer = isWiped ? RecordMap() : try peer.after([.set(ada, [2]), .set(key("bob"), [2])]) }
+            var answer = RecordMessage.hashes(peer.hashes(differingFrom: own.bucketDigests), clock: 0)
+            if case .fetch(let hashes) = request { answer = RecordPull.page(hashes, of: peer) }
+            step = pull.next(after: answer, map: own)
+            answers += 1
+        }
+        own.insert(pull.records)
+        #expect(answers > 3 && own.digest == peer.digest)
+    }
+
     @Test func namesDifferByTheirBytes() throws {
         #expect(try RecordMap().after([.set(key("\u{e9}"), []), .set(key("e\u{301}"), [])]).count == 2)
     }
