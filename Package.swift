@@ -20,7 +20,7 @@ let swiftSettings: [SwiftSetting] = [
 
 /// Modules that do little for each request are compiled for size, which also takes less time.
 func settings(_ folder: String) -> [SwiftSetting] {
-    let cold = ["Config", "ServerSettings", "Control", "Fleet", "HelperJobs", "Helpers", "CLI", "Supervisor", "Kubernetes"]
+    let cold = ["Config", "ServerSettings", "Control", "Fleet", "HelperJobs", "Helpers", "Owners", "CLI", "Supervisor", "Kubernetes"]
     return swiftSettings + (cold.contains(folder) ? [.unsafeFlags(["-Osize"], .when(configuration: .release))] : [])
 }
 
@@ -127,16 +127,17 @@ let package = Package(
         library("Authentication", ["Crypto", "JSON", "Memory", "Base"]),
         library("Transport", ["Reactor", "Wire", "Crypto", "Telemetry", "Base", "Memory"]),
         library("Tunnels", ["Transport", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"]),
+        library("Owners", ["Records", "Gossip", "ServerSettings", "Authentication", "Reactor"]),
         library("Helpers", ["HelperJobs", "Tunnels", "Authentication"]),
 
         // Layer 4: the library for applications, and the programs.
         library("Piko", ["Tunnels", "Transport", "Reactor", "Config", "Telemetry", "Memory", "Base"]),
-        program("Supervisor", ["Records", "HelperJobs", "Reactor", "Gossip", "Authentication", "Crypto", "Control", "Config", "Telemetry", "Memory", "Base"]),
+        program("Supervisor", ["Owners", "Records", "HelperJobs", "Reactor", "Gossip", "Authentication", "Crypto", "Control", "Config", "Telemetry", "Memory", "Base"]),
         program("Worker", ["HelperJobs", "CAssets", "Transport", "Reactor", "Wire", "Control", "Authentication", "Crypto", "Config", "Telemetry", "Memory", "Base"]),
         library("Agent", ["Fleet", "CAssets", "Tunnels", "Transport", "Authentication", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"]),
         program("AgentEntry", ["Agent"], linking: agentLinking),
         program("Kubernetes", ["Agent", "Tunnels", "Transport", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"], linking: agentLinking),
-        program("CLI", ["Records", "Fleet", "Helpers", "Transport", "Authentication", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"]),
+        program("CLI", ["Owners", "Records", "Fleet", "Helpers", "Transport", "Authentication", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"]),
         program("DemoService", ["Reactor", "Wire", "Memory", "Base"]),
 
         // Layer 5: tests.

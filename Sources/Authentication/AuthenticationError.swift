@@ -19,6 +19,8 @@ public enum AuthenticationError: Error, Equatable, Sendable {
     case unknownTenant
     /// It has a good token, for something else.
     case notPermitted
+    /// It has a good token of a suspended user.
+    case suspended
 
     /// What the client is told, with status 401.
     public var text: StaticString {
@@ -30,11 +32,19 @@ public enum AuthenticationError: Error, Equatable, Sendable {
         case .expired: "expired token"
         case .unknownTenant: "unknown tenant"
         case .notPermitted: "endpoint not permitted"
+        case .suspended: "user suspended"
         }
     }
 
     /// For `x-piko-hint`. A token counts as revoked only after its signature was found good, so strangers learn nothing.
-    public var hint: StaticString? { self == .invalid(.revoked) ? "the token is revoked" : nil }
+    public var hint: StaticString? {
+        switch self {
+        case .invalid(.revoked): "the token is revoked"
+        case .invalid(.noUser): "this node has no record of the invite"
+        case .invalid(.blockedUser): "another owner has the user's name"
+        default: nil
+        }
+    }
 
     /// The cause for logs and metrics.
     public var cause: FailureCause {
@@ -50,7 +60,7 @@ public enum AuthenticationError: Error, Equatable, Sendable {
         case .invalid(.notYet): .tokenNotYetValid
         case .invalid(.issuer): .tokenIssuer
         case .invalid(.audience): .tokenAudience
-        case .invalid(.revoked): .tokenRevoked
+        case .invalid(.revoked), .invalid(.noUser), .invalid(.blockedUser), .suspended: .tokenRevoked
         }
     }
 
@@ -77,4 +87,6 @@ public enum TokenProblem: String, Equatable, Sendable, CaseIterable {
     case audience = "another audience"
     case noEndpoints = "it names no endpoints"
     case revoked = "it is revoked"
+    case noUser = "this node has no record of the invite"
+    case blockedUser = "another owner has its user's name"
 }

@@ -7,10 +7,10 @@ import PikoJSON
 
 /// A token's permission to claim hosts and ports. The default permits none.
 public struct ClaimPermission: Equatable, Sendable {
-    public private(set) var scope = ClaimScope()
+    public internal(set) var scope = ClaimScope()
     /// How many hosts and ports the token's subject may hold in the whole cluster.
     public private(set) var countMax = 32
-    /// A digest of `sub`, or of the token if it has none.
+    /// The user's ID, or else a digest of `sub`, or of the token if it has none.
     public internal(set) var holder: UInt64 = 0
 
     public init() {}

@@ -7,6 +7,7 @@ public struct EndpointPermission: Equatable, Sendable {
     private enum Extent: Equatable, Sendable {
         case any
         case names(exact: [[UInt8]], prefixes: [[UInt8]])
+        indirect case limited(EndpointPermission, without: [[UInt8]])
     }
 
     private let extent: Extent
@@ -29,10 +30,15 @@ public struct EndpointPermission: Equatable, Sendable {
         extent = .names(exact: exact, prefixes: prefixes)
     }
 
+    func without(_ names: [String]) -> EndpointPermission {
+        names.isEmpty ? self : EndpointPermission(extent: .limited(self, without: names.map { Array($0.utf8) }))
+    }
+
     /// The names as a token has them, for people; nil: every endpoint.
     public var names: [String]? {
         switch extent {
         case .any: nil
+        case .limited(let wider, _): wider.names
         case .names(let exact, let prefixes):
             exact.map { String(decoding: $0, as: UTF8.self) } + prefixes.map { String(decoding: $0, as: UTF8.self) + "*" }
         }
@@ -45,6 +51,7 @@ public struct EndpointPermission: Equatable, Sendable {
     public func permits(_ endpoint: [UInt8]) -> Bool {
         switch extent {
         case .any: true
+        case .limited(let wider, let withheld): !withheld.contains(endpoint) && wider.permits(endpoint)
         case .names(let exact, let prefixes): exact.contains(endpoint) || prefixes.contains { Self.begins(endpoint, with: $0) }
         }
     }

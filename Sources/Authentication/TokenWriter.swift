@@ -19,7 +19,7 @@ public struct NewToken: Equatable, Sendable {
     public var claimsMax: UInt32?
     public var managesFleet = false
     /// The header's `kid`, and the thumbprint of the key that a grant is bound to (`cnf.jkt`).
-    var keyIdentifier = ""
+    public var keyIdentifier = ""
     var keyThumbprint = ""
 
     public init() {}

@@ -5,6 +5,7 @@ internal import PikoConfig
 internal import PikoCrypto
 internal import PikoHelpers
 internal import PikoNodeState
+internal import PikoOwners
 internal import PikoReactor
 internal import PikoServerSettings
 
@@ -14,6 +15,8 @@ enum ServerCheck {
         let environment = ProgramEnvironment.variables
         let config = try ConfigurationFile.load(ServerConfig.self, invocation, environment: environment)
         let tenants = try readTenants(config, invocation.expandsEnvironment ? environment : nil)
+        let overlaps = OwnerFiles(folder: config.server.stateFolder(environment: environment)).book.held.mistakes(of: config)
+        guard overlaps.isEmpty else { throw CommandFailure(overlaps.map { ConfigError($0).description }.joined(separator: "\n")) }
         try checkFiles(config)
         try checkKeys(config)
         var text = "# The configuration is valid. The server would run with these settings:\n"
@@ -72,7 +75,9 @@ extension ServerCheck {
         let record = state.isEmpty ? nil : try? FileContents.readFile("\(state)/\(NameOwners.fileName)", bytesMax: 1 << 28)
         var owners = NameOwners(record: record ?? [])
         let refusals = owners.judge(tenants, broken: broken, config)
-        for (name, tenant) in tenants.sorted(by: { $0.key < $1.key }) {
+        let held = OwnerFiles(folder: state).heldNames(tenants: tenants.values + config.upstream.tenants, recorded: owners)
+        for (name, var tenant) in tenants.sorted(by: { $0.key < $1.key }) {
+            errors += owners.withhold({ held }, from: &tenant, in: name, config).map { ConfigError("\(folder)/\(name): \($0)").description }
             if let problem = whole.add(tenant, "\(folder)/\(name)", refused: refusals[name] ?? []).problem { errors.append(ConfigError(problem).description) }
         }
         errors += whole.mistakes.map { ConfigError($0.message).description }

@@ -44,9 +44,14 @@ final class Node {
         lifecycle: lifecycle, identity: identity, memory: memory, registry: registry, tls: tls, keySets: keySets, revocations: revocations,
         log: parts.log)
     private lazy var oldNodes = OldNodes(log: log)
+    private lazy var ownerTable = OwnerTable(parts, lifecycle: lifecycle, processes: processes, revocations: revocations)
+    private lazy var ownerFiles = OwnerFileWatch(parts, lifecycle: lifecycle, table: ownerTable) { [unowned self] in controlServer?.path }
+    private lazy var presence = UserPresence(parts, registry: registry, table: ownerTable)
     /// The one feature that the node calls by name: it decides whether a tunnel registers.
     private lazy var leases = LeaseKeeper(
-        parts, lifecycle: lifecycle, registry: registry, oldNodes: oldNodes, counters: counters, cluster: currentCluster)
+        parts, lifecycle: lifecycle, registry: registry, oldNodes: oldNodes, owners: ownerTable, counters: counters, cluster: currentCluster)
+    private lazy var owners = OwnerService(
+        parts, lifecycle: lifecycle, table: ownerTable, files: ownerFiles, presence: presence, leases: leases)
     private lazy var editor: SettingsEditor = .init(parts, lifecycle: lifecycle) { [unowned self] in reloader }
     private lazy var sharedSettings = SharedSettings(parts, editor: editor)
     /// They get each event in this order, and stop in reverse.
@@ -55,7 +60,7 @@ final class Node {
             for feature in features { feature.recordsStateChanged() }
             readiness.announce()
         },
-        leases,
+        ownerTable, leases, ownerFiles, presence, owners,
         FleetFeature(parts, registry: registry, oldNodes: oldNodes, counters: counters, cluster: currentCluster),
         CertificateFeature(parts, lifecycle: lifecycle, registry: registry, leases: leases, counters: counters, memory: memory),
         sharedSettings,
@@ -66,7 +71,7 @@ final class Node {
         parts, lifecycle: lifecycle, keySets: keySets, configurator: configurator, oldNodes: oldNodes)
     private lazy var reloader = Reloader(
         parts, lifecycle: lifecycle, pool: pool, registry: registry, ports: portUpdater, tenants: tenants, keySets: keySets,
-        revocations: revocations, configurator: configurator, oldNodes: oldNodes, cluster: currentCluster,
+        revocations: revocations, configurator: configurator, oldNodes: oldNodes, owners: ownerTable, cluster: currentCluster,
         portsMoved: { [unowned self] in logServing("server ports") })
     private lazy var handover = Handover(
         parts, lifecycle: lifecycle, identity: identity, memory: memory, registry: registry, pool: pool, keySets: keySets,
@@ -147,6 +152,7 @@ final class Node {
         }
         pool.configureLimits(setup.config)
         configurator.changed = { [unowned self] in for feature in features { feature.configurationChanged() } }
+        leases.disconnect = { [unowned self] in disconnects.carryOut($0.text, from: registry.nodeID) }
         keySets.changed = { [unowned self] in if !lifecycle.isFrozen { keys.refresh() } }
         lifecycle.startWorker = { [unowned pool] in pool.start($0, $1, $2, backend: $3.config.server.ioBackend.rawValue) }
         lifecycle.perform = { [unowned self] in perform($0) }

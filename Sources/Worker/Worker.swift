@@ -170,7 +170,7 @@ final class Worker {
     func receive(_ update: FeatureUpdate, _ descriptors: inout DescriptorList) {
         switch update {
         case .leases(let changes): for change in changes { leases.apply(change) }
-        case .users: break
+        case .users(let lines): disconnector.recheck(invites: authentications.told(users: lines))
         case .login(let answer): authentications.visitors.questions.answered(answer)
         case .certificates(let bytes): tls.automatic.take(descriptors.take(.file), bytes)
         case .fleetOrder, .pingDevice, .proofSpent: fleet.receive(update)

@@ -4,6 +4,7 @@ import PikoBase
 import PikoConfig
 import PikoControl
 import PikoGossip
+import PikoOwners
 import Testing
 
 @testable import PikoSupervisor

@@ -1,6 +1,7 @@
 // State files state their size in a way that the parsers skip.
 
 import PikoGossip
+import PikoOwners
 import Testing
 
 @testable import PikoServerSettings

@@ -9,7 +9,7 @@ import Testing
         "Supervisor/Certificates": ["CertificateFeature": ["Node"]],
         "Supervisor/Login": ["LoginService": ["Node"]],
         "Supervisor/Fleet": ["FleetFeature": ["Node"]],
-        "Supervisor/Leases": ["LeaseKeeper": ["Node", "CertificateFeature", "CertificateKeeper"]],
+        "Supervisor/Leases": ["LeaseKeeper": ["Node", "OwnerService", "CertificateFeature", "CertificateKeeper"]],
         "Worker/Certificates": [
             "AutomaticCertificates": ["WorkerTLS"], "HTTPChallenge": ["ProxyConnection", "Reception"], "TLSChallenge": ["Reception"],
             "CertificateWaits": ["Reception"], "AddressReport": ["UpstreamConnection", "AgentCalls"],

@@ -50,7 +50,7 @@ public struct FleetKeys: Sendable {
     private let secrets: [MessageAuthentication]
     private let tenant: String
 
-    /// Returns nil without a secret.
+    /// Returns nil without a secret. `tenant`: its name, or `NAME/ID` for a tenant with an owner's ID.
     public init?(secrets: [String], tenant: String) {
         self.secrets = secrets.filter { !$0.isEmpty }.map { MessageAuthentication(key: Array($0.utf8)) }
         self.tenant = tenant
@@ -138,7 +138,7 @@ public struct FleetKeys: Sendable {
         }
         for name in [subject, Array(token.subject.utf8)] {
             let marks = TokenMarks(subject: TokenDigest.subject(name), id: TokenDigest.id(id))
-            if revoked.contains(marks, tenant: Array(tenant.utf8)) { throw .revoked }
+            if revoked.contains(marks, tenant: Array(tenant.utf8.prefix { $0 != UInt8(ascii: "/") })) { throw .revoked }
         }
         var newGrant = token
         newGrant.keyThumbprint = thumbprint

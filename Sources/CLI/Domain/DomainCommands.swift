@@ -25,8 +25,8 @@ enum DomainCommands {
     static let invite = CommandSpec(
         name: "invite", summary: "Let someone open tunnels on a server that has a domain.",
         details: """
-            Prints a piko login command for the user NAME, who may then serve and reach the endpoints NAME and NAME-*. Run it on the \
-            server's machine, as root or as the server's user.
+            Prints a piko login command for the user NAME, who may then serve and reach the endpoints NAME and NAME-*. Run it on any \
+            node, as root or as the server's user. Inviting a user again adds a token and grants; piko users change takes grants back.
             """,
         command: .serverInvite, arguments: [ArgumentSpec(name: "NAME", help: "The user: lower-case letters and digits.")],
         flags: InviteConfig.keys.map(FlagSpec.init),

@@ -1,12 +1,10 @@
-// `piko server invite`: signs a user's tokens with the keys in the server's state folder, and revokes them.
-//
-// Each invite's `jti` is recorded, and revoking lists those. Revoking by `sub` would also end later invites for the same name.
+// `piko server invite`: finds the server by its state folder, and asks it to invite or end a user. `InviteFiles` does without a server.
 
-internal import PikoAuthentication
 internal import PikoBase
 internal import PikoConfig
-internal import PikoCrypto
 internal import PikoHelpers
+internal import PikoJSON
+internal import PikoOwners
 internal import PikoReactor
 internal import PikoServerSettings
 internal import PikoTelemetry
@@ -19,20 +17,22 @@ struct InviteCommand {
     private let files: DomainFiles
     private let terms: InviteTerms
     private let server: ServerURL
-
-    /// In the ID of an invite by SSH key.
-    private static let sshMark = "-ssh-"
+    /// Without the flag, an existing user keeps its limit.
+    private var setsLimit = false
 
     /// Returns the exit status. The line for the user goes to standard output, and explanations to standard error.
     static func run(_ invocation: Invocation) throws(CommandFailure) -> Int32 {
         let name = invocation.arguments[0]
-        if let problem = InviteConfig.problem(ofName: name) {
+        let isList = name == "list" && !invocation.flags.contains { $0.name == "revoke" }
+        if let problem = isList ? "is reserved; list the users with piko users list" : User.problem(ofName: name) {
             Output.complain("piko: NAME: \"\(VisibleText.escaping(name))\" \(problem)\n")
             return 2
         }
-        let command = try InviteCommand(name, try ConfigurationFile.load(InviteConfig.self, invocation, environment: [:]))
-        if command.config.revokes { return Output.print(try command.revoke()) ? 0 : 1 }
-        return Output.print(try command.config.sshKeyFile.isEmpty ? command.invite() : command.inviteBySSH()) ? 0 : 1
+        var command = try InviteCommand(name, try ConfigurationFile.load(InviteConfig.self, invocation, environment: [:]))
+        command.setsLimit = invocation.flags.contains { $0.name == "max-endpoints" }
+        let (text, answer) = try command.config.revokes ? command.revoke() : command.invite()
+        guard Output.print(text) else { return 1 }
+        return command.report(answer ?? .null) ? 0 : 1
     }
 
     private init(_ name: String, _ config: InviteConfig) throws(CommandFailure) {
@@ -66,26 +66,49 @@ struct InviteCommand {
         self.server = server
     }
 
-    private var record: String { "\(files.invites)/\(name)" }
+    private var stored: InviteFiles { InviteFiles(name: name, files: OwnerFiles(folder: files.folder), terms: terms) }
 
-    /// Runs `body` as the server's user, and alone.
-    private func inState<Value>(_ body: () throws(CommandFailure) -> Value) throws(CommandFailure) -> Value {
-        try FileAccess.asOwner(of: files.folder) { () throws(CommandFailure) in try FileAccess.locking(files.folder, body) }
+    /// Nil if no server with records and this state folder answers.
+    private func ask(_ fields: KeyValuePairs<String, JSONValue?>) -> JSONValue? {
+        guard !terms.controlSocket.isEmpty, let folder = ProgramEnvironment.realPath(files.folder) else { return nil }
+        var target = ServerConfig()
+        target.server.controlSocket = terms.controlSocket
+        let request = JSONValue(fields: fields).updating(fields: ["name": .string(name), "folder": .string(folder)])
+        let answer = try? ControlCommand.answer("invite", target, request.allMembers, within: ControlCommand.changeTimeMax)
+        return answer.flatMap { $0.allMembers.isEmpty ? nil : $0 }
+    }
+
+    private func refusal(_ answer: JSONValue?) -> CommandFailure? {
+        answer?["refusal"]?.string.map { CommandFailure("piko: \(VisibleText.escaping($0))") }
+    }
+
+    /// Names the nodes that have the change. Returns whether all live nodes do.
+    private func report(_ answer: JSONValue) -> Bool {
+        func nodes(_ key: String) -> String? { answer.items(key).isEmpty ? nil : answer[key]?.allStrings.joined(separator: ", ") }
+        let isAlone = ["confirmed", "too_old", "unreachable"].flatMap(answer.items).count < 2 && answer["failure"] == nil
+        let lines = [
+            isAlone ? nil : nodes("confirmed").map { "Stored on \($0)." },
+            nodes("unreachable").map { "These nodes are unreachable, and get the change when they return: \($0)." },
+            answer["suspended"] == .bool(true) ? "Warning: \(name) is suspended; see piko users --help." : nil,
+            answer["failure"]?.string.map { "piko: \($0)" },
+            config.revokes ? nodes("too_old").map { "Copy \(terms.revocationFile) to the nodes with an older version: \($0)." } : nil,
+        ]
+        for case let line? in lines { Output.complain(VisibleText.escaping(line) + "\n") }
+        return answer["failure"] == nil
     }
 
     // MARK: Inviting
 
-    private func invite() throws(CommandFailure) -> String {
-        let (token, expiry) = try issue(id: newID("-"), endpoints: [name, name + "-*"])
-        Output.complain("Invited \(name) \(expiry), for the endpoints \(name) and \(name)-*. Send \(name) this command privately:\n")
-        return "piko login \(terms.url)\(terms.unusualForwardURL.map { " --forward-url " + $0 } ?? "") --token \(token.text)\n"
-    }
-
-    private func inviteBySSH() throws(CommandFailure) -> String {
-        let ssh = try SSHAccess(keyFile: config.sshKeyFile, for: name)
-        let id = newID(Self.sshMark)
-        let (token, expiry) = try issue(id: id, endpoints: [name])
-        let (line, command) = try ssh.install(token: token.agent, id: id, server: server)
+    private func invite() throws(CommandFailure) -> (String, JSONValue?) {
+        let ssh = config.sshKeyFile.isEmpty ? nil : try SSHAccess(keyFile: config.sshKeyFile, for: name)
+        let order = InviteOrder(for: name, lasting: config.expires, isForSSH: ssh != nil)
+        let (token, answer) = try issue(order)
+        let expiry = order.expiry.map { "until " + Timestamp.text(unixSeconds: $0).prefix(10) } ?? "without an end"
+        guard let ssh else {
+            Output.complain("Invited \(name) \(expiry), for the endpoints \(name) and \(name)-*. Send \(name) this command privately:\n")
+            return (terms.login(token) + "\n", answer)
+        }
+        let (line, command) = try ssh.install(token: token.agent, id: order.id, server: server)
         for warning in ssh.warnings(url: terms.url) { Output.complain("Warning: \(VisibleText.escaping(warning))\n") }
         let address = terms.publicURL.split(separator: "*").joined(separator: name)
         Output.complain(
@@ -96,110 +119,51 @@ struct InviteCommand {
             Invited \(name) \(expiry). This command shares \(name)'s port 3000 at \(address). With -N it would serve nothing:
 
             """)
-        return command + "\n"
+        return (command + "\n", answer)
     }
 
-    private func newID(_ mark: String) -> String { name + mark + String(Random.number(), radix: 36) }
-
-    private func issue(id: String, endpoints: [String]) throws(CommandFailure) -> (token: InviteToken, expiry: String) {
-        guard !terms.agents.keyFile.isEmpty else {
-            throw CommandFailure("piko: invites need upstream.auth.hmac_secret_key_file and no tenants; use piko token create instead")
+    private func issue(_ order: InviteOrder) throws(CommandFailure) -> (InviteToken, JSONValue?) {
+        try stored.checkRecord()
+        let answer = ask([
+            "id": .string(order.id), "expiry": order.expiry.map(JSONValue.init(unsigned:)), "hosts": JSONValue(strings: config.hosts),
+            "ports": JSONValue(strings: config.ports), "reach": JSONValue(strings: config.reach),
+            "max_endpoints": setsLimit ? .count(config.endpointsMax) : nil,
+        ])
+        if let refusal = refusal(answer) { throw refusal }
+        guard let answer else {
+            guard config.reach.isEmpty else { throw CommandFailure("piko: --reach: needs a running server of this version; start it") }
+            return (try stored.invite(order, (ClaimScope(hosts: config.hosts, ports: config.ports), config.endpointsMax)), nil)
         }
-        guard !terms.reserves(name) else {
-            throw CommandFailure("piko: \(name) could serve an endpoint that the server uses for forward_auth; choose another name")
+        guard let token = InviteToken(text: answer.text("token")), SSHRules.needsNoQuoting(token.agent + token.client) else {
+            throw CommandFailure("piko: the server's answer has no token; check that piko and the server have the same version")
         }
-        var client = NewToken()
-        (client.endpoints, client.subject, client.id) = (endpoints, name, id)
-        if config.expires > .zero {
-            client.expiry = SystemClock.unixNanoseconds / 1_000_000_000 + max(1, UInt64(clamping: config.expires.components.seconds))
-        }
-        var agent = client
-        // No limit on an agent's streams: it would turn its data connections off.
-        agent.limits = QuotaLimits(tunnels: UInt32(4 * config.endpointsMax), endpoints: UInt32(config.endpointsMax))
-        agent.claimable = ClaimScope(hosts: config.hosts, ports: config.ports)
-        client.limits = QuotaLimits(streams: 1_024)
-        let token = try inState { () throws(CommandFailure) in
-            try checkRecord()
-            let token = InviteToken(agent: try sign(agent, terms.agents), client: try sign(client, terms.clients))
-            do throws(SystemError) {
-                try FileAccess.makeFolders(files.invites)
-                try FileContents.replace(record, with: Array((try recordedIDs() + [agent.id]).map { $0 + "\n" }.joined().utf8))
-            } catch {
-                throw CommandFailure("piko: cannot record the invite: \(error)")
-            }
-            return token
-        }
-        return (token, agent.expiry.map { "until " + Timestamp.text(unixSeconds: $0).prefix(10) } ?? "without an end")
-    }
-
-    private func sign(_ claims: NewToken, _ signing: InviteTerms.Signing) throws(CommandFailure) -> String {
-        guard !signing.keyFile.isEmpty else { return "" }
-        var token = claims
-        (token.issuer, token.audience) = (signing.issuer, signing.audience)
-        do {
-            let secret = try SecretFile.read(signing.keyFile, "the server's key", FileContents.readFile)
-            return token.signed(with: try SigningKey(secret: Array(secret.utf8)))
-        } catch {
-            throw CommandFailure("piko: \((error as? ConfigError)?.message ?? "\(signing.keyFile): is not a usable key")")
-        }
-    }
-
-    private func recordedIDs() throws(SystemError) -> [String] {
-        if FileAccess.isMissing(record) { return [] }
-        return try FileContents.readFile(record, bytesMax: 1_048_576).split(separator: 0x0a).map { String(decoding: $0, as: UTF8.self) }
-    }
-
-    /// A record that has lost an ID would leave that invite valid after `--revoke`.
-    private func checkRecord() throws(CommandFailure) {
-        guard let bytes = try? FileContents.readFile(record, bytesMax: 1_048_576), bytes.last != 0x0a || bytes.contains(0) else { return }
-        throw CommandFailure(
-            """
-            piko: \(record) is damaged, so not all invites of \(name) are known. To end all of them for good, add "- sub: \(name)" to \
-            \(VisibleText.escaping(terms.revocationFile)). Then remove the damaged file.
-            """)
+        return (token, answer)
     }
 
     // MARK: Revoking
 
-    private func revoke() throws(CommandFailure) -> String {
-        let ids = try inState { () throws(CommandFailure) in
-            let ids: [String]
-            do throws(SystemError) {
-                ids = try recordedIDs().filter { !$0.utf8.contains(0) }
-            } catch {
-                throw CommandFailure("piko: \(error)")
-            }
-            if !ids.isEmpty { try addRevocations(ids) }
-            try checkRecord()
-            guard !ids.isEmpty else {
-                let known = ((try? FileContents.names(in: files.invites)) ?? []).prefix(20).joined(separator: ", ")
-                throw CommandFailure("piko: \(name) has no invite from this server" + (known.isEmpty ? "" : "; it has invited \(known)"))
-            }
-            return ids
+    private func revoke() throws(CommandFailure) -> (String, JSONValue?) {
+        let answer = ask(["revoke": .bool(true)])
+        if let refusal = refusal(answer), answer?["unknown"] != .bool(true) { throw refusal }
+        let ids = answer == nil ? try stored.revoke() : answer?["ids"]?.allStrings ?? []
+        try stored.checkRecord()
+        // The user may have ended earlier, at another node or without root.
+        let ended = ids + stored.files.locking { stored.files.book.revoked.filter { $0.part == .id }.map(\.value) }
+        let isRoot = ProgramEnvironment.userIdentifier == 0
+        let hadKey = try SSHAccess.remove(ids: (isRoot ? ended : ids).filter { $0.hasPrefix(name + InviteOrder.sshMark) })
+        // The record goes last, so that the command can be repeated after a failure.
+        stored.forget(ended)
+        guard !ids.isEmpty else {
+            if hadKey { return ("\(name) was revoked earlier. The SSH key is removed.\n", nil) }
+            throw refusal(answer) ?? CommandFailure("piko: \(name) has no invite from this server")
         }
-        let byKey = ids.filter { $0.contains(Self.sshMark) }
-        if !byKey.isEmpty { try SSHAccess.remove(ids: byKey) }
-        // The record goes last, so that the command can be repeated after a failure. It stays if it has a new invite meanwhile.
-        try inState { if (try? recordedIDs()) == ids { FileContents.remove(record) } }
-        var text = "Revoked \(ids.count == 1 ? "the invite" : "\(ids.count) invites") of \(name). The tunnels close within two seconds.\n"
-        if !byKey.isEmpty { text += "The SSH key is removed. An SSH connection that is still open stays, but gets no requests.\n" }
-        return text + "In a cluster, copy \(VisibleText.escaping(terms.revocationFile)) to the other nodes.\n"
-    }
-
-    /// Appends to the list, so that the operator's entries and comments stay.
-    private func addRevocations(_ ids: [String]) throws(CommandFailure) {
-        let path = terms.revocationFile
-        guard !path.isEmpty else { throw CommandFailure("piko: the server has no list of revoked tokens; set \(RevocationFile.key)") }
-        let lines = ids.map { "- jti: \($0)\n" }.joined()
-        do {
-            let old = try FileContents.readFile(path, bytesMax: RevocationFile.bytesMax)
-            guard let entries = try RevocationFile.parse(ConfigFile(name: path, bytes: old)) else { throw RevocationFile.blank(path) }
-            let new = (entries.isEmpty ? [] : old.last == 0x0a ? old : old + [0x0a]) + Array(lines.utf8)
-            let listed = Set((try RevocationFile.parse(ConfigFile(name: path, bytes: new)) ?? []).map(\.value))
-            guard listed.isSuperset(of: ids) else { throw ConfigError("\(path): can't be extended; save it as UTF-8") }
-            try FileContents.replace(path, with: new)
-        } catch {
-            throw CommandFailure("piko: cannot revoke: \(error)\nAdd these entries to \(path) yourself:\n\(lines.dropLast())")
+        var text = "Revoked \(ids.count == 1 ? "the invite" : "\(ids.count) invites") of \(name). The tunnels close within two seconds"
+        text += answer == nil ? ".\n" : ", and the hosts and ports are free.\n"
+        if hadKey { text += "The SSH key is removed.\n" }
+        if answer == nil {
+            text += "This server is stopped or has an older version. In a cluster, revoke \(name) on another node too, or copy "
+            text += "\(VisibleText.escaping(terms.revocationFile)) to all nodes.\n"
         }
+        return (text, answer)
     }
 }

@@ -131,17 +131,18 @@ struct SSHAccess {
         return port
     }
 
-    /// Removes the keys and tokens of these invites.
-    static func remove(ids: [String]) throws(CommandFailure) {
+    /// Removes the keys and tokens of these invites from this machine. Returns whether there were any.
+    static func remove(ids: [String]) throws(CommandFailure) -> Bool {
+        guard !ids.isEmpty, let group = FileAccess.group(ofUser: SSHRules.user), !FileAccess.isMissing(keysFile) else { return false }
         guard ProgramEnvironment.userIdentifier == 0 else {
             throw CommandFailure("piko: the tokens are revoked, but the user's SSH key is still installed; repeat this command as root")
         }
-        guard let group = FileAccess.group(ofUser: SSHRules.user), !FileAccess.isMissing(keysFile) else { return }
-        try FileAccess.locking(folder) { () throws(CommandFailure) in
-            let files = ids.filter { !$0.contains("/") }.map(tokenFile)
-            let kept = try lines().filter { line in !files.contains { line.contains(" \($0) ") } }
+        return try FileAccess.locking(folder) { () throws(CommandFailure) in
+            let (files, all) = (ids.filter { !$0.contains("/") }.map(tokenFile), try lines())
+            let kept = all.filter { line in !files.contains { line.contains(" \($0) ") } }
             try write(kept.map(expiring), to: keysFile, group: group)
             for file in files { FileContents.remove(file) }
+            return kept.count < all.count
         }
     }
 

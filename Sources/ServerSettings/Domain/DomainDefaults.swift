@@ -89,9 +89,7 @@ public struct DomainDefaults {
 
     private func applyAccess(to config: inout ServerConfig) {
         let files = DomainFiles(folder: config.server.stateFolder)
-        if !config.upstream.auth.isEnabled, config.upstream.tenants.isEmpty, config.upstream.tenantsFolder.isEmpty {
-            config.upstream.auth.hmacSecretKeyFile = files.agentKey
-        }
+        if !config.upstream.auth.isEnabled { config.upstream.auth.hmacSecretKeyFile = files.agentKey }
         // An operator who configures clients' tokens expects every client to need one, even if the section came out empty.
         let isPrivate = given.has("proxy.auth")
         if !config.proxy.auth.isEnabled { config.proxy.auth.hmacSecretKeyFile = files.clientKey }

@@ -64,17 +64,20 @@ public struct InviteTerms: Equatable, Sendable {
     public var agents = Signing()
     public var clients = Signing()
     public var revocationFile = ""
-    /// The names whose invite would cover a forward auth service, with spaces between them.
+    /// The names whose invite would cover one of the operator's endpoints, with spaces between them.
     var reservedNames = ""
+    /// Empty if the server has none, or knows no records.
+    public var controlSocket = ""
 
     private static let fields: [(name: String, property: Property<InviteTerms, String>)] = [
         ("url", \.url), ("public_url", \.publicURL), ("agents.key_file", \.agents.keyFile), ("agents.issuer", \.agents.issuer),
         ("agents.audience", \.agents.audience), ("clients.key_file", \.clients.keyFile), ("clients.issuer", \.clients.issuer),
         ("clients.audience", \.clients.audience), ("revoked_tokens_file", \.revocationFile), ("reserved", \.reservedNames),
+        ("control_socket", \.controlSocket),
     ]
 
     /// `folder`: the server's working directory.
-    public init(_ config: ServerConfig, folder: String) {
+    public init(_ config: ServerConfig, folder: String, controlSocket: String = "") {
         func absolute(_ path: String) -> String { path.isEmpty || path.hasPrefix("/") ? path : "\(folder)/\(path)" }
         func signing(_ auth: AuthConfig) -> Signing {
             Signing(keyFile: absolute(auth.hmacSecretKeyFile), issuer: auth.issuer, audience: auth.audience)
@@ -83,11 +86,19 @@ public struct InviteTerms: Equatable, Sendable {
         let port = (config.sharesPort ? outside?.port : nil) ?? config.upstream.bindAddress.port
         url = ServerURL(host: config.upstream.host, port: port, isSecure: config.sharesPort || config.upstreamTLS.isEnabled).settingText
         publicURL = config.proxy.publicURL
-        if config.upstream.tenants.isEmpty, config.upstream.tenantsFolder.isEmpty { agents = signing(config.upstream.auth) }
+        agents = signing(config.upstream.auth)
         clients = signing(config.proxy.auth)
         revocationFile = absolute(config.server.revokedTokensFile)
-        let services = config.rules.endpoints.filter(\.hasForwardAuth).map { $0.forwardAuth.endpointID.lowercased().prefix { $0 != "-" } }
-        reservedNames = Set(services).sorted().joined(separator: " ")
+        self.controlSocket = absolute(controlSocket)
+        // The command reads at most 64 KiB.
+        let used = OperatorEndpoints(config)
+        let names = Set(used.authServices.keys).union(used.uses.keys.sorted().prefix(1_024)).filter { $0.utf8.count <= 32 }
+        reservedNames = names.sorted().joined(separator: " ")
+    }
+
+    /// The command for the invited user.
+    public func login(_ token: InviteToken) -> String {
+        "piko login \(url)\(unusualForwardURL.map { " --forward-url " + $0 } ?? "") --token \(token.text)"
     }
 
     public func reserves(_ name: String) -> Bool { reservedNames.split(separator: " ").contains { $0 == name } }

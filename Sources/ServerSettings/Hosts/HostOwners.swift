@@ -1,4 +1,5 @@
-// The one table of who owns a host: the server itself, the operator or one tenant. `check`, tenants' files and claims all ask it.
+// The one table of who owns a host, a port or an endpoint: the server itself, the operator, a tenant, a user or a fleet. `check`, tenants'
+// files, invites and claims all ask it.
 // Two tenants on one host could read each other's cookies. A tenant also can't have a name by which clients reach other tenants.
 
 public import PikoBase
@@ -29,11 +30,26 @@ public struct HostOwners {
     private var domains: [String: Domain] = [:]
     /// The hosts of public URLs without a "*".
     private var publicHosts: Set<String> = []
+    /// The tenants that may claim each host pattern and range of ports.
+    private var tenantHosts: [String: String] = [:]
+    private var tenantPorts: [(ports: ClosedRange<UInt16>, tenant: String)] = []
+    private var operatorEndpoints = OperatorEndpoints()
+    /// The tenant whose domain is the one in which endpoints without a tenant would be.
+    private var tenantOfUsualDomain: String?
+    public var held = HeldNames()
 
     /// The names of the operator and of all tenants.
     public init(_ config: ServerConfig) {
         self.init(operatorOf: config)
-        for tenant in config.upstream.tenants { add(tenant) }
+        operatorEndpoints = OperatorEndpoints(config)
+        let usual = PublicHost(url: config.proxy.publicURL).domain
+        for tenant in config.upstream.tenants {
+            add(tenant)
+            let scope = tenant.claims.scope
+            for pattern in scope.hosts { tenantHosts[pattern] = tenant.id }
+            tenantPorts += scope.ports.map { ($0, tenant.id) }
+            if tenant.domains.contains(where: { $0.lowercased() == usual }) { tenantOfUsualDomain = tenant.id }
+        }
     }
 
     /// The same, and the recorded names of the tenants that the configuration lacks.
@@ -87,7 +103,36 @@ public struct HostOwners {
         domains[name] = domain
     }
 
+    // MARK: Users
+
+    /// Why a new user can't have the name, or nil.
+    public func use(ofName name: String) -> String? {
+        if held.fleets.contains(name) { return "a fleet has devices named \(name)-*" }
+        return operatorEndpoints.uses[name] ?? tenantOfUsualDomain.map { "tenant \"\($0)\" has the server's domain" }
+    }
+
+    /// Who else has the host or port, or nil. A route to one of the user's own endpoints takes nothing.
+    public func rival(of user: String, for name: ClaimName) -> String? {
+        let owner = held.user(of: name)
+        if let owner, owner != user { return "the user \(owner)" }
+        if owner == nil, let tenant = tenant(thatMayClaim: name) { return "the tenant \(tenant)" }
+        guard case .host(let host) = name, let reason = reservation(of: host, against: user, of: "") else { return nil }
+        guard reason == .routed else { return "the server or a tenant" }
+        return (endpoints[host] ?? endpoints["*." + DomainName.parent(host)]).flatMap(HeldNames.firstWord) == user ? nil : "a route"
+    }
+
+    private func tenant(thatMayClaim name: ClaimName) -> String? {
+        if case .port(let port) = name { return tenantPorts.first { $0.ports.contains(port) }?.tenant }
+        return tenantHosts[name.text] ?? HeldNames.domains(of: name.text).dropFirst().compactMap { tenantHosts["*." + $0] }.first
+    }
+
     // MARK: Claims
+
+    /// Whether the name is set aside for a user or a tenant that does not have the endpoint.
+    public func isSetAside(_ name: ClaimName, against endpoint: String) -> Bool {
+        let word = HeldNames.firstWord(of: endpoint)
+        return held.user(of: name).map { $0 != word } ?? (word != nil && tenant(thatMayClaim: name) != nil)
+    }
 
     /// Why an agent of the endpoint can't claim the host, or nil. The nearest domain above the host decides.
     public func reservation(of host: String, against endpoint: String, of tenant: String) -> ClaimRefusal.Reason? {
@@ -118,7 +163,7 @@ public struct HostOwners {
     static func validate(_ config: ServerConfig) throws(ConfigError) {
         try validate(config.proxy.routes, "proxy.routes", countMax: operatorRoutesMax)
         var owners = HostOwners(operatorOf: config)
-        let hasTenants = !config.upstream.tenants.isEmpty || !config.upstream.tenantsFolder.isEmpty
+        let hasTenants = config.servesOnlyTenants
         for (index, route) in config.proxy.routes.enumerated() {
             if route.host == owners.agentHost { throw ConfigError("proxy.routes.\(index): \(owners.takenByAgents)") }
             if hasTenants, !route.endpointID.contains("/") {

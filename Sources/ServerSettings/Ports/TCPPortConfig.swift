@@ -108,7 +108,7 @@ public struct TCPPortConfig: Equatable, Sendable {
         if route != .endpoint, !endpointID.isEmpty {
             throw ConfigError("\(path).endpoint_id: has no effect with route: \(route.rawValue); remove one of them")
         }
-        if route == .endpoint, !endpointID.contains("/"), !config.upstream.tenants.isEmpty || !config.upstream.tenantsFolder.isEmpty {
+        if route == .endpoint, !endpointID.contains("/"), config.servesOnlyTenants {
             throw ConfigError("\(path).endpoint_id: names no tenant, but this server has tenants; write TENANT/\(endpointID)")
         }
         if route != .agents, address.numbers.count > 1 { throw ConfigError("\(path).bind_addr: a range needs route: agents") }

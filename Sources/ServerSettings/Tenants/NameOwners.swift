@@ -61,6 +61,28 @@ package struct NameOwners: Equatable {
 
     package func file(ofTenant id: String) -> String? { files[Name(kind: .tenant, text: id)] }
 
+    /// Removes the file's new routes and domains that cover a held name, and returns a message for each. The rest applies: another
+    /// owner must not be able to hold up a new key or a suspension.
+    package func withhold(_ held: () -> HeldNames, from tenant: inout TenantConfig, in file: String, _ config: ServerConfig) -> [String] {
+        var messages: [String] = []
+        func isHeld(_ name: Name, key: String, _ id: String) -> Bool {
+            guard files[name] != file,
+                let reason = name.kind == .route ? held().obstacle(toRoute: name.text, of: id) : held().obstacle(toDomain: name.text, config)
+            else { return false }
+            let noun = name.kind.rawValue
+            let remedy = reason.hasPrefix("user") ? "take the name from the user" : "free the host with piko server release"
+            let message = "\(key): \(reason), so the file applies without that \(noun); remove the \(noun), or \(remedy)"
+            if !messages.contains(message) { messages.append(message) }
+            return true
+        }
+        let id = tenant.id
+        tenant.routes.removeAll { isHeld(Name(kind: .route, text: $0.host), key: "routes", id) }
+        guard !config.server.domain.isEmpty else { return messages }
+        tenant.domains.removeAll { isHeld(Name(kind: .domain, text: $0.lowercased()), key: "domains", id) }
+        if let url = Self.url(of: tenant), isHeld(url, key: "public_url", id) { tenant.publicURL = "" }
+        return messages
+    }
+
     /// Frees the names that their owners have given up, and returns what each file can't have. A rejected file gives up nothing.
     /// `claims`: the tenant in each file. `broken`: the words of each invalid file, which count as claims on domains. `config`: the main file.
     package mutating func judge(_ claims: [String: TenantConfig], broken: [String: Set<String>], _ config: ServerConfig) -> [String:

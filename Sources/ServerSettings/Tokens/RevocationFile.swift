@@ -7,7 +7,7 @@
 public import PikoConfig
 
 /// A token, or all tokens of a subject, that are not accepted any more.
-public struct Revocation: Equatable, Sendable {
+public struct Revocation: Hashable, Sendable {
     public enum Part: Equatable, Sendable {
         /// `jti`
         case id

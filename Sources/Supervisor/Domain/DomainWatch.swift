@@ -1,4 +1,4 @@
-// Looks after a running server with a domain: saves what `piko server invite` needs, and names DNS records that are missing.
+// Looks after a running server with a domain: names DNS records that are missing.
 
 import PikoBase
 import PikoConfig
@@ -13,7 +13,6 @@ final class DomainWatch {
     private let loop: Loop
     private let log: Logger
     private lazy var resolver = Resolver(loop)
-    private let terms: StateFile
     private var domain = ""
     /// The records that have not been found yet, each with whether that was logged.
     private var missing: [String: Bool] = [:]
@@ -22,14 +21,12 @@ final class DomainWatch {
     init(_ parts: NodeParts) {
         loop = parts.loop
         log = parts.log
-        terms = StateFile(StateFormat(name: DomainFiles.termsName), in: parts.state)
     }
 
     /// Call it at the start, and then regularly.
     func refresh(_ config: ServerConfig) {
         if config.server.domain != domain { begin(config.server.domain) }
         guard !domain.isEmpty else { return }
-        terms.keep(Array(InviteTerms(config, folder: ProgramEnvironment.workingDirectory ?? ".").text.utf8), waits: true)
         guard !missing.isEmpty, loop.now >= nextLookup else { return }
         nextLookup = loop.now + Self.retryTime
         for record in missing.keys { lookUp(record) }

@@ -63,13 +63,14 @@ final class Reloader {
     private let revocations: RevocationWatcher
     private let configurator: WorkerConfigurator
     private let oldNodes: OldNodes
+    private let owners: OwnerTable
     private let cluster: () -> Cluster?
     private let portsMoved: () -> Void
     private var pending: PendingReload?
 
     init(
         _ parts: NodeParts, lifecycle: Lifecycle, pool: WorkerPool, registry: Registry, ports: PortUpdater, tenants: TenantStore,
-        keySets: KeySets, revocations: RevocationWatcher, configurator: WorkerConfigurator, oldNodes: OldNodes,
+        keySets: KeySets, revocations: RevocationWatcher, configurator: WorkerConfigurator, oldNodes: OldNodes, owners: OwnerTable,
         cluster: @escaping () -> Cluster?, portsMoved: @escaping () -> Void
     ) {
         self.parts = parts
@@ -82,6 +83,7 @@ final class Reloader {
         self.revocations = revocations
         self.configurator = configurator
         self.oldNodes = oldNodes
+        self.owners = owners
         self.cluster = cluster
         self.portsMoved = portsMoved
     }
@@ -99,6 +101,7 @@ final class Reloader {
             var outcome = ReloadOutcome()
             outcome.changed = ServerConfig.changes(lifecycle.setup.config, config)
             if !outcome.changed.isEmpty { try refuseBlankFile() }
+            try owners.check(config)
             try oldNodes.check(config, after: lifecycle.setup.config)
             let features = registry.processes.workers.filter(\.link.hasGreeted).map { ($0.worker, $0.link.features) }
             try RuleSupport.check(config, after: lifecycle.setup.config, oldNodes: oldNodes.names, workers: features)

@@ -70,7 +70,7 @@ struct TakeOver {
             try Rehearsal.run(try invocation(), try state())
             JSONValue.object([
                 JSONMember("ok", .bool(true)), JSONMember("version", .string(BuildInfo.version)), JSONMember("clusters", .bool(true)),
-                JSONMember("quotas", .bool(true)), JSONMember("ports", .bool(true)),
+                JSONMember("quotas", .bool(true)), JSONMember("ports", .bool(true)), JSONMember("records", .bool(true)),
                 JSONMember("agents", .bool(true)), JSONMember("usage", .bool(true)),
             ]).write(into: &report)
         } catch {

@@ -1,5 +1,6 @@
 // What `StateFile` has to know about one kind of file in `server.state_dir`. Pure.
 
+import PikoOwners
 import PikoServerSettings
 
 /// A file's name, and the way in which it states its size.
@@ -10,14 +11,13 @@ struct StateFormat {
     /// The text around the size, in the file's first lines. Version 0.3.0 ignores it. Nil: the file's syntax shows where it ends.
     var frame: (before: String, after: String)?
 
-    static let leasesHeader = "piko-leases 1"
     static let devicesHeader = "piko devices 1"
 
     static let usage = StateFormat(name: "usage.json", failure: "usage totals can't be saved")
     /// The size is the grant time of a lease that has expired.
     static let leases = StateFormat(
-        name: "leases", failure: "cannot use the file of claims; new claims are refused",
-        frame: ("\(leasesHeader)\nsize.invalid - 0 0 ", " 0 r"))
+        name: LeaseFile.name, failure: "cannot use the file of claims; new claims are refused",
+        frame: ("\(LeaseFile.header)\nsize.invalid - 0 0 ", " 0 r"))
     static let tenantNames = StateFormat(name: NameOwners.fileName, frame: ("[\"size\",", "]"))
     static let revocations = StateFormat(name: "revoked-tokens.last-good", frame: ("# size ", ""))
 

@@ -4,7 +4,7 @@
 import PikoAuthentication
 import PikoBase
 import PikoConfig
-import PikoGossip
+import PikoOwners
 import PikoReactor
 import PikoServerSettings
 import PikoTelemetry
@@ -39,8 +39,8 @@ struct TenantFolder {
     /// Errors that concern the folder itself, or tenants that contradict each other.
     private var folderProblem: String?
     private var conflicts: [Problem] = []
-    /// Set while a claim keeps a route from taking effect.
-    private var awaitedClaims: ClaimedHosts?
+    /// Set while a claim or a user keeps a route or a domain from taking effect.
+    private var heldStamps: [FileStamp?]?
     /// Nil until the folder has been read.
     private var owners: NameOwners?
     /// The stored record that `owners` began with.
@@ -99,7 +99,7 @@ struct TenantFolder {
         -> Bool
     {
         var hasChanged = (deadline == .never || !isInterrupted) && list(folder)
-        if let awaitedClaims, awaitedClaims.stamp != StateFile.stamp(.leases, config) { hasChanged = true }
+        if let heldStamps, heldStamps != OwnerFiles(folder: config.stateFolder).stamps { hasChanged = true }
         while let name = remaining.popFirst() {
             if refresh(name, in: folder, environment, config) { hasChanged = true }
             if SystemClock.now >= deadline { break }
@@ -201,17 +201,15 @@ struct TenantFolder {
             }
         }
         let refusals = judgeClaims(config)
-        var claimed: ClaimedHosts?
-        awaitedClaims = nil
+        let (state, recorded, valid) = (OwnerFiles(folder: config.stateFolder), owners ?? NameOwners(), entries.values.compactMap(\.tenant))
+        let stamps = state.stamps
+        lazy var held = state.heldNames(tenants: valid + config.upstream.tenants, recorded: recorded)
+        heldStamps = nil
         for name in names {
             guard let entry = entries[name], var tenant = entry.tenant, tenant != entry.accepted else { continue }
-            // Only the route waits: another tenant's agent must not be able to hold up a new key or a suspension.
-            for host in Set(tenant.routes.map(\.host)).sorted() where owners?.hasRoute(for: host, in: name) != true {
-                claimed = claimed ?? claimedHosts(config)
-                guard let objection = claimed?.objection(toRoute: host, of: tenant.id) else { continue }
-                tenant.routes.removeAll { $0.host == host }
+            for objection in recorded.withhold({ held }, from: &tenant, in: name, config) {
                 conflicts.append(Problem(tenant: tenant.id, text: "\(path(name)): \(objection)"))
-                awaitedClaims = claimed
+                heldStamps = stamps
             }
             let (added, problem) = whole.add(tenant, path(name), refused: refusals[name] ?? [])
             if let problem { conflicts.append(Problem(tenant: tenant.id, text: problem)) }
@@ -228,13 +226,6 @@ struct TenantFolder {
         result.tolerated += names.compactMap { entries[$0]?.accepted == nil ? nil : entries[$0]?.mistake }
         result.tolerated += whole.mistakes.map { ToleratedError(Self.key, $0.message) }
         return result
-    }
-
-    /// A tenant without a valid file keeps its claims.
-    private func claimedHosts(_ config: ServerConfig) -> ClaimedHosts {
-        var scopes: [String: ClaimScope] = [:]
-        for tenant in entries.values.compactMap(\.tenant) + config.upstream.tenants { scopes[tenant.id] = tenant.claims.scope }
-        return ClaimedHosts(config) { scopes[$0.tenant]?.permits($0.name) ?? (owners?.file(ofTenant: $0.tenant) != nil) }
     }
 
     /// The names that each file claims and can't have.

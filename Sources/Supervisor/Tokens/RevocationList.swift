@@ -13,6 +13,8 @@ import PikoTelemetry
 struct RevocationList {
     private var path: String
     private var tokens: [RevokedToken]
+    /// What the cluster's records revoke.
+    fileprivate var recorded: [Revocation: [RevokedToken]] = [:]
     private var stamp: FileStamp?
     /// The text of the last good file.
     fileprivate var copy: [UInt8]?
@@ -40,7 +42,8 @@ struct RevocationList {
     }
 
     /// The list that was read with the configuration.
-    init(_ config: ServerConfig) {
+    init(_ config: ServerConfig, recorded: [Revocation: [RevokedToken]] = [:]) {
+        self.recorded = recorded
         path = config.server.revokedTokensFile
         tokens = config.revocations.flatMap(RevokedToken.all)
     }
@@ -50,11 +53,12 @@ struct RevocationList {
 
     /// The list for workers with that configuration: this one is newer than what was read with it, if it is of the same file.
     func messages(for config: ServerConfig) -> [ControlMessage] {
-        isOf(config) ? messages : RevocationList(config).messages
+        isOf(config) ? messages : RevocationList(config, recorded: recorded).messages
     }
 
     /// Replaces the list that workers have.
     var messages: [ControlMessage] {
+        let tokens = tokens + recorded.values.joined()
         let starts = stride(from: 0, to: max(tokens.count, 1), by: ControlLimits.revokedMax)
         return starts.map { start in
             let end = min(start + ControlLimits.revokedMax, tokens.count)
@@ -151,10 +155,19 @@ final class RevocationWatcher {
     /// Takes the list that a reload has just read.
     func take(_ config: ServerConfig) { list.take(config) }
 
+    /// Takes revocations that have been added to the records, or withdrawn.
+    func record(_ entries: Set<Revocation>, isRevoked: (Revocation) -> Bool) {
+        if entries.isEmpty { return }
+        for entry in entries { list.recorded[entry] = isRevoked(entry) ? RevokedToken.all(for: entry) : nil }
+        // Right after an upgrade, the file has not been read yet.
+        if list.isUsed { _ = list.refresh(log) }
+        tellWorkers()
+    }
+
     /// Switches to the list of another configuration.
     func follow(_ config: ServerConfig) {
         if list.isOf(config) { return }
-        list = RevocationList(config)
+        list = RevocationList(config, recorded: list.recorded)
         tellWorkers()
         start()
     }

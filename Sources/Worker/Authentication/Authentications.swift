@@ -17,11 +17,16 @@ final class Authentications {
         private let all: [PortAuthentication]
         let devices: DeviceTokens
         let hasTenantsFolder: Bool
+        let hasDomain: Bool
         let publicURL: String
 
-        init(_ config: ServerConfig, subjectKey: [UInt8]) {
-            all = PortSettings.table(config).map { PortAuthentication($0.kind, $0.auth, subjectKey: subjectKey) }
-            devices = DeviceTokens(config.fleet, subjectKey: subjectKey)
+        init(_ config: ServerConfig, subjectKey: [UInt8], _ users: UserDirectory, _ tenants: TenantTable) {
+            let hasDomain = !config.server.domain.isEmpty
+            self.hasDomain = hasDomain
+            all = PortSettings.table(config).map {
+                PortAuthentication($0.kind, $0.auth, subjectKey: subjectKey, users: hasDomain && $0.kind.carriesTraffic ? users : nil)
+            }
+            devices = DeviceTokens(config.fleet, subjectKey: subjectKey, tenants: tenants)
             hasTenantsFolder = !config.upstream.tenantsFolder.isEmpty
             publicURL = config.proxy.publicURL
         }
@@ -31,9 +36,10 @@ final class Authentications {
 
     private var ports: Ports
     let tenants = TenantTable()
+    let users = UserDirectory()
     let visitors: VisitorRules
     /// Tokens that are not accepted any more, and a list of them that is being told.
-    private(set) var revoked = RevokedTokens()
+    var revoked: RevokedTokens { users.revoked }
     private var nextRevoked: [RevokedToken] = []
     /// Changes that wait for `apply`. A nil tenant is removed.
     private var nextPorts: Ports?
@@ -51,11 +57,17 @@ final class Authentications {
         self.subjectKey = subjectKey
         self.telemetry = telemetry
         self.supervisor = supervisor
-        ports = Ports(config, subjectKey: subjectKey)
+        ports = Ports(config, subjectKey: subjectKey, users, tenants)
         let questions = LoginQuestions(loop, supervisor: supervisor)
         visitors = VisitorRules(config.rules, nodeKey: subjectKey, tenants: tenants, hosts: hosts, questions: questions)
-        tenants.hasFolder = ports.hasTenantsFolder
-        tenants.publicURL = ports.publicURL
+        configureTenants()
+    }
+
+    private func configureTenants() {
+        (tenants.hasFolder, tenants.hasUsers, tenants.publicURL) = (ports.hasTenantsFolder, ports.hasDomain, ports.publicURL)
+        guard users.table.admitsOnlyUsers != tenants.hasFileTenants else { return }
+        users.table.admitsOnlyUsers.toggle()
+        upstream.forget(nil)
     }
 
     var proxy: PortAuthentication { ports[.proxy] }
@@ -71,7 +83,7 @@ final class Authentications {
 
     /// Stores new rules for the ports until `apply`.
     func prepare(_ config: ServerConfig) {
-        nextPorts = Ports(config, subjectKey: subjectKey)
+        nextPorts = Ports(config, subjectKey: subjectKey, users, tenants)
         visitors.prepare(config.rules)
     }
 
@@ -91,24 +103,31 @@ final class Authentications {
     func told(revoked tokens: [RevokedToken], isLast: Bool) {
         nextRevoked += tokens
         guard isLast else { return }
-        revoked = RevokedTokens(nextRevoked)
+        users.revoked = RevokedTokens(nextRevoked)
         nextRevoked = []
+    }
+
+    /// Applies `UserUpdate`s. Returns the invites whose permissions may have changed.
+    func told(users lines: [String]) -> Set<UInt64> {
+        let changed = Set(lines.compactMap(UserUpdate.init).flatMap { users.table.apply($0) })
+        if !changed.isEmpty { for port in [proxy, upstream] { port.forget(changed) } }
+        return changed
     }
 
     /// Whether changes wait for `apply`.
     var isChanging: Bool { nextPorts != nil || !nextTenants.isEmpty }
 
-    /// Puts the stored changes into effect. Returns the tenants among them that are suspended or gone.
+    /// Puts the stored changes into effect. Returns the tenants among them that are suspended, gone or replaced.
     func apply() -> Set<String> {
         if let nextPorts { ports = nextPorts }
         nextPorts = nil
         let changes = nextTenants
         nextTenants = [:]
+        let ended = changes.filter { id, new in new?.isSuspended != false || tenants.named(id).map { $0.ownerID != new?.ownerID } == true }
         tenants.change(changes)
         visitors.apply()
-        tenants.hasFolder = ports.hasTenantsFolder
-        tenants.publicURL = ports.publicURL
-        return Set(changes.compactMap { id, tenant in tenant?.isSuspended ?? true ? id : nil })
+        configureTenants()
+        return Set(ended.keys)
     }
 
     // MARK: Tokens of those who are here
@@ -116,6 +135,22 @@ final class Authentications {
     /// Whether an agent with such a token may still be here. `tenant`: whose it is; empty: nobody's.
     func accepts(_ token: TokenMarks, ofAgentOf tenant: [UInt8]) -> Bool {
         (token.key == 0 || hasKey(token.key, of: tenant)) && !revoked.contains(token, tenant: tenant)
+            && (!tenant.isEmpty || userPermits(token, at: upstream) { _ in true })
+    }
+
+    /// Whether the token's user is active and passes the test. True for a token that needs no user.
+    func userPermits(_ token: TokenMarks, at port: PortAuthentication, _ test: (UserAccess) -> Bool) -> Bool {
+        users.access(of: token).map { $0.standing == .active && test($0) } ?? !port.isInviteKey(token.key)
+    }
+
+    func mayServe(_ endpoint: Endpoint, _ token: TokenMarks) -> Bool {
+        !endpoint.tenant.isEmpty || userPermits(token, at: upstream) { !$0.withheld.contains(endpoint.name) }
+    }
+
+    /// Why the tunnel's token no longer permits it, or nil.
+    func objection(to tunnel: Tunnel) -> TunnelEnd? {
+        if revoked.contains(tunnel.token.marks, tenant: tunnel.endpoint.tenant) { return .revoked }
+        return mayServe(tunnel.endpoint, tunnel.token.marks) ? nil : .disconnected
     }
 
     /// Whether the key that an agent's token was signed with is still there.

@@ -24,6 +24,7 @@ final class Disconnector {
 
     private static let disconnected = HTTPError(status: 502, reason: "disconnected", cause: .disconnected)
     private static let revoked = HTTPError(status: 401, reason: "invalid token", cause: .tokenRevoked)
+    private static let withdrawn = HTTPError(status: 401, reason: "endpoint not permitted", cause: .tokenEndpoint)
 
     init(authentications: Authentications, routes: RouteTable, tunnels: TunnelTable, data: DataTable, connections: ConnectionTable) {
         self.authentications = authentications
@@ -52,6 +53,19 @@ final class Disconnector {
                 || request.visit?.visitor?.isRevoked(revoked, tenant: request.target.endpoint?.tenant ?? []) == true
         }
         _ = endAgents(.revoked) { endpoint, _, token in revoked.contains(token, tenant: endpoint.tenant) }
+    }
+
+    /// Ends what the users of these invites may no longer do.
+    func recheck(invites: Set<UInt64>) {
+        if invites.isEmpty { return }
+        _ = endClients(Self.withdrawn) { connection in
+            guard let permission = connection.request.permission, permission.tenant.isEmpty, invites.contains(permission.identity.marks.id),
+                let endpoint = connection.request.target.endpoint
+            else { return false }
+            let all = authentications
+            return !all.userPermits(permission.identity.marks, at: all.proxy) { $0.reachable?.permits(endpoint.bytes) == true }
+        }
+        _ = endAgents(.disconnected) { endpoint, _, token in invites.contains(token.id) && !authentications.mayServe(endpoint, token) }
     }
 
     /// Asks agents whose token was signed with a removed key to come back with another one. Those that don't are disconnected a little later.

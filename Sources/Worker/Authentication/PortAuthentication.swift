@@ -26,6 +26,10 @@ final class PortAuthentication {
     /// Whether CORS preflights need no token.
     private let allowsPreflight: Bool
     private var verifier: TokenVerifier
+    /// Set for the two ports that take invites.
+    private let users: UserDirectory?
+    private var inviteKeys = TokenKeys()
+    private var incomingInviteKeys = TokenKeys()
     /// Keys that are being told, and the beginning of a long one.
     private var incoming = TokenKeys()
     private var piece: [UInt8] = []
@@ -40,7 +44,8 @@ final class PortAuthentication {
     let endsTunnels: Bool
 
     /// `subjectKey`: the node's, for the subjects of quotas.
-    init(_ listener: ListenerKind, tenant: String = "", _ config: AuthConfig, subjectKey: [UInt8]) {
+    init(_ listener: ListenerKind, tenant: String = "", _ config: AuthConfig, subjectKey: [UInt8], users: UserDirectory? = nil) {
+        self.users = users
         port = TokenPort(listener, tenant: tenant)
         endsTunnels = !config.disablesDisconnectOnExpiry
         isEnabled = config.isEnabled
@@ -59,10 +64,18 @@ final class PortAuthentication {
 
     /// Whether an agent's tunnel may go on whose token was signed with that key. Without any key, they are still on their way.
     func keepsTunnels(ofKey mark: UInt64) -> Bool {
-        !isEnabled || !endsTunnels || verifier.keys.isEmpty || verifier.keys.contains(mark: mark)
+        !isEnabled || !endsTunnels || verifier.keys.isEmpty || verifier.keys.contains(mark: mark) || isInviteKey(mark)
     }
 
     func hasKey(_ mark: UInt64) -> Bool { verifier.keys.contains(mark: mark) }
+
+    /// Whether the tokens of this key need a user's record.
+    func isInviteKey(_ mark: UInt64) -> Bool { inviteKeys.contains(mark: mark) }
+
+    private var role: InviteKey { port.listener == .upstream ? .agent : .client }
+
+    /// Checks the tokens with these `jti` digests again when they next come; nil: all tokens.
+    func forget(_ invites: Set<UInt64>?) { known = known.filter { invites?.contains($0.value.identity.marks.id) == false } }
 
     /// Whether the supervisor is to be told now that a key is missing, which may be published by now.
     func isKeyMissing(at now: Instant) -> Bool { isFetched && missingKeyNotice.isDue(now) }
@@ -71,13 +84,15 @@ final class PortAuthentication {
     func told(_ kind: TokenKeyKind, _ bytes: [UInt8]) {
         switch kind {
         case .begin:
-            incoming = TokenKeys()
+            (incoming, incomingInviteKeys) = (TokenKeys(), TokenKeys())
             piece = []
             return
         case .piece:
             if piece.count + bytes.count <= KeyDocument.bytesMax { piece += bytes }
             return
-        case .secret: try? incoming.add(secret: piece + bytes)
+        case .secret:
+            guard (try? incoming.add(secret: piece + bytes)) != nil, users != nil else { break }
+            try? incomingInviteKeys.add(secret: role.secret(from: piece + bytes))
         case .rsa: try? incoming.add(rsaPEM: piece + bytes)
         case .ecdsa: try? incoming.add(ecdsaPEM: piece + bytes)
         case .fileDocument, .fetchedDocument:
@@ -85,6 +100,7 @@ final class PortAuthentication {
             if let document = try? KeyDocument(whole.span, from: kind == .fileDocument ? .file : .network) { incoming.add(document) }
         case .end:
             verifier.keys = incoming
+            inviteKeys = exchange(&incomingInviteKeys, with: TokenKeys())
             incoming = TokenKeys()
             known = [:]
         }
@@ -108,21 +124,37 @@ final class PortAuthentication {
     }
 
     func permission(_ token: Span<UInt8>, now: UInt64) throws(AuthenticationError) -> TokenPermission {
-        guard token.count <= Self.knownBytesMax else { return try verifier.verify(token, now: now) }
+        guard token.count <= Self.knownBytesMax else { return try verify(token, now: now) }
         let key = [UInt8](copying: token)
         if let permission = known[key] {
             guard permission.hasExpired(at: now) else { return permission }
             known[key] = nil
             throw .expired
         }
-        let permission = try verifier.verify(token, now: now)
+        let permission = try verify(token, now: now)
         if known.count >= Self.knownMax { known = [:] }
         known[key] = permission
+        return permission
+    }
+
+    /// A user's permissions are remembered with the token, so a request costs the same however many users there are.
+    private func verify(_ token: Span<UInt8>, now: UInt64) throws(AuthenticationError) -> TokenPermission {
+        guard let users else { return try verifier.verify(token, now: now) }
+        let isInvite = !inviteKeys.isEmpty && InviteKey.isNamed(by: token)
+        var permission = try (isInvite ? TokenVerifier(keys: inviteKeys, policy: verifier.policy) : verifier).verify(token, now: now)
+        try users.complete(&permission, as: role, needsRecord: isInvite, verifier.policy)
         return permission
     }
 }
 
 extension PortAuthentication {
+    /// Agents retry soon after a 503, so they return when their user is resumed.
+    private func refusal(_ error: AuthenticationError, _ all: Authentications) -> HTTPError {
+        all.refused(error, by: self)
+        let status = error != .suspended ? 401 : role == .agent ? 503 : 403
+        return HTTPError(status: status, reason: error.text, cause: error.cause, hint: error.hint)
+    }
+
     /// Refuses a request without a token for the endpoint, as HTTP says it; the permission of one that has it. `endpoint` nil: there
     /// is none to ask for, and a token for some is not enough.
     func authorise(
@@ -135,18 +167,19 @@ extension PortAuthentication {
             try all.refuseRevoked(permission)
             return permission
         } catch {
-            all.refused(error, by: self)
-            throw HTTPError(status: 401, reason: error.text, cause: error.cause, hint: error.hint)
+            throw refusal(error, all)
         }
     }
 
     /// Refuses a request without any good token, whose endpoint is not known.
-    func authenticate(_ head: borrowing Head, _ bytes: Span<UInt8>, _ all: Authentications) throws(HTTPError) {
+    @discardableResult
+    func authenticate(_ head: borrowing Head, _ bytes: Span<UInt8>, _ all: Authentications) throws(HTTPError) -> TokenPermission? {
         do throws(AuthenticationError) {
-            if let permission = try permission(head, bytes, now: SystemClock.unixSeconds) { try all.refuseRevoked(permission) }
+            guard let permission = try permission(head, bytes, now: SystemClock.unixSeconds) else { return nil }
+            try all.refuseRevoked(permission)
+            return permission
         } catch {
-            all.refused(error, by: self)
-            throw HTTPError(status: 401, reason: error.text, cause: error.cause, hint: error.hint)
+            throw refusal(error, all)
         }
     }
 }

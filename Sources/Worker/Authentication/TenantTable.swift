@@ -14,6 +14,9 @@ import PikoWire
 /// One tenant.
 final class Tenant {
     let id: String
+    /// Empty for a tenant from a file.
+    let ownerID: String
+    let fleetScope: String
     /// What stands before the names of its endpoints: its name and a slash.
     let prefix: [UInt8]
     /// The tokens of its agents.
@@ -39,7 +42,7 @@ final class Tenant {
     let rules: [PreparedRule]
 
     init(_ config: TenantConfig, subjectKey: [UInt8]) {
-        id = config.id
+        (id, ownerID, fleetScope) = (config.id, config.ownerID, config.fleetScope)
         prefix = Array(config.id.utf8) + [UInt8(ascii: "/")]
         upstream = PortAuthentication(.upstream, tenant: config.id, config.auth, subjectKey: subjectKey)
         let subjects = TokenSubject(key: subjectKey)
@@ -72,18 +75,21 @@ final class TenantTable {
     /// How many tenants have each `publicDomain`.
     private var publicDomains: [[UInt8]: Int] = [:]
     private(set) var domains = SharedDomains()
+    private var fileTenants = 0
 
     /// Replaces tenants by name; nil removes one.
     func change(_ changes: [String: Tenant?]) {
         // A domain may move from one tenant to another, so remove all old ones first.
         for id in changes.keys {
             guard let old = byID.removeValue(forKey: Array(id.utf8)) else { continue }
+            if old.ownerID.isEmpty { fileTenants -= 1 }
             for domain in old.domains where byDomain[domain] === old { byDomain[domain] = nil }
             for domain in old.domains { domains.remove(domain) }
             if let domain = old.publicDomain, let count = publicDomains[domain] { publicDomains[domain] = count > 1 ? count - 1 : nil }
         }
         for case (let id, let tenant?) in changes {
             byID[Array(id.utf8)] = tenant
+            if tenant.ownerID.isEmpty { fileTenants += 1 }
             for domain in tenant.domains { byDomain[domain] = tenant }
             for domain in tenant.domains { domains.add(domain) }
             if let domain = tenant.publicDomain { publicDomains[domain, default: 0] += 1 }
@@ -98,6 +104,11 @@ final class TenantTable {
     /// Whether the server has no tenants, so that everything belongs to nobody in particular.
     var isEmpty: Bool { byID.isEmpty && !hasFolder }
 
+    /// Whether the server has a domain, and so invited users.
+    var hasUsers = false
+    /// Tenants from files shut out the plain tokens of `upstream.auth`. Tenants from records shut out nobody.
+    var hasFileTenants: Bool { hasFolder || fileTenants > 0 }
+
     /// The tenant of that name.
     func named(_ id: String) -> Tenant? { byID[Array(id.utf8)] }
 
@@ -111,7 +122,7 @@ final class TenantTable {
     }
 
     /// Whether agents of that tenant may be here; the empty name: agents of none.
-    func admits(_ id: String) -> Bool { id.isEmpty ? isEmpty : named(id)?.isSuspended == false }
+    func admits(_ id: String) -> Bool { id.isEmpty ? hasUsers || !hasFileTenants : named(id)?.isSuspended == false }
 
     /// The value of the request's `x-piko-tenant-id`; empty when there is none. Two are refused.
     static func claim(_ head: borrowing Head, _ bytes: Span<UInt8>) throws(HTTPError) -> [UInt8] {
@@ -124,8 +135,9 @@ final class TenantTable {
     func ofAgent(_ head: borrowing Head, _ bytes: Span<UInt8>, portHasKeys: Bool) throws(HTTPError) -> Tenant? {
         let claim = try Self.claim(head, bytes)
         if let tenant = byID[claim] { return tenant }
+        if claim.isEmpty, !hasFileTenants || hasUsers && portHasKeys { return nil }
         // Without tenants and keys the name means nothing, as at the original.
-        guard isEmpty, claim.isEmpty || !portHasKeys else { throw refusal(of: claim, head) }
+        guard isEmpty, !portHasKeys else { throw refusal(of: claim, head) }
         return nil
     }
 

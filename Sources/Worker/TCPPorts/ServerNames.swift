@@ -46,8 +46,9 @@ struct ServerNames {
         case .otherPath, .ambiguous: return nil
         case .otherHost: if let claimed = port.leases.endpoint(ofHost: name) { return claimed }
         }
-        if tenants.isEmpty { return PublicHost(url: port.config.publicURL).endpoint(of: name) }
-        guard let dot = name.firstIndex(of: "."), let tenant = tenants.ofDomain(name[dot...].dropFirst()) else { return nil }
+        guard let dot = name.firstIndex(of: "."), let tenant = tenants.ofDomain(name[dot...].dropFirst()) else {
+            return tenants.admits("") ? PublicHost(url: port.config.publicURL).endpoint(of: name) : nil
+        }
         return "\(tenant.id)/\(name[..<dot])"
     }
 }

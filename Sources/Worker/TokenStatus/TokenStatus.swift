@@ -38,7 +38,7 @@ final class TokenStatus {
         guard Self.isAsked(agent.head, bytes) else { return false }
         let all = upstream.authentications
         let tenant = try all.tenants.ofAgent(agent.head, bytes, portHasKeys: all.upstream.isEnabled)
-        guard let permission = try permission(agent.head, bytes, tenant?.upstream ?? all.upstream) else { return false }
+        guard let permission = try (tenant?.upstream ?? all.upstream).authenticate(agent.head, bytes, all) else { return false }
         if tenant?.access.admits(address) == false { throw TenantTable.notAllowed }
         try answer(agent, bytes, permission, tenant)
         return true
@@ -48,18 +48,12 @@ final class TokenStatus {
     func answers(client: HTTPConnection, _ bytes: Span<UInt8>, from address: IPAddress?) throws(HTTPError) -> Bool {
         let all = upstream.authentications
         let tenant = try all.tenants.ofClient(client.head, bytes)
-        guard let permission = try permission(client.head, bytes, tenant?.proxy ?? all.proxy) else { return false }
+        guard let permission = try (tenant?.proxy ?? all.proxy).authenticate(client.head, bytes, all) else { return false }
         // The port's tokens learn nothing about a tenant here.
         let own = tenant?.proxy == nil ? nil : tenant
         if own?.proxyAccess.admits(address) == false { throw TenantTable.notAllowed }
         try answer(client, bytes, permission, own)
         return true
-    }
-
-    private func permission(_ head: borrowing Head, _ bytes: Span<UInt8>, _ keys: PortAuthentication) throws(HTTPError) -> TokenPermission?
-    {
-        try keys.authenticate(head, bytes, upstream.authentications)
-        return try? keys.permission(head, bytes, now: SystemClock.unixSeconds)
     }
 
     private func answer(_ connection: HTTPConnection, _ bytes: Span<UInt8>, _ permission: TokenPermission, _ tenant: Tenant?)
@@ -68,7 +62,7 @@ final class TokenStatus {
         if tenant?.isSuspended == true { throw TenantTable.suspended(status: 403) }
         let prefix = String(decoding: tenant?.prefix ?? [], as: UTF8.self)
         // A tenant makes its own subjects, so it counts as one user.
-        try count(prefix.isEmpty ? "\(permission.claims.holder)" : prefix)
+        try count(prefix.isEmpty ? "\(permission.identity.marks.subject)" : prefix)
         let patterns = (permission.endpoints.names ?? ["*"]).filter { !$0.utf8.contains(EndpointName.separator) }
         let head = [UInt8](copying: bytes)
         questions.ask(patterns.map { prefix + $0 }) { [unowned self, weak connection] names, isComplete in

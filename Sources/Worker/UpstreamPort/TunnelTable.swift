@@ -166,7 +166,12 @@ final class TunnelTable {
             return departures.add(reclaiming)
         }
         guard let connection = registering.removeValue(forKey: id) else { return }
-        guard let refusal else { return connection.registered() }
+        guard let refusal else {
+            connection.registered()
+            // Its token may have been revoked while it waited for the answer.
+            if let tunnel = tunnels[id], let reason = authentications.objection(to: tunnel) { tunnel.close(for: reason) }
+            return
+        }
         if let tunnel = connection.tunnel { freePlace(tunnel) }
         connection.registrationRefused(refusal)
     }
@@ -217,7 +222,7 @@ final class TunnelTable {
         if isMoved {
             // Its token, or the key of that, may have gone while it was on its way.
             let (token, tenant) = (tunnel.token.marks, tunnel.endpoint.tenant)
-            if authentications.revoked.contains(token, tenant: tenant) { return tunnel.close(for: .revoked) }
+            if let reason = authentications.objection(to: tunnel) { return tunnel.close(for: reason) }
             if token.key != 0 { tunnel.keyIsKnown(authentications.hasKey(token.key, of: tenant)) }
         }
         opened()

@@ -22,6 +22,8 @@ struct AgentFacts {
 
     func holds(_ fact: AgentFact) -> Bool { sources[fact] != nil || fading[fact] != nil }
 
+    func isCurrent(_ fact: AgentFact) -> Bool { sources[fact] != nil }
+
     /// An endpoint is `tls` only if all its agents are. Nodes state the fact `http` only to say that they are not.
     func kind(of endpoint: ExactName) -> EndpointKind? {
         if holds(.kind(endpoint, .tcp)) { return .tcp }

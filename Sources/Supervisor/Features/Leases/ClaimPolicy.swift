@@ -8,7 +8,8 @@ import PikoServerSettings
 
 /// The rules of one configuration.
 struct ClaimPolicy: ClaimRules {
-    private let hosts: HostOwners
+    private var hosts: HostOwners
+    private let hasFileTenants: Bool
     private var tenants: [String: (scope: ClaimScope, countMax: Int)] = [:]
     private let agentPorts: [ClosedRange<UInt16>]
     /// For each port, how many tenants have it, up to two. Empty if no tenant has ports.
@@ -17,6 +18,7 @@ struct ClaimPolicy: ClaimRules {
     /// `recorded` keeps the hosts of a tenant whose file is rejected.
     init(_ config: ServerConfig, recorded: NameOwners = NameOwners()) {
         agentPorts = config.proxy.agentPorts
+        hasFileTenants = config.upstream.tenants.contains { $0.ownerID.isEmpty }
         hosts = HostOwners(config, recorded: recorded)
         for tenant in config.upstream.tenants {
             let scope = tenant.claims.scope
@@ -24,6 +26,13 @@ struct ClaimPolicy: ClaimRules {
             if portTenants.isEmpty, !scope.ports.isEmpty { portTenants = [UInt8](repeating: 0, count: 65_536) }
             for port in Set(scope.ports.joined()) { portTenants[Int(port)] = min(2, portTenants[Int(port)] + 1) }
         }
+    }
+
+    /// The same rules, with the users' names.
+    func with(_ held: HeldNames) -> ClaimPolicy {
+        var policy = self
+        policy.hosts.held = held
+        return policy
     }
 
     func objection(to name: ClaimName, of endpoint: String, isNew: Bool) -> ClaimRefusal.Reason? {
@@ -34,7 +43,9 @@ struct ClaimPolicy: ClaimRules {
         case .port(let port):
             guard agentPorts.contains(where: { $0.contains(port) }) else { return .notOffered }
         }
-        guard tenant.isEmpty ? tenants.isEmpty : tenants[tenant]?.scope.permits(name) == true else { return .tenant }
+        let needsTenant = hasFileTenants && hosts.held.user(ofEndpoint: endpoint) == nil
+        guard tenant.isEmpty ? !needsTenant : tenants[tenant]?.scope.permits(name) == true else { return .tenant }
+        if isNew, hosts.isSetAside(name, against: endpoint) { return .reserved }
         // A mistake in one tenant's file must not close another tenant's port, so an overlap only stops new claims.
         if isNew, case .port(let port) = name, !portTenants.isEmpty, portTenants[Int(port)] > 1 { return .sharedPort }
         return nil

@@ -44,6 +44,13 @@ struct LeaseCommands {
         return Self.row(lease.name.isPort ? "port" : "host", lease.name.text, lease.endpoint.text, state, more)
     }
 
+    func logRelease(of lease: Lease) {
+        log.info(.server, "claim released") {
+            $0.field("claim", lease.name.phrase)
+            $0.field("endpoint-id", lease.endpoint.text)
+        }
+    }
+
     /// Frees the request's host and port on all nodes. Changes nothing if one of them is not claimed.
     func release(_ request: JSONValue) -> JSONValue {
         func failure(_ text: String) -> JSONValue { .object([JSONMember("error", .string(text))]) }
@@ -60,12 +67,7 @@ struct LeaseCommands {
         let released = leases.store.change { book, now in names.compactMap { book.release($0, now: now) } }
         leases.flush()
         let unsaved = leases.store.file.saveNow()
-        for lease in released {
-            log.info(.server, "claim released") {
-                $0.field("claim", lease.name.phrase)
-                $0.field("endpoint-id", lease.endpoint.text)
-            }
-        }
+        for lease in released { logRelease(of: lease) }
         if let unsaved { return failure("released, but a restart could undo it: \(unsaved); fix server.state_dir") }
         let rows = released.map { Self.row($0.name.isPort ? "port" : "host", $0.name.text, $0.endpoint.text, "", []) }
         return .object([JSONMember("released", .array(rows))])

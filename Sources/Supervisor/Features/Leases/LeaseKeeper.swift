@@ -2,11 +2,13 @@
 //
 // Workers know what each tunnel has claimed, and repeat it after an upgrade. So the handover state holds nothing about claims.
 
+import PikoAuthentication
 import PikoBase
 import PikoConfig
 import PikoControl
 import PikoGossip
 import PikoJSON
+import PikoOwners
 import PikoReactor
 import PikoServerSettings
 import PikoTelemetry
@@ -26,6 +28,7 @@ final class LeaseKeeper: NodeFeature {
 
     let store: LeaseStore
     private let oldNodes: OldNodes
+    private let owners: OwnerTable
     private(set) var facts = AgentFacts()
     private let loop: Loop
     private let log: Logger
@@ -42,6 +45,8 @@ final class LeaseKeeper: NodeFeature {
     /// Whether a lease has changed hands, so that a tunnel may have lost it.
     private var hasLosses = false
     private var hasKey = false
+    /// Ends agents at this node, with the streams that they carry.
+    var disconnect: (DisconnectOrder) -> Void = { _ in }
     /// Released nodes would count the notes of ordinary TCP endpoints as endpoints.
     private var withholdsTCP = false
     private lazy var flusher = CallbackTimer(loop) { [unowned self] in flush() }
@@ -53,7 +58,7 @@ final class LeaseKeeper: NodeFeature {
     private static let formerSelf = ""
 
     init(
-        _ parts: NodeParts, lifecycle: Lifecycle, registry: Registry, oldNodes: OldNodes, counters: Counters,
+        _ parts: NodeParts, lifecycle: Lifecycle, registry: Registry, oldNodes: OldNodes, owners: OwnerTable, counters: Counters,
         cluster: @escaping () -> Cluster?
     ) {
         loop = parts.loop
@@ -64,6 +69,8 @@ final class LeaseKeeper: NodeFeature {
         self.cluster = cluster
         store = LeaseStore(in: parts.state, cluster: cluster)
         self.oldNodes = oldNodes
+        self.owners = owners
+        owners.usersChanged = { [unowned self] in usersChanged($0) }
         store.changed = { [unowned self] change in
             guard change.isLoss || change.old?.granted != change.new?.granted else { return }
             changedNames.insert(change.name)
@@ -76,12 +83,18 @@ final class LeaseKeeper: NodeFeature {
 
     /// Made when it is first needed: most servers have no claims.
     var policy: ClaimPolicy {
-        if let knownPolicy { return knownPolicy }
+        if let knownPolicy { return knownPolicy.with(owners.book.held) }
         ownersStamp = StateFile.stamp(.tenantNames, config)
         let record = config.upstream.tenantsFolder.isEmpty ? nil : StateFile.peek(.tenantNames, config)
         let policy = ClaimPolicy(config, recorded: NameOwners(record: record ?? []))
         knownPolicy = policy
-        return policy
+        return policy.with(owners.book.held)
+    }
+
+    /// The leases that their endpoints may use.
+    var permitted: some Sequence<Lease> {
+        let policy = policy
+        return store.book.records.values.lazy.filter { !$0.isReleased && policy.target(of: $0) == $0.endpoint.text }
     }
 
     /// Removing a rejected tenant's file frees its hosts, although the configuration stays the same.
@@ -130,6 +143,7 @@ final class LeaseKeeper: NodeFeature {
 
     private func tick() {
         followOwners()
+        releaseUnowned(of: [])
         let used: [ClaimName] = facts.local.keys.compactMap { if case .use(let name) = $0 { name } else { nil } }
         let hasExpired = store.change { book, now in
             for name in used { book.renew(name, now: now) }
@@ -150,6 +164,46 @@ final class LeaseKeeper: NodeFeature {
             case .fact(let fact): publish(fact)
             case .device: break
             }
+        }
+    }
+
+    // MARK: Owners
+
+    /// Frees these leases on all nodes.
+    func release(where isMeant: (Lease) -> Bool) {
+        for lease in store.book.records.values.filter({ !$0.isReleased && isMeant($0) }) {
+            store.change { book, now in _ = book.release(lease.name, now: now) }
+            operatorView.logRelease(of: lease)
+        }
+    }
+
+    private func usersChanged(_ users: Set<UInt64>) {
+        // Streams on data connections outlive their tunnel. Another node may have released the lease a moment ago.
+        let rules = UserLeases(owners: owners.book)
+        for lease in store.book.records.values where !lease.isReleased || facts.holds(.use(lease.name)) {
+            guard let user = rules.user(of: lease), users.contains(user.id), user.access.hasLost(lease.name) else { continue }
+            var order = DisconnectOrder(number: Random.number())
+            (order.endpoint, order.subject) = (TokenDigest.endpoint(Array(lease.endpoint.text.utf8)), TokenDigest.subject(Array(user.name.utf8)))
+            disconnect(order)
+        }
+        releaseUnowned(of: users)
+        // Beside tenants' files, a lease leads nowhere until its user is known.
+        let names = Set(users.compactMap { owners.book.users[$0]?.name })
+        guard config.upstream.hasFileTenants else { return }
+        changedNames.formUnion(store.book.records.filter { names.contains(HeldNames.firstWord(of: $1.endpoint.text) ?? "") }.keys)
+        flushSoon()
+    }
+
+    /// A lease may arrive before the grant that permits it, so a young one is judged only if its user has just changed.
+    private func releaseUnowned(of changed: Set<UInt64>) {
+        let (rules, now) = (UserLeases(owners: owners.book), LeaseStore.now)
+        guard !rules.owners.users.isEmpty || !rules.owners.ended.isEmpty else { return }
+        release { lease in
+            if rules.hasEnded(lease) { return true }
+            guard let user = rules.user(of: lease), changed.isEmpty ? lease.granted + 60_000 < now : changed.contains(user.id) else {
+                return false
+            }
+            return user.access.hasLost(lease.name)
         }
     }
 
@@ -180,11 +234,26 @@ final class LeaseKeeper: NodeFeature {
         return store.file.failure == nil ? nil : .cannotSave
     }
 
-    private func decide(_ line: OfferLine, grants: Bool) -> Result<[Lease], ClaimRefusal> {
+    /// `subject`: the digest of the token's `sub`.
+    private func decide(_ line: OfferLine, grants: Bool, subject: UInt64? = nil) -> Result<[Lease], ClaimRefusal> {
         guard line.offer.offer.hasClaims else { return .success([]) }
         let reason: ClaimRefusal.Reason? = grants ? blocker : .upgrading
-        return Result { () throws(ClaimRefusal) in
-            try store.book.decide(line.offer, of: line.endpoint, rules: policy, blocker: reason, now: LeaseStore.now)
+        let (rules, policy, now) = (UserLeases(owners: owners.book), policy, LeaseStore.now)
+        func mayTakeOver(_ lease: Lease) -> Bool {
+            !lease.isReleased && !facts.isCurrent(.use(lease.name))
+                && rules.isOwn(lease, holder: line.offer.holder, subject: subject, endpoint: line.endpoint)
+        }
+        // The owner's unused claims give way, one by one. Only this copy releases them: the new leases win by their later round.
+        var book = store.book
+        while true {
+            do throws(ClaimRefusal) {
+                return .success(try book.decide(line.offer, of: line.endpoint, rules: policy, blocker: reason, now: now))
+            } catch {
+                var rivals = error.reason == .noFreePort ? book.records.values.filter(\.name.isPort) : []
+                if error.reason == .taken, let lease = error.name.flatMap({ book[$0] }) { rivals = [lease] }
+                guard let own = rivals.filter(mayTakeOver).map(\.name).min() else { return .failure(error) }
+                _ = book.release(own, now: now)
+            }
         }
     }
 
@@ -213,7 +282,7 @@ final class LeaseKeeper: NodeFeature {
             store.file.refresh()
             followOwners()
         }
-        switch decide(line, grants: true) {
+        switch decide(line, grants: true, subject: process.link.receivedFields.number(.tokenOwner)) {
         case .failure(let refusal):
             counters.count(.refused)
             process.link.send(.refused(tunnel: tunnel), fields: ControlFields(.verdict, line: ClaimVerdict(refusal).text))
@@ -259,7 +328,7 @@ final class LeaseKeeper: NodeFeature {
     }
 
     private func grant(_ leases: [Lease], _ line: OfferLine, at worker: UInt32) {
-        for lease in leases where store.book[lease.name] == nil {
+        for lease in leases where store.book[lease.name]?.endpoint != lease.endpoint {
             store.promise(lease.name)
             counters.count(.granted)
             log.info(.upstream, "claim granted") {
@@ -345,7 +414,11 @@ final class LeaseKeeper: NodeFeature {
         case .membersChanged: return membersChanged()
         case .nodeGone(let node): return forget(node: node)
         // Without a cluster key, a stranger could plant a lease that lasts for days.
-        case .note(.lease(let lease), _, let isPresent): if isPresent, hasKey { store.merge([lease]) }
+        case .note(.lease(let lease), _, let isPresent):
+            guard isPresent, hasKey else { break }
+            store.merge([lease])
+            // A node that was cut off may have granted it after its user ended.
+            if store.book[lease.name] == lease, UserLeases(owners: owners.book).hasEnded(lease) { release { $0 == lease } }
         case .note(.fact(let fact), let node, let isPresent): facts.set(fact, at: node, isPresent: isPresent, now: loop.now)
         case .note: return
         }

@@ -2,6 +2,7 @@
 
 import PikoBase
 import PikoGossip
+import PikoOwners
 import PikoReactor
 
 /// The book of leases with its two copies.

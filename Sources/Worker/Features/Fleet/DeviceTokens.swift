@@ -10,9 +10,11 @@ import PikoServerSettings
 final class DeviceTokens {
     let config: FleetConfig
     private let subjectKey: [UInt8]
+    private let tenants: TenantTable
     private var ports: [String: PortAuthentication] = [:]
 
-    init(_ config: FleetConfig, subjectKey: [UInt8]) {
+    init(_ config: FleetConfig, subjectKey: [UInt8], tenants: TenantTable) {
+        self.tenants = tenants
         self.config = config
         self.subjectKey = subjectKey
     }
@@ -20,14 +22,15 @@ final class DeviceTokens {
     var isEnabled: Bool { config.isEnabled }
 
     private func tokens(of tenant: String) -> PortAuthentication {
-        if let known = ports[tenant] { return known }
+        let scope = tenants.named(tenant)?.fleetScope ?? tenant
+        if let known = ports[scope] { return known }
         var auth = AuthConfig()
         // Only makes the port ask for tokens. Its keys follow.
         auth.hmacSecretKeyFile = "fleet"
         let port = PortAuthentication(.upstream, tenant: tenant, auth, subjectKey: subjectKey)
-        for secret in FleetKeys(secrets: config.keys, tenant: tenant)?.tokenSecrets ?? [] { port.told(.secret, secret) }
+        for secret in FleetKeys(secrets: config.keys, tenant: scope)?.tokenSecrets ?? [] { port.told(.secret, secret) }
         port.told(.end, [])
-        ports[tenant] = port
+        ports[scope] = port
         return port
     }
 

@@ -40,7 +40,7 @@ struct TokenIssuer {
         }
         // An unknown tenant gets the same answers as a known one, so that strangers can't find out which tenants exist.
         let id = String(decoding: (try? TenantTable.claim(head, bytes)) ?? [], as: UTF8.self)
-        guard let keys = FleetKeys(secrets: config.keys, tenant: id) else {
+        guard let keys = FleetKeys(secrets: config.keys, tenant: port.authentications.tenants.named(id)?.fleetScope ?? id) else {
             return refuse(401, "this server enrols no devices; set its fleet.key_file")
         }
         func giveNonce() {
@@ -62,6 +62,9 @@ struct TokenIssuer {
             if tenants.named(id)?.isSuspended == true { return refuse(503, "tenant suspended") }
             guard tenants.admits(id) else { return refuse(401, "unknown tenant") }
             if tenants.named(id)?.access.admits(peer.ip) == false { return refuse(403, "address not allowed") }
+            if id.isEmpty, issue.isEnrolment, port.authentications.users.table.covers(device: issue.device) {
+                return refuse(403, "an invited user owns this prefix; make an enrolment token with another piko fleet key --prefix")
+            }
             note(issue, tenant: id, peer, port.telemetry)
             let grant = issue.grant.map { JSONValue.string($0) }
             done(200, JSONValue(fields: ["token": .string(issue.token), "expires_in": JSONValue(unsigned: life), "grant": grant]))

@@ -1,0 +1,23 @@
+// The keys of invites that only prove a user. Each is derived from a port's secret and its role. So neither half of an invite works in
+// the other's role, and version 0.3.0, which would not look for the user's record, accepts neither.
+
+import PikoCrypto
+
+/// The role of one half of an invite.
+public enum InviteKey: String, Sendable {
+    case agent = "piko user agent"
+    case client = "piko user client"
+
+    /// The `kid` of such tokens.
+    public static let identifier = "piko-user"
+
+    public func secret(from portSecret: [UInt8]) -> [UInt8] {
+        let label = Array(rawValue.utf8)
+        return MessageAuthentication(key: portSecret).code(for: label.span)
+    }
+
+    /// Whether the token says that such a key has signed it.
+    public static func isNamed(by token: Span<UInt8>) -> Bool {
+        (try? CompactToken(token))?.keyIdentifier?.elementsEqual(identifier.utf8) == true
+    }
+}

@@ -1,0 +1,101 @@
+// What a worker knows about an invited user, and the lines in which the supervisor sends it.
+
+public import PikoBase
+import PikoJSON
+
+/// The part of a user's records that decides on requests.
+public struct UserAccess: Equatable, Sendable {
+    public enum Standing: String, Sendable {
+        case active, suspended
+        /// Another owner has the name.
+        case blocked
+    }
+
+    public static let usualEndpointsMax: UInt32 = 10
+    public static let clientLimits = QuotaLimits(streams: 1_024)
+
+    public let id: UInt64
+    public let name: String
+    /// The digest of each invite's `jti`.
+    public var invites: [UInt64] = []
+    public var standing = Standing.active
+    public var scope = ClaimScope()
+    /// An invite of version 0.3.0 names hosts and ports itself. They count until the operator replaces the list.
+    public var replacesHosts = false
+    public var replacesPorts = false
+    public var reach: [String] = []
+    /// Nil: the token's limit, or else the usual one.
+    public var endpointsMax: UInt32?
+    /// Endpoints with the user's name that the server uses for forward auth.
+    public var withheld: [String] = []
+    /// Whether devices with this name exist already, so that more may enrol.
+    public var hasFleet = false
+
+    public init(id: UInt64, name: String) { (self.id, self.name) = (id, name) }
+
+    /// No limit on an agent's streams: it would turn its data connections off.
+    public static func agentLimits(endpointsMax: UInt32) -> QuotaLimits {
+        QuotaLimits(tunnels: UInt32(clamping: 4 * UInt64(endpointsMax)), endpoints: endpointsMax)
+    }
+
+    /// The endpoints that the user's clients may connect to.
+    public var reachable: EndpointPermission? { EndpointPermission(names: ([name, name + "-*"] + reach).map { Array($0.utf8) }) }
+
+    /// Whether the operator has taken the host or port away, whatever a token says.
+    public func hasLost(_ name: ClaimName) -> Bool { (name.isPort ? replacesPorts : replacesHosts) && !scope.permits(name) }
+}
+
+/// One change of a worker's `UserTable`.
+public enum UserUpdate: Equatable, Sendable {
+    /// The users up to `end` replace all others.
+    case begin, end
+    case user(UserAccess)
+    case gone(UInt64)
+    /// True while the node can't know which invites of version 0.3.0 are revoked.
+    case holdsOldInvites(Bool)
+
+    /// One line of JSON.
+    public var text: String {
+        switch self {
+        case .begin: JSONValue(fields: ["begin": .bool(true)]).documentText
+        case .end: JSONValue(fields: ["end": .bool(true)]).documentText
+        case .gone(let id): JSONValue(fields: ["gone": .string(Self.text(id))]).documentText
+        case .holdsOldInvites(let holds): JSONValue(fields: ["holds_old": .bool(holds)]).documentText
+        case .user(let user): Self.json(user).documentText
+        }
+    }
+
+    private static func text(_ number: UInt64) -> String { String(number, radix: 36) }
+
+    private static func json(_ user: UserAccess) -> JSONValue {
+        func list(_ items: [String]) -> JSONValue? { items.isEmpty ? nil : JSONValue(strings: items) }
+        func flag(_ isSet: Bool) -> JSONValue? { isSet ? .bool(true) : nil }
+        return JSONValue(fields: [
+            "user": .string(text(user.id)), "name": .string(user.name), "invites": list(user.invites.map(text)),
+            "standing": .string(user.standing.rawValue), "hosts": list(user.scope.hosts), "ports": list(user.scope.portTexts),
+            "replaces_hosts": flag(user.replacesHosts), "replaces_ports": flag(user.replacesPorts), "reach": list(user.reach),
+            "max_endpoints": user.endpointsMax.map(JSONValue.count), "withheld": list(user.withheld), "fleet": flag(user.hasFleet),
+        ])
+    }
+
+    public init?(_ text: String) {
+        guard let json = JSONValue(document: Array(text.utf8)), let first = json.allMembers.first else { return nil }
+        func list(_ name: String) -> [String] { json[name]?.allStrings ?? [] }
+        switch (first.name, first.value.string.flatMap { UInt64($0, radix: 36) }) {
+        case ("begin", _): self = .begin
+        case ("end", _): self = .end
+        case ("holds_old", _): self = .holdsOldInvites(first.value != .bool(false))
+        case ("gone", let id?): self = .gone(id)
+        case ("user", let id?):
+            var user = UserAccess(id: id, name: json.text("name"))
+            user.invites = list("invites").compactMap { UInt64($0, radix: 36) }
+            user.standing = UserAccess.Standing(rawValue: json.text("standing")) ?? .suspended
+            user.scope = ClaimScope(hosts: list("hosts"), ports: list("ports"))
+            (user.replacesHosts, user.replacesPorts) = (json["replaces_hosts"] != nil, json["replaces_ports"] != nil)
+            (user.reach, user.withheld, user.hasFleet) = (list("reach"), list("withheld"), json["fleet"] != nil)
+            user.endpointsMax = json["max_endpoints"]?.integer.map { UInt32(clamping: $0) }
+            self = .user(user)
+        default: return nil
+        }
+    }
+}

@@ -1,0 +1,89 @@
+// A worker's invited users. A token's `jti` finds its user, whose record then says what the token permits.
+
+public import PikoBase
+
+/// The users, and the decisions about their tokens.
+public struct UserTable: Sendable {
+    private var users: [UInt64: (access: UserAccess, subject: UInt64)] = [:]
+    /// Two nodes may have imported one invite for different users. One of these is blocked.
+    private var byInvite: [UInt64: [UInt64]] = [:]
+    /// The users that a replacement of the table has not named yet.
+    private var unconfirmed: Set<UInt64> = []
+    private var holdsOldInvites = false
+    /// Beside tenants from files, the upstream port's keys admit only users.
+    public var admitsOnlyUsers = false
+
+    public init() {}
+
+    /// Returns the invites whose permissions may have changed.
+    public mutating func apply(_ update: UserUpdate) -> [UInt64] {
+        switch update {
+        case .begin: unconfirmed = Set(users.keys)
+        case .end: return unconfirmed.flatMap { remove($0) }
+        case .holdsOldInvites(let holds): holdsOldInvites = holds
+        case .gone(let id): return remove(id)
+        case .user(let user):
+            unconfirmed.remove(user.id)
+            guard users[user.id]?.access != user else { break }
+            let before = remove(user.id)
+            users[user.id] = (user, TokenDigest.subject(Array(user.name.utf8)))
+            for invite in user.invites { byInvite[invite, default: []].append(user.id) }
+            return before + user.invites
+        }
+        return []
+    }
+
+    private mutating func remove(_ id: UInt64) -> [UInt64] {
+        let invites = users.removeValue(forKey: id)?.access.invites ?? []
+        for invite in invites {
+            let others = (byInvite[invite] ?? []).filter { $0 != id }
+            byInvite[invite] = others.isEmpty ? nil : others
+        }
+        return invites
+    }
+
+    /// The user of a token that belongs to no tenant.
+    public func access(of token: TokenMarks) -> UserAccess? {
+        guard let found = byInvite[token.id]?.compactMap({ users[$0] }).filter({ $0.subject == token.subject }) else { return nil }
+        return (found.first { $0.access.standing != .blocked } ?? found.first)?.access
+    }
+
+    /// Whether a new device of this name would take a user's endpoints.
+    public func covers(device: String) -> Bool {
+        let word = String(device.prefix { $0 != "-" })
+        return users.values.contains { $0.access.name == word && !$0.access.hasFleet }
+    }
+
+    /// Gives a verified token the permissions of its user. `needsRecord`: an `InviteKey` has signed it.
+    public func complete(_ permission: inout TokenPermission, as role: InviteKey, needsRecord: Bool, _ policy: TokenPolicy)
+        throws(AuthenticationError)
+    {
+        guard let user = access(of: permission.identity.marks) else {
+            if needsRecord { throw .invalid(.noUser) }
+            if role == .agent, admitsOnlyUsers { throw .unknownTenant }
+            if holdsOldInvites, Self.looksLikeInvite(permission) { throw .invalid(.noUser) }
+            return
+        }
+        guard user.standing == .active else { throw user.standing == .suspended ? .suspended : .invalid(.blockedUser) }
+        var limits = UserAccess.clientLimits
+        if role == .agent {
+            let usual = permission.quotas.first?.limits.endpoints ?? UserAccess.usualEndpointsMax
+            limits = UserAccess.agentLimits(endpointsMax: user.endpointsMax ?? usual)
+            let own = permission.claims.scope
+            permission.claims.scope = ClaimScope(
+                hosts: user.scope.hosts + own.hosts.filter { !user.replacesHosts && !user.scope.hosts.contains($0) },
+                ports: user.scope.portTexts + own.portTexts.filter { !user.replacesPorts && !user.scope.portTexts.contains($0) })
+            permission.claims.holder = user.id
+            permission.endpoints = permission.endpoints.without(user.withheld)
+        } else {
+            permission.endpoints = user.reachable ?? permission.endpoints
+        }
+        let subject = TokenSubject(key: policy.subjectKey).named(Array(user.name.utf8), issuer: policy.issuer, tenant: [], port: policy.port)
+        permission.quotas = [Quota(subject: subject, limits: limits)]
+    }
+
+    private static func looksLikeInvite(_ permission: TokenPermission) -> Bool {
+        let name = permission.identity.subject
+        return permission.identity.id.hasPrefix(name + "-") && permission.endpoints.names?.first == name
+    }
+}

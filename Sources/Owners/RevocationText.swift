@@ -1,0 +1,58 @@
+// The file of revoked tokens, split into the operator's text and the lines that Piko has added. A comment marks each of those. Pure.
+
+import PikoBase
+public import PikoConfig
+import PikoJSON
+public import PikoServerSettings
+
+/// One version of the file.
+public struct RevocationText {
+    private static let copyMark = "  # from the cluster's records"
+    private static let endMark = "  # ends its user"
+
+    /// The entries of the operator, and of version 0.3.0.
+    public let own: [Revocation]
+    /// Copies of records, for a rollback.
+    public var copied: [Revocation]
+    /// The invites of users who were revoked while the server was stopped.
+    public var ended: [Revocation]
+    private let path: String
+    private let ownLines: [ArraySlice<UInt8>]
+
+    public init(path: String, bytes: [UInt8]) throws(ConfigError) {
+        if ConfigFile(name: path, bytes: bytes).isBlank { throw RevocationFile.blank(path) }
+        let text = SavedText.withLineFeeds(SavedText.utf8(bytes))
+        let lines = text.dropLast(text.last == 0x0a ? 1 : 0).split(separator: 0x0a, omittingEmptySubsequences: false)
+        let groups = Dictionary(grouping: lines) { line in
+            [Self.copyMark, Self.endMark].first { line.reversed().starts(with: $0.utf8.reversed()) } ?? ""
+        }
+        func entries(_ mark: String) throws(ConfigError) -> [Revocation] {
+            try RevocationFile.parse(ConfigFile(name: path, bytes: Array((groups[mark] ?? []).joined(separator: [0x0a])))) ?? []
+        }
+        (own, copied, ended) = (try entries(""), try entries(Self.copyMark), try entries(Self.endMark))
+        (self.path, ownLines) = (path, groups[""] ?? [])
+    }
+
+    /// Adds what the records revoke, and removes the copies of withdrawn lines. Returns whether that changed anything.
+    public mutating func copy(from book: OwnerBook) -> Bool {
+        let kept = copied.filter { book.listed[$0] != false || book.revoked.contains($0) }
+        let missing = book.revocations.subtracting(own + kept + ended).map { ($0.recordName, $0) }.sorted { $0.0 < $1.0 }.map(\.1)
+        defer { copied = kept + missing }
+        return kept.count != copied.count || !missing.isEmpty
+    }
+
+    /// The operator's entries and comments stay as they are.
+    public func bytes() throws(ConfigError) -> [UInt8] {
+        let kept = own.isEmpty ? ownLines.filter { $0.first == UInt8(ascii: "#") } : ownLines
+        let added = ended.map { Self.line($0) + Self.endMark } + copied.map { Self.line($0) + Self.copyMark }
+        let bytes = kept.flatMap { $0 + [0x0a] } + (own.isEmpty && added.isEmpty ? ["[]"] : added).flatMap { ($0 + "\n").utf8 }
+        guard bytes.count <= RevocationFile.bytesMax, (try? RevocationFile.parse(ConfigFile(name: path, bytes: bytes))) == own + ended + copied
+        else { throw ConfigError("\(path): can't be extended; start each entry at the left margin with \"- \", and remove expired ones") }
+        return bytes
+    }
+
+    private static func line(_ entry: Revocation) -> String {
+        let pair = "\(entry.field): \(JSONValue.string(entry.value).documentText)"
+        return entry.tenant.isEmpty ? "- \(pair)" : "- {\(pair), tenant: \(JSONValue.string(entry.tenant).documentText)}"
+    }
+}

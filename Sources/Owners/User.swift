@@ -1,0 +1,83 @@
+// An invited user, as its records describe it.
+
+public import PikoAuthentication
+public import PikoBase
+import PikoConfig
+
+/// An owner with a name, grants and limits.
+public struct User: Equatable, Sendable {
+    /// A credential that proves the user.
+    public struct Invite: Equatable, Sendable {
+        /// Its `jti`.
+        public let id: String
+        /// In seconds since 1970. Nil if it never expires, or was imported.
+        public let expiry: UInt64?
+        /// Whether version 0.3.0 accepts it.
+        public let isOldKind: Bool
+
+        /// Of one user, without those that have expired.
+        public static let countMax = 512
+
+        public init(id: String, expiry: UInt64?, isOldKind: Bool) { (self.id, self.expiry, self.isOldKind) = (id, expiry, isOldKind) }
+
+        public static func isValid(id: String, of user: String) -> Bool {
+            id.hasPrefix(user + "-") && id.utf8.count <= 64 && id.utf8.allSatisfy { isInName($0) || $0 == UInt8(ascii: "-") }
+        }
+    }
+
+    /// A later user of the same name has another one.
+    public let id: UInt64
+    public let name: String
+    /// In seconds since 1970; 0 for an imported user.
+    public let created: UInt64
+    public internal(set) var invites: [Invite] = []
+    public internal(set) var note = ""
+    public internal(set) var isSuspended = false
+    var grants: [Grant: [String]] = [:]
+    /// The lists that the operator has replaced.
+    var replaced: Set<Grant> = []
+    var chosenEndpointsMax: Int?
+
+    public init(id: UInt64, name: String, created: UInt64) { (self.id, self.name, self.created) = (id, name, created) }
+
+    public var idText: String { String(id, radix: 16) }
+    public var endpoints: [String] { [name, name + "-*"] }
+    public var hosts: [String] { grants[.hosts] ?? [] }
+    public var ports: [String] { grants[.ports] ?? [] }
+    public var reach: [String] { grants[.reach] ?? [] }
+    public var scope: ClaimScope { ClaimScope(hosts: hosts, ports: ports) }
+    public var endpointsMax: Int { chosenEndpointsMax ?? Int(UserAccess.usualEndpointsMax) }
+    public var hasOldInvites: Bool { invites.contains(where: \.isOldKind) }
+    /// When the last invite ends.
+    public var expiry: UInt64? { invites.contains { $0.expiry == nil } ? nil : invites.compactMap(\.expiry).max() }
+
+    /// What workers need to know, apart from conflicts with other owners. It fits into one control message.
+    public var access: UserAccess {
+        var access = UserAccess(id: id, name: name)
+        access.invites = invites.prefix(2 * Invite.countMax).map { TokenDigest.id(Array($0.id.utf8)) }
+        // Concurrent grants can make a list longer than its limit.
+        func bounded(_ items: [String]) -> [String] { Array(items.prefix(Grant.countMax)) }
+        (access.scope, access.reach) = (ClaimScope(hosts: bounded(hosts), ports: bounded(ports)), bounded(reach))
+        access.standing = isSuspended ? .suspended : .active
+        (access.replacesHosts, access.replacesPorts) = (replaced.contains(.hosts), replaced.contains(.ports))
+        access.endpointsMax = chosenEndpointsMax.map { UInt32(clamping: $0) }
+        return access
+    }
+
+    /// Names that visitors, mail programs or browsers would take for the operator's.
+    private static let reserved: Set<String> = [
+        ServerDomain.clientLabel, "www", "admin", "api", "auth", "login", "mail", "smtp", "imap", "ns", "ns1", "ns2", "piko", "status",
+        "autoconfig", "autodiscover", "wpad", "isatap", "localhost", "mta", "xn", "device",
+    ]
+
+    private static func isInName(_ byte: UInt8) -> Bool { (0x61...0x7a).contains(byte) || (0x30...0x39).contains(byte) }
+
+    /// A name has no dash, so that NAME-* covers nobody else.
+    public static func isValid(name: String) -> Bool { (1...32).contains(name.utf8.count) && name.utf8.allSatisfy(isInName) }
+
+    /// What is wrong with a new user's name, or nil.
+    public static func problem(ofName name: String) -> String? {
+        guard isValid(name: name) else { return "is not a valid name; use 1 to 32 lower-case letters and digits" }
+        return reserved.contains(name) ? "is reserved; choose another name" : nil
+    }
+}

@@ -1,0 +1,212 @@
+// Invites, changes and ends users, and revokes tokens. `piko server invite` and the API both come here.
+
+import PikoAuthentication
+import PikoBase
+import PikoConfig
+import PikoControl
+import PikoGossip
+import PikoJSON
+import PikoOwners
+import PikoReactor
+import PikoRecords
+import PikoServerSettings
+import PikoTelemetry
+
+/// A user, and what this node sees of it.
+struct UserStatus {
+    let user: User
+    /// Why the user, or one of its names, does not work.
+    let blocked: String?
+    /// Its endpoints with an agent at any node.
+    let online: [String]
+    let lastSeen: UInt64?
+}
+
+/// A token that is shown once.
+struct NewInvite {
+    let id: String
+    let token: String
+    /// The user's `piko login` command.
+    let line: String
+    let expiry: UInt64?
+    let isOldKind: Bool
+}
+
+/// Checks each change against the table of owners, and writes its records.
+final class OwnerService: NodeFeature {
+    typealias Done = (WriteOutcome) -> Void
+
+    private let parts: NodeParts
+    private let lifecycle: Lifecycle
+    private let table: OwnerTable
+    private let files: OwnerFileWatch
+    private let presence: UserPresence
+    private let leases: LeaseKeeper
+    /// At most one for each connection of the control socket.
+    private var waiting: [() -> Void] = []
+    private lazy var patience = CallbackTimer(parts.loop) { [unowned self] in for run in exchange(&waiting, with: []) { run() } }
+
+    /// How long the endpoints of an ended user may still be in the routing table, in milliseconds.
+    private static let lingering: UInt64 = 30_000
+
+    init(_ parts: NodeParts, lifecycle: Lifecycle, table: OwnerTable, files: OwnerFileWatch, presence: UserPresence, leases: LeaseKeeper) {
+        (self.parts, self.lifecycle, self.table, self.files, self.presence, self.leases) = (parts, lifecycle, table, files, presence, leases)
+    }
+
+    private var config: ServerConfig { lifecycle.setup.config }
+    private var now: UInt64 { SystemClock.unixNanoseconds / 1_000_000 }
+
+    var commands: [String: ControlCommand] { ["invite": { [self] in answer($0, $1, mayWait: true) }] }
+
+    /// Scripts invite right after a start, so the command waits a little for the other nodes' records.
+    private func answer(_ request: JSONValue, _ reply: @escaping (JSONValue) -> Void, mayWait: Bool) {
+        guard mayWait, parts.records.progress == .catchingUp else {
+            return InviteRequest(owners: self, log: parts.log, folder: config.stateFolder).answer(request, reply)
+        }
+        waiting.append { [unowned self] in answer(request, reply, mayWait: false) }
+        if !patience.isScheduled { patience.schedule(after: .seconds(30)) }
+    }
+
+    func recordsStateChanged() {
+        if !waiting.isEmpty, parts.records.progress != .catchingUp { patience.schedule(after: .zero) }
+    }
+
+    // MARK: Questions
+
+    var users: [User] { table.book.sortedUsers }
+
+    func user(named name: String) -> User? { table.book.users(named: name).first }
+
+    func userName(ofEndpoint endpoint: String) -> String? { table.book.held.user(ofEndpoint: endpoint) }
+
+    func status(of user: User) -> UserStatus {
+        let online = table.book.blocker(of: user) == nil ? presence.endpoints(startingWith: user.name) : []
+        return UserStatus(
+            user: user, blocked: table.conflict(of: user), online: online, lastSeen: online.isEmpty ? presence.seen[user.id] : now / 1_000)
+    }
+
+    var revocations: [(entry: Revocation, isFinal: Bool)] {
+        table.book.revocations.map { ($0.recordName, $0) }.sorted { $0.0 < $1.0 }.map { ($0.1, table.book.revoked.contains($0.1)) }
+    }
+
+    /// Why the tenant would take a name from a user or a claim, or nil.
+    func objection(to tenant: TenantConfig) -> OwnerError? {
+        table.book.held.adding(leases.permitted).overlap(with: tenant, config).map { OwnerError(.conflict, field: $0.key, $0.reason) }
+    }
+
+    // MARK: Changes
+
+    func invite(_ name: String, _ change: UserChange, lasting life: Duration, _ done: @escaping (NewInvite, WriteOutcome) -> Void)
+        throws(OwnerError)
+    {
+        guard life >= .zero else { throw OwnerError(.invalid, field: "expires", "must not be negative") }
+        try invite(InviteOrder(for: name, lasting: life), change, done)
+    }
+
+    /// Creates the user if necessary. Earlier invites stay valid.
+    func invite(_ order: InviteOrder, _ change: UserChange, _ done: @escaping (NewInvite, WriteOutcome) -> Void) throws(OwnerError) {
+        if let problem = User.problem(ofName: order.name) { throw OwnerError(.invalid, field: "name", problem) }
+        guard !config.server.domain.isEmpty else { throw OwnerError(.conflict, "users need server.domain; use piko token create instead") }
+        try prepare()
+        let known = user(named: order.name)
+        let user = known ?? User(id: max(Random.number(), 1), name: order.name, created: now / 1_000)
+        var changes = try change.records(for: user)
+        if let reason = obstacle(toInviting: user, isNew: known == nil) { throw OwnerError(.conflict, field: "name", reason) }
+        try checkGrants(change, of: user)
+        if known == nil { changes.append(OwnerRecords.create(user)) }
+        let expired = user.invites.filter { !$0.isOldKind && $0.expiry ?? .max < now / 1_000 }
+        guard user.invites.count - expired.count < User.Invite.countMax else {
+            throw OwnerError(.conflict, field: "name", "\(user.name) has \(User.Invite.countMax) invites; revoke them first")
+        }
+        if user.invites.count >= User.Invite.countMax { changes += expired.map { OwnerRecords.forget($0, of: user.id) } }
+        // Older nodes know no records, and a record that would not last would end the invite at the next start.
+        let needsOldKind = !parts.records.olderNodes.isEmpty || parts.records.whyWritesWouldNotLast != nil
+        let isOldKind = needsOldKind && change.fitsOldInvite(of: user)
+        let scope = ClaimScope(hosts: user.hosts + (change.hosts ?? []), ports: user.ports + (change.ports ?? []))
+        let terms = files.terms
+        let token = try order.signed(terms, old: isOldKind ? (scope, change.endpointsMax ?? user.endpointsMax) : nil)
+        try files.note(order, isOldKind: isOldKind)
+        changes.append(OwnerRecords.add(User.Invite(id: order.id, expiry: order.expiry, isOldKind: isOldKind), to: user.id))
+        let invite = NewInvite(id: order.id, token: token.text, line: terms.login(token), expiry: order.expiry, isOldKind: isOldKind)
+        try write(changes, isBestEffort: isOldKind) { done(invite, $0) }
+    }
+
+    func change(_ name: String, _ change: UserChange, _ done: @escaping Done) throws(OwnerError) {
+        let user = try existing(name)
+        let changes = try change.records(for: user)
+        try checkGrants(change, of: user)
+        // A command that is repeated after a failure must wait for the other nodes too.
+        try write(changes.isEmpty ? [OwnerRecords.create(user)] : changes, done)
+    }
+
+    func end(_ name: String, _ done: @escaping Done) throws(OwnerError) {
+        _ = try existing(name)
+        try write(table.book.ending(name, at: now), done)
+        files.refresh()
+    }
+
+    func revoke(_ entry: Revocation, _ done: @escaping Done) throws(OwnerError) {
+        guard entry.fitsRecord else {
+            throw OwnerError(.invalid, field: entry.field, "must be one line of 1 to \(Revocation.valueBytesMax) bytes")
+        }
+        if !entry.tenant.isEmpty, let problem = TenantRule.id(entry.tenant) { throw OwnerError(.invalid, field: "tenant", problem) }
+        try prepare()
+        try write([OwnerRecords.revoke(entry)], done)
+        files.refresh()
+    }
+
+    func releaseClaims(ofTenant tenant: String) { leases.release { $0.tenant == tenant } }
+
+    // MARK: Steps
+
+    /// A change must see the invites that have just been written to the files.
+    func prepare() throws(OwnerError) {
+        guard !lifecycle.isFrozen else { throw OwnerError(.unavailable, "the node is being upgraded; try again") }
+        files.refresh()
+    }
+
+    private func existing(_ name: String) throws(OwnerError) -> User {
+        try prepare()
+        if let user = user(named: name) { return user }
+        let older = parts.records.olderNodes.prefix(5).joined(separator: ", ")
+        let advice = older.isEmpty ? "list the users with piko users list" : "the invites of older nodes are known only there (\(older))"
+        throw OwnerError(.unknown, field: "name", "\(VisibleText.escaping(String(name.prefix(64)))) has no invite; \(advice)")
+    }
+
+    private func obstacle(toInviting user: User, isNew: Bool) -> String? {
+        let name = user.name
+        if table.book.isRevoked(Revocation(.subject, name)) { return "every token with the sub \(name) is revoked; choose another name" }
+        guard isNew else { return table.book.blocker(of: user) }
+        return (table.names.use(ofName: name) ?? currentUse(of: name)).map { "\(name) is in use: \($0); choose another name" }
+    }
+
+    /// The operator's own agents need no setting, so only their tunnels and claims show their names.
+    private func currentUse(of name: String) -> String? {
+        // They may also be those of a user whom an older node has invited, or who has just been revoked.
+        guard parts.records.olderNodes.isEmpty, table.book.endings[name]?.time ?? 0 < now - min(now, Self.lingering) else { return nil }
+        if let endpoint = presence.endpoints(startingWith: name).first { return "an agent serves \"\(VisibleText.escaping(endpoint))\"" }
+        return leases.permitted.first { HeldNames.firstWord(of: $0.endpoint.text) == name }.map {
+            "\"\(VisibleText.escaping($0.endpoint.text))\" has claimed \($0.name.phrase), which piko server release frees"
+        }
+    }
+
+    private func checkGrants(_ change: UserChange, of user: User) throws(OwnerError) {
+        let wanted = HeldNames.exactNames(in: ClaimScope(hosts: change.hosts ?? [], ports: change.ports ?? []))
+        for name in Set(wanted).subtracting(HeldNames.exactNames(in: user.scope)).sorted() {
+            let claimant = leases.store.book[name].map(\.endpoint.text).flatMap { HeldNames.firstWord(of: $0) == user.name ? nil : $0 }
+            guard let owner = table.names.rival(of: user.name, for: name) ?? claimant.map({ "the endpoint \(VisibleText.escaping($0))" })
+            else { continue }
+            throw OwnerError(.conflict, field: name.isPort ? "ports" : "hosts", "\(name.phrase) belongs to \(owner); choose another one")
+        }
+    }
+
+    /// The store answers a refusal before it returns.
+    private func write(_ changes: [RecordChange], isBestEffort: Bool = false, _ done: @escaping Done) throws(OwnerError) {
+        var (refusal, hasReturned) = (RecordRefusal?.none, false)
+        parts.records.write(changes, isBestEffort: isBestEffort) { outcome in
+            if outcome.refusal != nil, !hasReturned { refusal = outcome.refusal } else { done(outcome) }
+        }
+        hasReturned = true
+        if let refusal { throw OwnerError(.unavailable, refusal.description) }
+    }
+}

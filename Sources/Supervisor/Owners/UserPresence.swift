@@ -1,0 +1,80 @@
+// Which of the users' endpoints are online, and when each user last had one. Every node sees all endpoints, so this needs no records.
+
+import PikoBase
+import PikoJSON
+import PikoOwners
+import PikoReactor
+import PikoServerSettings
+
+/// Samples the routing table, and keeps the times in `users-seen.json`.
+final class UserPresence: NodeFeature {
+    /// By user, in seconds since 1970.
+    private(set) var seen: [UInt64: UInt64] = [:]
+    private let loop: Loop
+    private let registry: Registry
+    private let table: OwnerTable
+    private let file: StateFile
+    private var index: (version: UInt64, endpoints: [String: Set<String>])?
+    private var nextSave = Instant(nanoseconds: 0)
+    private lazy var timer = CallbackTimer(loop) { [unowned self] in sample() }
+
+    private static let sampleEvery = Duration.seconds(60)
+    private static let saveEvery = Duration.seconds(900)
+
+    init(_ parts: NodeParts, registry: Registry, table: OwnerTable) {
+        (loop, self.registry, self.table) = (parts.loop, registry, table)
+        file = StateFile(StateFormat(name: "users-seen.json"), in: parts.state)
+        file.contents = { [unowned self] in
+            let rows = seen.filter { !table.book.ended.contains($0.key) }.map { "\(String($0.key, radix: 16)) \($0.value)" }
+            return seen.isEmpty ? nil : JSONValue(strings: rows.sorted()).documentBytes
+        }
+        file.merge = { [unowned self] bytes in
+            for words in ((try? JSONValue.parse(bytes.span, bytesMax: bytes.count))?.allStrings ?? []).map({ $0.parts(between: " ") }) {
+                guard words.count == 2, let id = UInt64(words[0], radix: 16), let time = UInt32(words[1]) else { continue }
+                seen[id] = max(seen[id] ?? 0, UInt64(time))
+            }
+            return .blank
+        }
+    }
+
+    private var online: [String: Set<String>] {
+        if let index, index.version == registry.routes.lastVersion { return index.endpoints }
+        var endpoints: [String: Set<String>] = [:]
+        for name in registry.routes.localCounts.map(\.endpoint) + registry.routes.remote.endpoints {
+            if let word = HeldNames.firstWord(of: name) { endpoints[word, default: []].insert(name) }
+        }
+        index = (registry.routes.lastVersion, endpoints)
+        return endpoints
+    }
+
+    /// The endpoints with this first word that have an agent at any node.
+    func endpoints(startingWith word: String) -> [String] { (online[word] ?? []).sorted() }
+
+    func start() {
+        file.refresh()
+        timer.schedule(after: Self.sampleEvery)
+    }
+
+    func stop() {
+        nextSave = loop.now
+        sample()
+        timer.cancel()
+    }
+
+    func tunnelUnregistered(_ tunnel: UInt64, endpoint: String, at process: WorkerProcess) {
+        if !table.book.users.isEmpty, let word = HeldNames.firstWord(of: endpoint) { note(word) }
+    }
+
+    private func note(_ name: String) {
+        if let user = table.book.users(named: name).first { seen[user.id] = StateFolder.now }
+    }
+
+    private func sample() {
+        timer.schedule(after: Self.sampleEvery)
+        if table.book.users.isEmpty { return }
+        for word in online.keys { note(word) }
+        guard loop.now >= nextSave else { return }
+        nextSave = loop.now + Self.saveEvery
+        file.save()
+    }
+}

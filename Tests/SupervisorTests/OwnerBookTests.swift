@@ -1,0 +1,145 @@
+// Users as records: merges between nodes, imports from the files of 0.3.0, and what a worker makes of a token.
+
+import PikoAuthentication
+import PikoBase
+import PikoConfig
+import PikoRecords
+import PikoServerSettings
+import Testing
+
+@testable import PikoOwners
+
+/// A node that follows its records change by change.
+private struct Side {
+    let name: String
+    var map = RecordMap()
+    var book = OwnerBook(RecordMap())
+    var imported = FileImport(isFresh: false)
+
+    subscript(name: String) -> User? { book.users(named: name).first }
+
+    mutating func write(_ changes: [RecordChange]) throws {
+        if changes.isEmpty { return }
+        try map.apply(changes, as: RecordAuthor(node: name, run: UInt64(name.utf8.first ?? 0)))
+        _ = book.follow(changes.map(\.key), in: map)
+    }
+
+    mutating func invite(_ name: String, id: UInt64) throws {
+        let invite = User.Invite(id: "\(name)-\(id)", expiry: nil, isOldKind: false)
+        try write([OwnerRecords.create(User(id: id, name: name, created: id)), OwnerRecords.add(invite, to: id)])
+    }
+
+    mutating func change(_ name: String, _ edit: (inout UserChange) -> Void) throws {
+        var change = UserChange()
+        edit(&change)
+        try write(change.records(for: #require(self[name])))
+    }
+
+    mutating func take(_ records: [Record]) {
+        for record in records {
+            map.insert([record])
+            _ = book.follow([record.key], in: map)
+        }
+    }
+
+    mutating func read(_ list: String, _ files: [String: FileImport.Invited] = [:]) throws {
+        let changes = imported.revocations(try RevocationText(path: "list", bytes: Array(list.utf8)), files, book, now: 500)
+        try write(changes)
+        try write(FileImport.invites(files, book))
+        imported = try #require(FileImport(stored: imported.stored))
+    }
+}
+
+@Suite struct OwnerBookTests {
+    @Test func bothSidesOfAPartitionAgreeInAnyOrder() throws {
+        var (left, right) = (Side(name: "left"), Side(name: "right"))
+        for (id, name) in ["bob", "eve"].enumerated() { try left.invite(name, id: UInt64(id + 1)) }
+        try left.change("bob") { $0.reach = ["db", "eve-db"] }
+        right.take(left.map.all)
+        try left.invite("ada", id: 4)
+        try right.invite("ada", id: 3)
+        try left.change("bob") { ($0.reach, $0.endpointsMax, $0.isSuspended, $0.hosts) = (["eve-db"], 2, true, ["shop.test"]) }
+        try right.change("bob") { ($0.reach, $0.endpointsMax) = (["db", "eve-db", "pump-*"], 5) }
+        try right.change("ada") { $0.hosts = ["shop.test"] }
+        try left.write(left.book.ending("eve", at: 9))
+        try right.write([OwnerRecords.add(User.Invite(id: "eve-late", expiry: nil, isOldKind: true), to: 2)])
+        let all = (left.map.all + right.map.all).sorted { $0.key < $1.key }
+        for start in all.indices {
+            var node = Side(name: "third")
+            let order = Array(all[start...] + all[..<start])
+            node.take(start % 2 == 0 ? order : order.reversed())
+            #expect(node.book.users == OwnerBook(node.map).users)
+            #expect(node["bob"]?.reach == ["pump-*"] && node["bob"]?.endpointsMax == 2 && node["bob"]?.isSuspended == true)
+            #expect(node.book.users(named: "ada").map { node.book.access(of: $0).standing } == [.active, .blocked] && node["ada"]?.id == 3)
+            #expect(node.book.held.user(of: .host("shop.test")) == "bob" && node.book.held.users == ["ada", "bob"])
+            #expect(Set(node.book.revoked.map(\.value)) == ["eve-2", "eve-late"])
+        }
+    }
+
+    @Test func anErrorNamesItsField() {
+        let edits: [(String, (inout UserChange) -> Void)] = [
+            ("hosts", { $0.hosts = ["a b"] }), ("ports", { $0.ports = ["9-1"] }), ("ports", { $0.ports = (1...65).map { "\($0)" } }),
+            ("reach", { $0.reach = ["a*b"] }), ("reach", { $0.reach = [""] }), ("max_endpoints", { $0.endpointsMax = 0 }),
+            ("note", { $0.note = "a\nb" }),
+        ]
+        for (field, edit) in edits {
+            var change = UserChange()
+            edit(&change)
+            #expect(#expect(throws: OwnerError.self) { try change.records(for: User(id: 1, name: "ada", created: 0)) }?.field == field)
+        }
+    }
+
+    @Test func anEndingCoversTheEarlierInvitesOfALateNode() throws {
+        var (early, late) = (Side(name: "early"), Side(name: "late"))
+        try early.read("[]", ["ada": .init(ids: ["ada-1"], modified: 10), "bob": .init(ids: ["bob-1"], modified: 10)])
+        for name in ["ada", "bob"] { try early.write(early.book.ending(name, at: 100)) }
+        late.take(early.map.all)
+        try late.read("[]", ["ada": .init(ids: ["ada-2"], modified: 20), "bob": .init(ids: ["bob-2"], modified: 200)])
+        #expect(Set(late.book.revoked.map(\.value)) == ["ada-1", "ada-2", "bob-1"] && late["bob"]?.invites.map(\.id) == ["bob-2"])
+    }
+
+    @Test func aLineEndsItsUserOnlyIfTheCommandWroteIt() throws {
+        var node = Side(name: "node")
+        let files = ["ada": FileImport.Invited(ids: ["ada-1"], modified: 10)]
+        for (list, isRevoked) in [("[]", false), ("- jti: ada-1", true), ("[]", false)] {
+            try node.read(list, files)
+            #expect(node.book.isRevoked(Revocation(.id, "ada-1")) == isRevoked && node["ada"] != nil)
+        }
+        try node.read("- jti: ada-1")
+        try node.read("[]")
+        #expect(node.book.isRevoked(Revocation(.id, "ada-1")) && node["ada"] == nil)
+    }
+
+    @Test(arguments: ["[]", "# mine\n[]\n", "# mine\n- sub: x", "- sub: x\r\n"]) func copiesLeaveTheOperatorsText(text: String) throws {
+        var node = Side(name: "node")
+        let odd = Revocation(.subject, "a\" #b: {é}\\", tenant: "123")
+        try node.write([OwnerRecords.revoke(odd)])
+        var list = try RevocationText(path: "list", bytes: Array(text.utf8))
+        _ = list.copy(from: node.book)
+        var read = try RevocationText(path: "list", bytes: list.bytes())
+        #expect(try read.own == list.own && read.copied == [odd] && list.bytes().starts(with: "# mine".utf8) == text.hasPrefix("#"))
+        // Lost records take nothing out of the file.
+        #expect(read.copy(from: OwnerBook(RecordMap())) == false)
+    }
+
+    @Test func theLargestUserFitsIntoOneMessage() throws {
+        var user = User(id: .max, name: "ada", created: 0)
+        let label = String(repeating: "a", count: 60)
+        let long = (100..<300).map { "\($0).\(label).\(label).\(label).\(label).test" }
+        user.grants = [.hosts: long, .reach: long, .ports: (100..<300).map { "10\($0)-20000" }]
+        user.invites = (0..<2_000).map { User.Invite(id: "ada-\($0)", expiry: nil, isOldKind: false) }
+        var access = user.access
+        access.withheld = Array(long.prefix(16))
+        let line = UserUpdate.user(access).text
+        #expect(line.utf8.count < 60_000 && UserUpdate(line) == .user(access))
+    }
+
+    @Test func aNewSupervisorReplacesAWorkersUsers() {
+        var (table, ada, bob) = (UserTable(), UserAccess(id: 1, name: "ada"), UserAccess(id: 2, name: "bob"))
+        (ada.invites, bob.invites) = ([11], [22])
+        let changed = [UserUpdate.user(ada), .user(bob), .begin, .user(ada), .end].map { table.apply($0) }
+        #expect(changed == [[11], [22], [], [], [22]])
+        let found = ["ada", "bob"].map { table.access(of: TokenMarks(subject: TokenDigest.subject(Array($0.utf8)), id: 11)) }
+        #expect(found == [ada, nil])
+    }
+}
