@@ -20,7 +20,7 @@ let swiftSettings: [SwiftSetting] = [
 
 /// Modules that do little for each request are compiled for size, which also takes less time.
 func settings(_ folder: String) -> [SwiftSetting] {
-    let cold = ["Config", "ServerSettings", "Control", "Fleet", "HelperJobs", "Helpers", "Owners", "CLI", "Supervisor", "Kubernetes"]
+    let cold = ["NodeState", "Config", "ServerSettings", "Control", "Fleet", "HelperJobs", "Helpers", "Owners", "CLI", "Supervisor", "Kubernetes"]
     return swiftSettings + (cold.contains(folder) ? [.unsafeFlags(["-Osize"], .when(configuration: .release))] : [])
 }
 
@@ -116,6 +116,7 @@ let package = Package(
         library("Control", ["Fleet", "Base", "Memory"]),
         library("Config", ["Base"]),
         library("ServerSettings", ["Config", "JSON", "Memory", "Base"]),
+        library("NodeState", ["ServerSettings", "Config", "Reactor", "Crypto", "JSON", "Memory", "Base"]),
         library("HelperJobs", ["ServerSettings", "Config", "JSON", "Base"]),
         library("Telemetry", ["JSON", "Base", "Memory"]),
         optimisedLibrary("Records", ["Crypto", "JSON", "Base"]),
@@ -132,12 +133,12 @@ let package = Package(
 
         // Layer 4: the library for applications, and the programs.
         library("Piko", ["Tunnels", "Transport", "Reactor", "Config", "Telemetry", "Memory", "Base"]),
-        program("Supervisor", ["Owners", "Records", "HelperJobs", "Reactor", "Gossip", "Authentication", "Crypto", "Control", "Config", "Telemetry", "Memory", "Base"]),
+        program("Supervisor", ["NodeState", "Owners", "Records", "HelperJobs", "Reactor", "Gossip", "Authentication", "Crypto", "Control", "Config", "Telemetry", "Memory", "Base"]),
         program("Worker", ["HelperJobs", "CAssets", "Transport", "Reactor", "Wire", "Control", "Authentication", "Crypto", "Config", "Telemetry", "Memory", "Base"]),
         library("Agent", ["Fleet", "CAssets", "Tunnels", "Transport", "Authentication", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"]),
         program("AgentEntry", ["Agent"], linking: agentLinking),
         program("Kubernetes", ["Agent", "Tunnels", "Transport", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"], linking: agentLinking),
-        program("CLI", ["Owners", "Records", "Fleet", "Helpers", "Transport", "Authentication", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"]),
+        program("CLI", ["NodeState", "Owners", "Records", "Fleet", "Helpers", "Transport", "Authentication", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"]),
         program("DemoService", ["Reactor", "Wire", "Memory", "Base"]),
 
         // Layer 5: tests.

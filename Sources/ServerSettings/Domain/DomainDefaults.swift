@@ -61,6 +61,8 @@ public struct DomainDefaults {
         if config.proxy.publicURL.isEmpty {
             config.proxy.publicURL = "https://*.\(domain)" + (address.port == 443 ? "" : ":\(address.port)")
         }
+        let isBalanced = config.proxy.entrance.usesProxyProtocol
+        if config.sharesPort, !given.has("upstream.proxy_protocol") { config.upstream.entrance.usesProxyProtocol = isBalanced }
         // On a port of their own, agents' tokens still need TLS.
         if !config.sharesPort, !given.has("upstream.tls") {
             config.upstream.tls = config.proxy.tls
@@ -71,6 +73,7 @@ public struct DomainDefaults {
         guard address.port == 443, !isDecided else { return }
         var redirect = TCPPortConfig()
         (redirect.address.host, redirect.address.numbers, redirect.route) = (address.host, 80...80, .redirect)
+        redirect.entrance.usesProxyProtocol = isBalanced
         config.proxy.ports.append(redirect)
     }
 

@@ -9,6 +9,7 @@ import PikoControl
 import PikoGossip
 import PikoJSON
 import PikoMemory
+import PikoNodeState
 import PikoReactor
 import PikoServerSettings
 import PikoTelemetry
@@ -70,7 +71,7 @@ struct TakeOver {
             try Rehearsal.run(try invocation(), try state())
             JSONValue.object([
                 JSONMember("ok", .bool(true)), JSONMember("version", .string(BuildInfo.version)), JSONMember("clusters", .bool(true)),
-                JSONMember("quotas", .bool(true)), JSONMember("ports", .bool(true)), JSONMember("records", .bool(true)),
+                JSONMember("quotas", .bool(true)), JSONMember("ports", .bool(true)), JSONMember("stored_settings", .bool(true)), JSONMember("records", .bool(true)),
                 JSONMember("agents", .bool(true)), JSONMember("usage", .bool(true)),
             ]).write(into: &report)
         } catch {
@@ -96,7 +97,8 @@ private final class Rehearsal: WorkerLinkOwner {
     private static let timeMax = Duration.seconds(15)
 
     static func run(_ invocation: Invocation, _ state: TakenState) throws {
-        let config = try ServerConfig(invocation.strictly, environment: ProgramEnvironment.variables, read: FileContents.read)
+        let stored = try StoredSettings(invocation.strictly, environment: ProgramEnvironment.variables)
+        let config: ServerConfig = try stored.load(read: FileContents.read)
         if let old = state.workers.first(where: { $0.protocolVersion < ControlLimits.protocolVersionMin }) {
             throw StateError(
                 "a worker speaks control protocol \(old.protocolVersion), which version 0.1.0 and newer don't know; restart the server instead")
