@@ -72,7 +72,11 @@ package enum SharedKeys {
 
     /// The keys for which a node's own settings disagree with the cluster's.
     package static func differences(own: SettingsBundle, shared: SettingsBundle) -> [String] {
-        own.values.removing(tuning).keys.filter { own.values.under($0).yaml != shared.values.under($0).yaml }
+        // Before `invite-node` has shared all settings, each node's file has the rest.
+        let isComplete = !shared.values["server.domain"].isEmpty
+        return own.values.removing(tuning).keys.filter { key in
+            (isComplete || shared.values.texts[key] != nil) && own.values.under(key).yaml != shared.values.under(key).yaml
+        }
     }
 
     /// The flags that a joining node needs, with this node's values.

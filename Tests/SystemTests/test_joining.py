@@ -1,15 +1,18 @@
 """Growing a server with a domain into a cluster, changing its shared settings, and removing machines."""
 
+import contextlib
 import json
 import os
 import resource
 import signal
 import socket
+import ssl
 import subprocess
 import time
 from types import SimpleNamespace
 
 import pytest
+import yaml
 
 from clusters import Balancer
 from peer.http1 import request, wait_until
@@ -121,9 +124,9 @@ def test_everything_works_without_the_first_node(joined, share):  # noqa: F811
     first.server.wait_log("certificate issued", name=DOMAIN)
     ada = first.invite("ada")
     second, third = cluster.join(), cluster.join()
-    # This certificate is due for renewal in five seconds.
+    # This certificate is due for renewal in ten seconds.
     sign = ca.sign
-    ca.sign = lambda name, key, *_, **__: sign(name, key, time.time() - 595, 720) if name == old else sign(name, key)
+    ca.sign = lambda name, key, *_, **__: sign(name, key, time.time() - 20, 36) if name == old else sign(name, key)
     share(third, ada, "ada")
     third.wait_status("ada")
     ca.validates.clear()
@@ -131,10 +134,10 @@ def test_everything_works_without_the_first_node(joined, share):  # noqa: F811
     ca.sign, ca.targets["tls-alpn-01"] = sign, [third.address]
 
     def certificate(node):
-        with node.connect(old) as client:
+        with contextlib.suppress(ssl.SSLError), node.connect(old) as client:
             return client.socket.getpeercert(True)
 
-    before = certificate(third)
+    before = (None, certificate(third))
     assert second.server.stop() == 0
     second.start()
     ca.validates.set()
@@ -143,7 +146,7 @@ def test_everything_works_without_the_first_node(joined, share):  # noqa: F811
     share(second, fourth.invite("bob"), "bob")
     for node in cluster.running:
         node.wait_status("bob")
-        wait_until(lambda node=node: certificate(node) != before, 2 * DEADLINE, node.server.tail, 0.2)
+        wait_until(lambda node=node: certificate(node) not in before, 2 * DEADLINE, node.server.tail, 0.2)
     third.revoke("bob")
     second.wait_status("bob", 502)
 
@@ -168,7 +171,7 @@ def test_apply_reaches_all_nodes_and_names_differences(joined, share, tmp_path):
     page, port = tmp_path / "page", free_port()
     page.write_text("our page" + " ." * 30_000)
     proxy = {"error_page_file": str(page), "ports": [{"bind_addr": f"{first.host}:{port}", "route": "redirect"}]}
-    assert "its own: acme.dns.hook" in applies(first, {"endpoints": None, "proxy": proxy, "acme": {"dns": {"hook": "/bin/true"}}})
+    assert "its own: acme.dns.hook" in applies(first, {"endpoints": [], "proxy": proxy, "acme": {"dns": {"hook": "/bin/true"}}})
     page.unlink()
     second.start()
     second.wait_status("ada")
@@ -255,6 +258,19 @@ def test_an_agent_reaches_two_nodes_behind_one_url(pair, share, peers):
     balancer.close()
 
 
+def test_an_agent_reaches_each_address_of_a_name(new_node, program, service):
+    port = free_port()
+    try:
+        socket.create_server(("::1", port), family=socket.AF_INET6).close()
+    except OSError:
+        pytest.skip("needs IPv6 on loopback")
+    addresses = {f"127.0.0.1:{port}", f"[::1]:{port}"}
+    for address in addresses:
+        new_node(workers=1, arguments=["--upstream.bind-addr", address])
+    agent = program("agent", "http", "web", service().port, "--connect.url", f"http://localhost:{port}", "--connect.redundancy", 2)
+    wait_until(lambda: {line["addr"] for line in agent.logged("^connected")} == addresses, DEADLINE, agent.tail)
+
+
 def test_new_keys_lock_a_machine_out(joined, share):  # noqa: F811
     cluster = joined(2)
     stolen, kept = cluster.nodes
@@ -272,6 +288,12 @@ def test_new_keys_lock_a_machine_out(joined, share):  # noqa: F811
     kept.wait_status("ada")
     assert stolen.id not in json.dumps(spare.status("cluster/nodes")) and spare.id not in json.dumps(stolen.status("cluster/nodes"))
     assert not problems(kept) + problems(spare)
+
+
+def test_one_key_turns_on_the_proxy_protocol_for_all_public_ports(tmp_path):
+    flags = ("--domain", DOMAIN, "--acme.accept-terms", "--server.state-dir", tmp_path, "--trusted-proxies", "10.0.0.9")
+    config = yaml.safe_load(succeeds("server", "check", *flags, "--proxy.proxy-protocol"))
+    assert config["upstream"]["proxy_protocol"] and config["proxy.ports"][0]["proxy_protocol"]
 
 
 def test_a_deleted_key_does_not_come_back_from_the_cluster_key(new_site):  # noqa: F811
