@@ -7,10 +7,11 @@ from .fleet import Devices
 from .login import ForwardAuth, Login
 from .ports import Ports
 from .protocols import Protocols
+from .records import Records
 from .routes import Routes
 from .rules import Rules
 from .tenants import Tenants
 from .tokens import Tokens
 from .usage import Usage
 
-FEATURES = [Certificates, Tenants, Protocols, Routes, Tokens, Usage, Rules, Login, ForwardAuth, AgentGuards, Ports, Claims, Devices]
+FEATURES = [Certificates, Tenants, Protocols, Routes, Tokens, Usage, Rules, Login, ForwardAuth, AgentGuards, Ports, Claims, Devices, Records]
