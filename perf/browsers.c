@@ -1,7 +1,8 @@
 // The load of `perf/run production`: kept TLS connections, a browser's headers, and a random endpoint for each request.
 //
-//     browsers PORT http1|http2 CONNECTIONS ENDPOINTS SECONDS
+//     browsers PORT http1|http2 CONNECTIONS ENDPOINTS SECONDS RATE
 //
+// With a RATE above 0, the connections take turns to send that many requests per second. Each keeps to the endpoint of its SNI.
 // Each connection runs one request at a time, for e0.example, e1.example and so on. Every status, length and body is checked.
 // It prints "begin" and "end" around the measurement, then one JSON object. Its connections stay open until its input ends.
 #include "pattern.h"
@@ -36,6 +37,8 @@ static const char *const headers[HEADER_COUNT][2] = {
 
 struct client {
     SSL *tls;
+    char host[32];
+    bool is_waiting;
     double sent_at;
     uint32_t requests;
     size_t held, body;
@@ -43,7 +46,8 @@ struct client {
 };
 
 static bool is_http2;
-static int endpoints;
+static int endpoints, connections, rate;
+static struct client *clients;
 static char header_lines[1024];
 static float latencies[LATENCIES_MAX];
 static size_t measured, total;
@@ -101,8 +105,9 @@ static void send_http2(struct client *client, const char *host) {
 }
 
 static void send_request(struct client *client) {
-    char host[32], text[2048];
-    snprintf(host, sizeof host, "e%ld.example", random() % endpoints);
+    char *host = client->host, text[2048];
+    if (rate == 0) snprintf(host, sizeof client->host, "e%ld.example", random() % endpoints);
+    client->is_waiting = true;
     client->sent_at = now();
     client->body = 0;
     if (is_http2) {
@@ -164,7 +169,8 @@ static void receive(struct client *client, bool is_measured) {
         if (!(is_http2 ? take_http2(client) : take_http1(client))) continue;
         total += 1;
         if (is_measured) latencies[measured++ % LATENCIES_MAX] = (float)((now() - client->sent_at) * 1e6);
-        send_request(client);
+        client->is_waiting = false;
+        if (rate == 0) send_request(client);
     } while (SSL_has_pending(client->tls));
 }
 
@@ -175,6 +181,8 @@ static void open_client(struct client *client, SSL_CTX *context, int port, int p
     require(connect(descriptor, (struct sockaddr *)&address, sizeof address) == 0, "cannot connect");
     client->tls = SSL_new(context);
     SSL_set_fd(client->tls, descriptor);
+    snprintf(client->host, sizeof client->host, "e%ld.example", (client - clients) % endpoints);
+    if (rate > 0) SSL_set_tlsext_host_name(client->tls, client->host);
     require(SSL_connect(client->tls) == 1, "a handshake failed");
     if (is_http2) {
         send_bytes(client, "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", 24);
@@ -186,11 +194,16 @@ static void open_client(struct client *client, SSL_CTX *context, int port, int p
 
 // Returns how long it ran.
 static double run(int poller, double seconds, bool is_measured) {
-    double began = now();
+    static int turn;
+    double began = now(), due = began;
     while (now() < began + seconds) {
+        for (; rate > 0 && due <= now(); due += 1.0 / rate) {
+            struct client *client = &clients[turn++ % connections];
+            if (!client->is_waiting) send_request(client);
+        }
         struct epoll_event events[256];
-        int count = epoll_wait(poller, events, 256, 20000);
-        require(count != 0, "no response came for 20 seconds");
+        int count = epoll_wait(poller, events, 256, rate > 0 ? 1 : 20000);
+        require(count != 0 || rate > 0, "no response came for 20 seconds");
         for (int index = 0; index < count; index += 1) receive(events[index].data.ptr, is_measured);
     }
     return now() - began;
@@ -202,11 +215,13 @@ static int compare(const void *one, const void *other) {
 }
 
 int main(int count, char **words) {
-    require(count == 6, "usage: browsers PORT http1|http2 CONNECTIONS ENDPOINTS SECONDS");
+    require(count == 7, "usage: browsers PORT http1|http2 CONNECTIONS ENDPOINTS SECONDS RATE");
     is_http2 = strcmp(words[2], "http2") == 0;
     endpoints = atoi(words[4]);
-    int connections = atoi(words[3]), poller = epoll_create1(0);
-    struct client *clients = calloc((size_t)connections, sizeof *clients);
+    connections = atoi(words[3]);
+    rate = atoi(words[6]);
+    int poller = epoll_create1(0);
+    clients = calloc((size_t)connections, sizeof *clients);
     require(endpoints > 0 && clients != NULL && pattern_make() == 0, "cannot start");
     srandom((unsigned)getpid());
     setvbuf(stdout, NULL, _IOLBF, 0);
@@ -216,10 +231,11 @@ int main(int count, char **words) {
     SSL_CTX *context = SSL_CTX_new(TLS_client_method());
     SSL_CTX_set_min_proto_version(context, TLS1_3_VERSION);
     SSL_CTX_set_ciphersuites(context, "TLS_AES_128_GCM_SHA256");
+    SSL_CTX_set1_groups_list(context, "X25519:P-256");
     SSL_CTX_set_read_ahead(context, 1);
     SSL_CTX_set_alpn_protos(context, (const uint8_t *)(is_http2 ? "\x02h2" : "\x08http/1.1"), is_http2 ? 3 : 9);
     for (int index = 0; index < connections; index += 1) open_client(&clients[index], context, atoi(words[1]), poller);
-    for (int index = 0; index < connections; index += 1) send_request(&clients[index]);
+    for (int index = 0; rate == 0 && index < connections; index += 1) send_request(&clients[index]);
 
     run(poller, WARMUP_SECONDS, false);
     puts("begin");

@@ -82,7 +82,8 @@ class Program:
         self.log_path = Path(folder) / f"{name}.log"
         self.output_path = Path(folder) / f"{name}.out"
         self.started_at = time.monotonic()
-        with open(self.log_path, "wb") as log, open(self.output_path, "wb") as output:
+        with open(self.log_path, "ab") as log, open(self.output_path, "wb") as output:
+            log.truncate(0)
             self.process = subprocess.Popen(self.command, stdin=subprocess.PIPE, stdout=output, stderr=log,
                                             preexec_fn=lambda: LIBC.prctl(PR_SET_PDEATHSIG, signal.SIGTERM))
         self.pid = self.process.pid

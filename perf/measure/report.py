@@ -20,9 +20,13 @@ HEADINGS = {
     "rss_mb": ("RSS MB", 2), "pss_mb": ("PSS MB", 2), "private_mb": ("private MB", 2), "binary_mb": ("stripped MB", 2),
     "p50_ms": ("p50 ms", 1), "longest_ms": ("longest ms", 1), "turns_over_5_ms": ("turns > 5 ms", 0), "kilobytes": ("kB", 0),
     "descriptors": ("server fds", 0), "server_mb": ("server MB", 1), "agent_mb": ("agent MB", 1),
-    "agent_connections": ("agent conns", 0), "packets": ("packets/request", 2),
+    "agent_connections": ("agent conns", 0), "packets": ("packets/request", 2), "relayed": ("relayed %", 1),
     "start_ms": ("start ms", 1), "connected_ms": ("connected ms", 1),
 }
+
+
+def earlier_name(system):
+    return system.replace("piko", "earlier", 1)
 
 
 def spread(values):
@@ -70,6 +74,15 @@ class Report:
                             f"{found[peer]['median']:.2f} ({found[peer]['min']:.2f}-{found[peer]['max']:.2f})" if peer in found else "" for peer in peers)])
             lines += aligned(rows)
         return "\n".join(lines) + "\n"
+
+    def factors(self):
+        """Says the CPU time of this build over that of the earlier one."""
+        rows = [["CPU time over the earlier build's", "factor", "its range"]]
+        for result in self.results:
+            for ratio in result["ratios"]:
+                if ratio["figure"].startswith("cpu_") and ratio["against"] == earlier_name(ratio["of"]):
+                    rows.append([f"{result['scenario']}, {result['variant']}: {ratio['of']}", f"{ratio['median']:.2f}", f"{ratio['min']:.2f}-{ratio['max']:.2f}"])
+        self.say("\n".join(aligned(rows)) + "\n")
 
     @property
     def has_failures(self):

@@ -5,6 +5,8 @@ machine in the meantime meets all of them, and a ratio is made of two figures of
 reported as failed there; the others go on.
 """
 
+from argparse import Namespace
+
 from . import footprint, loads, production
 from .processes import Failure
 
@@ -29,7 +31,7 @@ class Scenario:
         self.columns, self.compared = columns, compared
 
     def run(self, bench, rounds, report):
-        systems = [bench.system(name) for name in self.systems]
+        systems = [system for name in self.systems for system in bench.both_builds(lambda: bench.system(name))]
         try:
             for variant in self.variants:
                 values, failures = {system.name: [] for system in systems}, {}
@@ -196,6 +198,18 @@ def observed(options):
                     HTTP_COLUMNS, ["server_us", "cpu_us", "rate"])
 
 
-ALL = {"production": production.Production,
+def only(scenario, variant):
+    scenario.variants = [found for found in scenario.variants if found.name == variant]
+    return scenario
+
+
+def main_rows(options):
+    """The scenarios of --main."""
+    direct, mux = (Namespace(**{**vars(options), "transports": [transport]}) for transport in ("direct", "mux"))
+    return [production.Production(options), only(http_small(direct), "1 connection"), http_connect(direct),
+            only(http_body(mux), "1 MiB, 16 connections")]
+
+
+ALL = {"production": production.Production, "quiet": production.Quiet,
        "tcp-bulk": tcp_bulk, "tcp-pingpong": tcp_pingpong, "http-small": http_small, "http-latency": http_latency, "http-body": http_body,
        "https": https, "scaling": scaling, "http2": http2, "http-connect": http_connect, "observed": observed, "scrape": footprint.scrape, "idle-tunnels": footprint.idle_tunnels, "registration": footprint.registration, "agent": footprint.agent}

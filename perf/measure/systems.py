@@ -9,6 +9,7 @@ from pathlib import Path
 
 from . import peer_tls
 from .processes import Failure, Program, family, free_port
+from .report import earlier_name
 
 PEERS = Path(__file__).resolve().parents[1] / "peers"
 ENVOY = PEERS.parents[1] / ".build" / "envoy"    # a virtual environment
@@ -36,7 +37,8 @@ class System:
 class Bench:
     """Where systems are made: the run's folder, the built programs, the service, and how many threads a server gets."""
 
-    def __init__(self, folder, binaries, tools, threads):
+    def __init__(self, folder, binaries, tools, threads, earlier=None):
+        self.earlier = earlier
         self.folder, self.binaries, self.tools, self.threads = Path(folder), Path(binaries), Path(tools), threads
         self.started = 0
         self.service = self.start("service", [self.tools / "service"])
@@ -47,6 +49,19 @@ class Bench:
         return Program(self.folder, f"{self.started:03}-{name}", command)
 
     # ---- Ours ----
+
+    def both_builds(self, start):
+        """The system that `start` gives. If it is ours and there is an earlier build, the same of that build follows it."""
+        system, binaries = start(), self.binaries
+        if not self.earlier or not system.name.startswith("piko-"):
+            return [system]
+        self.binaries = Path(self.earlier)
+        try:
+            earlier = start()
+        finally:
+            self.binaries = binaries
+        earlier.name = earlier_name(system.name)
+        return [system, earlier]
 
     def start_server(self, workers=None, flags=(), logs=False):
         """A server, without access log unless it `logs`: program, proxy port, upstream port."""
@@ -93,7 +108,7 @@ class Bench:
 
     # ---- Peers ----
 
-    def peer_hop(self, name, role, target, threads, **values):
+    def peer_hop(self, name, role, target, threads, executable=None, **values):
         """One hop from the configuration in peers/. A port can be lost between its choice and its use: then another."""
         program = name.partition("-")[0]
         values = {"accept_tls": "", "connect_tls": "", "scheme": "http", **values}
@@ -108,8 +123,9 @@ class Bench:
                 text = text.replace("{%s}" % key, str(value))
             path = folder / template.name
             path.write_text(text)
-            command = [find_program(program), *{"haproxy": ["-db", "-f"], "nginx": ["-e", "stderr", "-c"],
-                                                "envoy": ["--disable-hot-restart", "--concurrency", threads, "-l", "error", "-c"]}[program], path]
+            command = [*(executable or [find_program(program)]),
+                       *{"haproxy": ["-db", "-f"], "nginx": ["-e", "stderr", "-c"],
+                         "envoy": ["--disable-hot-restart", "--concurrency", threads, "-l", "error", "-c"]}[program], path]
             hop = self.start(f"{name}-{role}", command)
             try:
                 hop.wait_port(port)
