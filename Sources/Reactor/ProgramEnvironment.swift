@@ -102,6 +102,9 @@ public struct FileStamp: Equatable, Sendable {
     private var changeSeconds: Int
     private var changeNanoseconds: Int
 
+    /// When the contents last changed, in milliseconds since 1970.
+    public var modified: UInt64 { UInt64(min(max(seconds, 0), 1 << 40)) * 1_000 + UInt64(clamping: nanoseconds / 1_000_000) }
+
     /// Nil: there is none, or none that this process may look at.
     public init?(of path: String) {
         var facts = stat()
