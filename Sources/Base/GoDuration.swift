@@ -100,8 +100,7 @@ public enum GoDuration {
 
     /// The same, without the heap.
     public static func text(_ duration: Duration) -> ShortText {
-        let (seconds, attoseconds) = duration.components
-        let isNegative = seconds < 0 || attoseconds < 0
+        let isNegative = duration.attoseconds < 0
         let limit = isNegative ? UInt64(1) << 63 : UInt64(Int64.max)
         let magnitude = min((isNegative ? .zero - duration : duration).clampedNanoseconds, limit)
         var text = ShortText()

@@ -9,6 +9,15 @@ package enum TextEscape {
     /// Appends `bytes` escaped, as long as the result stays within `max` bytes; a character is never cut apart. Returns how
     /// many of the bytes were taken: fewer than there are means that there was no room.
     package static func append(_ bytes: Span<UInt8>, max: Int, into buffer: inout ByteBuffer) -> Int {
+        guard bytes.count <= max, endOfPlainText(in: bytes, from: 0, to: bytes.count) == bytes.count else {
+            return appendByRuns(bytes, max: max, into: &buffer)
+        }
+        buffer.append(bytes)
+        return bytes.count
+    }
+
+    @inline(never)
+    private static func appendByRuns(_ bytes: Span<UInt8>, max: Int, into buffer: inout ByteBuffer) -> Int {
         let limit = buffer.count + max
         var index = 0
         while index < bytes.count {
@@ -46,13 +55,7 @@ package enum TextEscape {
     /// How many bytes from `start` are printable ASCII that needs no escape, at most `max`.
     private static func plainRun(_ bytes: Span<UInt8>, from start: Int, max: Int) -> Int {
         let end = min(bytes.count, start + Swift.max(0, max))
-        var index = start
-        while index < end {
-            let byte = bytes[index]
-            if byte < 0x20 || byte >= 0x7f || byte == 0x22 || byte == 0x5c { break }
-            index += 1
-        }
-        return index - start
+        return endOfPlainText(in: bytes, from: start, to: end) - start
     }
 
     private static func escapedLength(_ byte: UInt8) -> Int {

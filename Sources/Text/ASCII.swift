@@ -15,6 +15,9 @@ public enum ASCII {
 
     @inlinable public static func lowercased(_ byte: UInt8) -> UInt8 { byte &- 0x41 < 26 ? byte | 0x20 : byte }
 
+    /// The bit that makes a letter lower case, in each of eight bytes. Digits and the dash have it too.
+    @inlinable public static var lowerCaseBits: UInt64 { 0x2020_2020_2020_2020 }
+
     @inlinable public static func uppercased(_ byte: UInt8) -> UInt8 { byte &- 0x61 < 26 ? byte & ~0x20 : byte }
 
     @inlinable public static func lowercased(_ bytes: some Sequence<UInt8>) -> [UInt8] { bytes.map { lowercased($0) } }

@@ -189,6 +189,19 @@ private func object(_ line: String?) throws -> [String: Any] {
             ])
     }
 
+    @Test func headersOfAnyLengthAndContentStayValid() throws {
+        for value in ["", "a\"b", "a\\b", "a\tb", "caf\u{e9}", "more than sixteen bytes\""] {
+            #expect(try line(HeaderFilter(), head: "x-a:\(value)\nx_b:its value") == ["X-A": [value], "X_b": ["its value"]])
+        }
+        let long = String(repeating: "v", count: 1_000)
+        for length in 420...540 {
+            let value = String(long.prefix(length))
+            let logged = try #require(try line(HeaderFilter(), head: "a:\(long)\nb:\(value)\nc:last")["B"]?.first)
+            #expect(logged == value || logged.hasSuffix("v\u{2026}"))
+            #expect(long.count + logged.count < LogLimits.headersBytesMax)
+        }
+    }
+
     @Test func showsSecretsWhenAskedTo() throws {
         let head = "Authorization:Bearer a\nset-cookie:k=v\nx-piko-authorization:b\nx-piko-node:proof\nx-piko-credential:c"
         #expect(

@@ -107,8 +107,9 @@ struct AccessLogRecord: ~Copyable {
         line.request(
             proto: head.minorVersion == 0 ? "HTTP/1.0" : "HTTP/1.1", method: headBytes.extracting(head.methodRange),
             host: headBytes.extracting(head.hostRange ?? 0..<0), target: headBytes.extracting(head.originTarget))
-        line.headers("request_headers", settings.requestHeaders, in: headBytes, count: head.fields.count) { index in
-            LoggedHeader(name: head.fields[index].name, value: head.fields[index].value)
+        let asked = head.fields
+        line.headers("request_headers", settings.requestHeaders, in: headBytes, count: asked.count) { index in
+            LoggedHeader(name: asked[index].name, value: asked[index].value)
         }
         line.headers("response_headers", settings.responseHeaders, in: bytes.span, count: fields.count) { fields[$0] }
         line.field("status", status)
