@@ -3,6 +3,7 @@
 
 internal import PikoBase
 internal import PikoConfig
+internal import PikoCrypto
 internal import Glibc
 internal import PikoReactor
 internal import PikoTunnels
@@ -12,6 +13,8 @@ package enum AgentMain {
         if let answer = Completion.answer(Array(ProgramEnvironment.arguments.dropFirst()), in: Commands.agentProgram) {
             return write(answer, to: 1)
         }
+        TLSContext.reuseRecordBuffers()
+        Heap.followLoad()
         System.raiseDescriptorLimit()
         SignalSource.ignorePipeSignal()
         ProcessorTurns.hurry()

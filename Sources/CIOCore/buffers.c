@@ -1,7 +1,7 @@
 /* Memory for bytes on their way: chunks for output, and the area that one turn receives into.
  *
  * Chunks come from slabs of about 256 KiB that are mapped directly, because a large malloc'd buffer lies 16 bytes off a page
- * boundary, which makes the kernel's copies measurably slower. A few empty slabs are kept so that a steady load rarely
+ * boundary, which makes the kernel's copies measurably slower. Some empty slabs are kept so that a steady load rarely
  * maps any. All but one go back after two seconds, so that a burst does not stay in the process.
  *
  * Invariants: a slab is on the pool's list exactly while it has a free chunk; slabs in use stand before empty ones.
@@ -14,7 +14,7 @@
 
 #define SLAB_CHUNKS 16u
 #define SLAB_BYTES (SLAB_CHUNKS * CHUNK_SIZE)
-#define SLABS_EMPTY_KEPT 4u
+#define SLABS_EMPTY_KEPT 16u
 #define SLABS_KEPT_NS 2000000000ull
 
 struct slab {

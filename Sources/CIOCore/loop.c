@@ -144,6 +144,7 @@ struct cio_event *event_add(cio_loop *loop, const struct slot *slot, enum cio_ev
     if (loop->events_count == loop->events_max) abort(); /* a backend did not look for room */
     struct cio_event *event = &loop->events[loop->events_count++];
     *event = (struct cio_event){.handle = slot_handle(loop, slot), .tag = slot->tag, .kind = kind, .result = result};
+    __builtin_prefetch((const void *)(uintptr_t)slot->tag); /* the object that will get the event */
     return event;
 }
 
@@ -162,12 +163,14 @@ static void dirty_service(cio_loop *loop) {
 
 int cio_loop_turn(cio_loop *loop, uint64_t deadline_ns, struct cio_event *events, uint32_t max) {
     if (max < 2 * EVENTS_PER_SLOT) return -EINVAL;
+    loop->now = cio_clock_monotonic();
+    uint64_t heap_deadline = heap_note_load(loop->events_count, loop->now);
+    if (heap_deadline < deadline_ns) deadline_ns = heap_deadline;
     loop->events = events;
     loop->events_max = max;
     loop->events_count = 0;
     loop->descriptors_used = 0;
     loop->counters.turns++;
-    loop->now = cio_clock_monotonic();
     receive_area_reset(&loop->area);
     resolver_results_free(loop);
     loop->backend->begin(loop);

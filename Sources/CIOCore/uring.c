@@ -177,13 +177,38 @@ static void splice_await(cio_loop *loop, struct slot *slot) {
 
 static void uring_await_room(cio_loop *loop, struct slot *to) { slot_touch(loop, to); }
 
+static void completion_handle(cio_loop *loop, struct slot *slot, enum operation operation, const struct io_uring_cqe *completion);
+
+/* Whether one small send is all that this turn has to submit. Its completion would end the wait, and cost a turn without events. */
+static bool sends_alone(const cio_loop *loop, const struct slot *slot) {
+    return loop->lists[LIST_DIRTY].first == NONE && ring_unsubmitted(&loop->uring->ring) == 0 && slot->output.first == slot->output.last &&
+           slot->output.pump_from == 0 && slot->output.pump_to == 0;
+}
+
+/* Sends by a system call of its own, and handles the result like a completion. The slot may be free afterwards. */
+static void stream_transmit_now(cio_loop *loop, struct slot *slot) {
+    struct iovec vector = {0};
+    size_t total;
+    (void)output_gather(slot, &vector, 1, &total);
+    ssize_t sent = send(slot->descriptor, vector.iov_base, total, stream_send_flags(slot, total) | MSG_DONTWAIT);
+    loop->counters.system_calls++;
+    if (sent < 0 && errno == EAGAIN) {
+        stream_transmit(loop, slot);
+        return;
+    }
+    slot->in_flight++;
+    completion_handle(loop, slot, OPERATION_SEND, &(struct io_uring_cqe){.res = sent < 0 ? -errno : (int)sent});
+}
+
 static void stream_service(cio_loop *loop, struct slot *slot) {
     if (!stream_service_connect(loop, slot)) return;
     if (slot->flags & SLOT_CONNECTING) {
         if (!(slot->flags & SLOT_SENDING)) poll_arm(loop, slot, POLLOUT, OPERATION_POLL_OUT);
         return;
     }
-    if (stream_wants_output(slot) && (slot->flags & SLOT_SENDING) == 0) stream_transmit(loop, slot);
+    bool sends = stream_wants_output(slot) && (slot->flags & SLOT_SENDING) == 0;
+    bool sends_now = sends && sends_alone(loop, slot);
+    if (sends && !sends_now) stream_transmit(loop, slot);
     if (slot->output.pump_from != 0) pump_advance(loop, slot);
     if (slot->flags & (SLOT_FAILED | SLOT_ZOMBIE)) return;
     if ((slot->pump_flags & PUMP_BLOCKED) != 0 && (slot->flags & SLOT_SENDING) == 0) {
@@ -193,7 +218,8 @@ static void stream_service(cio_loop *loop, struct slot *slot) {
     else if (!stream_wants_input(slot)) input_stop(loop, slot);
     else if (!(slot->flags & SLOT_RECEIVE_ARMED)) receive_arm(loop, slot);
     else if (slot->flags & SLOT_POLL_STALE) input_stop(loop, slot);
-    stream_settle(loop, slot);
+    if (sends_now) stream_transmit_now(loop, slot);
+    else stream_settle(loop, slot);
 }
 
 static void listener_service(cio_loop *loop, struct slot *slot) {

@@ -72,6 +72,9 @@ public final class TLSContext {
     /// Lets OpenSSL read its files and take its memory now and not later.
     public static func prepare() { ctls_tls_prepare() }
 
+    /// Makes records cheaper. Call it before any use of OpenSSL, and never in the library, because it affects the whole process.
+    public static func reuseRecordBuffers() { ctls_reuse_record_buffers() }
+
     /// For servers. The first certificate is for clients that name no host or an unknown one. With `clientAuthorities` (PEM) a
     /// client must have a certificate that they signed. Sessions are resumed at ports of the same `name` and authorities only.
     public init(

@@ -25,13 +25,7 @@ public final class TLSSession {
     let core: OpaquePointer
     /// Outlives the session.
     private let context: TLSContext
-    private var sink: Sink?
-
-    private final class Sink {
-        let take: (Span<UInt8>) -> Void
-
-        init(_ take: @escaping (Span<UInt8>) -> Void) { self.take = take }
-    }
+    private var sink: ((Span<UInt8>) -> Void)?
 
     /// A session that writes to a connected socket until `leaveSocket`. `name`: the server's host name or address, for clients: the
     /// server must prove to have it. Nil: there is no memory.
@@ -49,13 +43,12 @@ public final class TLSSession {
 
     /// From now on, records go to `take`, and the socket is not used again.
     public func leaveSocket(for take: @escaping (Span<UInt8>) -> Void) {
-        let sink: Sink = Sink(take)
-        self.sink = sink
+        sink = take
         let callback: ctls_sink = { user, bytes, count in
             let buffer = unsafe UnsafeBufferPointer(start: bytes, count: count)
-            unsafe Unmanaged<Sink>.fromOpaque(user!).takeUnretainedValue().take(Span(_unsafeElements: buffer))
+            unsafe Unmanaged<TLSSession>.fromOpaque(user!).takeUnretainedValue().sink?(Span(_unsafeElements: buffer))
         }
-        unsafe ctls_session_leave_socket(core, callback, Unmanaged.passUnretained(sink).toOpaque())
+        unsafe ctls_session_leave_socket(core, callback, Unmanaged.passUnretained(self).toOpaque())
     }
 
     /// No more input will come.

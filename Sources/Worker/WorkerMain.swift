@@ -37,7 +37,9 @@ enum WorkerMain {
             // needs a second process.
             let ownReport = options.isFiltered || ProgramEnvironment.variables["SWIFT_BACKTRACE"] == nil
             try StackReport.install(json: !ProgramEnvironment.isTerminal(2), crashes: ownReport)
+            TLSContext.reuseRecordBuffers()
             // Libraries that read files do so now.
+            Heap.followLoad()
             MessageAuthentication.prepare()
             TLSContext.prepare()
             VerificationKey.prepare()

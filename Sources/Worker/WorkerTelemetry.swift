@@ -385,51 +385,6 @@ final class StandardErrorSink: LogSink {
     static var isTerminal: Bool { isatty(2) == 1 }
 }
 
-/// The same, with the lines of a turn in as few writes as they fit into: each is a system call, and the lines of a busy worker are many. A
-/// write is never longer than what a pipe takes whole, so that lines of siblings do not get in between.
-final class TurnSink: LogSink {
-    private let loop: Loop
-    private var waiting = ByteBuffer()
-    private var lines: UInt64 = 0
-    private var task: TurnFlush?
-    /// Told of lines that had to be dropped.
-    var dropped: (UInt64) -> Void = { _ in }
-
-    /// PIPE_BUF (pipe(7)), which a line is never longer than.
-    private static let bytesMax = 4_096
-
-    init(_ loop: Loop) {
-        self.loop = loop
-        super.init()
-        task = TurnFlush(self)
-    }
-
-    override func write(_ line: Span<UInt8>) -> Bool {
-        if waiting.count + line.count > Self.bytesMax { flush() }
-        waiting.append(line)
-        lines += 1
-        if let task { loop.afterTurn(task) }
-        return true
-    }
-
-    /// Writes what waits.
-    func flush() {
-        guard lines > 0 else { return }
-        if !InheritedOutput.writeReady(descriptor: 2, bytes: waiting.span) { dropped(lines) }
-        waiting.removeAll()
-        lines = 0
-    }
-}
-
-/// Writes a turn's lines at its end.
-private final class TurnFlush: AfterTurn {
-    private unowned let sink: TurnSink
-
-    init(_ sink: TurnSink) { self.sink = sink }
-
-    override func run() { sink.flush() }
-}
-
 extension PortLabel {
     /// Both lists have the same order.
     init(_ listener: ListenerKind) { self = listener == .tcp ? .proxy : PortLabel(rawValue: listener.place)! }

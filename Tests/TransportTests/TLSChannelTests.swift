@@ -66,6 +66,18 @@ struct TLSWay: CustomTestStringConvertible, Sendable {
         #expect(bench.client.isWritable && bench.client.pendingBytes == 0)
     }
 
+    @Test(arguments: TLSWay.whole) func channelsThatWriteInTurnsKeepTheirOwnBytes(_ way: TLSWay) throws {
+        let bench = try bench(way)
+        #expect(bench.secure())
+        var sent: [[UInt8]] = [[], []]
+        for step in 0..<60 {
+            let (side, bytes) = (step % 3 % 2, [UInt8](repeating: UInt8(step), count: [1, 300, 9_000, 40, 17_000][step % 5]))
+            (side == 0 ? bench.client : bench.server).write(bytes.span)
+            sent[side] += bytes
+            if step % 20 == 19 { #expect(bench.turn { [bench.serverUser.bytes, bench.clientUser.bytes] == sent }) }
+        }
+    }
+
     @Test(arguments: TLSWay.whole) func pausedReaderHoldsTheWriterBack(_ way: TLSWay) throws {
         let bench = try bench(way)
         #expect(bench.secure())

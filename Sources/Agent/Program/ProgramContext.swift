@@ -32,11 +32,13 @@ final class ProgramContext {
     private var status: Int32 = 0
     private var lingerMax = Duration.zero
     private var signals: SignalSource?
+    private let standardError: StandardErrorSink?
 
     init(backend: IOBackend, log: LogConfig, format: LogFormat? = nil, sink: LogSink = StandardErrorSink()) throws(ProgramError) {
         let settings = LogSettings(
             level: log.level, subsystems: log.subsystems, format: format ?? (ProgramEnvironment.isTerminal(2) ? .human : .json))
         let logger = Logger(settings: settings, clock: { SystemClock.unixNanoseconds }, sink: sink)
+        standardError = sink as? StandardErrorSink
         do {
             tunnels = TunnelContext(loop: try Loop(backend: BackendChoice(backend)), logger: logger)
             tunnels.explain = Invite.explain
@@ -92,7 +94,9 @@ final class ProgramContext {
             $0.field("version", BuildInfo.version)
             $0.field("io_backend", loop.backendDescription)
         }
+        standardError?.collector = TurnSink(loop)
         loop.run()
+        standardError?.collector = nil
         tunnels.sendRest(within: lingerMax)
         return status
     }

@@ -19,6 +19,8 @@ void ctls_wipe(void *bytes, size_t length);
 
 /* Lets the library read its files and take its memory and randomness now, before files are out of reach. */
 void ctls_tls_prepare(void);
+/* Replaces OpenSSL's allocator. Does nothing once OpenSSL has been used. */
+void ctls_reuse_record_buffers(void);
 
 /* ---- Contexts ---------------------------------------------------------------------------------------------------- */
 

@@ -630,8 +630,7 @@ extension HTTPConnection {
         if let deadline = exchange.callDeadline { return awaitCall(deadline) }
         lastProgress = context.loop.now
         takenThen = nil
-        let step = progressStep
-        setTimer(after: step)
+        setTimer(after: progressStep)
     }
 
     /// Until the response's head is due, or a body that still comes is to be judged, which is sooner.

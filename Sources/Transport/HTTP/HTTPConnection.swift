@@ -341,6 +341,7 @@ open class HTTPConnection: ChannelDelegate {
     public override final func channel(_ channel: Channel, received bytes: inout MutableSpan<UInt8>) {
         switch state {
         case .readingHead:
+            Heap.prefetch(self, bytes: HTTPContext.connectionBytes)
             if input.isEmpty { setTimer(after: context.settings.headTimeout) }
             input.append(bytes.span)
             advance()
@@ -483,7 +484,7 @@ open class HTTPConnection: ChannelDelegate {
         exchange = Exchange(framing: BodyFraming.request(head), wantsUpgrade: head.upgradePresent, at: context.loop.now)
         exchange.runs = RunCount.stated(head, input.span)
         state = .routing
-        timer?.cancel()
+        setTimer(at: .never)
         if input.count - head.length > context.settings.pipelineBytesMax, !isReadPaused {
             isReadPaused = true
             channel.pauseReading()
@@ -520,7 +521,7 @@ open class HTTPConnection: ChannelDelegate {
     // MARK: Time
 
     final func setTimer(after duration: Duration) {
-        if duration == .zero { timer?.cancel() } else { timer?.schedule(after: duration) }
+        setTimer(at: duration == .zero ? .never : context.loop.now + duration)  // moving a timer later is cheaper than cancelling it
     }
 
     /// How long a connection without a request keeps its buffers for the next one.

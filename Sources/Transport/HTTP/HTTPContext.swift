@@ -92,6 +92,9 @@ public enum Passage: Equatable, Sendable {
 
 /// Shared by the HTTP connections of one loop.
 public final class HTTPContext {
+    /// Roughly the size of a subclass of `HTTPConnection`, for prefetching.
+    static let connectionBytes = 1_536
+
     public let loop: Loop
     #if !DEBUG
         @safe @exclusivity(unchecked)

@@ -175,6 +175,9 @@ open class HTTPUpstream: ChannelDelegate {
             discard()
             return
         }
+        Heap.prefetch(self)
+        Heap.prefetch(connection, bytes: HTTPContext.connectionBytes)
+        Heap.prefetch(connection.channel)
         connection.responseReceived(bytes.span, from: self)
         while parser.isHolding, let connection = self.connection { passTidied(to: connection) }
     }
@@ -239,6 +242,8 @@ public final class UpstreamPool {
     /// The idle connection that was used last.
     public func take() -> HTTPUpstream? {
         guard let upstream = idle.popLast() else { return nil }
+        Heap.prefetch(upstream)
+        Heap.prefetch(upstream.channel)
         upstream.hasWaited = true
         upstream.isDoubtful = loop.now - upstream.idleSince >= HTTPUpstream.doubtAfter
         return upstream

@@ -386,7 +386,8 @@ public final class MuxSession: ChannelDelegate {
     }
 
     private func runAtTurnEnd() {
-        let task = earlyTask ?? EarlyTask(self)
+        let task = earlyTask ?? EarlyTask()
+        task.session = self
         earlyTask = task
         loop.afterTurn(task)
     }
@@ -582,9 +583,8 @@ private final class WakeTask: AfterTurn {
 
 /// The session's turn at the end of the loop's.
 private final class EarlyTask: AfterTurn {
-    private weak var session: MuxSession?
+    /// Set while the task is queued. A weak reference would make every reference count of the session slower.
+    var session: MuxSession?
 
-    init(_ session: MuxSession) { self.session = session }
-
-    override func run() { session?.deliverEarly() }
+    override func run() { session.take()?.deliverEarly() }
 }

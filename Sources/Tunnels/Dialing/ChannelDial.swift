@@ -31,8 +31,8 @@ package final class ChannelDial {
     private var dial: Dial?
     private var connect: ConnectClient?
     private var start: TLSStart?
-    /// The socket, while a proxy or TLS is being negotiated.
-    private weak var socket: Stream?
+    /// The socket, while a proxy or TLS is being negotiated. A weak reference would slow its reference counts down for life.
+    private var socket: Stream?
     /// What came of the channel's bytes with the proxy's answer.
     package private(set) var early: [UInt8] = []
 
@@ -66,6 +66,7 @@ package final class ChannelDial {
         dial = nil
         connect = nil
         start = nil
+        socket = nil
     }
 
     /// Whether a change of the machine's network makes it worth starting over.
@@ -123,6 +124,7 @@ package final class ChannelDial {
     private func finish(_ result: Result<Channel, DialError>) {
         let told = completion
         completion = nil
+        socket = nil
         told?(result)
     }
 }
