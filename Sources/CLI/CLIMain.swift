@@ -65,7 +65,7 @@ enum CLIMain {
             case .tokenInspect: text = try TokenCommand.inspect(invocation)
             case .tokenKey: text = TokenCommand.makeSecret()
             case .fleetKey, .fleetList, .fleetShow, .fleetDiagnose, .fleetApply, .fleetForget: return try FleetCommand.run(invocation)
-            case .manage: return 2
+            case .manage: return try ManageCommand.run(invocation)
             case .testCluster:
                 text = try TestCluster.run(invocation)
             case .completion:

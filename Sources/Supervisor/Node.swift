@@ -66,9 +66,17 @@ final class Node {
         sharedSettings,
         NodeInviter(parts, lifecycle: lifecycle, editor: editor, shared: sharedSettings, cluster: currentCluster),
         LoginService(parts, lifecycle: lifecycle, counters: counters, helper: keySets.helper),
+        tenants,
+        APIRouter(parts, lifecycle: lifecycle) { [unowned self] in
+            let usage = ClusterUsage(parts, memory.usage, cluster: currentCluster)
+            return features.compactMap { $0 as? any APIResource } + [
+                UserRoutes(owners: owners), RevocationRoutes(owners: owners), ClaimRoutes(leases: leases, records: parts.records),
+                TenantRoutes(records: parts.records, lifecycle: lifecycle, registry: registry, store: tenants, owners: owners, usage: usage),
+            ]
+        },
     ]
     private(set) lazy var tenants = TenantStore(
-        parts, lifecycle: lifecycle, keySets: keySets, configurator: configurator, oldNodes: oldNodes)
+        parts, lifecycle: lifecycle, keySets: keySets, configurator: configurator, oldNodes: oldNodes, usage: usage)
     private lazy var reloader = Reloader(
         parts, lifecycle: lifecycle, pool: pool, registry: registry, ports: portUpdater, tenants: tenants, keySets: keySets,
         revocations: revocations, configurator: configurator, oldNodes: oldNodes, owners: ownerTable, cluster: currentCluster,

@@ -16,7 +16,7 @@ extension ServerConfig {
 
     /// The ports that are open to the network, apart from gossip, which has a key instead of tokens.
     public var openPorts: [OpenPort] {
-        let hasTenants = !upstream.tenants.isEmpty || !upstream.tenantsFolder.isEmpty
+        let hasTenants = upstream.hasFileTenants
         return PortSettings.table(self).compactMap { port in
             let isProtected =
                 port.auth.isEnabled || !port.tls.clientAuthorities.isEmpty || !port.entrance.allow.isEmpty

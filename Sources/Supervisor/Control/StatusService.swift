@@ -226,22 +226,13 @@ final class StatusService {
     /// The totals of tenants. Without tenants, this doesn't touch the memory, so that it takes no space.
     private var usageTotals: [TenantUsage] {
         let upstream = lifecycle.setup.config.upstream
-        return upstream.tenants.isEmpty && upstream.tenantsFolder.isEmpty ? [] : memory.usage.totals
+        return upstream.tenants.isEmpty && upstream.tenantsFolder.isEmpty && parts.records.records(of: .tenant).isEmpty
+            ? [] : memory.usage.totals
     }
 
     /// What each tenant has used of this node.
     private var usageReport: JSONValue {
-        func number(_ value: UInt64) -> JSONValue { .integer(Int64(clamping: value)) }
-        return .array(
-            usageTotals.map { usage in
-                .object([
-                    JSONMember("tenant", .string(usage.tenant)), JSONMember("requests", number(usage.requests)),
-                    JSONMember("errors", number(usage[.status5xx])), JSONMember("refused", number(usage[.refusedByQuota])),
-                    JSONMember("connections", number(usage[.connections])), JSONMember("bytes_in", number(usage[.bytesIn])),
-                    JSONMember("bytes_out", number(usage[.bytesOut])),
-                    JSONMember("tunnel_seconds", number(usage[.tunnelMilliseconds] / 1_000)),
-                ])
-            })
+        .array(usageTotals.map { .object([JSONMember("tenant", .string($0.tenant))] + ClusterUsage.figures($0)) })
     }
 
     // MARK: Processes

@@ -1,13 +1,14 @@
-// Watches `upstream.tenants_dir` and applies changed files to the running workers.
+// Watches `upstream.tenants_dir` and the tenants' records, and applies changes to the running workers.
 
 import PikoBase
 import PikoConfig
 import PikoReactor
+import PikoRecords
 import PikoServerSettings
 import PikoTelemetry
 
-/// The tenants that have files of their own.
-final class TenantStore {
+/// The tenants that have files or records of their own.
+final class TenantStore: NodeFeature {
     private let parts: NodeParts
     private let lifecycle: Lifecycle
     private let keySets: KeySets
@@ -17,6 +18,12 @@ final class TenantStore {
     private let record: StateFile
     /// Whether the folder has changes that the workers don't have yet.
     private var hasChanges = false
+    private(set) var stored: TenantRecords
+    /// The same for the records. They can change during a reload.
+    private var hasRecordChanges = false
+    /// The IDs that have arrived since the start, and were never in effect.
+    private var newIDs: Set<String> = []
+    private let usage: UsageFile
     private var reportedProblems: [TenantFolder.Problem] = []
     private(set) var isUpdating = false
     private var postponed: [() -> Void] = []
@@ -25,7 +32,9 @@ final class TenantStore {
     /// The supervisor accepts no client while it reads files, so it pauses after this time.
     private static let readingTimeMax = Duration.milliseconds(5)
 
-    init(_ parts: NodeParts, lifecycle: Lifecycle, keySets: KeySets, configurator: WorkerConfigurator, oldNodes: OldNodes) {
+    init(_ parts: NodeParts, lifecycle: Lifecycle, keySets: KeySets, configurator: WorkerConfigurator, oldNodes: OldNodes, usage: UsageFile) {
+        self.usage = usage
+        stored = TenantRecords(parts.records.map)
         self.oldNodes = oldNodes
         self.parts = parts
         self.lifecycle = lifecycle
@@ -42,10 +51,48 @@ final class TenantStore {
         }
     }
 
-    /// Takes the folder as it was read when the node started.
+    /// Takes the folder as it was read when the node started, and adds the records before any worker runs.
     func adopt(_ folder: TenantFolder) {
         self.folder = folder
         record.keep(folder.record, waits: true)
+        let next = GenerationSetup(stored.adding(to: lifecycle.setup.config), after: lifecycle.setup) { _ in true }
+        lifecycle.setups[lifecycle.machine.currentGeneration] = next.with(credentials: lifecycle.setup.credentials)
+    }
+
+    func recordsChanged(_ keys: [RecordKey]) {
+        for key in keys where key.kind == .tenant || key.kind == .tenantSuspension {
+            if stored[key.name] == nil { newIDs.insert(key.name) }
+            stored.read(key.name, from: parts.records.map)
+            if stored[key.name] == nil { newIDs.remove(key.name) }
+            hasRecordChanges = true
+            continuation.schedule(after: .zero)
+        }
+    }
+
+    /// A tenant that has a removed tenant's name starts without its totals.
+    func configurationChanged() {
+        if newIDs.isEmpty { return }
+        let removed = Set(parts.records.records(of: .tenant).compactMap(\.ending))
+        for tenant in lifecycle.setup.config.upstream.tenants where newIDs.remove(tenant.ownerID) != nil {
+            if removed.contains(Array(tenant.id.utf8)) { usage.reset(tenant.id) }
+        }
+    }
+
+    var problems: [Problem] {
+        stored.problems.sorted { $0.key < $1.key }.prefix(Self.namesLoggedMax).compactMap { id, text in
+            stored[id].map { Problem(.configuration, .warning, since: $0.created, "the stored tenant \($0.name) is blocked: \(text)") }
+        }
+    }
+
+    func hasRejectedFile(of tenant: String) -> Bool { reportedProblems.contains { $0.tenant == tenant } }
+
+    /// Calls `body` when this node's workers have the current records. It does not wait for a reload or an upgrade.
+    func whenApplied(_ body: @escaping () -> Void) {
+        let step = { [unowned self] in
+            if hasRecordChanges { refresh() }
+            if isUpdating { afterUpdate(body) } else { body() }
+        }
+        if isUpdating { afterUpdate(step) } else { step() }
     }
 
     /// Postpones a reload or upgrade until the running update ends.
@@ -58,13 +105,15 @@ final class TenantStore {
         record.keep(folder.record)
     }
 
-    /// The invocation's configuration with the tenants of its folder.
+    /// The invocation's configuration with the tenants of its folder and of the records.
     func readConfigWithTenants() throws(ConfigError) -> ServerConfig {
         let config = try parts.readConfig()
         // After an upgrade this program hasn't read the folder yet.
-        folder.remember(lifecycle.setup.config.upstream.tenants, besides: config)
+        folder.remember(lifecycle.setup.config.upstream.tenants.filter(\.ownerID.isEmpty), besides: config)
         refreshFolder(config)
-        return folder.adding(to: config)
+        // If the reload fails, the records are judged again by the running configuration.
+        hasRecordChanges = true
+        return stored.adding(to: folder.adding(to: config))
     }
 
     /// Reads changed files of tenants.
@@ -75,16 +124,22 @@ final class TenantStore {
 
     /// Looks at the folder, and applies what has changed. Runs every few seconds.
     func refresh() {
-        guard lifecycle.change.isNone, lifecycle.machine.mayReload, !lifecycle.isFrozen else { return }
+        guard lifecycle.change.isNone, lifecycle.machine.mayReload, !lifecycle.isFrozen else {
+            if hasRecordChanges, !lifecycle.isFrozen { continuation.schedule(after: .milliseconds(20)) }
+            return
+        }
         defer { record.keep(folder.record) }
         refreshFolder(lifecycle.setup.config, until: SystemClock.now + Self.readingTimeMax)
         // Files that changed together take effect together: a domain may have moved from one to another.
         if folder.isInterrupted { return continuation.schedule(after: .milliseconds(1)) }
-        guard hasChanges else { return }
-        hasChanges = false
+        guard hasChanges || hasRecordChanges else { return }
         var base = lifecycle.setup.config
-        base.upstream.tenants.removeAll(where: \.isFromFile)
-        var new = folder.adding(to: base)
+        if hasChanges {
+            base.upstream.tenants.removeAll { $0.isFromFile || !$0.ownerID.isEmpty }
+            base = folder.adding(to: base)
+        }
+        hasRecordChanges = false
+        var new = stored.adding(to: base)
         hasChanges = oldNodes.holdBackRoutes(of: &new, after: lifecycle.setup.config)
         reportProblems()
         guard new.upstream.tenants != lifecycle.setup.config.upstream.tenants else { return }

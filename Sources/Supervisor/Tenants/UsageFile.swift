@@ -43,6 +43,11 @@ final class UsageFile {
         file.save()
     }
 
+    func reset(_ tenant: String) {
+        memory.reset(tenant)
+        update()
+    }
+
     private func merge(_ bytes: [UInt8]) -> StateFile.Finding {
         guard let json = try? JSONValue.parse(bytes.span), let stored = TenantUsage.read(file: json) else {
             return .incomplete("usage totals can't be read; counting goes on without them")

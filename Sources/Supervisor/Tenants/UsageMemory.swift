@@ -43,6 +43,12 @@ final class UsageMemory {
     /// The totals of all tenants, sorted by name.
     var totals: [TenantUsage] { region.read().compactMap { TenantUsage($0) } }
 
+    /// Sets a tenant's totals to zero.
+    func reset(_ tenant: String) {
+        let place = region.place(of: TenantUsage.key(Array(tenant.utf8)).span, now: SystemClock.now.nanoseconds / 1_000_000_000)
+        for column in TrafficColumn.allCases { region.set(place, column, 0) }
+    }
+
     func add(_ usage: [TenantUsage]) {
         let now = SystemClock.now.nanoseconds / 1_000_000_000
         for one in usage {

@@ -26,6 +26,8 @@ final class KeySets {
         var hasTried = false
         /// Whether a port itself uses it, not just a tenant.
         var isOfPort = false
+        /// Whether only tenants from the API use it. They must not reach private addresses.
+        var isPublicOnly = false
         var problem: String?
         var lastStart = Instant(nanoseconds: 0)
 
@@ -71,12 +73,15 @@ final class KeySets {
         }
         let wanted = ports.map(\.auth.jwks)
         let ofPorts = Set(ports.filter(\.port.tenant.isEmpty).map(\.auth.jwks.endpoint))
+        let inFiles = configs.flatMap(\.upstream.tenants).filter(\.ownerID.isEmpty)
+        let trusted = ofPorts.union(inFiles.flatMap { [$0.auth.jwks.endpoint, $0.proxyAuth.jwks.endpoint] })
         for entry in entries where !wanted.contains(where: { $0.endpoint == entry.url }) { entry.fetch?.cancel() }
         entries.removeAll { entry in !wanted.contains { $0.endpoint == entry.url } }
         for set in wanted {
             let entry = entries.first { $0.url == set.endpoint } ?? Entry(set.endpoint, loop.now)
             if !entries.contains(where: { $0 === entry }) { entries.append(entry) }
             entry.isOfPort = ofPorts.contains(entry.url)
+            entry.isPublicOnly = !trusted.contains(entry.url)
             entry.life = set.life
             entry.timeout = set.timeLimit
         }
@@ -139,7 +144,7 @@ final class KeySets {
     private func start(_ entry: Entry) {
         entry.lastStart = loop.now
         entry.next = loop.now + min(Self.retryAfter, entry.life)
-        let job = KeySetJob(url: entry.url)
+        let job = KeySetJob(url: entry.url, isPublicOnly: entry.isPublicOnly)
         do throws(SystemError) {
             entry.fetch = try HelperCall(loop, helper(), job, timeout: entry.timeout) { [unowned self] result in ended(entry, result) }
         } catch {

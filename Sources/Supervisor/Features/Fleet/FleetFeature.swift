@@ -10,7 +10,8 @@ import PikoReactor
 import PikoTelemetry
 
 /// Answers workers and operators, and hands each order to the worker that has the device.
-final class FleetFeature: NodeFeature {
+final class FleetFeature: NodeFeature, APIResource {
+    let routes: [APIRoute]
     private let log: Logger
     private let processes: ProcessTable
     private let inventory: InventoryStore
@@ -25,6 +26,7 @@ final class FleetFeature: NodeFeature {
         log = parts.log
         processes = registry.processes
         inventory = InventoryStore(parts, counters: counters)
+        routes = DeviceRoutes(parts, inventory, cluster: cluster).routes
         duplicates = DuplicateWatch(parts, inventory, registry: registry, oldNodes: oldNodes, counters: counters, cluster: cluster)
     }
 

@@ -45,6 +45,8 @@ final class InventoryStore {
 
     subscript(key: String) -> InventoryPage.Entry? { pages[InventoryPages.page(of: key)].entries[key] }
 
+    func entries(onPage page: Int) -> [String: InventoryPage.Entry] { pages.indices.contains(page) ? pages[page].entries : [:] }
+
     var runningDevices: [String] { pages.flatMap { page in page.entries.compactMap { $0.value.instances.isEmpty ? nil : $0.key } } }
 
     func start() {

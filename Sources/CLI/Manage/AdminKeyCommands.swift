@@ -1,0 +1,80 @@
+// `piko server admin-key` and `piko server page`: credentials for the API.
+
+import PikoConfig
+import PikoHelpers
+import PikoJSON
+import PikoReactor
+import PikoWire
+
+enum AdminKeyCommands {
+    static let adminKey = ManageCommand.spec(
+        "admin-key", "Make, list or revoke keys for the API.",
+        """
+        Prints a key once. It may change users and tenants through /api/v1 on any node's admin port. Without NAME, lists the keys. \
+        Run it on a server's machine.
+        """,
+        arguments: [ArgumentSpec(name: "NAME", help: "The key's holder, for the audit log.", isOptional: true)],
+        flags: [
+            FlagSpec(name: "revoke", placeholder: "BOOL", isTruth: true, help: "End all keys with this name, or the key with this ID."),
+            ManageCommand.expires("key", "0"),
+        ], isLocal: true, ExampleSpec("piko server admin-key billing > billing.key", "Make a key for a program:"),
+        ExampleSpec("piko server admin-key --revoke billing", "End it:"))
+
+    static let page = ManageCommand.spec(
+        "page", "Print a link to the web page that may make changes.",
+        "The link holds an admin key, so keep it private. piko server admin-key --revoke page ends all such links.",
+        flags: [ManageCommand.expires("link", "8h")], isLocal: true, ExampleSpec("piko server page", "Get a link for today's work:"))
+
+    static func run(_ command: ManageCommand) throws(CommandFailure) -> Int32 {
+        if command.verb == "page" { return try link(command) }
+        let (path, revokes) = (command.path(in: "admin-keys"), try command.value("revoke") ?? false)
+        if revokes {
+            if command.name.isEmpty { throw CommandFailure("piko: --revoke needs a NAME; list the keys with piko server admin-key") }
+            return command.print(try command.client.call(.delete, path), saying: "Revoked \(command.name).")
+        }
+        if command.name.isEmpty || command.name == "list" {
+            return try command.printList(
+                "admin-keys", columns: ["name", "id", "created", "expires"], ifEmpty: "No keys. Make one with: piko server admin-key NAME")
+        }
+        let answer = try command.client.call(.post, path, JSONValue(fields: ["expires_in": try command.lifetime() ?? .integer(0)]))
+        return command.print(
+            secret: answer.text("key"), of: answer,
+            """
+            This key is valid \(ManageCommand.validity(answer)), and is shown only once. Send it as "Authorization: Bearer KEY".
+            The API is described at \(AdminAddress(answer).url)/api/v1/openapi.json
+            """)
+    }
+
+    private static func link(_ command: ManageCommand) throws(CommandFailure) -> Int32 {
+        let request = JSONValue(fields: ["expires_in": try command.lifetime() ?? .integer(8 * 3_600)])
+        let answer = try command.client.call(.post, "admin-keys/page", request)
+        let address = AdminAddress(answer)
+        let link = "\(address.url)/ui/#key=\(answer.text("key"))"
+        // The third word is the address by which this ssh session reached the machine.
+        let reached = ProgramEnvironment.variables["SSH_CONNECTION"]?.split(separator: " ").dropFirst(2).first.map(String.init)
+        let machine = reached ?? (answer.text("domain").isEmpty ? "SERVER" : answer.text("domain"))
+        let forwarding = "\(address.port):\(address.host):\(address.port)"
+        let advice = address.host == "localhost" ? "" : "Then use localhost as the link's host.\n"
+        return command.print(
+            secret: link, of: answer.updating(fields: ["url": .string(link)]),
+            """
+            On another machine, first run: ssh -N -L \(address.host.hasPrefix("[") ? "'\(forwarding)'" : forwarding) \(machine)
+            \(advice)This link may make changes \(ManageCommand.validity(answer)). Keep it private:
+            """)
+    }
+}
+
+/// Where this machine reaches the admin port.
+private struct AdminAddress {
+    let host: String
+    let port: String
+    let url: String
+
+    init(_ answer: JSONValue) {
+        let address = answer.text("admin_addr")
+        port = String(address.split(separator: ":").last ?? "")
+        let bound = String(address.dropLast(port.count + 1))
+        host = ["0.0.0.0", "[::]", "127.0.0.1", "[::1]"].contains(bound) ? "localhost" : bound
+        url = "\(answer["admin_tls"] == .bool(true) ? "https" : "http")://\(host):\(port)"
+    }
+}

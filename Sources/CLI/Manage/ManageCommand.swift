@@ -1,0 +1,132 @@
+// What the commands that use the API share: their common flags, and how they print answers.
+
+import PikoBase
+import PikoConfig
+import PikoHelpers
+import PikoJSON
+import PikoReactor
+import PikoText
+
+/// One run of such a command.
+struct ManageCommand {
+    let invocation: Invocation
+    let client: APIClient
+    private var chosenFormat: OutputFormat?
+
+    private static let output = FlagSpec(
+        name: "output", placeholder: "table|json|yaml|csv", help: "By default, a terminal gets a table and a pipe gets JSON.")
+    static let note = FlagSpec(name: "note", placeholder: "TEXT", help: "A remark for other operators.")
+    static let listFlags = [
+        FlagSpec(name: "search", placeholder: "TEXT", help: "Only those with this text in their name, note or hosts."),
+        FlagSpec(name: "state", placeholder: "STATE", help: "Only those in this state, such as online, offline or suspended."),
+    ]
+
+    static func expires(_ what: String, _ usual: String) -> FlagSpec {
+        FlagSpec(name: "expires", placeholder: "DURATION", defaultText: usual, help: "How long the \(what) is valid. 0 means for ever.")
+    }
+
+    static func spec(
+        _ name: String, _ summary: String, _ details: String, arguments: [ArgumentSpec] = [], flags: [FlagSpec] = [],
+        needsFlag: Bool = false, isLocal: Bool = false, _ examples: ExampleSpec...
+    ) -> CommandSpec {
+        CommandSpec(
+            name: name, summary: summary, details: details, command: .manage, arguments: arguments,
+            flags: flags + [output] + (isLocal ? [] : APIClient.remoteFlags) + ServerCommands.controlFlags,
+            commonFlags: flags.map(\.name) + [output.name] + (isLocal ? [] : ["server.url"]) + ["server.control-socket"],
+            needsOneOf: needsFlag ? flags.map(\.name) : [], examples: examples)
+    }
+
+    /// Returns the exit status.
+    static func run(_ invocation: Invocation) throws(CommandFailure) -> Int32 {
+        var command = ManageCommand(invocation: invocation, client: try APIClient(invocation))
+        command.chosenFormat = try command.value("output")
+        if invocation.arguments.first?.isEmpty == true { throw CommandFailure("piko: NAME is empty") }
+        switch invocation.path.dropLast().last {
+        case "users": return try UserCommands.run(command)
+        case "tenants": return try TenantCommands.run(command)
+        default: return try AdminKeyCommands.run(command)
+        }
+    }
+
+    // MARK: The command line
+
+    var verb: String { invocation.path.last ?? "" }
+    var name: String { invocation.arguments.first ?? "" }
+
+    func path(in collection: String) -> String { collection + "/" + PercentText.encode(name) }
+
+    func text(_ flag: String) -> JSONValue? { invocation.flags.last { $0.name == flag }.map { .string($0.value) } }
+
+    func value<Value: SettingValue>(_ flag: String) throws(CommandFailure) -> Value? {
+        guard let text = text(flag)?.string else { return nil }
+        do throws(SettingError) {
+            return try Value(settingText: text)
+        } catch {
+            throw CommandFailure("piko: --\(flag): \"\(VisibleText.escaping(text))\" \(error.message)")
+        }
+    }
+
+    /// Nil if the flag is missing. An empty value gives an empty list.
+    func list(_ flag: String) -> JSONValue? {
+        let values = invocation.flags.filter { $0.name == flag }.map(\.value)
+        return values.isEmpty ? nil : JSONValue(strings: values.flatMap { $0.split { $0 == "," || $0 == " " } }.map(String.init))
+    }
+
+    /// `--expires` as the API's `expires_in`.
+    func lifetime() throws(CommandFailure) -> JSONValue? {
+        guard let time: Duration = try value("expires") else { return nil }
+        if time < .zero { throw CommandFailure("piko: --expires: must not be negative") }
+        return .integer(time == .zero ? 0 : max(1, time.components.seconds))
+    }
+
+    // MARK: Output
+
+    private var format: OutputFormat { chosenFormat ?? (ProgramEnvironment.isTerminal(1) ? .table : .json) }
+
+    /// Prints a whole collection. A table has only the columns.
+    func printList(_ collection: String, columns: [String], ifEmpty hint: String) throws(CommandFailure) -> Int32 {
+        let query = Self.listFlags.compactMap { flag in text(flag.name)?.string.map { (flag.name, $0) } }
+        var rows = try client.list(collection, query)
+        if format == .table {
+            if rows.isEmpty { return finish(query.isEmpty ? hint + "\n" : "Nothing matches.\n") }
+            rows = rows.map { row in .object(columns.map { JSONMember($0, row[$0] ?? .null) }) }
+        }
+        return finish(StatusCommand.text(of: .array(format == .table || format == .csv ? rows.map(Self.flat) : rows), format))
+    }
+
+    /// Prints one object, or for a terminal the sentence.
+    func print(_ answer: JSONValue, saying sentence: String? = nil) -> Int32 {
+        guard format == .table else { return finish(StatusCommand.text(of: answer, format), answer) }
+        let nodes = answer["nodes"]?["confirmed"]?.allStrings ?? []
+        let shown = answer.allMembers.filter { !["nodes", "revision"].contains($0.name) && $0.value != .null }
+        let text = sentence.map { $0 + "\n" } ?? StatusCommand.text(of: .object(shown), .yaml)
+        return finish(text + (nodes.count > 1 ? "These nodes have the change: \(nodes.joined(separator: ", ")).\n" : ""), answer)
+    }
+
+    /// Prints only the secret, so that a script can keep it. The explanation goes to standard error.
+    func print(secret: String, of answer: JSONValue, _ explanation: String) -> Int32 {
+        if chosenFormat ?? .table != .table { return print(answer) }
+        Output.complain(explanation + "\n")
+        return finish(secret + "\n", answer)
+    }
+
+    static func validity(_ answer: JSONValue) -> String { answer["expires"]?.string.map { "until \($0)" } ?? "without an end" }
+
+    private func finish(_ text: String, _ answer: JSONValue = .null) -> Int32 {
+        guard Output.print(text) else { return 1 }
+        for node in answer["nodes"]?["unreachable"]?.allStrings ?? [] {
+            Output.complain("warning: node \(VisibleText.escaping(node)) is unreachable; it gets the change when it returns\n")
+        }
+        guard let failure = answer["nodes"]?["failure"]?.string else { return 0 }
+        Output.complain("piko: \(VisibleText.escaping(failure))\n")
+        return 1
+    }
+
+    /// The row with each list as one cell.
+    private static func flat(_ row: JSONValue) -> JSONValue {
+        let cells = row.allMembers.map {
+            JSONMember($0.name, $0.value.array == nil ? $0.value : .string($0.value.allStrings.joined(separator: " ")))
+        }
+        return JSONValue.object(cells).visible
+    }
+}

@@ -1,0 +1,152 @@
+// `piko tenants`: customers with their own keys, names and limits.
+
+import PikoConfig
+import PikoHelpers
+import PikoJSON
+import PikoReactor
+import PikoServerSettings
+import PikoWire
+
+enum TenantCommands {
+    private static let tenant = [ArgumentSpec(name: "NAME", help: "The tenant.")]
+
+    private static let put = ManageCommand.spec(
+        "put", "Add or change a tenant.",
+        """
+        FILE replaces all of the tenant's settings, except a suspension. Without FILE, only what the flags name changes. Piko makes \
+        the keys if the tenant has none, and then keeps them.
+        """,
+        arguments: tenant + [
+            ArgumentSpec(name: "FILE", help: "A tenant file (docs/customers.md) that names no other files.", isOptional: true)
+        ],
+        flags: [
+            FlagSpec(name: "domain", placeholder: "DOMAIN", isList: true, help: "ENDPOINT.DOMAIN leads to the tenant's endpoint."),
+            FlagSpec(name: "public", placeholder: "BOOL", isTruth: true, help: "Let anyone use its endpoints without a token."),
+            ManageCommand.note,
+        ], ExampleSpec("piko tenants put acme --domain acme.piko.example.com", "Add a customer:"),
+        ExampleSpec("piko tenants put acme acme.yaml", "Use a file with lines such as \"limits: {max_tunnels: 20}\":"))
+
+    private static let token = ManageCommand.spec(
+        "token", "Make a token for a tenant's agents or clients.", "Prints the token once. The server does not keep it.", arguments: tenant,
+        flags: [
+            FlagSpec(name: "client", placeholder: "BOOL", isTruth: true, help: "For clients that use its endpoints, and not for agents."),
+            FlagSpec(name: "endpoint", placeholder: "ENDPOINT", isList: true, help: "Permit only these endpoints. A name may end with *."),
+            FlagSpec(name: "sub", placeholder: "TEXT", help: "The token's holder, to revoke its tokens together."),
+            FlagSpec(name: "fleet", placeholder: "PREFIX", help: "Make an enrolment token for devices that will be called PREFIX-*."),
+            ManageCommand.expires("token", "8760h"),
+        ], ExampleSpec("piko tenants token acme > agent.token", "For the customer's agent:"),
+        ExampleSpec("piko tenants token acme --client > client.token", "For your own requests to it:"))
+
+    static let tenants = CommandSpec(
+        name: "tenants", summary: "Add customers, and manage their tokens and usage.",
+        details: """
+            A tenant has its own keys, endpoint names and limits. A change at one node applies to the whole cluster. Tenants from \
+            configuration files are read-only here.
+            """,
+        examples: [ExampleSpec("piko tenants put acme", "Add a customer:"), ExampleSpec("piko tenants token acme", "Make its token:")],
+        subcommands: [
+            ManageCommand.spec(
+                "list", "List the tenants.", "Shows each tenant's state and domains, and how many of its endpoints are online.",
+                flags: ManageCommand.listFlags, ExampleSpec("piko tenants list --state offline", "Find customers without an agent:")),
+            ManageCommand.spec(
+                "show", "Show a tenant's settings.", "Secrets are masked. Also tells why a tenant is blocked.", arguments: tenant,
+                ExampleSpec("piko tenants show acme", "Show a customer:")),
+            put, token,
+            ManageCommand.spec(
+                "revoke", "Revoke a tenant's token for good.", "Closes the token's connections. piko token inspect shows a token's jti.",
+                arguments: tenant,
+                flags: [
+                    FlagSpec(name: "jti", placeholder: "TEXT", help: "The token with this ID."),
+                    FlagSpec(name: "sub", placeholder: "TEXT", help: "All tokens of this holder or device, also future ones."),
+                ], needsFlag: true, ExampleSpec("piko tenants revoke acme --sub berlin", "Lock out one site:")),
+            ManageCommand.spec(
+                "usage", "Show a tenant's usage.", "Totals its requests, bytes and tunnel time over all nodes.", arguments: tenant,
+                ExampleSpec("piko tenants usage acme", "Read a customer's totals:")),
+            ManageCommand.spec(
+                "suspend", "Lock a tenant out for now.", "Closes its connections. Its agents keep trying, and its clients get 403.",
+                arguments: tenant, ExampleSpec("piko tenants suspend acme", "Suspend a customer:")),
+            ManageCommand.spec(
+                "resume", "End a tenant's suspension.", "Its agents reconnect by themselves.", arguments: tenant,
+                ExampleSpec("piko tenants resume acme", "Let a customer back in:")),
+            ManageCommand.spec(
+                "remove", "Remove a tenant for good.", "Deletes its keys, closes its connections, and frees its hosts and ports.",
+                arguments: tenant, ExampleSpec("piko tenants remove acme", "Remove a customer:")),
+        ])
+
+    static func run(_ command: ManageCommand) throws(CommandFailure) -> Int32 {
+        let (client, path, name) = (command.client, command.path(in: "tenants"), command.name)
+        switch command.verb {
+        case "list":
+            return try command.printList(
+                "tenants", columns: ["name", "state", "endpoints_online", "domains", "read_only", "note"],
+                ifEmpty: "No tenants. Add one with: piko tenants put NAME")
+        case "put": return try put(command, path)
+        case "token": return try token(command, path)
+        case "revoke":
+            // With a mistyped name, the revocation would succeed and end nothing.
+            _ = try client.call(.get, path)
+            let entry = JSONValue(fields: ["jti": command.text("jti"), "sub": command.text("sub"), "tenant": .string(name)])
+            return command.print(try client.call(.post, "revocations", entry), saying: "Revoked.")
+        case "usage": return command.print(try client.call(.get, path + "/usage"))
+        case "suspend", "resume": return try UserCommands.suspend(command, path)
+        case "remove": return command.print(try client.call(.delete, path), saying: "Removed \(name).")
+        default: return command.print(try client.call(.get, path))
+        }
+    }
+
+    private static func put(_ command: ManageCommand, _ path: String) throws(CommandFailure) -> Int32 {
+        let file = try command.invocation.arguments.dropFirst().first.map(read)
+        let isPublic: Bool? = try command.value("public")
+        let settings = (file ?? .null).updating(fields: [
+            "domains": command.list("domain"), "public": isPublic.map { .bool($0) }, "note": command.text("note"),
+        ])
+        let (exists, name) = (try command.client.exists(path), command.name)
+        let answer = try command.client.call(exists && file == nil ? .patch : .put, path, settings)
+        return command.print(answer, saying: exists ? "Changed \(name)." : "Added \(name). For its agent, run: piko tenants token \(name)")
+    }
+
+    private static func token(_ command: ManageCommand, _ path: String) throws(CommandFailure) -> Int32 {
+        let (isClient, prefix, name) = (try command.value("client") ?? false, command.text("fleet"), command.name)
+        let request = JSONValue(fields: [
+            "role": .string(isClient ? "client" : prefix == nil ? "agent" : "enrolment"), "expires_in": try command.lifetime(),
+            "endpoints": command.list("endpoint"), "sub": command.text("sub"), "prefix": prefix,
+        ])
+        let answer = try command.client.call(.post, path + "/tokens", request)
+        let use =
+            isClient
+            ? "Send it as \"x-piko-authorization: Bearer TOKEN\". Outside the tenant's domains, add \"x-piko-tenant-id: \(name)\"."
+            : "Give it to piko agent, with --connect.tenant-id \(name)."
+        return command.print(
+            secret: answer.text("token"), of: answer,
+            "This token is valid \(ManageCommand.validity(answer)), and its jti is \(answer.text("jti")).\n\(use)")
+    }
+
+    private static func read(_ path: String) throws(CommandFailure) -> JSONValue {
+        let root: YAMLNode
+        do {
+            let bytes = ConfigFile(name: path, bytes: try FileContents.read(path, bytesMax: TenantFile.bytesMax)).normalised.bytes
+            root = try YAML.read(bytes.span)
+        } catch {
+            throw CommandFailure(error is YAMLError ? "piko: \(path):\(error)" : "piko: \(error)")
+        }
+        guard case .map = root.content else { throw CommandFailure("piko: \(path): has no keys; write {} for a tenant without settings") }
+        return json(root)
+    }
+
+    private static let truthKeys: Set<String> = [
+        "public", "suspended", "strip_path", "require_endpoints", "disable_disconnect_on_expiry", "allow_preflight",
+    ]
+
+    /// In a file, the key decides whether "no" is a truth value.
+    private static func json(_ node: YAMLNode, key: String = "") -> JSONValue {
+        switch node.content {
+        case .list(let items): return .array(items.map { json($0) })
+        case .map(let entries): return .object(entries.map { JSONMember($0.key, json($0.value, key: $0.key)) })
+        case .scalar(let text, let isQuoted):
+            if node.isNull { return .null }
+            if !isQuoted, truthKeys.contains(key), let truth = try? Bool(settingText: text) { return .bool(truth) }
+            if !isQuoted, key.hasPrefix("max"), let number = try? Int(settingText: text) { return .count(number) }
+            return .string(text)
+        }
+    }
+}

@@ -1,0 +1,128 @@
+// The settings of a tenant that comes through the API: the keys of a tenant file, as JSON. Does no I/O.
+//
+// An admin key must not give access to the server's machine. So these settings name no files or variables, and no private address.
+
+import PikoBase
+import PikoConfig
+import PikoHelperJobs
+import PikoJSON
+import PikoServerSettings
+import PikoText
+
+/// A tenant's settings, with its secrets.
+struct TenantDocument: Equatable {
+    private(set) var json: JSONValue
+
+    private static let sections = ["auth", "proxy_auth"]
+    private static let secret = "hmac_secret_key"
+    private static let extraSecrets = "extra_hmac_secret_keys"
+    private static let mask = JSONValue.string("***")
+
+    init(_ json: JSONValue) { self.json = json }
+
+    /// Takes what a user has sent. Masked and missing secrets come from `old`, and a section without any key gets a new secret.
+    init(_ given: JSONValue, replacing old: TenantDocument?, newSecret: () -> String) throws(APIError) {
+        json = Self.patched(.null, given)
+        for name in Self.sections {
+            var section = json[name] ?? .object([])
+            guard case .object = section else { throw APIError(field: name, "must be an object") }
+            let before = old?.json[name]
+            if let extras = section[Self.extraSecrets]?.array {
+                let kept = before?.items(Self.extraSecrets) ?? []
+                if extras.contains(Self.mask), extras.count < kept.count {
+                    throw APIError(field: "\(name).\(Self.extraSecrets)", "*** does not tell which secrets stay; write them out")
+                }
+                let restored = extras.indices.map { extras[$0] == Self.mask && $0 < kept.count ? kept[$0] : extras[$0] }
+                section = section.updating([JSONMember(Self.extraSecrets, .array(restored))])
+            }
+            let isPublic = name == "proxy_auth" && json["public"] == .bool(true)
+            let hasKey = [Self.secret, "rsa_public_key", "ecdsa_public_key", "jwks"].contains { section[$0] != nil }
+            if section[Self.secret] == Self.mask || !hasKey {
+                let value = isPublic || section["jwks"] != nil ? .null : before?[Self.secret] ?? .string(newSecret())
+                section = Self.patched(section, .object([JSONMember(Self.secret, value)]))
+            }
+            json = json.updating([JSONMember(name, section)])
+        }
+    }
+
+    /// The settings without their secrets.
+    var masked: JSONValue {
+        let sections = Self.sections.map { name in
+            let section = json[name] ?? .null
+            return JSONMember(
+                name,
+                section.updating(fields: [
+                    Self.secret: section[Self.secret].map { _ in Self.mask },
+                    Self.extraSecrets: section[Self.extraSecrets]?.array.map { .array($0.map { _ in Self.mask }) },
+                ]))
+        }
+        return json.updating(sections)
+    }
+
+    /// RFC 7396. The members come out sorted, so that equal settings have one revision.
+    static func patched(_ target: JSONValue, _ patch: JSONValue) -> JSONValue {
+        guard case .object(let changes) = patch else { return patch }
+        let members = target.updating(changes.map { JSONMember($0.name, patched(target[$0.name] ?? .null, $0.value)) }).allMembers
+        return .object(members.filter { $0.value != .null }.sorted { $0.name < $1.name })
+    }
+
+    /// The tenant, if the settings are valid by themselves.
+    func config(name: String) throws(APIError) -> TenantConfig {
+        var paths: [String] = []
+        let root = try Self.node(json, at: "", &paths)
+        let tenant: TenantConfig
+        do throws(ConfigError) {
+            tenant = try TenantFile.decode(root, tenant: name, fileName: "", home: HomeFolder())
+        } catch {
+            let parts = error.message.split(separator: ":", maxSplits: 2)
+            guard parts.count == 3, let line = Int(parts[0]), paths.indices.contains(line) else { throw APIError(400, error.message) }
+            var refusal = APIError(400, String(parts[2].dropFirst()))
+            refusal.field = paths[line]
+            throw refusal
+        }
+        guard tenant.id == name else { throw APIError(field: "id", "differs from the name \(name); leave it out") }
+        for (section, auth) in zip(Self.sections, [tenant.auth, tenant.proxyAuth]) { try Self.check(auth, section) }
+        return tenant
+    }
+
+    private static func check(_ auth: AuthConfig, _ section: String) throws(APIError) {
+        for key in auth.keys(section) where key.kind == .secret {
+            if let problem = SecretStrength.problem(of: key.text) { throw APIError(field: key.source, problem) }
+        }
+        guard !auth.jwks.endpoint.isEmpty else { return }
+        // The helper that fetches the key set checks the addresses of a name.
+        guard let server = auth.jwks.httpURL?.server, server.isSecure, IPAddress(text: server.host)?.isPublic ?? server.host.contains(".")
+        else { throw APIError(field: "\(section).jwks.endpoint", "must be an HTTPS URL at a public address") }
+    }
+
+    /// The value as a YAML tree. Each node's line is the place of its path in `paths`, so the decoder's errors lead to a field.
+    private static func node(_ value: JSONValue, at path: String, _ paths: inout [String]) throws(APIError) -> YAMLNode {
+        let position = TextPosition(line: paths.count, column: 1)
+        paths.append(path)
+        guard paths.count <= 8_192, path.utf8.count <= 255 else { throw APIError(field: path, "the settings are too large") }
+        switch value {
+        case .null: throw APIError(field: path, "must not be null")
+        case .string(let text):
+            if text.pieces(between: "${").count > 1 { throw APIError(field: path, "variables work only in files; write the value itself") }
+            return YAMLNode(.scalar(text: text, isQuoted: true), at: position)
+        case .bool, .integer, .number: return YAMLNode(.scalar(text: value.documentText, isQuoted: false), at: position)
+        case .array(let items):
+            var nodes: [YAMLNode] = []
+            for item in items { nodes.append(try node(item, at: "\(path).\(nodes.count)", &paths)) }
+            return YAMLNode(.list(nodes), at: position)
+        case .object(let members):
+            var entries: [YAMLEntry] = []
+            for member in members {
+                let field = path.isEmpty ? member.name : "\(path).\(member.name)"
+                if member.name.hasSuffix("_file") || member.name.hasSuffix("_files") {
+                    throw APIError(field: field, "only a tenant file may name files; write the key itself, or leave it out")
+                }
+                // A secret under such a key would escape the mask.
+                if path.isEmpty, member.name.utf8.contains(UInt8(ascii: ".")) { throw APIError(field: field, "write it as nested keys") }
+                let child = try node(member.value, at: field, &paths)
+                entries.append(YAMLEntry(key: member.name, at: child.position, value: child))
+            }
+            return YAMLNode(.map(entries), at: position)
+        }
+    }
+}

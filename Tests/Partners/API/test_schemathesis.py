@@ -1,0 +1,38 @@
+"""schemathesis sends what the OpenAPI document allows, and what it forbids, to one node of three."""
+
+import json
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+from support.api import Api, admin_of, admin_port
+from support.users import team  # noqa: F401
+
+CHECKS = "not_a_server_error,status_code_conformance,content_type_conformance,response_schema_conformance,unsupported_method"
+
+
+def test_no_request_causes_a_server_error(team, program, service, tmp_path):
+    nodes = [team.add() for _ in range(3)]
+    api = admin_of(nodes[0])
+    api("PUT", "tenants/acme")
+    api("PUT", "users/ada")
+    invite = api("PUT", "users/bob", {"hosts": ["bob.example.com"]})["invite"]["token"]
+    agent = nodes[1].agent(program, invite, "http", "bob", service().port, "--host", "bob.example.com")
+    document = api("GET", "openapi.json")
+    # The nodes must not fetch generated URLs.
+    del document["components"]["schemas"]["Auth"]["properties"]["jwks"]["properties"]["endpoint"]
+    (tmp_path / "openapi.json").write_text(json.dumps(document))
+    command = [Path(sys.executable).with_name("schemathesis"), "run", "openapi.json", "--url", f"{api.url}/api/v1", "--checks", CHECKS]
+    command += ["--header", f"Authorization: Bearer {api.credential}", "--phases", "examples,coverage,fuzzing"]
+    command += ["--max-examples", os.environ.get("PIKO_EXAMPLES", "50"), "--suppress-health-check", "all"]
+    # Removals come last, so that the other operations find something.
+    for selection in ("--exclude-method", "--include-method"):
+        subprocess.run([*command, selection, "DELETE"], cwd=tmp_path, check=True)
+    agent.kill()
+    for path in ("users?limit=1000", "tenants?limit=1000"):
+        lists = [[one["revision"] for one in Api(admin_port(node))("GET", path)["items"]] for node in nodes]
+        assert lists[0] == lists[1] == lists[2]
+    for node in nodes:
+        assert not node.server.logged(level="error")
+        assert not [one for one in node.status("problems")["problems"] if one["problem"] == "worker_failed"]

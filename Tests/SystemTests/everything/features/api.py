@@ -1,0 +1,52 @@
+"""A tenant that comes through the API. Each change goes to a random node."""
+
+from programs import BIN
+
+from ..agents import Agent
+from ..feature import Feature, Probe
+from ..gate import Gate
+from ..site import ADDRESSES, Site, key
+from ..visits import Visit
+from support.api import Api, new_key
+
+TENANT = "stored"
+
+
+class StoredTenant(Feature):
+    def __init__(self, site: Site) -> None:
+        super().__init__(site)
+        # A run that starts with an earlier release has no API.
+        self.is_possible = site.build == BIN
+        self.suspension = Gate(Visit(site, f"{TENANT}/web"), 403)
+        self.key = ""
+
+    def api(self, address: str) -> Api:
+        return Api((address, self.site.ports.admin), self.key)
+
+    def start(self) -> None:
+        if not self.is_possible:
+            return
+        site = self.site
+        self.key = new_key(site.nodes[ADDRESSES[0]].control_socket)
+        settings = {"auth": {"hmac_secret_key": key(TENANT)}, "domains": [f"{TENANT}.test"], "public": True}
+        self.api(ADDRESSES[1])("PUT", f"tenants/{TENANT}", settings)
+        listeners = [{"endpoint_id": "web", "addr": site.services.http(f"{TENANT}/web")}]
+        site.agents[TENANT] = Agent(site, TENANT, TENANT, lambda: listeners)
+        site.agents[TENANT].wait_connected()
+
+    def probes(self):
+        return [Probe("stored tenant", self.suspension.probe)] if self.is_possible else []
+
+    def actions(self):
+        return [self.suspend_stored_tenant] if self.is_possible else []
+
+    def write(self) -> None:
+        self.api(self.site.dice.choice(ADDRESSES))("PATCH", f"tenants/{TENANT}", {"suspended": self.suspension.is_closed})
+
+    def suspend_stored_tenant(self):
+        self.suspension.switch(True, self.write)
+        yield
+        self.suspension.switch(False, self.write)
+
+    def stored(self) -> list[str]:
+        return [self.api(address)("GET", f"tenants/{TENANT}")["id"] for address in ADDRESSES if self.is_possible]

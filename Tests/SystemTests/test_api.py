@@ -1,0 +1,310 @@
+"""/api/v1 at one node: who may do what, bad input, lists, the audit log, and the commands."""
+
+import csv
+import io
+import json
+import re
+import socket
+from urllib.parse import quote
+
+import pytest
+
+from peer.http1 import Connection, wait_until
+from support.api import Api, admin_of, admin_port, new_key
+from support.domain import DEADLINE, piko, succeeds
+from support.terminal import Terminal
+from support.tokens import SECRET, token
+from support.users import Member
+
+LISTS = ("users", "tenants", "revocations")
+
+
+@pytest.fixture(scope="module")
+def site(tmp_path_factory):
+    """Its admin port is open."""
+    one = Member(tmp_path_factory.mktemp("api"))
+    yield one
+    one.stop()
+
+
+@pytest.fixture(scope="module")
+def guarded(tmp_path_factory):
+    one = Member(tmp_path_factory.mktemp("api"), "--admin.auth.hmac-secret-key", SECRET)
+    yield one
+    one.stop()
+
+
+@pytest.fixture(scope="module")
+def api(site):
+    return admin_of(site)
+
+
+def operations(api):
+    """Every operation of the OpenAPI document and of the control socket, with a valid body. Removals come last."""
+    paths = Api(api.address)("GET", "openapi.json")["paths"]
+    found = [(method.upper(), path[1:]) for path, item in paths.items() for method in item if method != "parameters"]
+    found += [("GET", "admin-keys"), ("POST", "admin-keys/{name}"), ("DELETE", "admin-keys/{name}")]
+    for method, path in sorted(found, key=lambda one: (one[0] != "PUT", one[0] == "DELETE")):
+        body = {"jti": "x"} if (method, path) == ("POST", "revocations") else {"note": "new"} if method in ("PUT", "PATCH") else None
+        yield method, path.format(name="mine"), body
+
+
+def stored(api):
+    return [api("GET", path) for path in LISTS]
+
+
+def success(path):
+    return (404,) if path.startswith(("claims/", "devices/")) else (200, 201)
+
+
+@pytest.mark.parametrize("port", ["site", "guarded"])
+def test_who_may_do_what_on_every_route(request, port):
+    node = request.getfixturevalue(port)
+    admin = admin_of(node)
+    invite = admin("PUT", "users/mine")["invite"]["token"]
+    admin("PUT", "tenants/mine")
+    revoked, expired = new_key(node.control[1], "gone"), new_key(node.control[1], "brief", "--expires", "1s")
+    succeeds("server", "admin-key", "--revoke", "gone", *node.control)
+    wait_until(lambda: Api(admin.address, expired).send("GET", "access").status == 401, DEADLINE)
+    reads, nothing = (None, 403), (401, 401)
+    outsider = reads if port == "site" else nothing
+    # The status of a read (None: it works) and of a change.
+    table = {
+        "a stranger": (None, outsider),
+        "a user's agent": (invite.split("~")[0], outsider),
+        "a user's client": (invite.split("~")[1], outsider),
+        "a tenant's agent": (admin.token("mine"), outsider),
+        "a tenant's client": (admin.token("mine", role="client"), outsider),
+        "an admin token": (token(), reads),
+        "an admin token for the fleet": (token(piko={"manage_fleet": True}), reads),
+        "a mistyped key": (admin.credential[:-1], nothing),
+        "a revoked key": (revoked, nothing),
+        "an expired key": (expired, nothing),
+    }
+    before, routes = stored(admin), list(operations(admin))
+    for who, (credential, (read, change)) in table.items():
+        for method, path, body in routes:
+            status = read if method == "GET" and path != "admin-keys" else change
+            answer = Api(admin.address, credential).send(method, path, body)
+            assert answer.status in ((status,) if status else success(path)), (who, method, path, answer)
+            assert b'"settings"' not in answer.body
+    assert stored(admin) == before
+    for method, path, body in routes:
+        assert admin.send(method, path, body).status in ((403,) if path.startswith("admin-keys") else success(path)), (method, path)
+    for method, path, body in routes:
+        answer = node.ask(command="api", method=method, target=f"/api/v1/{path}", body=body or {})
+        assert answer["status"] in success(path), (method, path, answer)
+
+
+def test_an_admin_key_reads_the_status_of_a_guarded_port(guarded):
+    admin = admin_of(guarded)
+    for path in ("/status/node", "/status/upstream/endpoints", "/metrics"):
+        assert admin.send("GET", path).status == 200
+        assert Api(admin.address, admin.credential + "x").send("GET", path).status == 401
+
+
+def test_the_public_port_has_no_api(site, api):
+    for host in ("localhost", "forward.localhost"):
+        assert Api(site.address, api.credential, host).send("PUT", "tenants/outside", {}).status >= 400
+    api("GET", "tenants/outside", status=404)
+
+
+def test_a_page_of_another_site_changes_nothing(api):
+    before = stored(api)
+    rebound = Api(api.address, host="other.example:8002")
+    for method, path, body in operations(api):
+        preflight = rebound.send("OPTIONS", path, headers=[("Origin", "http://other.example"), ("Access-Control-Request-Method", method)])
+        assert (preflight.status, preflight.get("access-control-allow-origin")) == (405, None)
+        if method != "GET" or path.startswith(LISTS):
+            # With DNS rebinding, the browser takes the port for the page's own origin.
+            rebound(method, path, body, [("Origin", "http://other.example:8002"), ("Sec-Fetch-Site", "same-origin")], status=403)
+        if method != "GET":
+            # Even if a proxy in front adds the key.
+            for field in [("Origin", "http://other.example"), ("Origin", "null"), ("Sec-Fetch-Site", "same-site")]:
+                api(method, path, body, [field], status=403)
+    assert stored(api) == before
+    api("PUT", "tenants/own-page", headers=[("Origin", "http://localhost")])
+
+
+BAD_TENANTS = [
+    ({"domain": ["a.test"]}, "domain"),
+    ({"domains": "a.test"}, "domains"),
+    ({"domains": ["a.test", "b c"]}, "domains.1"),
+    ({"domains": [None]}, "domains.0"),
+    ({"domains": ["taken.test"]}, "domains"),
+    ({"domains": ["localhost"]}, "domains"),
+    ({"claims": {"ports": ["20005"]}}, "claims.ports"),
+    ({"routes": [{"host": "a.taken.test", "endpoint_id": "a"}]}, "routes"),
+    ({"routes": [{"host": "a.test"}]}, "routes.0"),
+    ({"limits": {"max_streams": 0}}, "limits.max_streams"),
+    ({"limits": {"max_streams": 2**64}}, "limits.max_streams"),
+    ({"access": {"allow": ["everyone"]}}, "access.allow.0"),
+    ({"id": "other"}, "id"),
+    ({"owner_id": "1"}, "owner_id"),
+    ({"note": "a\x1b[2J"}, "note"),
+    ({"note": "ok", "suspended": "yes"}, "suspended"),
+    ({"auth": 1}, "auth"),
+    ({"auth": {"hmac_secret_key": "short"}}, "auth.hmac_secret_key"),
+    ({"auth": {"hmac_secret_key": "${A_VARIABLE_WITH_A_VERY_LONG_NAME_INDEED}"}}, "auth.hmac_secret_key"),
+    ({"auth": {"rsa_public_key": "none"}}, "auth.rsa_public_key"),
+    ({"auth.hmac_secret_key": SECRET}, "auth.hmac_secret_key"),
+    ({"public": True, "proxy_auth": {"hmac_secret_key": SECRET}}, "public"),
+]
+BAD_OTHERS = [
+    ("PUT", "tenants/a%20b", {}, "name"),
+    ("PUT", "users/Ada", {}, "name"),
+    ("PUT", "users/new", {"expires_in": -1}, "expires_in"),
+    ("PUT", "users/new", {"hosts": ["a b"]}, "hosts"),
+    ("PATCH", "users/kept", {"note": "ok", "ports": ["0"]}, "ports"),
+    ("PATCH", "users/kept", {"reach": "a"}, "reach"),
+    ("PATCH", "users/kept", {"max_endpoints": 0}, "max_endpoints"),
+    ("PATCH", "users/kept", {"host": []}, "host"),
+    ("POST", "tenants/kept/tokens", {"role": "admin"}, "role"),
+    ("POST", "tenants/kept/tokens", {"endpoints": []}, "endpoints"),
+    ("POST", "revocations", {}, "jti"),
+    ("POST", "revocations", {"sub": ""}, "sub"),
+    ("POST", "revocations", {"jti": "a", "tenant": "a/b"}, "tenant"),
+    ("GET", "users?limit=0", None, "limit"),
+    ("GET", "devices?state=asleep", None, "state"),
+    ("GET", "tenants?page=2", None, "page"),
+]
+
+
+def test_bad_input_changes_nothing_and_names_the_field(api, tmp_path):
+    api("PUT", "tenants/other", {"domains": ["taken.test"], "claims": {"ports": ["20000-20009"]}})
+    api("PUT", "tenants/kept")
+    api("PUT", "users/kept")
+    before, file = stored(api), tmp_path / "key"
+    file.write_text(SECRET)
+    own = api.url.removeprefix("http://")
+    urls = [f"file://{file}", f"http://{own}/", f"https://{own}/", f"https://localhost:{api.address[1]}/"]
+    bodies = BAD_TENANTS + [({"proxy_auth": {"jwks": {"endpoint": url}}}, "proxy_auth.jwks.endpoint") for url in urls]
+    bodies += [({"auth": {key: str(file)}}, f"auth.{key}") for key in ("hmac_secret_key_file", "extra_hmac_secret_key_files")]
+    cases = [(*route, *bad) for route in (("PUT", "tenants/new"), ("PATCH", "tenants/kept")) for bad in bodies]
+    for method, path, body, field in cases + BAD_OTHERS:
+        answer = api.send(method, path, body)
+        assert answer.status in (400, 409) and json.loads(answer.body).get("field") == field, (method, body, answer.body)
+    for body, status in [(b"{", 400), (b"[]", 400), (b'{"note":"\xff"}', 400), (b"[" * 999, 400), (b"{}".ljust(49_153), 413)]:
+        api("PUT", "tenants/new", body, status=status)
+    api("GET", "tenants/" + "a" * 9_000, status=414)
+    assert stored(api) == before
+    api("PUT", "tenants/largest", b"{}".ljust(49_152))
+
+
+def test_a_key_set_is_not_fetched_from_a_private_address(site, api):
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        # Only the resolver reads this host as the loopback address.
+        url = f"https://127.1:{listener.getsockname()[1]}/keys"
+        api("PUT", "tenants/fetched", {"auth": {"jwks": {"endpoint": url}}})
+        assert "no public HTTPS address" in site.server.wait_log("a key set can't be fetched", url=url)["err"]
+        listener.setblocking(False)
+        with pytest.raises(BlockingIOError):
+            listener.accept()
+    api("DELETE", "tenants/fetched")
+
+
+@pytest.mark.parametrize("path", ["users/twice", "tenants/twice"])
+def test_put_is_idempotent_and_conditions_prevent_lost_updates(api, path):
+    api("PUT", path, headers=[("If-Match", "*")], status=412)
+    first = api("PUT", path, {"note": "a"}, [("If-None-Match", "*")], status=201)
+    first.pop("invite", None)
+    assert api("PUT", path, {"note": "a"}, status=200) == first
+    api("PUT", path, headers=[("If-None-Match", "*")], status=412)
+    condition = [("If-Match", api.send("GET", path).get("etag"))]
+    assert api("PATCH", path, {"suspended": True}, condition)["note"] == "a"
+    for method in ("PUT", "PATCH", "DELETE"):
+        api(method, path, headers=condition, status=412)
+    replaced = api("PUT", path)
+    assert (replaced["state"], replaced["note"]) == ("suspended", "")
+
+
+def test_settings_can_be_written_back_without_their_secrets(api):
+    first = api("PUT", "tenants/masked", {"auth": {"hmac_secret_key": SECRET, "extra_hmac_secret_keys": [SECRET + "2"]}, "note": "a"})
+    assert SECRET not in json.dumps(first)
+    assert api("PUT", "tenants/masked", first["settings"]) == first
+    assert api("PATCH", "tenants/masked", {"public": True})["settings"]["proxy_auth"] == {}
+    assert api("PATCH", "tenants/masked", {"public": None})["settings"] == first["settings"]
+
+
+def test_a_connection_serves_several_calls_with_any_framing(api):
+    head = f"PUT /api/v1/tenants/framed HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer {api.credential}\r\n"
+    with Connection(api.address, DEADLINE) as client:
+        client.send(f'{head}Transfer-Encoding: chunked\r\n\r\n1\r\n{{\r\nb\r\n"note":"a"}}\r\n0\r\n\r\n{head}Content-Length: 2\r\n\r\n{{}}'.encode())
+        assert [json.loads(client.read_response().body)["note"] for _ in range(2)] == ["a", ""]
+        assert client.request("GET", "/status/node").get("etag") is None
+
+
+@pytest.mark.parametrize("kind", ["users", "tenants"])
+def test_pages_lose_nothing_while_the_list_changes(api, kind):
+    for name in ("p1", "p10", "p2", "p3", "p4"):
+        api("PUT", f"{kind}/{name}", {"note": "On Pages", "suspended": name == "p3"})
+    first = api("GET", f"{kind}?search=on+pages&limit=2")
+    assert ([one["name"] for one in first["items"]], first["total"]) == (["p1", "p10"], 5)
+    api("DELETE", f"{kind}/p10")
+    rest = api("GET", f"{kind}?search=PAGES&limit=3&after={quote(first['next'])}")
+    assert ([one["name"] for one in rest["items"]], rest["next"]) == (["p2", "p3", "p4"], None)
+    assert api.names(f"{kind}?search=pages&state=suspended") == ["p3"]
+
+
+def test_each_change_has_one_audit_line_without_secrets(site):
+    api = Api(admin_port(site), new_key(site.control[1], "billing"))
+    site.server.wait_log("^audit$", action="admin_key.create", object="billing", author="control socket")
+    mark = site.server.mark()
+    api("PUT", "tenants/audited", {"auth": {"hmac_secret_key": SECRET}})
+    secrets = [api.credential, api.token("audited"), *api("PUT", "users/audited", {"note": '"}{'})["invite"]["token"].split("~")]
+    api("PATCH", "tenants/audited", {"wrong": 1}, status=400)
+    api("DELETE", "tenants/audited")
+    site.server.wait_log("^audit$", after=mark, action="tenant.remove")
+    lines = site.server.logged("^audit$", after=mark)
+    assert [line["action"] for line in lines] == ["tenant.put", "tenant.token", "user.put", "tenant.remove"]
+    assert {(line["object"], line["author"].split()[1], line["client"]) for line in lines} == {("audited", "billing", "127.0.0.1")}
+    assert not any(secret in site.server.log for secret in [SECRET, *secrets])
+    assert not any(secret.encode() in (site.state / "records").read_bytes() for secret in secrets)
+
+
+def test_the_commands_for_users(site):
+    def users(*words):
+        return succeeds("users", *words, *site.control)
+
+    note = '=SUM(1), "<b>"'
+    invite = users("invite", "carol", "--note", note, "--expires", "2d").split()[-1]
+    assert site.admits(invite, "carol-web")
+    changed = json.loads(users("change", "carol", "--reach", "ada-db,pump-*", "--port", "any"))
+    assert (changed["reach"], changed["ports"], changed["note"]) == (["ada-db", "pump-*"], ["any"], note)
+    (row,) = csv.DictReader(io.StringIO(users("list", "--search", "carol", "--output", "csv")))
+    assert (row["note"], row["reach"]) == ("'" + note, "ada-db pump-*")
+    terminal = Terminal("users", "list", "--search", "carol", *site.control)
+    terminal.wait(r"NAME +STATE .*\ncarol +offline +ada-db pump-\* .*" + re.escape(note))
+    assert terminal.process.wait(DEADLINE) == 0
+    assert json.loads(users("change", "carol", "--reach", ""))["reach"] == []
+    for verb, is_admitted in [("suspend", False), ("resume", True), ("revoke", False)]:
+        users(verb, "carol")
+        wait_until(lambda wanted=is_admitted: site.admits(invite, "carol-web") == wanted, DEADLINE, verb)
+    missing = piko("users", "show", "a\x1b[2J\nb", *site.control)
+    assert (missing.returncode, missing.stderr) == (1, "piko: no user is called a\\u{1B}[2J\\nb\n")
+    assert "piko users list" in site.run_invite("list").stderr
+
+
+def test_the_commands_for_tenants_work_from_another_machine(site, api, tmp_path):
+    link = succeeds("server", "page", *site.control)
+    key = re.fullmatch(rf"http://localhost:{api.address[1]}/ui/#key=(\S+)\n", link)[1]
+
+    def tenants(*words):
+        return piko("tenants", *words, "--server.url", api.url, environment={"PIKO_ADMIN_KEY": key})
+
+    (tmp_path / "far.yaml").write_text("public: no\nlimits: {max_tunnels: 3}\nauth: {audience: 007}\n")
+    assert tenants("put", "far", tmp_path / "far.yaml").returncode == 0
+    settings = json.loads(tenants("put", "far", "--domain", "far.test").stdout)["settings"]
+    assert (settings["limits"], settings["domains"], settings["auth"]["audience"]) == ({"max_tunnels": 3}, ["far.test"], "007")
+    client = [("x-piko-tenant-id", "far"), ("Authorization", "Bearer " + tenants("token", "far", "--client", "--sub", "me").stdout.strip())]
+    assert site.get("web", headers=client).status == 502
+    assert tenants("revoke", "far", "--sub", "me").returncode == 0
+    wait_until(lambda: site.get("web", headers=client).status == 401, DEADLINE)
+    succeeds("server", "admin-key", "--revoke", "page", *site.control)
+    refused = tenants("remove", "far")
+    assert (refused.returncode, refused.stderr) == (1, "piko: the admin key is unknown, expired or revoked\n")
+
+
+def test_a_node_without_a_state_folder_refuses_changes(new_node):
+    done = piko("tenants", "put", "acme", "--server.control-socket", new_node(workers=1).control_socket)
+    assert done.returncode == 1 and "state_dir" in done.stderr
