@@ -151,6 +151,7 @@ let package = Package(
         tests("AuthenticationTests", ["Authentication", "Crypto", "Telemetry", "Memory", "Base"], exclude: ["compare_pyjwt"]),
         .executableTarget(name: "PikoTokenVerdicts", dependencies: modules(["Authentication", "Crypto", "Telemetry", "Memory", "Base"]), path: "Tests/TokenVerdicts", swiftSettings: testSettings),
         tests("GossipTests", ["Gossip", "Base"]),
+        tests("RecordsTests", ["Records", "TestKit"]),
         optimisedLibrary("ClusterSimulator", ["Records", "Gossip", "Base"], path: "Tests/ClusterSimulator"),
         .executableTarget(
             name: "PikoSimulate", dependencies: modules(["ClusterSimulator", "Gossip", "Base"]), path: "Tests/Simulate", swiftSettings: testSettings),
