@@ -239,7 +239,7 @@ def test_records_survive_upgrades_and_a_rollback(start):
     assert code == 1 and "too old" in text and not (a.state / "records.key").exists(), text
     assert push(a, SECRET, record("ada", is_ended=True)) == STORED
     wait_all_active([a, b])
-    assert "old_node" not in problems(b) and not status(b, "cluster/nodes/a")["endpoints"]
+    assert "old_node" not in problems(b) and not any(row["upstreams"] for row in status(b, "cluster/nodes"))
     assert command(b, "upgrade", "--binary", BIN / "piko")[0] == 0
     agree([a, b], 2)
     assert [entry["key"].count("//records") for entry in status(b, "gossip/nodes/b")["Entries"]].count(1) == 1
