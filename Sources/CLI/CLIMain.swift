@@ -91,6 +91,8 @@ enum CLIMain {
                 text = try ControlCommand.run("drain", invocation, [JSONMember("off", .bool(invocation.isOff))])
             case .serverStatusRoutes, .serverStatus:
                 text = try StatusCommand.run(invocation)
+            case .serverBackup: text = try BackupCommand.run(invocation)
+            case .serverRestore: text = try RestoreCommand.run(invocation)
             case .serverCertificates: text = try CertificatesCommand.run(invocation)
             case .serverRelease:
                 text = try ControlCommand.run("release", invocation, invocation.released.map { JSONMember($0.member, .string($0.value)) })

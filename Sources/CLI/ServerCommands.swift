@@ -22,6 +22,8 @@ enum ServerCommands {
             serverReload.listed(under: .operate),
             serverUpgrade.listed(under: .operate),
             serverDrain.listed(under: .operate),
+            BackupCommand.spec.listed(under: .operate),
+            RestoreCommand.spec.listed(under: .setUp),
             DisconnectFlags.command.listed(under: .access),
             ClaimCommands.release.listed(under: .access),
             CertificateCommands.list.listed(under: .inspect),

@@ -55,6 +55,12 @@ final class StateFolder {
         }
     }
 
+    /// Brings the files up to date, one after another, so that the loop goes on between them.
+    func saveAll(from index: Int = 0, then done: @escaping () -> Void) {
+        guard index < files.count else { return done() }
+        files[index].save { [self] _ in saveAll(from: index + 1, then: done) }
+    }
+
     /// Waits until the disk has everything.
     func stop() {
         isStopped = true

@@ -1,0 +1,72 @@
+// `piko server backup`.
+
+import PikoBase
+import PikoConfig
+import PikoHelpers
+import PikoJSON
+import PikoReactor
+import PikoRecords
+import PikoServerSettings
+import PikoTelemetry
+import PikoText
+
+/// Writes one running node's backup.
+enum BackupCommand {
+    static let spec = CommandSpec(
+        name: "backup", summary: "Save a running server's users, keys, certificates and settings in one file.",
+        details: """
+            Run it on any node, as root or as the server's user. Only root can include ssh users. The file holds all keys of the \
+            cluster, so keep it private. It replaces an earlier backup of the same cluster, but no other file.
+            """,
+        command: .serverBackup, arguments: [ArgumentSpec(name: "FILE", help: "The file to write.")], flags: ServerCommands.controlFlags,
+        examples: [ExampleSpec("piko server backup piko.backup", "Back up the server on this machine:")])
+
+    static func run(_ invocation: Invocation) throws(CommandFailure) -> String {
+        let path = invocation.arguments[0]
+        let config = try ConfigurationFile.load(ServerConfig.self, invocation, environment: ProgramEnvironment.variables)
+        let node = try ControlCommand.answer("backup", config, within: ControlCommand.changeTimeMax)
+        var archive = BackupArchive(time: SystemClock.unixNanoseconds / 1_000_000_000, node: node.text("node"), domain: node.text("domain"))
+        var warnings: [String] = []
+        do {
+            let state = try FileAccess.asOwner(of: node.text("state_dir")) { try StateCollector(node) }
+            for (name, bytes) in state.files { archive.files["state/\(name)"] = bytes }
+            (archive.cluster, warnings) = (clusterID(state.files[RecordsKey.fileName]), state.warnings)
+        } catch {
+            throw CommandFailure("piko: cannot take a backup: \((error as? ConfigError)?.message ?? "\(error)")")
+        }
+        do throws(SystemError) {
+            for (name, bytes) in try SSHBackup.read(domain: archive.domain) { archive.files["ssh/\(name)"] = bytes }
+        } catch {
+            warnings.append("the backup lacks the ssh users (\(error)); run this command as root")
+        }
+        if let keys = node["not_in_effect"]?.allStrings, !keys.isEmpty {
+            warnings.append("the backup has settings that the server has not loaded yet: \(keys.joined(separator: ", "))")
+        }
+        let size = try write(archive, to: path)
+        for warning in warnings { Output.complain("Warning: \(VisibleText.escaping(warning))\n") }
+        return "Wrote \(path) (\((size + 1_023) / 1_024) KiB). It holds the server's keys, so keep it private.\n"
+    }
+
+    static func clusterID(_ keyFile: [UInt8]?) -> String {
+        keyFile.flatMap { RecordsKey(text: String(decoding: $0, as: UTF8.self)) }?.clusterID ?? ""
+    }
+
+    private static func write(_ archive: BackupArchive, to path: String) throws(CommandFailure) -> Int {
+        if !FileAccess.isMissing(path) {
+            guard let old = try? FileContents.readFile(path, bytesMax: BackupArchive.bytesMax),
+                old.isEmpty || old.starts(with: BackupArchive.mark)
+            else { throw CommandFailure("piko: \(path) exists and is not a backup; choose another name") }
+            if (try? BackupArchive(reading: old))?.isOfAnother(cluster: archive.cluster, domain: archive.domain) == true {
+                throw CommandFailure("piko: \(path) is the backup of another cluster, or of one with other keys; choose another name")
+            }
+        }
+        let bytes = archive.bytes
+        guard bytes.count <= BackupArchive.bytesMax else { throw CommandFailure("piko: the backup would be larger than 1 GiB") }
+        do throws(SystemError) {
+            try FileContents.replace(path, with: bytes)
+        } catch {
+            throw CommandFailure("piko: cannot write the backup: \(error); choose a writable folder with free space")
+        }
+        return bytes.count
+    }
+}

@@ -1,0 +1,66 @@
+// The node's side of `piko server backup`. It says what only the server knows: its settings, and where its state is. The command then
+// reads the folders itself, so a large backup never holds up the loop.
+
+import PikoConfig
+import PikoJSON
+import PikoNodeState
+import PikoReactor
+import PikoServerSettings
+
+/// Answers the command `backup`.
+final class BackupSource: NodeFeature {
+    private let parts: NodeParts
+    private let lifecycle: Lifecycle
+
+    init(_ parts: NodeParts, lifecycle: Lifecycle) { (self.parts, self.lifecycle) = (parts, lifecycle) }
+
+    var commands: [String: ControlCommand] { ["backup": { [unowned self] _, reply in parts.state.saveAll { reply(self.answer()) } }] }
+
+    private func answer() -> JSONValue {
+        do throws(ConfigError) {
+            let answer = try describe()
+            AuditLog(parts.log).note(action: "node.backup", object: parts.records.nodeID)
+            return answer
+        } catch {
+            return JSONValue(fields: ["error": .string("cannot take a backup: \(error.message)")])
+        }
+    }
+
+    private func describe() throws(ConfigError) -> JSONValue {
+        let (running, environment) = (lifecycle.setup.config, ProgramEnvironment.variables)
+        guard let folder = ProgramEnvironment.realPath(running.stateFolder) else {
+            throw ConfigError("this server has no state folder; set server.state_dir")
+        }
+        guard parts.records.progress != .catchingUp else { throw ConfigError("this node is still catching up; wait until it is ready") }
+        guard parts.invocation.configPath.map(FileContents.isFileOrNothing) ?? true else {
+            throw ConfigError("--config.path: is no regular file, so it can't be read again")
+        }
+        if let failure = parts.state.failure ?? parts.records.log.failure {
+            throw ConfigError("the state folder is not up to date: \(failure); fix that, or back up another node")
+        }
+        let stored = try StoredSettings(parts.invocation, environment: environment)
+        let current: ServerConfig = try stored.load(read: FileContents.readFile)
+        let workingFolder = ProgramEnvironment.workingDirectory ?? "/"
+        let own = stored.own.resolvingPaths(in: workingFolder)
+        // Files in the state folder travel with it, and keep their names.
+        var kept: [JSONMember] = []
+        for (key, items) in own.texts where !items.isEmpty && items.allSatisfy({ $0.hasPrefix(folder + "/") && !$0.contains(":") }) {
+            kept.append(JSONMember(key, JSONValue(strings: items.map { String($0.dropFirst(folder.count + 1)) })))
+        }
+        let variables = parts.invocation.expandsEnvironment && !current.upstream.tenantsFolder.isEmpty ? environment : nil
+        return JSONValue(fields: [
+            "node": .string(parts.records.nodeID), "domain": .string(running.server.domain), "state_dir": .string(folder),
+            "working_dir": .string(workingFolder), "home": .string(environment["HOME"] ?? ""),
+            "settings": try SettingsBundle(own, read: FileContents.readFile).json, "in_state_dir": .object(kept),
+            "environment": variables.map { .object($0.map { JSONMember($0, .string($1)) }) } ?? .null,
+            "not_in_effect": JSONValue(strings: Array(Self.differences(running, current).prefix(5))),
+        ])
+    }
+
+    /// Tenants change without a reload.
+    private static func differences(_ running: ServerConfig, _ current: ServerConfig) -> [String] {
+        var (running, current) = (running, current)
+        (running.upstream.tenants, current.upstream.tenants) = ([], [])
+        return ServerConfig.differences(running, current)
+    }
+}
