@@ -1,20 +1,26 @@
 """/api/v1 at one node: who may do what, bad input, lists, the audit log, and the commands."""
 
+import contextlib
 import csv
 import io
 import json
+import os
 import re
+import select
+import signal
 import socket
+import time
 from urllib.parse import quote
 
 import pytest
 
 from peer.http1 import Connection, wait_until
+from programs import SLOW
 from support.api import Api, admin_of, admin_port, new_key
 from support.domain import DEADLINE, piko, succeeds
 from support.terminal import Terminal
 from support.tokens import SECRET, token
-from support.users import Member
+from support.users import Member, team  # noqa: F401
 
 LISTS = ("users", "tenants", "revocations")
 
@@ -114,7 +120,7 @@ def test_a_page_of_another_site_changes_nothing(api):
     rebound = Api(api.address, host="other.example:8002")
     for method, path, body in operations(api):
         preflight = rebound.send("OPTIONS", path, headers=[("Origin", "http://other.example"), ("Access-Control-Request-Method", method)])
-        assert (preflight.status, preflight.get("access-control-allow-origin")) == (405, None)
+        assert (preflight.status, preflight.get("access-control-allow-origin")) == (403, None)
         if method != "GET" or path.startswith(LISTS):
             # With DNS rebinding, the browser takes the port for the page's own origin.
             rebound(method, path, body, [("Origin", "http://other.example:8002"), ("Sec-Fetch-Site", "same-origin")], status=403)
@@ -143,6 +149,7 @@ BAD_TENANTS = [
     ({"owner_id": "1"}, "owner_id"),
     ({"note": "a\x1b[2J"}, "note"),
     ({"note": "ok", "suspended": "yes"}, "suspended"),
+    ({"proxy_auth": {"hmac_secret_key": ""}}, "proxy_auth"),
     ({"auth": 1}, "auth"),
     ({"auth": {"hmac_secret_key": "short"}}, "auth.hmac_secret_key"),
     ({"auth": {"hmac_secret_key": "${A_VARIABLE_WITH_A_VERY_LONG_NAME_INDEED}"}}, "auth.hmac_secret_key"),
@@ -303,6 +310,34 @@ def test_the_commands_for_tenants_work_from_another_machine(site, api, tmp_path)
     succeeds("server", "admin-key", "--revoke", "page", *site.control)
     refused = tenants("remove", "far")
     assert (refused.returncode, refused.stderr) == (1, "piko: the admin key is unknown, expired or revoked\n")
+
+
+def test_calls_that_wait_for_the_supervisor_are_limited(new_node):
+    node = new_node(workers=1)
+    with contextlib.ExitStack() as stack:
+        clients = [stack.enter_context(Connection(node.admin, DEADLINE)) for _ in range(65)]
+        assert {client.request("GET", "/api/v1/access").status for client in clients} == {200}
+        node.send_signal(signal.SIGSTOP)
+        for client in clients:
+            client.send(b"GET /api/v1/access HTTP/1.1\r\nHost: a\r\n\r\n")
+        select.select([client.socket for client in clients], [], [], DEADLINE)
+        node.send_signal(signal.SIGCONT)
+        assert sorted(client.read_response().status for client in clients) == [200] * 64 + [429]
+
+
+@pytest.mark.soak
+def test_a_thousand_tenants(team):
+    node, count = team.add(), int(os.environ.get("PIKO_TENANTS", "1000"))
+    api, times = admin_of(node), []
+    for number in range(count):
+        started = time.monotonic()
+        api("PUT", f"tenants/t{number}", {"domains": [f"t{number}.test"]})
+        times.append(time.monotonic() - started)
+    print(f"the first tenants took {min(times[:20]):.3f} s each, and the last {min(times[-20:]):.3f} s")
+    assert min(times[-20:]) < 0.1 * SLOW
+    node.stop()
+    node.start()
+    assert [one["state"] for one in json.loads(succeeds("tenants", "list", *node.control))] == ["offline"] * count
 
 
 def test_a_node_without_a_state_folder_refuses_changes(new_node):

@@ -7,6 +7,8 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from threading import Event
 
+import pytest
+
 from peer.http1 import wait_until
 from programs import SLOW
 from support.api import Api, admin_of, admin_port, new_key
@@ -48,6 +50,7 @@ def test_a_customer_from_start_to_end_with_only_curl(team, program, web):
     assert time.monotonic() - started < 2 * SLOW
     answers(200)
     assert three.get("web.acme").status == 401
+    assert three.get("forward", headers=[*client, ("x-piko-tenant-id", "acme"), ("x-piko-endpoint", "web")]).status == 200
     assert all(node.admits(invite, "ada-web") for node in team.nodes)
     assert call(three, "getTenant")["state"] == "online"
     wait_until(lambda: api.names("claims?search=acme") == ["shop.example.com"], DEADLINE)
@@ -70,6 +73,7 @@ def test_a_customer_from_start_to_end_with_only_curl(team, program, web):
     assert [len(node.server.logged("^audit$", action="tenant.remove")) for node in team.nodes] == [0, 0, 1]
 
 
+@pytest.mark.soak
 def test_a_node_that_lacks_a_change_is_named_and_catches_up(team):
     one, two = team.add(), team.add()
     api = admin_of(one)
@@ -149,9 +153,14 @@ def test_the_devices_of_all_nodes_are_one_list(fleet, web):
     api("PUT", "tenants/acme")
     fleet.enrolment.write_text(api.token("acme", role="enrolment", prefix="pump"))
     tenant = ("--connect.tenant-id", "acme")
-    fleet.device("moved", web, *tenant).stop()
+
+    def stop_when_listed(agent):
+        wait_until(lambda: agent.device in api.names("devices"), DEADLINE)
+        agent.stop()
+
+    stop_when_listed(fleet.device("moved", web, *tenant))
     moved, gone = fleet.device("moved", web, *tenant, "--label", "site=Berlin", node=1), fleet.device("gone", web, *tenant, node=1)
-    gone.stop()
+    stop_when_listed(gone)
     wait_until(lambda: api.names("devices?state=offline") == [gone.device] and api.names("devices?search=berl") == [moved.device], DEADLINE)
     first = api("GET", "devices?limit=1&tenant=acme")
     assert [first["items"][0]["name"], *api.names(f"devices?after={first['next']}")] == sorted([moved.device, gone.device])

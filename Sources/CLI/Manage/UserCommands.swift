@@ -3,6 +3,7 @@
 import PikoConfig
 import PikoHelpers
 import PikoJSON
+import PikoReactor
 import PikoWire
 
 enum UserCommands {
@@ -36,7 +37,7 @@ enum UserCommands {
             ManageCommand.spec(
                 "change", "Change what a user may reach and claim.",
                 "Each flag replaces that whole list, and '' empties it. The user needs no new token. What is no longer permitted closes.",
-                arguments: user, flags: settings, needsFlag: true,
+                arguments: user, flags: settings,
                 ExampleSpec("piko users change bob --reach 'ada-db,pump-*'", "Let bob use piko connect with these endpoints:"),
                 ExampleSpec("piko users change bob --reach ''", "Take that back:"),
                 ExampleSpec("piko users change ada --host shop.example.com --port any", "Let ada claim a host and ports:")),
@@ -59,7 +60,11 @@ enum UserCommands {
                 "users", columns: ["name", "state", "online", "reach", "last_seen", "expires", "note"],
                 ifEmpty: "No users. Invite one with: piko users invite NAME")
         case "invite": return try invite(command, path)
-        case "change": return command.print(try client.call(.patch, path, try changes(command)))
+        case "change":
+            let changes = try changes(command)
+            if !changes.allMembers.isEmpty { return command.print(try client.call(.patch, path, changes)) }
+            Output.complain("piko: users change needs one of \(settings.map { "--" + $0.name }.joined(separator: ", "))\n")
+            return 2
         case "suspend", "resume": return try suspend(command, path)
         case "revoke": return command.print(try client.call(.delete, path), saying: "Revoked \(name).")
         default: return command.print(try client.call(.get, path))

@@ -41,7 +41,7 @@ struct TenantDocument: Equatable {
                 let value = isPublic || section["jwks"] != nil ? .null : before?[Self.secret] ?? .string(newSecret())
                 section = Self.patched(section, .object([JSONMember(Self.secret, value)]))
             }
-            json = json.updating([JSONMember(name, section)])
+            json = Self.patched(.null, json.updating([JSONMember(name, section)]))
         }
     }
 
@@ -82,6 +82,9 @@ struct TenantDocument: Equatable {
         }
         guard tenant.id == name else { throw APIError(field: "id", "differs from the name \(name); leave it out") }
         for (section, auth) in zip(Self.sections, [tenant.auth, tenant.proxyAuth]) { try Self.check(auth, section) }
+        guard tenant.isPublic || tenant.proxyAuth.isEnabled else {
+            throw APIError(field: "proxy_auth", "has an empty key; leave the key out, and Piko makes one")
+        }
         return tenant
     }
 

@@ -23,6 +23,7 @@ final class TenantStore: NodeFeature {
     private var hasRecordChanges = false
     /// The IDs that have arrived since the start, and were never in effect.
     private var newIDs: Set<String> = []
+    private var blockedSince: [String: UInt64] = [:]
     private let usage: UsageFile
     private var reportedProblems: [TenantFolder.Problem] = []
     private(set) var isUpdating = false
@@ -79,8 +80,10 @@ final class TenantStore: NodeFeature {
     }
 
     var problems: [Problem] {
-        stored.problems.sorted { $0.key < $1.key }.prefix(Self.namesLoggedMax).compactMap { id, text in
-            stored[id].map { Problem(.configuration, .warning, since: $0.created, "the stored tenant \($0.name) is blocked: \(text)") }
+        blockedSince = Dictionary(uniqueKeysWithValues: stored.problems.keys.map { ($0, blockedSince[$0] ?? StateFolder.now) })
+        return stored.problems.sorted { $0.key < $1.key }.prefix(Self.namesLoggedMax).compactMap { id, text in
+            guard let name = stored[id]?.name, let since = blockedSince[id] else { return nil }
+            return Problem(.configuration, .warning, since: since, "the stored tenant \(name) is blocked: \(text)")
         }
     }
 
