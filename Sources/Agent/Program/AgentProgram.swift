@@ -6,6 +6,7 @@ internal import PikoConfig
 internal import Glibc
 internal import PikoReactor
 internal import PikoTelemetry
+internal import PikoText
 internal import PikoTunnels
 
 /// A running agent.
@@ -181,7 +182,11 @@ final class AgentProgram {
     private func endAtHangup() {
         hangupTimer = CallbackTimer(context.loop) { [unowned self] in
             guard machine.isServing else { return }
-            if Console.isOutputClosed { send(.terminate) } else { hangupTimer?.schedule(after: .milliseconds(500)) }
+            // Revoking an SSH user also removes the token's file, so the agent may not hear the server's reason.
+            let (failures, file) = (listeners.watches.compactMap(\.failure), config.connect.token.file)
+            let isRevoked = failures.contains { $0.pieces(between: "is revoked)").count > 1 || !file.isEmpty && FileAccess.isMissing(file) }
+            if isRevoked { context.logger.warn(.main, "the token is revoked, so this session ends") }
+            if Console.isOutputClosed || isRevoked { send(.terminate) } else { hangupTimer?.schedule(after: .milliseconds(500)) }
         }
         hangupTimer?.schedule(after: .zero)
     }
