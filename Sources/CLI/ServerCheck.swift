@@ -15,7 +15,8 @@ enum ServerCheck {
         let environment = ProgramEnvironment.variables
         let config = try ConfigurationFile.load(ServerConfig.self, invocation, environment: environment)
         let tenants = try readTenants(config, invocation.expandsEnvironment ? environment : nil)
-        let overlaps = OwnerFiles(folder: config.server.stateFolder(environment: environment)).book.held.mistakes(of: config)
+        let owners = OwnerFiles(folder: config.server.stateFolder(environment: environment)).owners
+        let overlaps = owners.book.held.mistakes(of: config)
         guard overlaps.isEmpty else { throw CommandFailure(overlaps.map { ConfigError($0).description }.joined(separator: "\n")) }
         try checkFiles(config)
         try checkKeys(config)
@@ -26,6 +27,7 @@ enum ServerCheck {
                 text += "# Warning: upstream.tenants_dir: \(VisibleText.escaping(name)) is ignored; a tenant's file is named NAME.yaml\n"
             }
         }
+        for conflict in owners.conflicts(with: tenants) { text += "# Warning: \(VisibleText.escaping(conflict))\n" }
         for warning in tenants.warnings { text += "# Warning: \(VisibleText.escaping("\(warning.key): \(warning.message)"))\n" }
         let client = (try? FileContents.readFile(config.proxy.nodeTLS.certificate, bytesMax: 1 << 20)) ?? []
         if !CertificateFacts.read(client).allSatisfy(\.servesClients) {
@@ -75,7 +77,7 @@ extension ServerCheck {
         let record = state.isEmpty ? nil : try? FileContents.readFile("\(state)/\(NameOwners.fileName)", bytesMax: 1 << 28)
         var owners = NameOwners(record: record ?? [])
         let refusals = owners.judge(tenants, broken: broken, config)
-        let held = OwnerFiles(folder: state).heldNames(tenants: tenants.values + config.upstream.tenants, recorded: owners)
+        let held = OwnerFiles(folder: state).owners.heldNames(tenants: tenants.values + config.upstream.tenants, recorded: owners)
         for (name, var tenant) in tenants.sorted(by: { $0.key < $1.key }) {
             errors += owners.withhold({ held }, from: &tenant, in: name, config).map { ConfigError("\(folder)/\(name): \($0)").description }
             if let problem = whole.add(tenant, "\(folder)/\(name)", refused: refusals[name] ?? []).problem { errors.append(ConfigError(problem).description) }

@@ -45,7 +45,8 @@ public struct InviteOrder {
             client.limits = UserAccess.clientLimits
         }
         return InviteToken(
-            agent: try sign(agent, terms.agents, old == nil ? .agent : nil), client: try sign(client, terms.clients, old == nil ? .client : nil))
+            agent: try sign(agent, terms.agents, old == nil ? .agent : nil),
+            client: try sign(client, terms.clients, old == nil ? .client : nil))
     }
 
     private func sign(_ claims: NewToken, _ signing: InviteTerms.Signing, _ key: InviteKey?) throws(OwnerError) -> String {

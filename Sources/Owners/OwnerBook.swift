@@ -57,6 +57,19 @@ public struct OwnerBook {
         return "a fleet has devices named \(user.name)-*; revoke the user, and invite another name"
     }
 
+    /// Why the user, or one of its names, does not work. `names` must have this book's `held`.
+    public func conflict(of user: User, _ names: HostOwners) -> String? {
+        if let blocker = blocker(of: user) { return blocker }
+        if let service = names.operatorEndpoints.authServices[user.name]?.first {
+            return "\(user.name) may not serve \"\(service)\", which the server uses for forward_auth; rename the service"
+        }
+        if held.fleets.contains(user.name) { return "\(user.name) can serve the names of a fleet's devices; revoke the user" }
+        for name in HeldNames.exactNames(in: user.scope) {
+            if let rival = names.rival(of: user.name, for: name) { return "\(name.phrase) belongs to \(rival); take it from one of them" }
+        }
+        return nil
+    }
+
     public func access(of user: User) -> UserAccess {
         var access = user.access
         if blocker(of: user) != nil { access.standing = .blocked }

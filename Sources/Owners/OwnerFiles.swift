@@ -2,10 +2,10 @@
 
 import PikoBase
 public import PikoConfig
-public import PikoGossip
+import PikoGossip
 public import PikoReactor
 import PikoRecords
-public import PikoServerSettings
+import PikoServerSettings
 
 /// Reads and writes them.
 public struct OwnerFiles {
@@ -20,26 +20,17 @@ public struct OwnerFiles {
 
     // MARK: Names
 
-    public var book: OwnerBook {
-        let file = read(RecordFile.name, bytesMax: RecordFile.bytesMax).flatMap { try? RecordFile(reading: $0, kinds: OwnerRecords.kinds) }
-        return OwnerBook(file?.map ?? RecordMap())
-    }
-
-    /// Changes when the result of `heldNames` may.
-    public var stamps: [FileStamp?] { [RecordFile.name, LeaseFile.name].map { FileStamp(of: "\(files.folder)/\($0)") } }
-
-    /// What a tenant's file must not take. A start reads tenants before it has a node, and `check` has none. Nobody hears of a claim or a
-    /// grant before the disk has it. `tenants`: those that are valid. One whose file is broken keeps its claims.
-    package func heldNames(tenants: [TenantConfig], recorded: NameOwners) -> HeldNames {
-        let scopes = Dictionary(tenants.map { ($0.id, $0.claims.scope) }) { _, last in last }
-        let (held, now) = (book.held, SystemClock.unixNanoseconds / 1_000_000_000)
+    public var owners: StoredOwners {
+        let file = read(RecordFile.name, bytesMax: RecordFile.bytesMax).flatMap { try? RecordFile(reading: $0, kinds: StoredOwners.kinds) }
         let leases = read(LeaseFile.name, bytesMax: 64 << 20).flatMap(LeaseFile.parse)?.leases ?? []
-        return held.adding(
-            leases.filter { lease in
-                let isKept = recorded.file(ofTenant: lease.tenant) != nil || held.user(ofEndpoint: lease.endpoint.text) != nil
-                return lease.heldUntil > now && scopes[lease.tenant]?.permits(lease.name) ?? isKept
-            })
+        let now = SystemClock.unixNanoseconds / 1_000_000_000
+        return StoredOwners(file?.map ?? RecordMap(), leases: leases.filter { !$0.isReleased && $0.heldUntil > now })
     }
+
+    public var book: OwnerBook { owners.book }
+
+    /// Changes when `owners` may.
+    public var stamps: [FileStamp?] { [RecordFile.name, LeaseFile.name].map { FileStamp(of: "\(files.folder)/\($0)") } }
 
     // MARK: The files of version 0.3.0
 
@@ -81,16 +72,5 @@ public struct OwnerFiles {
         } catch {
             throw error as? ConfigError ?? ConfigError("\(error)")
         }
-    }
-}
-
-extension HeldNames {
-    /// The same names, and the hosts of these leases.
-    public func adding(_ leases: some Sequence<Lease>) -> HeldNames {
-        var held = self
-        for lease in leases where !lease.isReleased {
-            if case .host(let host) = lease.name { held.add(claim: host, of: lease.endpoint.text, tenant: lease.tenant) }
-        }
-        return held
     }
 }

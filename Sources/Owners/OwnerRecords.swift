@@ -84,7 +84,9 @@ extension Revocation {
     public static let valueBytesMax = 400
 
     public var field: String { part == .id ? "jti" : "sub" }
-    public var fitsRecord: Bool { (1...Self.valueBytesMax).contains(value.utf8.count) && value.utf8.allSatisfy { $0 >= 0x20 && $0 != 0x7f } }
+    public var fitsRecord: Bool {
+        (1...Self.valueBytesMax).contains(value.utf8.count) && value.utf8.allSatisfy { $0 >= 0x20 && $0 != 0x7f }
+    }
     /// `jti|sub TENANT VALUE`, with "*" for all tenants.
     public var recordName: String { "\(field) \(tenant.isEmpty ? "*" : tenant) \(value)" }
 

@@ -46,7 +46,8 @@ public struct RevocationText {
         let kept = own.isEmpty ? ownLines.filter { $0.first == UInt8(ascii: "#") } : ownLines
         let added = ended.map { Self.line($0) + Self.endMark } + copied.map { Self.line($0) + Self.copyMark }
         let bytes = kept.flatMap { $0 + [0x0a] } + (own.isEmpty && added.isEmpty ? ["[]"] : added).flatMap { ($0 + "\n").utf8 }
-        guard bytes.count <= RevocationFile.bytesMax, (try? RevocationFile.parse(ConfigFile(name: path, bytes: bytes))) == own + ended + copied
+        guard bytes.count <= RevocationFile.bytesMax,
+            (try? RevocationFile.parse(ConfigFile(name: path, bytes: bytes))) == own + ended + copied
         else { throw ConfigError("\(path): can't be extended; start each entry at the left margin with \"- \", and remove expired ones") }
         return bytes
     }

@@ -20,18 +20,18 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
 
 
 def test_a_foreign_host_needs_a_route_or_a_claim(site: Site, program: Any, service: Any) -> None:
-    def share(user: str, *flags: str) -> Any:
+    def share(user: str, token: str, *flags: str) -> Any:
         agent = program(
             "agent", "http", user, f"127.0.0.1:{service().port}", "--connect.url", site.url, "--connect.tls.root-cas", certificate() / "cert",
-            "--connect.token", site.invite(user, *flags).partition("~")[0], *flags)
+            "--connect.token", token.partition("~")[0], *flags)
         agent.wait_log("^connected")
         return agent
 
     def status(host: str, *headers: tuple[str, str]) -> int:
         return int(request(site.address, host=host, headers=list(headers), timeout=DEADLINE).status)
 
-    share("shop")
-    owner = share("ada", "--host", "shop.example.com")
+    share("shop", succeeds("token", "create", "--key-file", site.state / "agents.key").strip())
+    owner = share("ada", site.invite("ada", "--host", "shop.example.com"), "--host", "shop.example.com")
     wait_until(lambda: status("shop.example.com") == 200, DEADLINE)
     assert owner.stop() == 0
     succeeds("server", "release", "--host", "shop.example.com", *site.control)

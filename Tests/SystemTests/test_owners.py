@@ -61,7 +61,8 @@ def test_a_revocation_at_any_node_ends_all_that_the_user_has(nodes: list[Member]
     eve = first.invite("eve", "--host", "shop.example.com", "--port", "any", "--reach", "amy-db")
     amy = second.invite("amy", "--reach", "eve-db")
     first.agent(program, eve, "tcp", "eve-db", service(echo).port, "--port", "any")
-    second.agent(program, eve, "http", "eve", service().port, "--host", "shop.example.com")
+    # sshd runs a user's agent in this way.
+    session = second.agent(program, eve, "http", "eve", service().port, "--host", "shop.example.com", "--until-hangup")
     third.agent(program, amy, "tcp", "amy-db", service(echo).port)
     streams = [open_stream(node, *way) for node in nodes for way in ((eve, "amy-db"), (amy, "eve-db"))]
     assert is_served(public_port)
@@ -73,6 +74,7 @@ def test_a_revocation_at_any_node_ends_all_that_the_user_has(nodes: list[Member]
             wait_until(lambda node=node: not {"eve", "eve-db"} & {*node.status("upstream/endpoints"), *node.claims().values()}, PROMISE)
         assert_ended(streams, start)
         assert echoes(bystander) and not is_served(public_port)
+    assert session.wait() == 0 and session.logged("session ends")
     # A later user of the name inherits nothing.
     later = second.invite("eve")
     first.agent(program, later, "tcp", "eve-db", service(echo).port)
@@ -125,8 +127,14 @@ def test_overlaps_are_refused_in_both_directions(nodes: list[Member], program: A
     wait_until(lambda: "an invited user owns this prefix" in refused.log, DEADLINE, refused.tail)
     wait_until(lambda: "blog--shop" in second.status("cluster/nodes/node0")["endpoints"], DEADLINE)
     for words, reason in [
-        ("wiki", "proxy.routes"), ("hr", "a rule"), ("blog", "blog--shop"), ("pump", "in use"), ("lee --host kim.example.com", "user kim"),
-        ("lee --host docs.example.com", "a route"), ("lee --host kim.localhost", "the server"), ("--revoke lee", "has no invite"),
+        ("wiki", "proxy.routes"),
+        ("hr", "a rule"),
+        ("blog", "blog--shop"),
+        ("pump", "in use"),
+        ("lee --host kim.example.com", "user kim"),
+        ("lee --host docs.example.com", "a route"),
+        ("lee --host kim.localhost", "the server"),
+        ("--revoke lee", "has no invite"),
     ]:
         done = second.run_invite(*words.split())
         assert (done.returncode, done.stdout) == (1, "") and reason in done.stderr, (words, done.stderr)
@@ -161,7 +169,10 @@ def test_a_stopped_server_imports_changes_and_lost_state_admits_nobody(team: Tea
     node = team.add(*(f"--{port}.auth.hmac-secret-key-file={tmp_path / 'key'}" for port in ("proxy", "upstream")))
     ada, eve = node.invite("ada"), node.invite("eve")
     # The ports have one key, and the halves still differ.
-    assert not node.admits(ada.split("~")[1], "ada") and node.get("ada", headers=[("Authorization", f"Bearer {ada.split('~')[0]}")]).status == 401
+    assert (
+        not node.admits(ada.split("~")[1], "ada")
+        and node.get("ada", headers=[("Authorization", f"Bearer {ada.split('~')[0]}")]).status == 401
+    )
     node.stop()
     node.revoke("eve")
     later, old = node.invite("eve"), node.invite("old")
@@ -180,10 +191,13 @@ def test_check_and_the_server_keep_users_names_from_tenants(team: Team, program:
     config, tenants = tmp_path / "server.yaml", tmp_path / "tenants"
     config.write_text("{}")
     node = team.add("--config.path", config)
-    node.server.expected_errors += ["tenant's file rejected", "not reloaded"]
+    node.server.expected_errors += ["tenant's file rejected", "not reloaded", "the same name"]
     ada, plain = node.invite("ada", "--host", "own.ada.test,*.pool.test"), operators_token(node)
     node.agent(program, ada, "http", "ada", service().port, "--host", "a.pool.test")
-    assert node.admits(plain, "web")
+    stored = {"routes": ["api.test=web"]}
+    assert node.ask(command="api", method="PUT", target="/api/v1/tenants/stored", body={"domains": ["ada.test"]})["status"] == 409
+    assert node.ask(command="api", method="PUT", target="/api/v1/tenants/stored", body=stored)["status"] == 201
+    assert node.admits(plain, "web") and node.admits(ada, "ada")
     tenants.mkdir()
     tenant = {"auth": {"hmac_secret_key": SECRET}}
     (tenants / "acme.yaml").write_text(json.dumps({**tenant, "claims": {"hosts": ["*.acme.test"]}}))
@@ -203,10 +217,16 @@ def test_check_and_the_server_keep_users_names_from_tenants(team: Team, program:
     assert [request(node.address, host=host).status for host in ("ada.localhost", "a.pool.test", "docs.test")] == [200] * 3
 
     (tenants / "beta.yaml").unlink()
+    config.write_text(json.dumps({**settings, "proxy": {"routes": ["own.ada.test=web", "a.pool.test=web", "api.test=web"]}}))
+    succeeds("server", "reload", *node.control)
+    for text in succeeds("server", "check", *node.flags), str(node.status("problems")):
+        assert "own.ada.test belongs to a route" in text.replace('"', "") and "tenant stored is blocked" in text
+    assert "a.pool.test is blocked" in succeeds("server", "check", *node.flags)
+    assert [row["name"] for row in node.status("routes") if row["state"] == "blocked"] == ["a.pool.test"]
     for mistake in (
-        {"endpoints": [{"match": "tool", "forward_auth": {"endpoint_id": "ada-gate", "path": "/"}}]},
         {"upstream": {"tenants": [{**tenant, "id": "beta", "domains": ["ada.test"]}]}},
-    )[::-1]:
+        {"endpoints": [{"match": "tool", "forward_auth": {"endpoint_id": "ada-gate", "path": "/"}}]},
+    ):
         config.write_text(json.dumps({**settings, **mistake}))
         for done in piko("server", "check", *node.flags), piko("server", "reload", *node.control):
             assert done.returncode == 1 and "user" in done.stderr, done.stderr

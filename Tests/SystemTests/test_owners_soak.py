@@ -42,7 +42,12 @@ def test_a_cluster_of_0_3_0_upgrades_and_rolls_back(
     acme = ["--acme.accept-terms", "--acme.directory", f"{authority.url}/directory", "--acme.storage", tmp_path / "acme"]
     first, second, third = nodes = [team.add(*acme) for _ in range(3)]
     authority.targets["tls-alpn-01"] = [("127.0.0.1", node.port) for node in nodes]
-    valid = {"ada": first.invite("ada", "--host", HOST), "bob": second.invite("bob"), "kim": third.invite("kim"), "lee": first.invite("lee")}
+    valid = {
+        "ada": first.invite("ada", "--host", HOST),
+        "bob": second.invite("bob"),
+        "kim": third.invite("kim"),
+        "lee": first.invite("lee"),
+    }
     revoked = {"eve": third.invite("eve")}
     third.revoke("eve")
     first.agent(program, valid["ada"], "http", "ada", service().port, "--host", HOST)

@@ -290,6 +290,8 @@ def test_a_key_that_is_made_anew_is_reported(new_site):
 
 def test_a_cut_record_of_invites_is_not_taken_for_whole(new_site):
     site = new_site()
+    # Only invites of the old kind have such a file.
+    site.stop()
     site.invite("ada")
     site.invite("ada")
     record = site.state / "invites" / "ada"

@@ -1,6 +1,7 @@
 """Installations of 0.3.0 upgrade to this build and back under load. They lose no request, and nothing that they have stored."""
 
 
+import jwt
 import pytest
 
 from everything.run import Run
@@ -73,7 +74,10 @@ def test_a_server_with_a_domain(tmp_path, program, service, monkeypatch, request
 
     def assert_nothing_is_lost():
         assert {path: path.read_bytes() for path in keys} == keys
-        assert [log_in(token) for token in valid + revoked] == [0] * len(valid) + [1] * len(revoked)
+        # Version 0.3.0 rejects the invites that need a record.
+        is_earlier = build_of(site.server) == earlier.resolve()
+        rejected = [is_earlier and "kid" in jwt.get_unverified_header(token.split("~")[0]) for token in valid]
+        assert [log_in(token) for token in valid + revoked] == rejected + [1] * len(revoked)
         wait_until(lambda: site.get("ada").status == 200, 60 * SLOW, "the agent")
 
     assert laptop.log_in(site, valid[0]).returncode == 0

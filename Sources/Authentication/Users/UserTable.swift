@@ -78,7 +78,8 @@ public struct UserTable: Sendable {
         } else {
             permission.endpoints = user.reachable ?? permission.endpoints
         }
-        let subject = TokenSubject(key: policy.subjectKey).named(Array(user.name.utf8), issuer: policy.issuer, tenant: [], port: policy.port)
+        let subject = TokenSubject(key: policy.subjectKey).named(
+            Array(user.name.utf8), issuer: policy.issuer, tenant: [], port: policy.port)
         permission.quotas = [Quota(subject: subject, limits: limits)]
     }
 

@@ -33,7 +33,7 @@ public struct HostOwners {
     /// The tenants that may claim each host pattern and range of ports.
     private var tenantHosts: [String: String] = [:]
     private var tenantPorts: [(ports: ClosedRange<UInt16>, tenant: String)] = []
-    private var operatorEndpoints = OperatorEndpoints()
+    public private(set) var operatorEndpoints = OperatorEndpoints()
     /// The tenant whose domain is the one in which endpoints without a tenant would be.
     private var tenantOfUsualDomain: String?
     public var held = HeldNames()

@@ -67,7 +67,8 @@ package struct NameOwners: Equatable {
         var messages: [String] = []
         func isHeld(_ name: Name, key: String, _ id: String) -> Bool {
             guard files[name] != file,
-                let reason = name.kind == .route ? held().obstacle(toRoute: name.text, of: id) : held().obstacle(toDomain: name.text, config)
+                let reason = name.kind == .route
+                    ? held().obstacle(toRoute: name.text, of: id) : held().obstacle(toDomain: name.text, config)
             else { return false }
             let noun = name.kind.rawValue
             let remedy = reason.hasPrefix("user") ? "take the name from the user" : "free the host with piko server release"

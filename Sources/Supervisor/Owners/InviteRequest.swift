@@ -27,7 +27,9 @@ struct InviteRequest {
         (order.id, order.expiry) = (request.text("id"), request["expiry"]?.integer.map { UInt64(clamping: $0) })
         guard User.Invite.isValid(id: order.id, of: order.name) else { throw OwnerError(.invalid, "the invite's ID is not valid") }
         var change = UserChange()
-        (change.hosts, change.ports, change.reach) = (request["hosts"]?.allStrings, request["ports"]?.allStrings, request["reach"]?.allStrings)
+        (change.hosts, change.ports, change.reach) = (
+            request["hosts"]?.allStrings, request["ports"]?.allStrings, request["reach"]?.allStrings
+        )
         (change.endpointsMax, change.adds) = (request["max_endpoints"]?.integer.map { Int(clamping: $0) }, true)
         let isSuspended = owners.user(named: order.name)?.isSuspended == true
         try owners.invite(order, change) { invite, outcome in

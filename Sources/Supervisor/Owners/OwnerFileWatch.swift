@@ -92,7 +92,9 @@ final class OwnerFileWatch: NodeFeature {
         // An import before the node has caught up would create users that the cluster has already.
         let imports = hasDomain && parts.records.progress != .catchingUp && !lifecycle.isFrozen
         var list: RevocationText?
-        try? OwnerFiles.editRevocations(at: config.server.revokedTokensFile) { list = $0; return false }
+        try? OwnerFiles.editRevocations(at: config.server.revokedTokensFile) {
+            list = $0; return false
+        }
         if imports { importFiles(list) }
         if list?.copy(from: table.book) ?? !table.book.revocations.isEmpty { copyRevocations() } else { copyProblem = nil }
         isStale = false
@@ -101,7 +103,7 @@ final class OwnerFileWatch: NodeFeature {
     private func readInvites() {
         let before = exchange(&invited, with: [:])
         for name in files.invitedNames {
-            let (modified, ids) = (SystemClock.unixNanoseconds / 1_000_000, try? files.invites(of: name).ids)
+            let (modified, ids) = (FileStamp(of: files.invitesPath(of: name))?.modified ?? 0, try? files.invites(of: name).ids)
             invited[name] = ids.map { FileImport.Invited(ids: $0, modified: modified) } ?? before[name]
         }
     }
@@ -121,7 +123,9 @@ final class OwnerFileWatch: NodeFeature {
     }
 
     private func copyRevocations() {
-        func copy() throws(ConfigError) { try OwnerFiles.editRevocations(at: config.server.revokedTokensFile) { $0.copy(from: table.book) } }
+        func copy() throws(ConfigError) {
+            try OwnerFiles.editRevocations(at: config.server.revokedTokensFile) { $0.copy(from: table.book) }
+        }
         do throws(ConfigError) {
             if hasDomain { try files.locking(copy) } else { try copy() }
             copyProblem = nil

@@ -50,7 +50,9 @@ final class OwnerService: NodeFeature {
     private static let lingering: UInt64 = 30_000
 
     init(_ parts: NodeParts, lifecycle: Lifecycle, table: OwnerTable, files: OwnerFileWatch, presence: UserPresence, leases: LeaseKeeper) {
-        (self.parts, self.lifecycle, self.table, self.files, self.presence, self.leases) = (parts, lifecycle, table, files, presence, leases)
+        (self.parts, self.lifecycle, self.table, self.files, self.presence, self.leases) = (
+            parts, lifecycle, table, files, presence, leases
+        )
     }
 
     private var config: ServerConfig { lifecycle.setup.config }

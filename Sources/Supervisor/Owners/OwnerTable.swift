@@ -119,18 +119,7 @@ final class OwnerTable: NodeFeature {
 
     // MARK: Conflicts
 
-    /// Why the user, or one of its names, does not work.
-    func conflict(of user: User) -> String? {
-        if let blocker = book.blocker(of: user) { return blocker }
-        if let service = authServices[user.name]?.first {
-            return "\(user.name) may not serve \"\(service)\", which the server uses for forward_auth; rename the service"
-        }
-        if book.held.fleets.contains(user.name) { return "\(user.name) can serve the names of a fleet's devices; revoke the user" }
-        for name in HeldNames.exactNames(in: user.scope) {
-            if let rival = names.rival(of: user.name, for: name) { return "\(name.phrase) belongs to \(rival); take it from one of them" }
-        }
-        return nil
-    }
+    func conflict(of user: User) -> String? { book.conflict(of: user, names) }
 
     private func noteConflict(of id: UInt64) {
         guard let user = book.users[id], let reason = conflict(of: user) else { return conflicts[id] = nil }

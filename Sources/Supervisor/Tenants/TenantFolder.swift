@@ -203,7 +203,7 @@ struct TenantFolder {
         let refusals = judgeClaims(config)
         let (state, recorded, valid) = (OwnerFiles(folder: config.stateFolder), owners ?? NameOwners(), entries.values.compactMap(\.tenant))
         let stamps = state.stamps
-        lazy var held = state.heldNames(tenants: valid + config.upstream.tenants, recorded: recorded)
+        lazy var held = state.owners.heldNames(tenants: valid + config.upstream.tenants, recorded: recorded)
         heldStamps = nil
         for name in names {
             guard let entry = entries[name], var tenant = entry.tenant, tenant != entry.accepted else { continue }

@@ -6,11 +6,12 @@
 import PikoBase
 import PikoConfig
 import PikoJSON
+import PikoOwners
 import PikoRecords
 import PikoServerSettings
 
 extension RecordKind {
-    static let tenant = RecordKind("tenant")
+    static let tenant = StoredOwners.tenantKind
     static let tenantSuspension = RecordKind("tenant-suspension")
 }
 

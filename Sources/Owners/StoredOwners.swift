@@ -1,0 +1,69 @@
+// The owners and claims in a state folder. A start reads tenants before it has a node, and `check` has none. Both get the running
+// server's answer, because nobody hears of a claim or a grant before the disk has it. Pure.
+
+import PikoBase
+import PikoConfig
+public import PikoGossip
+import PikoJSON
+public import PikoRecords
+public import PikoServerSettings
+
+/// The stored state at one moment.
+public struct StoredOwners {
+    public static let tenantKind = RecordKind("tenant")
+    static let kinds = OwnerRecords.kinds.union([tenantKind])
+
+    public let book: OwnerBook
+    /// The tenants that are records, the oldest first.
+    private let tenants: [TenantConfig]
+    private let leases: [Lease]
+
+    init(_ map: RecordMap, leases: [Lease]) {
+        (book, self.leases) = (OwnerBook(map), leases)
+        let found = map.records(of: Self.tenantKind).compactMap { record -> (created: Int64, config: TenantConfig)? in
+            guard let json = record.value.flatMap(JSONValue.init(document:)), let settings = json["settings"]?.documentBytes,
+                let root = try? YAML.read(settings.span),
+                var tenant = try? TenantFile.decode(root, tenant: json.text("name"), fileName: "", home: HomeFolder())
+            else { return nil }
+            tenant.ownerID = record.key.name
+            return (json.number("created"), tenant)
+        }
+        tenants = found.sorted { ($0.created, $0.config.ownerID) < ($1.created, $1.config.ownerID) }.map(\.config)
+    }
+
+    /// What a tenant's file must not take. `valid`: the tenants of files. One whose file is broken keeps its claims.
+    package func heldNames(tenants valid: [TenantConfig], recorded: NameOwners) -> HeldNames {
+        let scopes = Dictionary((tenants + valid).map { ($0.id, $0.claims.scope) }) { _, last in last }
+        return book.held.adding(
+            leases.filter { lease in
+                let isKept = recorded.file(ofTenant: lease.tenant) != nil || book.held.user(ofEndpoint: lease.endpoint.text) != nil
+                return scopes[lease.tenant]?.permits(lease.name) ?? isKept
+            })
+    }
+
+    /// What a server with this configuration would show as blocked.
+    public func conflicts(with config: ServerConfig) -> [String] {
+        var whole = TenantSet(config)
+        var found = tenants.compactMap { tenant in whole.add(tenant, "the stored tenant \(tenant.id) is blocked")?.message }
+        var names = HostOwners(whole.config)
+        names.held = book.held
+        found += book.sortedUsers.compactMap { user in book.conflict(of: user, names).map { "user \(user.name): \($0)" } }
+        for lease in leases {
+            guard case .host(let host) = lease.name, names.reservation(of: host, against: lease.endpoint.text, of: lease.tenant) != nil
+            else { continue }
+            found.append("the claim of \(host) is blocked: a route or a domain takes it from \(lease.endpoint.text)")
+        }
+        return found
+    }
+}
+
+extension HeldNames {
+    /// The same names, and the hosts of these leases.
+    public func adding(_ leases: some Sequence<Lease>) -> HeldNames {
+        var held = self
+        for lease in leases where !lease.isReleased {
+            if case .host(let host) = lease.name { held.add(claim: host, of: lease.endpoint.text, tenant: lease.tenant) }
+        }
+        return held
+    }
+}
