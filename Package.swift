@@ -127,6 +127,7 @@ let package = Package(
         library("Crypto", ["CTLS", "Base"]),
         library("Authentication", ["Crypto", "JSON", "Memory", "Base"]),
         library("Transport", ["Reactor", "Wire", "Crypto", "Telemetry", "Base", "Memory"]),
+        library("Datagrams", ["Reactor", "Telemetry", "Memory", "Base"]),
         library("Tunnels", ["Transport", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"]),
         library("Owners", ["Records", "Gossip", "ServerSettings", "Authentication", "Reactor"]),
         library("Helpers", ["HelperJobs", "Tunnels", "Authentication"]),
@@ -134,8 +135,8 @@ let package = Package(
         // Layer 4: the library for applications, and the programs.
         library("Piko", ["Tunnels", "Transport", "Reactor", "Config", "Telemetry", "Memory", "Base"]),
         program("Supervisor", ["NodeState", "Owners", "Records", "HelperJobs", "Reactor", "Gossip", "Authentication", "Crypto", "Control", "Config", "Telemetry", "Memory", "Base"]),
-        program("Worker", ["HelperJobs", "CAssets", "Transport", "Reactor", "Wire", "Control", "Authentication", "Crypto", "Config", "Telemetry", "Memory", "Base"]),
-        library("Agent", ["Fleet", "CAssets", "Tunnels", "Transport", "Authentication", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"]),
+        program("Worker", ["Datagrams", "HelperJobs", "CAssets", "Transport", "Reactor", "Wire", "Control", "Authentication", "Crypto", "Config", "Telemetry", "Memory", "Base"]),
+        library("Agent", ["Datagrams", "Fleet", "CAssets", "Tunnels", "Transport", "Authentication", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"]),
         program("AgentEntry", ["Agent"], linking: agentLinking),
         program("Kubernetes", ["Agent", "Tunnels", "Transport", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"], linking: agentLinking),
         program("CLI", ["NodeState", "Owners", "Records", "Fleet", "Helpers", "Transport", "Authentication", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"]),
@@ -162,6 +163,7 @@ let package = Package(
         .executableTarget(name: "PikoYAMLDump", dependencies: modules(["Config"]), path: "Tests/YAMLDump", swiftSettings: testSettings),
         tests("TelemetryTests", ["Telemetry", "Memory", "Base"]),
         tests("ReactorTests", ["Reactor", "CIOCore", "TestKit", "Memory", "Base"]),
+        tests("DatagramsTests", ["Datagrams", "TestKit"]),
         tests("TransportTests", ["Transport", "Reactor", "Wire", "Crypto", "TestKit", "Memory", "Base"]),
         tests("SupervisorTests", ["Supervisor", "Gossip", "Authentication", "Control", "Config", "Telemetry", "Reactor", "TestKit", "Memory", "Base"]),
         tests(

@@ -6,4 +6,5 @@ public enum EndpointKind: String, CaseIterable, Sendable {
     case tcp
     /// TLS that ends at the service. Only such endpoints are passed through by server name.
     case tls
+    case udp
 }

@@ -9,6 +9,8 @@ public enum ListenerKind: UInt8, CaseIterable, Sendable {
     case admin = 3
     /// Any port of `proxy.ports`. It has no row in the table and counts as the proxy port; a worker finds its entry by the port's number.
     case tcp = 4
+    /// A port of `proxy.ports` with `protocol: udp`. It has no connections: the supervisor lends its socket to a worker.
+    case udp = 5
 
     private var traits: (name: StaticString, addressField: StaticString, carriesTraffic: Bool) {
         switch self {
@@ -16,6 +18,7 @@ public enum ListenerKind: UInt8, CaseIterable, Sendable {
         case .upstream: ("upstream", "upstream_addr", true)
         case .admin: ("admin", "admin_addr", false)
         case .tcp: ("tcp", "tcp_addr", true)
+        case .udp: ("udp", "udp_addr", true)
         }
     }
 

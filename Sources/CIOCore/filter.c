@@ -186,6 +186,8 @@ static const uint32_t calls_free[] = {
     __NR_timerfd_create, __NR_timerfd_settime, __NR_timerfd_gettime,
     /* For the name server of ACME challenges. A worker has no listening socket, and can't make one. */
     __NR_accept4, __NR_recvmmsg,
+    /* For UDP ports. */
+    __NR_sendmmsg,
     /* State in memory files, for siblings and for the next generation. */
     __NR_memfd_create, __NR_ftruncate, __NR_fstat, __NR_pread64, __NR_pwrite64, __NR_lseek, __NR_dup,
     /* Memory, time, randomness; what libc and the Swift runtime need of themselves. */

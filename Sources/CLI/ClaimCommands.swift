@@ -14,7 +14,7 @@ enum ClaimCommands {
 
     fileprivate static let releaseFlags: [FlagSpec] = [
         FlagSpec(name: "host", placeholder: "HOST", help: "Release this host."),
-        FlagSpec(name: "port", placeholder: "NUMBER", help: "Release this port."),
+        FlagSpec(name: "port", placeholder: "NUMBER", help: "Release this port. Write a UDP port as 20001/udp."),
     ]
 
     static let release = CommandSpec(

@@ -121,6 +121,7 @@ enum ControlType: UInt16 {
     case leases = 41
     case users = 44
     case login = 105
+    case portLoan = 118
     case workerReady = 64
     case register = 65
     case unregister = 66
@@ -149,7 +150,7 @@ enum ControlType: UInt16 {
     func maySend(_ party: ControlParty) -> Bool {
         if self == .hello { return true }
         return switch party {
-        case .supervisor: rawValue < 64 || self == .login
+        case .supervisor: rawValue < 64 || self == .login || self == .portLoan
         case .worker: rawValue >= 64 && rawValue < 128
         case .sibling: rawValue >= 128
         }
@@ -231,6 +232,7 @@ extension ControlMessage {
         case .apiCall: .apiCall
         case .offers: .offers
         case .login: .login
+        case .portLoan: .portLoan
         case .pong: .pong
         case .dial: .dial
         case .dialAdmin: .dialAdmin
@@ -334,6 +336,9 @@ extension ControlMessage {
         case .unregister(let tunnel, let endpoint):
             buffer.append(tunnel)
             buffer.appendText(endpoint, max: ControlLimits.endpointBytesMax)
+        case .portLoan(let loan):
+            buffer.append(loan.step.rawValue)
+            buffer.appendText(loan.address, max: ControlLimits.endpointBytesMax)
         case .lookup(let endpoint):
             buffer.appendText(endpoint, max: ControlLimits.endpointBytesMax)
         case .statusRequest(let request, let kind):

@@ -107,7 +107,7 @@ extension ControlMessage {
         case .users: return .users
         case .login: return .login
         case .apiCall, .offers, .workerReady, .register, .release, .inquiryPage, .unregister, .lookup, .statusRequest, .drained, .pong, .dial, .dialAdmin, .reportRequest,
-            .keyMissing, .clients, .applied, .move, .moveData, .agentLeft, .moveStreams, .moveSession, .sessionTaken, .noMore:
+            .portLoan, .keyMissing, .clients, .applied, .move, .moveData, .agentLeft, .moveStreams, .moveSession, .sessionTaken, .noMore:
             throw .unexpectedType(type.rawValue)
         }
     }
@@ -150,6 +150,9 @@ extension ControlMessage {
         case .unregister:
             let tunnel = try cursor.u64(bytes)
             return .unregister(tunnel: tunnel, endpoint: try cursor.endpoint(bytes))
+        case .portLoan:
+            guard let step = PortLoan.Step(rawValue: try cursor.u8(bytes)) else { throw .invalidValue }
+            return .portLoan(PortLoan(step, try cursor.text(bytes, max: ControlLimits.endpointBytesMax)))
         case .lookup: return .lookup(endpoint: try cursor.endpoint(bytes))
         case .statusRequest:
             let request = try cursor.u64(bytes)
@@ -389,7 +392,7 @@ extension Cursor {
     }
 
     mutating func listener(_ bytes: Span<UInt8>) throws(ControlError) -> ListenerKind {
-        guard let kind = ListenerKind(rawValue: try u8(bytes)) else { throw .invalidValue }
+        guard let kind = ListenerKind(rawValue: try u8(bytes)), kind != .udp else { throw .invalidValue }
         return kind
     }
 

@@ -101,6 +101,8 @@ public enum ControlMessage: Equatable, Sendable {
     case users
     /// In both directions, with the field `login`.
     case login
+    /// In both directions, with the field `udp`.
+    case portLoan(PortLoan)
     /// A part of the list of revoked tokens, which replaces the one before with its last part. Since version 7.
     case revoked([RevokedToken], last: Bool)
 
@@ -380,6 +382,7 @@ extension ControlMessage {
     public var descriptorCount: Int {
         switch self {
         case .configure: 4
+        case .portLoan(let loan): loan.descriptorCount
         case .sibling, .dialed, .credentials: 1
         case .accepted(_, _, let peers): peers.count
         case .move(_, _, _, .inline), .moveData: 1

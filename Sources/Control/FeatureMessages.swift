@@ -8,6 +8,7 @@ public enum FeatureRequest: Equatable, Sendable {
     /// Repeats the offers of open tunnels for a new supervisor.
     case offers([OfferLine])
     case login(LoginQuestion)
+    case portLoan(PortLoan)
     case inventory([InventoryUpdate])
     /// An order from the admin port, or nil if its action is unknown. A report with the same number answers it.
     case fleetOrder(request: UInt64, FleetOrder?)
@@ -23,6 +24,7 @@ public enum FeatureUpdate: Equatable, Sendable {
     /// Changes to the table of users, one a line.
     case users([String])
     case login(LoginAnswer)
+    case portLoan(PortLoan)
     /// Descriptor: a memory file of this size, which holds `CertificateUpdate`s.
     case certificates(bytes: UInt64)
     /// An order for the tunnel's device.

@@ -69,6 +69,7 @@ extension FeatureRequest {
     /// Returns nil if the message belongs to no feature.
     public init?(_ message: ControlMessage, _ fields: ControlFields) {
         switch message {
+        case .portLoan(let loan): self = .portLoan(loan)
         case .offers: self = .offers(fields.lines(.offers).compactMap(OfferLine.init))
         case .login:
             guard let question = LoginQuestion(lines: fields.lines(.login)) else { return nil }
@@ -91,6 +92,7 @@ extension FeatureRequest {
     /// A long list takes several packets, and an empty one takes none.
     public var packets: [ControlPacket] {
         switch self {
+        case .portLoan(let loan): [loan.packet]
         case .offers(let lines): ControlFields.pages(.offers, lines: lines.map(\.text)).map { ControlPacket(.offers, $0) }
         case .login(let question): [ControlPacket(.login, ControlFields(.login, line: question.text))]
         case .api(let request, let call): [call.packet(number: request)]
@@ -113,6 +115,7 @@ extension FeatureUpdate {
     /// Returns nil if the message belongs to no feature.
     public init?(_ message: ControlMessage, _ fields: ControlFields) {
         switch message {
+        case .portLoan(let loan): self = .portLoan(loan)
         case .leases: self = .leases(fields.lines(.leases).compactMap(LeaseUpdate.init))
         case .users: self = .users(fields.lines(.users))
         case .login:
@@ -134,6 +137,7 @@ extension FeatureUpdate {
     /// A long list takes several packets, and an empty one takes none.
     public var packets: [ControlPacket] {
         switch self {
+        case .portLoan(let loan): [loan.packet]
         case .leases(let updates): ControlFields.pages(.leases, lines: updates.map(\.text)).map { ControlPacket(.leases, $0) }
         case .users(let lines): ControlFields.pages(.users, lines: lines).map { ControlPacket(.users, $0) }
         case .login(let answer): [ControlPacket(.login, ControlFields(.login, line: answer.text))]

@@ -6,6 +6,7 @@
 import PikoBase
 import PikoConfig
 import PikoControl
+import PikoGossip
 import PikoMemory
 import PikoReactor
 import PikoServerSettings
@@ -65,6 +66,9 @@ final class Node {
         CertificateFeature(parts, lifecycle: lifecycle, registry: registry, leases: leases, counters: counters, memory: memory),
         sharedSettings,
         NodeInviter(parts, lifecycle: lifecycle, editor: editor, shared: sharedSettings, cluster: currentCluster),
+        PortLender(parts, lifecycle: lifecycle, registry: registry, counters: counters) { [leases] in
+            leases.store.book[.udpPort($0)]?.endpoint.text
+        },
         LoginService(parts, lifecycle: lifecycle, counters: counters, helper: keySets.helper),
         tenants,
         APIRouter(parts, lifecycle: lifecycle) { [unowned self] in
@@ -430,7 +434,7 @@ extension Node: WorkerPoolOwner {
         case .inquiryPage(let request, let bytes, let last): inquiries.page(from: process.worker, request, bytes, isLast: last)
         case .drained:
             if lifecycle.isFrozen { process.hasDrained = true } else { lifecycle.handle(.workerDrained(process.worker)) }
-        case .pong, .offers, .login, .apiCall: break
+        case .pong, .offers, .portLoan, .login, .apiCall: break
         case .applied(let generation):
             if case .adapting(let task) = lifecycle.change, generation == process.generation { task.settled(process.worker) }
         case .keyMissing(let port): keys.keyIsMissing(at: port)

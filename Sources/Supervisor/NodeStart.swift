@@ -243,6 +243,9 @@ enum NodeStart {
             }
         }
         do throws(BindError) {
+            for (key, range) in config.udpAddresses {
+                for address in range.addresses { try ports.bind(.udp, key: key, address: address) }
+            }
             for (key, range) in config.tcpAddresses {
                 for address in range.addresses { try ports.bind(.tcp, key: key, address: address) }
             }

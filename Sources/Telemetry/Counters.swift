@@ -138,7 +138,7 @@ public final class Counters {
     }
 
     /// Whether a slot is a gauge, for folding an ended process's slab.
-    public static func isGauge(slot: Int) -> Bool { Counter(rawValue: slot)?.isGauge ?? false }
+    public static func isGauge(slot: Int) -> Bool { Counter(rawValue: slot)?.isGauge ?? (slot == UDPCounter.flowsOpen.rawValue) }
 }
 
 /// A row's key. Whatever number stands in the table, it reads as a status of three digits and a known method, or as other.

@@ -17,6 +17,7 @@ public enum MetricsText {
         metrics.seconds(nodeStart)
         fixedCounters(snapshot, &metrics)
         ports(snapshot, &metrics)
+        udp(snapshot, &metrics)
         failures(snapshot, &metrics)
         logins(snapshot, &metrics)
         http2(snapshot, &metrics)

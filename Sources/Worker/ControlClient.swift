@@ -143,14 +143,16 @@ final class ControlClient: MessageDelegate {
             worker.questions.statusPage(request, entries: entries, isLast: last)
         case .ready(let ready): worker.setReady(ready)
         case .drain(let milliseconds):
+            worker.udp.leave()
             worker.drain.begin(within: .milliseconds(Int64(clamping: milliseconds)))
         case .retire(let milliseconds):
+            worker.udp.leave()
             worker.retirement.begin(within: .milliseconds(Int64(clamping: milliseconds)))
         case .siblingRetires(let id):
             if id == worker.setup.worker { worker.retirement.part() } else { worker.siblings.part(id) }
         case .admitTunnels(let admits): worker.admitTunnels(admits)
         case .ping(let number): supervisor.send(.pong(number))
-        case .leases, .login, .users: break
+        case .leases, .portLoan, .login, .users: break
         case .shed(let count): worker.tunnels.shed(Int(count))
         case .reportPage(let request, let status, let bytes, let last):
             worker.questions.reportPage(request, status, bytes, isLast: last)

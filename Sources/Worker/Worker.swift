@@ -22,6 +22,7 @@ final class Worker {
     let hosts = HostTable()
     private let leases = LeaseTable()
     private var fleet: WorkerFleet!
+    private(set) var udp: UDPPorts!
     let nodes: NodeTable
     private(set) var siblings: SiblingTable!
     private(set) var data: DataTable!
@@ -112,6 +113,7 @@ final class Worker {
             authentications: authentications, hopProof: hopProof, nodes: nodes, tls: tls, questions: questions, connections: connections)
         ports = (proxy, upstream, admin)
         fleet = WorkerFleet(proxy: proxy, upstream: upstream, supervisor: supervisor)
+        udp = UDPPorts(proxy, tunnels: tunnels, supervisor: supervisor, key: setup.directKey)
         proxy.fleet = fleet
         upstream.fleet = fleet
         tunnels.observer = fleet
@@ -139,6 +141,7 @@ final class Worker {
 
     /// Puts the prepared configuration into effect, starting with the next request. Open connections stay.
     func apply(_ generation: UInt32) {
+        defer { udp.configurationChanged() }
         succession.generation = generation
         hosts.apply()
         disconnector.end(tenants: authentications.apply())
@@ -169,7 +172,10 @@ final class Worker {
     /// Passes the supervisor's message to its feature.
     func receive(_ update: FeatureUpdate, _ descriptors: inout DescriptorList) {
         switch update {
-        case .leases(let changes): for change in changes { leases.apply(change) }
+        case .leases(let changes):
+            for change in changes { leases.apply(change) }
+            udp.leasesChanged()
+        case .portLoan(let loan): udp.receive(loan, &descriptors)
         case .users(let lines): disconnector.recheck(invites: authentications.told(users: lines))
         case .login(let answer): authentications.visitors.questions.answered(answer)
         case .certificates(let bytes): tls.automatic.take(descriptors.take(.file), bytes)

@@ -18,7 +18,7 @@ final class WorkerTelemetry {
     let log: Logger
     private let sink: TurnSink
     private let loop: Loop
-    private let counters: Counters
+    let counters: Counters
     private let region: CounterRegion
     /// The traffic of endpoints; nil in memory that a supervisor without it made.
     private let traffic: NamedTraffic?

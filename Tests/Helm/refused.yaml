@@ -49,6 +49,10 @@
   says: need the type LoadBalancer
 - values: {server: {ports: [{name: a, port: 5432}]}}
   says: needs either endpointId or route
+- values: {server: {ports: [{name: a, port: 5353, protocol: UDP, route: sni}]}}
+  says: is a UDP port
+- values: {server: {ports: [{name: a, port: 8003, protocol: UDP, endpointId: a}]}}
+  says: used twice
 - values: {server: {ports: [{name: a, port: 7990, lastPort: 8010, route: agents}]}}
   says: used twice
 - values: {server: {ports: [{name: a, port: 5432, lastPort: 5440, endpointId: a}]}}

@@ -8,6 +8,8 @@ import Testing
     private static let seams: [String: [String: Set<String>]] = [
         "Supervisor/Certificates": ["CertificateFeature": ["Node"]],
         "Supervisor/Login": ["LoginService": ["Node"]],
+        "Supervisor/UDP": ["PortLender": ["Node"]],
+        "Worker/UDP": ["UDPPorts": ["Worker"]],
         "Supervisor/Fleet": ["FleetFeature": ["Node"]],
         "Supervisor/Leases": ["LeaseKeeper": ["Node", "OwnerService", "CertificateFeature", "CertificateKeeper"]],
         "Worker/Certificates": [

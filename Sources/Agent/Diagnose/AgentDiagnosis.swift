@@ -353,6 +353,7 @@ final class AgentDiagnosis {
                 return skip(rest, "its name can't be resolved")
             }
         }
+        if listener.protocol == .udp { return report.add(name, .note, "not checked, because UDP has no handshake") }
         guard let stream = connect(name, found) else { return skip(rest, "it can't be reached") }
         var channel: Channel = stream
         if let target = context.target(credentials, host: address.host) {

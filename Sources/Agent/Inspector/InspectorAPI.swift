@@ -126,7 +126,7 @@ final class InspectorAPI {
         let scheme: String = listener.publicURL?.hasPrefix("https") == true ? "https" : "http"
         return JSONValue(fields: [
             "name": .string(listener.endpoint), "public_url": .string(listener.publicURL ?? ""),
-            "proto": .string(listener.isHTTP ? scheme : "tcp"), "connected": .bool(listener.isConnected()),
+            "proto": .string(listener.isHTTP ? scheme : listener.isUDP ? "udp" : "tcp"), "connected": .bool(listener.isConnected()),
             "server": .string(listener.server),
             "config": JSONValue(fields: [
                 "addr": .string(listener.target), "inspect": .bool(listener.store != nil),

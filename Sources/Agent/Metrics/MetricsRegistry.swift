@@ -23,6 +23,8 @@ final class MetricsRegistry {
     /// Whether that program knows its listeners. Nil in the agent, which always does.
     var knowsListeners: Bool?
     private var wasReady = false
+    /// Nil until there is a UDP listener.
+    var udp: Counters?
 
     /// Whether an endpoint has connected. It stays true, because a restart would not bring a server back.
     func checkReady() -> Bool {

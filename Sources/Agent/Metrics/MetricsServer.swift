@@ -105,6 +105,7 @@ private final class MetricsConnection: HTTPConnection {
         var metrics = MetricsWriter()
         AgentMetricsText.write(server.registry.endpoints, into: &metrics)
         AgentMetricsText.write(server.registry.connections, into: &metrics)
+        if let udp = server.registry.udp { UDPCounter.render(into: &metrics) { udp.value(udp: $0) } }
         server.registry.writeMore(&metrics)
         respond(status: 200, contentType: MetricsText.contentType, body: metrics.text.span)
     }

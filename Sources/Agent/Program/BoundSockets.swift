@@ -16,6 +16,7 @@ struct BoundSockets {
 
     /// What asks for the sockets, as failures begin: the program, or the key of the configuration.
     let owner: String
+    var isUDP = false
 
     /// Binds what `bind` names and gives each socket to `use`. A name is looked up first; nothing else runs meanwhile.
     func open(_ bind: BindAddress, use: Use) throws(ProgramError) {
@@ -69,7 +70,7 @@ struct BoundSockets {
         for host in ["::", "0.0.0.0"] {
             guard let address = SocketAddress(address: host, port: port) else { continue }
             do {
-                try use(try Listener.bind(address), address)
+                try use(try isUDP ? DatagramBatch.bind(address) : Listener.bind(address), address)
                 return
             } catch {
                 failure = error
@@ -88,7 +89,7 @@ struct BoundSockets {
         let ordered = found.filter { !$0.host.contains(":") } + found.filter { $0.host.contains(":") }
         for address in ordered where opened == 0 || bind.port != 0 {
             do {
-                try use(try Listener.bind(address, v6Only: true), address)
+                try use(try isUDP ? DatagramBatch.bind(address) : Listener.bind(address, v6Only: true), address)
                 opened += 1
             } catch {
                 failure = error

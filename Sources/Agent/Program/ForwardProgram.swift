@@ -3,6 +3,7 @@
 
 internal import PikoBase
 internal import PikoConfig
+internal import PikoDatagrams
 internal import PikoReactor
 internal import PikoTelemetry
 internal import PikoTunnels
@@ -11,6 +12,7 @@ internal import PikoTunnels
 final class ForwardProgram {
     private let context: ProgramContext
     private var forwarders: [Forwarder] = []
+    private var udpForwarders: [UDPForwarder] = []
     private let connector: ServerConnector
 
     init(_ config: ForwardConfig, environment: ProxyEnvironment) throws(ProgramError) {
@@ -27,25 +29,30 @@ final class ForwardProgram {
             token: config.connect.token, route: credentials.routes[0],
             tls: context.target(credentials.server, host: config.connect.url.host))
         connector.explain = Invite.explain
-        let sockets = BoundSockets(loop: context.loop, resolver: context.resolver, owner: "piko forward")
+        var sockets = BoundSockets(loop: context.loop, resolver: context.resolver, owner: "piko forward")
         // Before "listening" is logged, because a script may answer that with a signal.
         try context.watchSignals { [unowned self] _ in self.stop() }
         for port in config.ports {
             let context = context
-            var opened: [Forwarder] = []
+            var opened: [LocalEnd] = []
+            sockets.isUDP = port.protocol == .udp
             try sockets.open(port.address.bindAddress) { (descriptor, address) throws(SystemError) in
-                opened.append(
+                opened.append(address)
+                if port.protocol == .udp {
+                    return udpForwarders.append(
+                        try UDPForwarder(descriptor, endpoint: port.endpointID, context, connector, transport: config.connect.transport))
+                }
+                forwarders.append(
                     try Forwarder(
                         descriptor, address: address, endpoint: port.endpointID, loop: context.loop, connector: connector,
                         logger: context.logger, transport: config.connect.transport))
             }
-            for forwarder in opened {
+            for address in opened {
                 context.logger.info(.forwarder, "listening") {
                     $0.field("endpoint-id", port.endpointID)
-                    $0.field("addr", forwarder.address?.description ?? "")
+                    $0.field("addr", address.description)
                 }
             }
-            forwarders += opened
         }
         connector.wantsEarlyData = config.connect.earlyData
         context.tunnels.logObstacles(of: connector)
@@ -70,6 +77,7 @@ final class ForwardProgram {
 
     private func stop() {
         for forwarder in forwarders { forwarder.close() }
+        for forwarder in udpForwarders { forwarder.port.close() }
         connector.close()
         context.logger.info(.main, "stopped")
         context.end(0, lingerMax: .seconds(2))

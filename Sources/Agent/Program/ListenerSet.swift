@@ -11,6 +11,7 @@
 internal import PikoBase
 internal import PikoConfig
 internal import PikoCrypto
+internal import PikoDatagrams
 internal import PikoReactor
 internal import PikoTelemetry
 internal import PikoTunnels
@@ -226,7 +227,7 @@ final class ListenerSet {
                 old[index].service.change(AccessLogSettings(config.accessLog))
                 return old[index]
             case .replaces(let index):
-                entry = makeEntry(config, secure)
+                entry = makeEntry(config, secure, keeping: (old[index].service as? UDPService)?.shared(with: config))
                 replaced.append((old[index], by: entry))
             case .added:
                 entry = makeEntry(config, secure)
@@ -266,9 +267,9 @@ final class ListenerSet {
 
     // MARK: Making
 
-    private func makeEntry(_ listener: ListenerConfig, _ secure: TLSContext?) -> Entry {
+    private func makeEntry(_ listener: ListenerConfig, _ secure: TLSContext?, keeping kept: TunnelService? = nil) -> Entry {
         registry.use(listener.endpointID)
-        let service = makeService(listener, context.target(secure, host: listener.address.host))
+        let service = kept ?? makeService(listener, context.target(secure, host: listener.address.host))
         let group = TunnelGroup(
             endpoint: listener.endpointID, service: service, servers: servers, connect: config.connect, context: context.tunnels,
             metrics: registry.connections(of: listener.endpointID), offer: listener.offer)
@@ -318,6 +319,9 @@ final class ListenerSet {
             return HTTPService(
                 endpoint: listener.endpointID, loop: context.loop, dialer: dialer, tls: tls, settings: settings,
                 metrics: registry.metrics(of: listener.endpointID), logger: context.logger)
+        case .udp:
+            registry.udp = context.datagrams.counters
+            return UDPService(listener, context)
         case .tcp, .tls:
             return TCPService(
                 endpoint: listener.endpointID, loop: context.loop, dialer: dialer, settings: TCPServiceSettings(listener),

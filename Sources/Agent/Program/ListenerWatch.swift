@@ -14,6 +14,7 @@ final class ListenerWatch {
     var target: String
     let isHTTP: Bool
     private let isTLS: Bool
+    var isUDP: Bool { anyService is UDPService }
     let asksForInspector: Bool
     let tls: ClientTLS
     /// What the agent demands of visitors, in words.

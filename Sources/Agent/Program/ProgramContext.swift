@@ -3,6 +3,7 @@
 internal import PikoBase
 internal import PikoConfig
 internal import PikoCrypto
+internal import PikoDatagrams
 internal import Glibc
 internal import PikoReactor
 internal import PikoTelemetry
@@ -28,6 +29,8 @@ final class ProgramContext {
     var logger: Logger { tunnels.logger }
     var resolver: Resolver { tunnels.resolver }
     var secure: TLSEngine { tunnels.secure }
+    /// Each flow takes a descriptor, and one of the machine's 28,000 ephemeral ports.
+    private(set) lazy var datagrams = DatagramContext(loop, counters: Counters(), flowsMax: min(24_576, System.raiseDescriptorLimit() / 2))
     /// The exit status once the loop has stopped.
     private var status: Int32 = 0
     private var lingerMax = Duration.zero

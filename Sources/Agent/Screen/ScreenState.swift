@@ -100,16 +100,17 @@ struct ScreenState {
         if let url: String = listener.addresses.first { return Fact("Address", url, .strong) }
         if let host = listener.uncertifiedHosts.first?.host { return Fact("Address", "not ready (\(host))", .warning) }
         guard listener.isConnected(), let server: ServerURL = connect.servers.first else { return Fact("Endpoint", listener.endpoint) }
+        let udp = listener.isUDP ? " --udp" : ""
         if !listener.isHTTP, let profile: String = Profile.name(ofTokenFile: connect.token.file) {
             if let address: String = listener.passThroughAddress { return Fact("Address", address, .strong) }
-            return Fact("Try", "piko connect \(listener.endpoint) 9000" + (profile == "default" ? "" : " --profile \(profile)"), .strong)
+            return Fact("Try", "piko connect \(listener.endpoint) 9000\(udp)" + (profile == "default" ? "" : " --profile \(profile)"), .strong)
         }
         let url: String = listener.clientURL ?? ServerURL(host: server.host, port: 8000, isSecure: server.isSecure).settingText
         let tenant: String = connect.token.tenantID
         let command: String =
             listener.isHTTP
             ? "curl -H 'x-piko-endpoint: \(listener.endpoint)' \(url)" + (tenant.isEmpty ? "" : " -H 'x-piko-tenant-id: \(tenant)'")
-            : "piko forward 9000 \(listener.endpoint) --connect.url \(url)" + (tenant.isEmpty ? "" : " --connect.tenant-id \(tenant)")
+            : "piko forward 9000 \(listener.endpoint)\(udp) --connect.url \(url)" + (tenant.isEmpty ? "" : " --connect.tenant-id \(tenant)")
         return Fact("Try", command, .strong)
     }
 }

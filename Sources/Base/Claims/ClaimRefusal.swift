@@ -44,7 +44,7 @@ public struct ClaimRefusal: Error, Equatable, Sendable {
         case .notOffered: "the server does not offer it to agents; the operator must list it in proxy.ports with route: agents"
         case .tooLong: "the host and the endpoint's name are too long together; shorten one of them"
         case .taken: "another endpoint claimed it first; choose another one, or ask the operator to run piko server release"
-        case .noFreePort: "no permitted port is free; ask the operator for more ports in proxy.ports with route: agents"
+        case .noFreePort: "no permitted port is free; ask the operator for more ports of this protocol in proxy.ports with route: agents"
         case .sharedPort: "it is in the ranges of two tenants; ask the operator to separate their claims.ports"
         case .tokenLimit: "the token has reached its limit of claims; raise --max-claims, or ask the operator to release one"
         case .tenantLimit: "the tenant has reached claims.max; ask the operator to raise it or to release a claim"

@@ -26,7 +26,7 @@ public struct ClaimScope: Equatable, Sendable {
     public func permits(_ name: ClaimName) -> Bool {
         switch name {
         case .host(let host): hosts.contains { Wildcard.matchesSubdomains($0, host) }
-        case .port(let port): ports.contains { $0.contains(port) }
+        case .port(let port), .udpPort(let port): ports.contains { $0.contains(port) }
         }
     }
 

@@ -45,13 +45,16 @@ public struct EndpointOffer: Equatable, Sendable {
     public var hasClaims: Bool { !hosts.isEmpty || port != nil }
 
     /// The hosts, and the port if it has a number.
-    public var names: [ClaimName] { hosts.map(ClaimName.host) + (port?.number.map { [ClaimName.port($0)] } ?? []) }
+    public var names: [ClaimName] { hosts.map(ClaimName.host) + (port?.number.map { [name(ofPort: $0)] } ?? []) }
+
+    public func name(ofPort number: UInt16) -> ClaimName { kind == .udp ? .udpPort(number) : .port(number) }
 
     /// For example "kind=tls,host=db.example.com,port=any".
     public var text: String {
         var items = kind.map { ["kind=\($0.rawValue)"] } ?? []
         items += hosts.map { "host=\($0)" }
-        if let port { items.append("port=\(port.text)") }
+        // A server without UDP must not grant a TCP port.
+        if let port { items.append("\(kind == .udp ? "udp-port" : "port")=\(port.text)") }
         if let visitors { items.append("visitors=\(visitors.rawValue)") }
         if let visitorKey { items.append("visitor-key=\(visitorKey)") }
         return items.joined(separator: ",")
@@ -70,7 +73,7 @@ public struct EndpointOffer: Equatable, Sendable {
             case "host":
                 guard let host = ClaimName.hostName(value), hosts.count < Self.hostsMax else { return nil }
                 if !hosts.contains(host) { hosts.append(host) }
-            case "port":
+            case "port", "udp-port":
                 guard port == nil, let wish = PortWish(value) else { return nil }
                 port = wish
             default: break

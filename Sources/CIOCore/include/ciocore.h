@@ -275,6 +275,42 @@ int cio_datagram_send(int descriptor, const void *bytes, size_t length, const st
 /* The same to the sender of a packet, from the address that the packet was sent to. */
 int cio_datagram_reply(int descriptor, const void *bytes, size_t length, struct cio_datagram *request);
 
+/* Buffers for receiving and sending many datagrams of any length with one system call. */
+typedef struct cio_batch cio_batch;
+#define CIO_BATCH_MAX 64u
+/* An address in host order, with IPv4 mapped into IPv6. */
+struct cio_ip {
+    uint64_t high, low;
+};
+/* A datagram's sender, and the address that it was sent to. */
+struct cio_path {
+    struct cio_ip peer, local;
+    uint32_t scope;
+    uint16_t port;
+};
+cio_batch *cio_batch_create(void);
+void cio_batch_destroy(cio_batch *batch);
+/* Returns the number of datagrams, or -errno. They are valid until the next call. */
+int cio_batch_receive(cio_batch *batch, int descriptor);
+const uint8_t *cio_batch_bytes(const cio_batch *batch, uint32_t index, uint32_t *length);
+struct cio_path cio_batch_path(const cio_batch *batch, uint32_t index);
+/* Queues a copy of a datagram. False: the queue is full. */
+bool cio_batch_add(cio_batch *batch, const void *bytes, size_t length);
+/* Addresses the datagram that was added last. `is_ipv6` is the socket's family. */
+void cio_batch_address(cio_batch *batch, struct cio_path path, bool is_ipv6);
+/* Sends and empties the queue without waiting. Returns the number of datagrams that the kernel refused. */
+uint32_t cio_batch_send(cio_batch *batch, int descriptor);
+/* Asks for large socket buffers. */
+void cio_datagram_enlarge(int descriptor);
+
+/* A descriptor that is readable while one of its group's sockets is. */
+int cio_group_create(void);
+/* A connected UDP socket in the group. */
+int cio_group_connect(int group, const struct sockaddr *address, socklen_t length, uint32_t tag);
+/* Returns the number of readable sockets, at most CIO_BATCH_MAX. cio_group_tag names them. */
+uint32_t cio_group_poll(int group, cio_batch *batch);
+uint32_t cio_group_tag(const cio_batch *batch, uint32_t index);
+
 /* ---- Sockets ------------------------------------------------------------------------------------------------------ */
 
 /* A listening TCP socket: non-blocking, CLOEXEC, SO_REUSEADDR, backlog SOMAXCONN. `v6_only` matters for IPv6 only. `share_port`:

@@ -138,9 +138,9 @@ struct ServerDiagnosis {
             report.add(Self.port(key, address, running, isTCP: true))
             if key.hasPrefix("cluster") { report.add(Self.port(key, address, running, isTCP: false)) }
         }
-        for (key, range) in config.tcpAddresses {
+        for (index, entry) in config.proxy.ports.enumerated() {
             // One line for a range: its first port that fails, or else its first port.
-            let checks = range.addresses.map { Self.port(key, $0, running, isTCP: true) }
+            let checks = entry.address.addresses.map { Self.port("proxy.ports.\(index).bind_addr", $0, running, isTCP: !entry.isUDP) }
             report.add(checks.first { $0.verdict == .fail } ?? checks[0])
         }
     }

@@ -58,7 +58,7 @@ public enum Commands {
             Exposes local services through a server. The agent registers endpoints at the server and forwards their traffic to the \
             services. It only makes outbound connections, and reconnects automatically.
             """,
-        subcommands: [agentStart, agentHTTP, agentTCP, agentTLS, agentCheck, agentDiagnose, agentRequests, agentReplay, agentPassword])
+        subcommands: [agentStart, agentHTTP, agentTCP, agentTLS, agentUDP, agentCheck, agentDiagnose, agentRequests, agentReplay, agentPassword])
 
     private static let agentStart = CommandSpec(
         name: "start", summary: "Expose the services in a configuration file.",
@@ -126,6 +126,20 @@ public enum Commands {
             ExampleSpec("piko agent tls my-broker 8883 --host mqtt.example.com --connect.token-file agent.token", "Use your own name:"),
         ])
 
+    private static let agentUDP = CommandSpec(
+        name: "udp", summary: "Expose one UDP service.",
+        details: """
+            Forwards the endpoint's datagrams to the service at ADDR. Clients use piko forward udp, or the public port that --port \
+            claims. Listeners in a configuration file are ignored.
+            """,
+        command: .agentTCP, arguments: [endpointArguments[0], udpAddress],
+        flags: CommonFlags.all + ListenerConfig.keys([ListenerClaims.portSetting]) + AgentConfig.keys.map(FlagSpec.init)
+            + [LoginCommands.profile, LoginCommands.untilHangup],
+        commonFlags: CommandSpec.commonAgentFlags + ["port"],
+        examples: [ExampleSpec("piko agent udp vpn 51820 --port any --connect.token-file agent.token", "Get a public port for WireGuard:")])
+
+    static let udpAddress = ArgumentSpec(name: "ADDR", help: "A port of this machine, or host:port.")
+
     // MARK: piko forward
 
     private static let forwardArguments = [
@@ -134,19 +148,19 @@ public enum Commands {
     ]
 
     package static let forward = CommandSpec(
-        name: "forward", summary: "Reach TCP endpoints through local ports.",
+        name: "forward", summary: "Reach TCP and UDP endpoints through local ports.",
         details: """
             Listens on local TCP ports and forwards each connection to an endpoint of a server. With a port and an endpoint \
             it does what piko forward tcp does.
             """,
         command: .forwardTCP, arguments: forwardArguments,
-        flags: CommonFlags.all + [ForwardConfig.stdioFlag, LoginCommands.profile] + ForwardConfig.keys.map(FlagSpec.init),
+        flags: CommonFlags.all + [ForwardConfig.stdioFlag, ForwardConfig.udpFlag, LoginCommands.profile] + ForwardConfig.keys.map(FlagSpec.init),
         commonFlags: CommandSpec.commonForwardFlags + [ForwardConfig.stdioFlag.name],
         examples: [
             ExampleSpec("piko forward 3000 my-endpoint", "Reach the endpoint through port 3000 of this machine:"),
             ExampleSpec("piko forward --stdio my-endpoint", "Use standard input and output, as ssh's ProxyCommand does:"),
         ],
-        subcommands: [forwardStart, forwardTCP, forwardCheck])
+        subcommands: [forwardStart, forwardTCP, forwardUDP, forwardCheck])
 
     package static let bench = CommandSpec(
         name: "bench", summary: "Measure a server.",
@@ -180,6 +194,12 @@ public enum Commands {
             """,
         command: .forwardCheck, flags: CommonFlags.all + [LoginCommands.profile] + ForwardConfig.keys.map(FlagSpec.init),
         examples: [ExampleSpec("piko forward check --config.path forward.yaml", "Check a file before it is used:")])
+
+    private static let forwardUDP = CommandSpec(
+        name: "udp", summary: "Listen on one local UDP port.",
+        details: "Forwards the datagrams of a local UDP port to an endpoint that piko udp or piko agent udp serves.",
+        command: .forwardTCP, arguments: [udpAddress, forwardArguments[1]], flags: forwardTCP.flags, commonFlags: forwardTCP.commonFlags,
+        examples: [ExampleSpec("piko forward udp 5353 my-dns", "Reach a name server through port 5353 of this machine:")])
 
     private static let forwardTCP = CommandSpec(
         name: "tcp", summary: "Listen on one local port.",

@@ -22,7 +22,10 @@ package enum ConnectCommand {
                 ExampleSpec("piko connect ada-db 5432", "Reach a database at localhost:5432:"),
                 ExampleSpec("ssh -o ProxyCommand='piko connect %h --stdio' ada-pi", "Log in to a shared SSH server:"),
             ])
-        spec.briefFlags = [ArgumentSpec(name: "--stdio", help: stdio.help), LoginCommands.profileRow]
+        spec.briefFlags = [
+            ArgumentSpec(name: "--udp", help: ForwardConfig.udpFlag.help), ArgumentSpec(name: "--stdio", help: stdio.help),
+            LoginCommands.profileRow,
+        ]
         return spec
     }()
 

@@ -2,7 +2,7 @@
 
 /// The commands and their flags.
 package enum LoginCommands {
-    package static let all = [login, logout, status, http, tcp, tls, ConnectCommand.spec].map { $0.listed(under: .share) }
+    package static let all = [login, logout, status, http, tcp, tls, udp, ConnectCommand.spec].map { $0.listed(under: .share) }
 
     static let profile = FlagSpec(
         name: "profile", placeholder: "NAME", help: "Use the server and token that piko login stored under this name, such as default.")
@@ -78,6 +78,12 @@ package enum LoginCommands {
         "Gives a local TLS service a public address. The service needs its own certificate.", address: address,
         [ExampleSpec("piko tls ada-mqtt 8883", "Pass TLS through to port 8883:")],
         [ArgumentSpec(name: "--host HOST", help: "Claim your own host name, if your token permits it.")])
+
+    private static let udp = short(
+        "udp", "Share a UDP service.", "Shares a local UDP service. Clients reach it with piko connect --udp, or at a public port.",
+        address: Commands.udpAddress,
+        [ExampleSpec("piko udp ada-game 30000 --port any", "Give a game server a public port:")],
+        [ArgumentSpec(name: "--port NUMBER|any", help: "Claim a public port, if your token permits it.")])
 
     /// `piko agent WORD` with a login, and with help that fits a screen.
     private static func short(

@@ -198,7 +198,7 @@ public struct AgentConfig: Configuration {
 
 /// What a listener's connections carry.
 public enum ListenerProtocol: String, Sendable, SettingWord {
-    case http, tcp, tls
+    case http, tcp, tls, udp
 }
 
 /// How a TCP service is told who its client is.
@@ -272,7 +272,7 @@ public struct ListenerConfig: Equatable, Sendable {
                 "protocol", \.protocol,
                 """
                 The service's protocol. http forwards and logs each request; tcp forwards raw bytes. tls is like tcp, and lets the server \
-                pass TLS through by its server name.
+                pass TLS through by its server name. udp forwards datagrams.
                 """),
             ListenerClaims.hostSetting("hosts"),
             Setting("inspect.enabled", \.isInspected, "Show this listener's requests in the inspector."),
@@ -357,6 +357,9 @@ public struct ListenerConfig: Equatable, Sendable {
         }
         if self.protocol != .http && (basicAuth.isEnabled || isInspected) {
             throw ConfigError("\(path): basic_auth and inspect.enabled only work for http listeners; remove them or change the protocol")
+        }
+        if self.protocol == .udp, address.isURL || address.unixSocket != nil || proxyProtocol != .off || health.isEnabled {
+            throw ConfigError("\(path): a udp listener takes a port or host:port, and has no proxy_protocol or health check")
         }
         try validateHTTP2(path)
         try health.validate("\(path).health")

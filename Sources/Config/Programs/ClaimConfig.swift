@@ -23,12 +23,13 @@ public struct ListenerClaims: Equatable, Sendable {
     static let portSetting = Setting<ListenerConfig>(
         "port", \.claims.port, placeholder: "NUMBER|any", check: { $0.isEmpty || PortWish($0) != nil ? nil : "is neither a port nor any" },
         """
-        TCP and TLS only: claim this public port at the server. any takes a free port and keeps it. The token must permit it \
+        Not for HTTP: claim this public port at the server. any takes a free port and keeps it. The token must permit it \
         (piko token create --port).
         """)
 
     func validate(_ path: String, _ kind: ListenerProtocol) throws(ConfigError) {
-        if kind == .http, !port.isEmpty { throw ConfigError("\(path).port: applies only to tcp and tls listeners; use hosts for HTTP") }
+        if kind == .http, !port.isEmpty { throw ConfigError("\(path).port: applies only to tcp, tls and udp listeners; use hosts for HTTP") }
+        if kind == .udp, !hosts.isEmpty { throw ConfigError("\(path).hosts: datagrams name no host; use port for UDP") }
         if hosts.count > EndpointOffer.hostsMax {
             throw ConfigError("\(path).hosts: has more than \(EndpointOffer.hostsMax) hosts; spread them over several listeners")
         }

@@ -1,6 +1,11 @@
-// The configuration of `forward`: local TCP ports, and the endpoint that each leads to.
+// The configuration of `forward`: local ports, and the endpoint that each leads to.
 
 internal import PikoBase
+
+/// What a port carries.
+public enum PortProtocol: String, SettingWord {
+    case tcp, udp
+}
 
 /// What `forward` does.
 public struct ForwardConfig: Configuration {
@@ -8,6 +13,7 @@ public struct ForwardConfig: Configuration {
     public struct Port: Equatable, Sendable {
         public var address: LocalAddress
         public var endpointID: String
+        public var `protocol` = PortProtocol.tcp
 
         public init(address: LocalAddress, endpointID: String) {
             self.address = address
@@ -27,6 +33,7 @@ public struct ForwardConfig: Configuration {
             Setting(
                 "endpoint_id", \.endpointID, isRequired: true, check: Rule.endpoint,
                 "The endpoint that connections are forwarded to."),
+            Setting("protocol", \.protocol, "What the port carries. A udp port needs an endpoint with a udp listener."),
         ]
     }
 
@@ -59,10 +66,13 @@ public struct ForwardConfig: Configuration {
         name: "stdio", placeholder: "ENDPOINT",
         help: "Connect standard input and output to this endpoint, in place of ADDR and ENDPOINT. Logs only warnings by default.")
 
+    static let udpFlag = FlagSpec(name: "udp", placeholder: "BOOL", isTruth: true, help: "Reach a UDP endpoint through a local UDP port.")
+
     /// Takes `--stdio`. Returns false if it is not given.
     mutating func completeStdio(_ invocation: Invocation) throws(ConfigError) -> Bool {
         guard let endpoint = invocation.flags.last(where: { $0.name == Self.stdioFlag.name })?.value else { return false }
         if let refusal = Rule.endpoint(endpoint) { throw ConfigError("--stdio: \"\(endpoint)\" \(refusal)") }
+        if invocation.isUDP { throw ConfigError("--stdio: can't carry UDP; name a local port") }
         (ports, stdioEndpoint) = ([], endpoint)
         if log.level == LogConfig().level, !invocation.flags.contains(where: { $0.name == "log.level" }) { log.level = .warn }
         return true
@@ -100,5 +110,13 @@ public struct ForwardConfig: Configuration {
         try connect.token.validate()
         try connect.proxy.validate()
         try connect.tls.validate("connect.tls")
+        for (index, port) in ports.enumerated() where port.protocol == .udp {
+            if case .unix = port.address.bindAddress { throw ConfigError("ports.\(index).addr: UDP needs a port, not a Unix socket") }
+        }
     }
+}
+
+extension Invocation {
+    /// Whether the command ends in `udp`, or has `--udp`.
+    public var isUDP: Bool { path.last == "udp" || flags.last { $0.name == ForwardConfig.udpFlag.name }?.value.lowercased() == "true" }
 }

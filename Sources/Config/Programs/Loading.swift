@@ -144,7 +144,7 @@ extension AgentConfig {
         case .agentHTTP, .agentTCP, .agentDiagnoseHTTP, .agentDiagnoseTCP:
             let isTCP = invocation.command == .agentTCP || invocation.command == .agentDiagnoseTCP
             var listener = ListenerConfig()
-            listener.protocol = invocation.path.last == "tls" ? .tls : isTCP ? .tcp : .http
+            listener.protocol = invocation.isUDP ? .udp : invocation.path.last == "tls" ? .tls : isTCP ? .tcp : .http
             try ListenerConfig.assign("endpoint_id", "ENDPOINT", invocation.arguments[0], to: &listener)
             try ListenerConfig.assign("addr", "ADDR", invocation.arguments[1], to: &listener)
             let settings = isTCP ? ListenerConfig.tcpOptionSettings : ListenerConfig.optionSettings
@@ -167,6 +167,7 @@ extension ForwardConfig {
         case .forwardTCP:
             if try completeStdio(invocation) { return }
             var port = Port()
+            if invocation.isUDP { port.protocol = .udp }
             try Port.assign("addr", "ADDR", invocation.arguments[0], to: &port)
             try Port.assign("endpoint_id", "ENDPOINT", invocation.arguments[1], to: &port)
             ports = [port]

@@ -36,7 +36,7 @@ public struct LeaseBook {
     /// Includes released leases, which stop older copies from coming back.
     public private(set) var records: [ClaimName: Lease] = [:]
     private var counts: [Holder: Int] = [:]
-    private var ports: [ExactName: Set<UInt16>] = [:]
+    private var ports: [ExactName: Set<ClaimName>] = [:]
     private var changes: [Change] = []
     private let countMax: Int
 
@@ -46,7 +46,7 @@ public struct LeaseBook {
     /// The lease of a name, unless it was released.
     public subscript(name: ClaimName) -> Lease? { records[name].flatMap { $0.isReleased ? nil : $0 } }
 
-    public func ports(of endpoint: String) -> [UInt16] { (ports[endpoint] ?? []).sorted() }
+    public func ports(of endpoint: String) -> [ClaimName] { (ports[endpoint] ?? []).sorted() }
 
     /// Returns what has changed since the last call.
     public mutating func takeChanges() -> [Change] {
@@ -62,7 +62,7 @@ public struct LeaseBook {
         _ request: TunnelOffer, of endpoint: String, rules: some ClaimRules, blocker: ClaimRefusal.Reason?, now: UInt64
     ) throws(ClaimRefusal) -> [Lease] {
         var names = request.offer.names
-        if request.offer.port == .any { names.append(.port(try choosePort(request, endpoint, rules))) }
+        if request.offer.port == .any { names.append(try choosePort(request, endpoint, rules)) }
         let tenant = Lease.tenant(of: endpoint)
         var leases: [Lease] = []
         var added = 0
@@ -92,19 +92,20 @@ public struct LeaseBook {
 
     /// The endpoint keeps its port. The search for a free one starts at a hash of the endpoint's name. Two nodes then choose the same
     /// port for one endpoint, and rarely for two.
-    private func choosePort(_ request: TunnelOffer, _ endpoint: String, _ rules: some ClaimRules) throws(ClaimRefusal) -> UInt16 {
-        func isPermitted(_ port: UInt16, isNew: Bool) -> Bool {
-            request.ports.contains { $0.contains(port) } && rules.objection(to: .port(port), of: endpoint, isNew: isNew) == nil
+    private func choosePort(_ request: TunnelOffer, _ endpoint: String, _ rules: some ClaimRules) throws(ClaimRefusal) -> ClaimName {
+        func isPermitted(_ port: ClaimName, isNew: Bool) -> Bool {
+            guard let number = port.number, port == request.offer.name(ofPort: number) else { return false }
+            return request.ports.contains { $0.contains(number) } && rules.objection(to: port, of: endpoint, isNew: isNew) == nil
         }
         let own = ports(of: endpoint).filter { isPermitted($0, isNew: false) }
-        if let port = own.min(by: { self[.port($0)]?.granted ?? 0 < self[.port($1)]?.granted ?? 0 }) { return port }
+        if let port = own.min(by: { self[$0]?.granted ?? 0 < self[$1]?.granted ?? 0 }) { return port }
         let all = rules.ports(of: endpoint).flatMap { $0 }
         if all.isEmpty { throw ClaimRefusal(.noFreePort) }
         let hash = FNV.hash32(endpoint.utf8)
         let start = Int(hash % UInt32(all.count))
-        let free = (all[start...] + all[..<start]).lazy.filter { self[.port($0)] == nil && isPermitted($0, isNew: true) }
+        let free = (all[start...] + all[..<start]).map(request.offer.name).lazy.filter { self[$0] == nil && isPermitted($0, isNew: true) }
         // A released port may still get its previous owner's clients, so it comes last.
-        guard let port = free.first(where: { records[.port($0)] == nil }) ?? free.first else { throw ClaimRefusal(.noFreePort) }
+        guard let port = free.first(where: { records[$0] == nil }) ?? free.first else { throw ClaimRefusal(.noFreePort) }
         return port
     }
 
@@ -161,9 +162,9 @@ public struct LeaseBook {
             let count = counts[holder, default: 0] + step
             counts[holder] = count > 0 ? count : nil
         }
-        guard case .port(let port) = lease.name else { return }
+        guard lease.name.isPort else { return }
         let own = ports[lease.endpoint] ?? []
-        let changed = step > 0 ? own.union([port]) : own.subtracting([port])
+        let changed = step > 0 ? own.union([lease.name]) : own.subtracting([lease.name])
         ports[lease.endpoint] = changed.isEmpty ? nil : changed
     }
 }

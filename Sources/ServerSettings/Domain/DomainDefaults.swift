@@ -68,8 +68,10 @@ public struct DomainDefaults {
             config.upstream.tls = config.proxy.tls
             config.upstream.tls.clientAuthorities = ""
         }
-        let ports = config.proxy.ports
-        let isDecided = given.has("proxy.ports") && ports.isEmpty || ports.contains { $0.route == .redirect || $0.address.numbers ~= 80 }
+        let ports = config.proxy.ports.filter { !$0.isUDP }
+        let isDecided =
+            given.has("proxy.ports") && config.proxy.ports.isEmpty
+            || ports.contains { $0.route == .redirect || $0.address.numbers ~= 80 }
         guard address.port == 443, !isDecided else { return }
         var redirect = TCPPortConfig()
         (redirect.address.host, redirect.address.numbers, redirect.route) = (address.host, 80...80, .redirect)

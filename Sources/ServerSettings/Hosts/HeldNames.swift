@@ -61,7 +61,10 @@ public struct HeldNames: Sendable {
 
     public func user(ofEndpoint endpoint: String) -> String? { Self.firstWord(of: endpoint).flatMap { users.contains($0) ? $0 : nil } }
 
-    public func user(of name: ClaimName) -> String? { grants[name]?.min { ($0.created, $0.user) < ($1.created, $1.user) }?.user }
+    /// A granted number covers TCP and UDP.
+    public func user(of name: ClaimName) -> String? {
+        grants[name.number.map(ClaimName.port) ?? name]?.min { ($0.created, $0.user) < ($1.created, $1.user) }?.user
+    }
 
     /// The users who have been granted one of the scope's names together with another user.
     public func users(sharing scope: ClaimScope) -> [String] {

@@ -38,7 +38,7 @@ public struct PortSettings: Sendable {
                 PortSettings(
                     kind: kind, address: admin.bindAddress, tls: admin.tls, entrance: admin.entrance, auth: admin.auth,
                     risk: "see all endpoints, agents and clients")
-            case .tcp: nil
+            case .tcp, .udp: nil
             }
         }
     }

@@ -10,7 +10,8 @@ extension ServerConfig {
     public var agentHost: String { sharesPort ? upstream.host.lowercased() : "" }
 
     /// The addresses of `proxy.ports`, with their keys.
-    public var tcpAddresses: [(key: String, range: PortRange)] { proxy.ports.addresses }
+    public var tcpAddresses: [(key: String, range: PortRange)] { proxy.ports.addresses(.tcp) }
+    public var udpAddresses: [(key: String, range: PortRange)] { proxy.ports.addresses(.udp) }
 
     /// The agents' TLS. On a shared port the proxy's certificates are the default.
     public var upstreamTLS: PortTLS {

@@ -1,4 +1,4 @@
-// The entries of `proxy.ports`: ports that take plain TCP clients, pass TLS through by name, or redirect to HTTPS.
+// The entries of `proxy.ports`: ports that take plain TCP or UDP clients, pass TLS through by name, or redirect to HTTPS.
 
 public import PikoConfig
 
@@ -43,17 +43,21 @@ public struct TCPPortConfig: Equatable, Sendable {
     public static let portsMax = 1_024
 
     public var address = PortRange()
+    public var `protocol` = PortProtocol.tcp
     public var route = PortRoute.endpoint
     /// "ENDPOINT" or "TENANT/ENDPOINT".
     public var endpointID = ""
     public var entrance = ServerConfig.Entrance()
     public var tls = PortTLS()
+    public var replyBytesMax = 65_536
+
+    public var isUDP: Bool { self.protocol == .udp }
 
     public init() {}
 
     static let list = SettingList<ServerConfig>(
         "proxy.ports", \.proxy.ports, new: { TCPPortConfig() }, settings,
-        "More ports for clients: plain TCP, TLS passed through by name, or a redirect to HTTPS (docs/ports.md). They ask for no token.")
+        "More ports for clients: TCP, UDP, TLS passed through by name, or a redirect to HTTPS (docs/ports.md). They ask for no token.")
 
     private static let ownSettings: [Setting<TCPPortConfig>] = [
         Setting(
@@ -66,6 +70,15 @@ public struct TCPPortConfig: Equatable, Sendable {
             whose agent has claimed the port. redirect: HTTP requests are redirected to HTTPS.
             """),
         Setting("endpoint_id", \.endpointID, check: endpointRule, "The endpoint that the port leads to: NAME, or TENANT/NAME."),
+        Setting(
+            "protocol", \.protocol,
+            "On a udp port, the limits of connections count flows. Their 0 means 8192 flows, and 2048 for each address."),
+        Setting(
+            "limits.max_reply_bytes", \.replyBytesMax, check: Rule.within(0...1_000_000_000),
+            """
+            UDP only: how much a new client may be sent, beyond ten times its own bytes, until it has sent twice more after an answer. \
+            This limits replies to forged addresses. 0 means no limit.
+            """),
     ]
 
     private static let settings: [Setting<TCPPortConfig>] =
@@ -92,9 +105,11 @@ public struct TCPPortConfig: Equatable, Sendable {
             let (path, address) = ("proxy.ports.\(index)", port.address)
             try port.validate(path, config)
             // Workers tell the entries apart by the port's number alone.
-            if let earlier = ports[..<index].firstIndex(where: { $0.address.numbers.overlaps(address.numbers) }) {
+            if let earlier = ports[..<index].firstIndex(where: { $0.isUDP == port.isUDP && $0.address.numbers.overlaps(address.numbers) }) {
                 throw ConfigError("\(path).bind_addr: \(address.settingText) overlaps proxy.ports.\(earlier); list each port number once")
             }
+            // Of the server's own ports, only gossip uses UDP.
+            let others = others.filter { !port.isUDP || $0.0.hasPrefix("cluster.") }
             for (key, taken) in others where address.addresses.contains(where: taken.overlaps) {
                 throw ConfigError("\(path).bind_addr: \(address.settingText) is taken by \(key); each needs a port of its own")
             }
@@ -102,6 +117,9 @@ public struct TCPPortConfig: Equatable, Sendable {
     }
 
     private func validate(_ path: String, _ config: ServerConfig) throws(ConfigError) {
+        if isUDP, route == .sni || route == .redirect || tls.isEnabled || entrance.usesProxyProtocol {
+            throw ConfigError("\(path): a UDP port can't have tls, proxy_protocol or the routes sni and redirect; remove that setting")
+        }
         if route == .endpoint, endpointID.isEmpty {
             throw ConfigError("\(path): leads nowhere; set endpoint_id, or set route to sni, agents or redirect")
         }
@@ -126,7 +144,9 @@ public struct TCPPortConfig: Equatable, Sendable {
 }
 
 extension [TCPPortConfig] {
-    var addresses: [(key: String, range: PortRange)] { enumerated().map { ("proxy.ports.\($0).bind_addr", $1.address) } }
+    func addresses(_ kind: PortProtocol) -> [(key: String, range: PortRange)] {
+        enumerated().filter { $1.protocol == kind }.map { ("proxy.ports.\($0).bind_addr", $1.address) }
+    }
 
     /// The entries of `proxy.ports` that terminate TLS, each with the path of its settings and its first port.
     public var withTLS: [(setting: String, number: UInt16, tls: PortTLS)] {
@@ -136,5 +156,6 @@ extension [TCPPortConfig] {
 
 extension ServerConfig.Proxy {
     /// The ports that agents may claim.
-    public var agentPorts: [ClosedRange<UInt16>] { ports.filter { $0.route == .agents }.map(\.address.numbers) }
+    public var agentPorts: [ClosedRange<UInt16>] { ports.filter { $0.route == .agents && !$0.isUDP }.map(\.address.numbers) }
+    public var agentUDPPorts: [ClosedRange<UInt16>] { ports.filter { $0.route == .agents && $0.isUDP }.map(\.address.numbers) }
 }

@@ -29,6 +29,8 @@ final class ListenerTable {
     private var acceptsTraffic = true
     private var acceptsAdmin = true
     private var acceptor: Acceptor?
+    /// Called when `udpSockets` may have changed.
+    var udpChanged: () -> Void = {}
 
     /// What connections are accepted for.
     private struct Acceptor {
@@ -117,7 +119,7 @@ final class ListenerTable {
     func change(_ kind: ListenerKind, to prepared: [ListeningSocket]) throws(SystemError) {
         closeLeaving(kind)
         for socket in sockets where socket.kind == kind && !prepared.contains(where: { $0 === socket }) {
-            if prepared.contains(where: { $0.address?.port == socket.address?.port }) {
+            if kind != .udp, prepared.contains(where: { $0.address?.port == socket.address?.port }) {
                 Listener.dropHandshakes(socket.descriptor)
                 leaving.append(socket)
             } else {
@@ -125,6 +127,7 @@ final class ListenerTable {
             }
         }
         sockets = sockets.filter { $0.kind != kind } + prepared
+        udpChanged()
         try acceptFromNew()
         guard !leaving.isEmpty else { return }
         let timer = CallbackTimer(loop) { [weak self] in self?.closeLeaving() }
@@ -157,6 +160,8 @@ final class ListenerTable {
             do throws(SystemError) {
                 if address.port != 0, let known = own.first(where: { $0.address == address }) {
                     sockets.append(known)
+                } else if kind == .udp {
+                    sockets.append(ListeningSocket(kind, try DatagramBatch.bind(address)))
                 } else {
                     sockets.append(ListeningSocket(kind, try Self.open(address, besides: own + leaving)))
                 }
@@ -190,7 +195,7 @@ final class ListenerTable {
     /// addresses of `proxy.ports` are listed, because ranges would fill a log line.
     func addresses(_ kind: ListenerKind) -> [SocketAddress] {
         let own = sockets.filter { $0.kind == kind }.compactMap(\.address)
-        return kind == .upstream && own.isEmpty ? addresses(.proxy) : kind == .tcp ? Array(own.prefix(16)) : own
+        return kind == .upstream && own.isEmpty ? addresses(.proxy) : kind == .tcp || kind == .udp ? Array(own.prefix(16)) : own
     }
 
     /// The number of listening sockets.
@@ -198,6 +203,10 @@ final class ListenerTable {
 
     /// The open ports of `proxy.ports`.
     var tcpPortNumbers: Set<UInt16> { Set(sockets.filter { $0.kind == .tcp }.compactMap { $0.address?.port }) }
+
+    var udpSockets: [(address: SocketAddress, descriptor: Int32)] {
+        sockets.filter { $0.kind == .udp }.compactMap { socket in socket.address.map { ($0, socket.descriptor) } }
+    }
 
     /// For connections to come.
     func chooseCongestionControl(_ name: String, for kind: ListenerKind) throws(SystemError) {
@@ -214,7 +223,7 @@ final class ListenerTable {
 
     private func acceptFromNew() throws(SystemError) {
         guard let acceptor else { return }
-        for socket in sockets {
+        for socket in sockets where socket.kind != .udp {
             try socket.accept(
                 loop, warning: warning, dispatcher: acceptor.dispatcher, counters: acceptor.counters, log: acceptor.log)
         }
@@ -238,6 +247,7 @@ final class ListenerTable {
         closeLeaving()
         for socket in sockets where socket.kind.carriesTraffic { socket.retire() }
         sockets.removeAll { $0.kind.carriesTraffic }
+        udpChanged()
     }
 
     /// Takes all sockets out of the loop, for another program: connections that were accepted still come until `done` gets

@@ -20,14 +20,13 @@ enum PortReport {
             let address = BindAddress(host: port.address.host, port: bound?.port ?? port.address.port)
             return row(address.settingText, "\(port.kind.name)", "", words(port.tls), bound == nil ? "closed" : "open")
         }
-        let open = listeners.tcpPortNumbers
+        let (tcp, udp) = (listeners.tcpPortNumbers, Set(listeners.udpSockets.map(\.address.port)))
         let listed = config.proxy.ports.map { port in
+            let (open, address) = port.isUDP ? (udp, port.address.settingText + "/udp") : (tcp, port.address.settingText)
             let isServed =
                 port.route != .endpoint || routes.localCount(port.endpointID) > 0 || routes.remote.listeners(of: port.endpointID) > 0
             let state = !port.address.numbers.allSatisfy(open.contains) ? "closed" : isServed ? "open" : "no agent"
-            return row(
-                port.address.settingText, port.route.rawValue, port.endpointID, port.route == .sni ? "passed through" : words(port.tls),
-                state)
+            return row(address, port.route.rawValue, port.endpointID, port.route == .sni ? "passed through" : words(port.tls), state)
         }
         return .array(own + listed)
     }

@@ -39,6 +39,7 @@ final class PortUpdater {
 
     private static func bindings(_ kind: ListenerKind, _ config: ServerConfig) -> [Binding] {
         if kind == .tcp { return config.tcpAddresses.flatMap { key, range in range.addresses.map { (kind, key, $0) } } }
+        if kind == .udp { return config.udpAddresses.flatMap { key, range in range.addresses.map { (kind, key, $0) } } }
         return PortSettings.table(config).filter { $0.kind == kind && $0.hasOwnSocket }.map { (kind, $0.addressKey, $0.address) }
     }
 

@@ -30,7 +30,7 @@ struct DescriptorNeed {
 
     /// For a trial run, which is told no sockets. A host name may have an address of each family.
     static func ports(of config: ServerConfig) -> Int {
-        let addresses = PortSettings.table(config).filter(\.hasOwnSocket).map(\.address) + config.tcpAddresses.flatMap(\.range.addresses)
+        let addresses = PortSettings.table(config).filter(\.hasOwnSocket).map(\.address) + config.proxy.ports.flatMap(\.address.addresses)
         return addresses.reduce(0) { count, address in
             if case .lookUp = BindPlan(address) { count + 2 } else { count + 1 }
         }

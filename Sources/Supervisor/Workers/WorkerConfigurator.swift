@@ -99,7 +99,15 @@ final class WorkerConfigurator {
         WorkerSetup(
             index: UInt32(process.place), generation: process.generation, worker: process.worker, slab: UInt32(process.slab),
             nodeStart: identity.started, directKey: identity.directKey, nodeID: registry.nodeID, clusterKeys: setup.clusterKeys,
-            settings: process.knowsRoutes ? setup.settings : ReleasedSettings.server(setup.settings))
+            settings: process.knowsRoutes ? settings(setup, for: process) : ReleasedSettings.server(setup.settings))
+    }
+
+    /// A worker without UDP would take those ports for TCP, and end at a number that both protocols use.
+    private func settings(_ setup: GenerationSetup, for process: WorkerProcess) -> [PikoControl.Setting] {
+        if process.link.features.contains(ControlFeatures(field: .udp)) || setup.config.udpAddresses.isEmpty { return setup.settings }
+        var config = setup.config
+        config.proxy.ports.removeAll(where: \.isUDP)
+        return GenerationSetup(config).settings
     }
 
     /// Sends the changes. They take effect together, with the final `apply`.

@@ -66,11 +66,16 @@ package final class Dialer {
     /// The only addresses that it connects to, whatever the name resolves to. Nil: any.
     var allowed: AllowedAddresses?
 
-    /// Connections to `host`, a name or an address, and `port`.
-    package convenience init(loop: Loop, resolver: Resolver, host: String, port: UInt16) {
+    /// The addresses of a host that needs no lookup.
+    package static func literals(host: String, port: UInt16) -> [SocketAddress] {
         // RFC 6761 section 6.3: "localhost" is this machine, whatever a name server says.
         let literals = host == "localhost" ? ["127.0.0.1", "::1"] : [host]
-        let addresses = literals.compactMap { SocketAddress(address: $0, port: port) }
+        return literals.compactMap { SocketAddress(address: $0, port: port) }
+    }
+
+    /// Connections to `host`, a name or an address, and `port`.
+    package convenience init(loop: Loop, resolver: Resolver, host: String, port: UInt16) {
+        let addresses = Self.literals(host: host, port: port)
         self.init(loop: loop, resolver: resolver, host: host, port: port, addresses: addresses)
     }
 

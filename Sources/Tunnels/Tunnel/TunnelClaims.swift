@@ -29,6 +29,9 @@ final class TunnelClaims {
     /// Reads the server's answer. Returns an error if the server ignored a claim or `tls`. The listener retries until an upgrade.
     func take(_ upgraded: Upgraded, server: ServerURL) -> ConnectError? {
         if let error = takeVisitorKey(upgraded) { return error }
+        if offer.kind == .udp, upgraded.offer.flatMap({ EndpointOffer($0) })?.kind != .udp {
+            return ConnectError(status: 501, description: "\(ClaimRefusal.prefix)a UDP endpoint: the server has no UDP; upgrade it")
+        }
         guard let answer = upgraded.offer.flatMap({ EndpointOffer($0) }) else {
             if offer.hasClaims {
                 let name = offer.names.first?.phrase ?? "a port"
@@ -73,7 +76,7 @@ final class TunnelClaims {
         var addresses: [String] = []
         if let port = granted.port?.number {
             let host = granted.hosts.first ?? (usual ?? server).host
-            addresses.append("tcp://\(host.contains(":") ? "[\(host)]" : host):\(port)")
+            addresses.append("\(granted.kind == .udp ? "udp" : "tcp")://\(host.contains(":") ? "[\(host)]" : host):\(port)")
         }
         let isSecure = (usual ?? server).isSecure
         let port = usual.map { $0.port == (isSecure ? 443 : 80) ? "" : ":\($0.port)" } ?? ""

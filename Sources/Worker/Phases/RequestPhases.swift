@@ -88,6 +88,15 @@ struct RequestPhases {
         return Admitted(endpoint, origin, isUnknown: false)
     }
 
+    /// The address lists of `admitRaw`, for the flows that share a UDP port's lane. Nil if it admits nobody.
+    func rawAccess(_ port: ProxyPort) -> [AddressAccess]? {
+        let policy = policy(port)
+        guard target.tenant.map({ !$0.isSuspended }) ?? (target.endpoint?.tenant.isEmpty == true),
+            policy?.needsHTTP != true, policy?.requiresToken != true
+        else { return nil }
+        return (target.tenant.map { [$0.proxyAccess] } ?? []) + (policy?.rules.map(\.access) ?? [])
+    }
+
     /// Whom the request's token or session stands for. Nil if another process has checked it.
     var identity: TokenIdentity? { permission?.identity ?? (origin.needsAdmission ? visit?.visitor?.identity : nil) }
 

@@ -155,6 +155,15 @@ final class ProxyAccessLog {
         }
     }
 
+    /// A UDP flow is over.
+    func flow(_ fields: (inout LogLine) -> Void) {
+        guard !settings.isDisabled else { return }
+        log.log(settings.level(status: 200), .proxyAccess, "flow") { line in
+            fields(&line)
+            line.field("node-id", node)
+        }
+    }
+
     /// What stands beside `request`. `requestID`: the one that the request brought, or nothing.
     private func write(_ entry: AccessEntry, requestID: Span<UInt8>, to line: inout LogLine) {
         if let address = entry.client.ip { line.field("client_addr", address) }

@@ -8,12 +8,13 @@
 import PikoBase
 import PikoConfig
 import PikoControl
+import PikoDatagrams
 import PikoMemory
 import PikoReactor
 import PikoTransport
 import PikoWire
 
-/// One client of a TCP port, or one whose TLS is passed through.
+/// One client of a TCP port, one whose TLS is passed through, or a lane of a UDP port.
 final class RawConnection: ChannelDelegate, EndpointClient, RouterClient {
     private enum State {
         /// Waits for the TLS handshake, which checks the client's certificate.
@@ -48,7 +49,7 @@ final class RawConnection: ChannelDelegate, EndpointClient, RouterClient {
         self.target = target
         router = Router(port)
         request = RequestPhases(Origin(peer: arrival.peer, moves: arrival.moves, sibling: arrival.sibling))
-        client = StreamConnection.End(channel: channel, early: [UInt8](copying: early))
+        client = StreamConnection.End(channel: channel, early: [UInt8](copying: early), hasOwnSocket: !(channel is LocalChannel))
         routingSince = port.context.loop.now
         summary.started = routingSince
         super.init()
@@ -88,7 +89,7 @@ final class RawConnection: ChannelDelegate, EndpointClient, RouterClient {
     var keptBytes: Int { client.early.count }
 
     var needs: RouteNeeds {
-        let isMovable = !isSecure && request.visit?.policy.pinsClient != true
+        let isMovable = client.channel is Stream && request.visit?.policy.pinsClient != true
         return RouteNeeds(isTCP: true, becomesStream: true, isRepeatable: true, isRetry: summary.attempts > 0, isMovable: isMovable)
     }
 
@@ -208,6 +209,7 @@ final class RawConnection: ChannelDelegate, EndpointClient, RouterClient {
     private func carry(_ service: StreamConnection.End) {
         summary.status = 101
         let stream = StreamConnection(port, request, router)
+        stream.isLane = !client.hasOwnSocket
         request.drawn = QuotaHold()
         if port.telemetry.accessLog.isEnabled { stream.log = (entry, []) }
         leave(isOpen: true)
@@ -276,7 +278,7 @@ final class RawConnection: ChannelDelegate, EndpointClient, RouterClient {
         state = .over
         answer = []
         timer?.cancel()
-        port.connections.untrack(self, isOpen: isOpen)
+        port.connections.untrack(self, isOpen: isOpen || !client.hasOwnSocket)
     }
 
     private var entry: AccessEntry {

@@ -65,7 +65,7 @@ final class Reception {
 
     /// Applies a new configuration, after `Entrances` has. Open connections stay.
     func configure(_ config: ServerConfig) {
-        tcpPorts = config.proxy.ports.map {
+        tcpPorts = config.proxy.ports.filter { !$0.isUDP }.map {
             TCPPort(config: $0, rules: entrances.rules("\($0.address.numbers.lowerBound)", $0.entrance, config))
         }
         redirect = HTTPSRedirect(config.proxy)

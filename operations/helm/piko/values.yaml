@@ -56,7 +56,8 @@ server:
   # -- The host name at which agents connect. If set, the proxy port serves agents too, and upstreamPort stays closed.
   agentHost: ""
   # -- More ports for clients (docs/ports.md), which the proxy Service publishes. Each has a name, a port, and an endpointId or a route
-  # (sni, redirect or agents). Optional: servicePort, lastPort for a range of agents' ports, and config for other keys of proxy.ports.
+  # (sni, redirect or agents). Optional: protocol (TCP or UDP), servicePort, lastPort for a range of agents' ports,
+  # and config for other keys of proxy.ports.
   ports: []
   # -- Worker processes of a node. 0 means one for each processor that the container may use, which is all of the machine's without a
   # limit of CPU.

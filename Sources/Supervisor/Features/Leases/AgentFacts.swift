@@ -27,6 +27,7 @@ struct AgentFacts {
     /// An endpoint is `tls` only if all its agents are. Nodes state the fact `http` only to say that they are not.
     func kind(of endpoint: ExactName) -> EndpointKind? {
         if holds(.kind(endpoint, .tcp)) { return .tcp }
+        if holds(.kind(endpoint, .udp)) { return .udp }
         return holds(.kind(endpoint, .tls)) && !holds(.kind(endpoint, .http)) ? .tls : nil
     }
 

@@ -12,12 +12,14 @@ struct ClaimPolicy: ClaimRules {
     private let hasFileTenants: Bool
     private var tenants: [String: (scope: ClaimScope, countMax: Int)] = [:]
     private let agentPorts: [ClosedRange<UInt16>]
+    private let agentUDPPorts: [ClosedRange<UInt16>]
     /// For each port, how many tenants have it, up to two. Empty if no tenant has ports.
     private var portTenants: [UInt8] = []
 
     /// `recorded` keeps the hosts of a tenant whose file is rejected.
     init(_ config: ServerConfig, recorded: NameOwners = NameOwners()) {
         agentPorts = config.proxy.agentPorts
+        agentUDPPorts = config.proxy.agentUDPPorts
         hasFileTenants = config.upstream.tenants.contains { $0.ownerID.isEmpty }
         hosts = HostOwners(config, recorded: recorded)
         for tenant in config.upstream.tenants {
@@ -42,12 +44,14 @@ struct ClaimPolicy: ClaimRules {
             if let reason = reservation(of: host, against: endpoint) { return reason }
         case .port(let port):
             guard agentPorts.contains(where: { $0.contains(port) }) else { return .notOffered }
+        case .udpPort(let port):
+            guard agentUDPPorts.contains(where: { $0.contains(port) }) else { return .notOffered }
         }
         let needsTenant = hasFileTenants && hosts.held.user(ofEndpoint: endpoint) == nil
         guard tenant.isEmpty ? !needsTenant : tenants[tenant]?.scope.permits(name) == true else { return .tenant }
         if isNew, hosts.isSetAside(name, against: endpoint) { return .reserved }
         // A mistake in one tenant's file must not close another tenant's port, so an overlap only stops new claims.
-        if isNew, case .port(let port) = name, !portTenants.isEmpty, portTenants[Int(port)] > 1 { return .sharedPort }
+        if isNew, let port = name.number, !portTenants.isEmpty, portTenants[Int(port)] > 1 { return .sharedPort }
         return nil
     }
 
@@ -58,7 +62,7 @@ struct ClaimPolicy: ClaimRules {
 
     func ports(of endpoint: String) -> [ClosedRange<UInt16>] {
         let tenant = NameSearch.tenant(endpoint)
-        return tenant.isEmpty ? agentPorts : tenants[tenant]?.scope.ports ?? []
+        return tenant.isEmpty ? agentPorts + agentUDPPorts : tenants[tenant]?.scope.ports ?? []
     }
 
     func countMax(of endpoint: String) -> Int { tenants[NameSearch.tenant(endpoint)]?.countMax ?? .max }

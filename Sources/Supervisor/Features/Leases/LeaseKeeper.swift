@@ -260,8 +260,8 @@ final class LeaseKeeper: NodeFeature {
     /// Registers a tunnel if its claims are granted. Returns false if the worker already has a tunnel of that number.
     func register(_ process: WorkerProcess, _ tunnel: UInt64, _ endpoint: String, _ kind: TunnelKind, _ quotas: TunnelQuotas) -> Bool {
         if facts.isFading, kind != .dataConnections {
-            facts.cutShort(.kind(ExactName(endpoint), .tcp))
-            for port in store.book.ports(of: endpoint) { facts.cutShort(.use(.port(port))) }
+            for kind in [EndpointKind.tcp, .udp] { facts.cutShort(.kind(ExactName(endpoint), kind)) }
+            for port in store.book.ports(of: endpoint) { facts.cutShort(.use(port)) }
         }
         guard let line = process.link.receivedFields.lines(.offers).first.flatMap(OfferLine.init), line.tunnel == tunnel,
             ExactName(line.endpoint) == ExactName(endpoint)
@@ -291,7 +291,7 @@ final class LeaseKeeper: NodeFeature {
         case .success(let leases):
             return registry.register(process, tunnel, endpoint, kind, quotas) {
                 grant(leases, line, at: process.worker)
-                let port: UInt16? = leases.lazy.compactMap { if case .port(let port) = $0.name { port } else { nil } }.first
+                let port: UInt16? = leases.lazy.compactMap(\.name.number).first
                 return ControlFields(.verdict, line: ClaimVerdict.granted(port: port).text)
             } answering: {
                 answerWhenSaved(leases, line, at: process.worker, $0)

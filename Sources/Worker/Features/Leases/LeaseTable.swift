@@ -7,13 +7,13 @@ import PikoControl
 final class LeaseTable {
     private struct Contents {
         var hosts: [String: String] = [:]
-        var ports: [UInt16: String] = [:]
+        var ports: [ClaimName: String] = [:]
         var kinds: [ExactName: EndpointKind] = [:]
 
         mutating func apply(_ update: LeaseUpdate) {
             switch update {
             case .owner(.host(let host), let endpoint): hosts[host] = endpoint
-            case .owner(.port(let port), let endpoint): ports[port] = endpoint
+            case .owner(let port, let endpoint): ports[port] = endpoint
             case .kind(let endpoint, let kind): kinds[endpoint] = kind
             case .begin, .end: break
             }
@@ -30,9 +30,10 @@ final class LeaseTable {
     func endpoint(ofHost host: String) -> String? { current.hosts[host] }
 
     /// Nil unless an agent claims the port now, or did a moment ago.
-    func endpoint(ofPort port: UInt16) -> String? { current.ports[port] }
+    func endpoint(ofPort port: UInt16) -> String? { current.ports[.port(port)] }
+    func endpoint(ofUDPPort port: UInt16) -> String? { current.ports[.udpPort(port)] }
 
-    /// Only `tcp` and `tls` are recorded. Nil for HTTP, and if no agent has said, as with released and original agents.
+    /// Only `tcp`, `tls` and `udp` are recorded. Nil for HTTP, and if no agent has said, as with released and original agents.
     func kind(of endpoint: String) -> EndpointKind? { current.kinds.isEmpty ? nil : current.kinds[endpoint] }
 
     func apply(_ update: LeaseUpdate) {

@@ -128,6 +128,8 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- $numbers := list (int $server.proxyPort) (int $server.upstreamPort) (int $server.adminPort) (int $server.gossipPort) }}
 {{- $published := list (int .Values.service.proxy.port) }}
 {{- $names := list "proxy" }}
+{{- $udpNumbers := list (int $server.gossipPort) }}
+{{- $udpPublished := list }}
 {{- range $server.ports }}
 {{- if eq (empty .endpointId) (empty .route) }}
 {{- fail (printf "server.ports: %s needs either endpointId or route" .name) }}
@@ -139,11 +141,20 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- fail (printf "server.ports: %s can't have a servicePort, because the server tells agents the number in port" .name) }}
 {{- end }}
 {{- $range := untilStep (int .port) (int (add1 (default .port .lastPort))) 1 }}
+{{- $outside := ternary (list (int .servicePort)) $range (not (empty .servicePort)) }}
+{{- if eq (toString .protocol) "UDP" }}
+{{- if has .route (list "sni" "redirect") }}
+{{- fail (printf "server.ports: %s is a UDP port, and needs endpointId or route: agents" .name) }}
+{{- end }}
+{{- $udpNumbers = concat $udpNumbers $range }}
+{{- $udpPublished = concat $udpPublished $outside }}
+{{- else }}
 {{- $numbers = concat $numbers $range }}
-{{- $published = concat $published (ternary (list (int .servicePort)) $range (not (empty .servicePort))) }}
+{{- $published = concat $published $outside }}
+{{- end }}
 {{- $names = append $names .name }}
 {{- end }}
-{{- range list $numbers $published $names }}
+{{- range list $numbers $published $udpNumbers $udpPublished $names }}
 {{- if ne (len (uniq .)) (len .) }}
 {{- fail "server.ports: a name, a port or a servicePort is used twice" }}
 {{- end }}
@@ -203,6 +214,7 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- $port := dict "bind_addr" (printf ":%d" (int .port)) }}
 {{- with .lastPort }}{{ $_ := set $port "bind_addr" (printf "%s-%d" $port.bind_addr (int .)) }}{{ end }}
 {{- with .endpointId }}{{ $_ := set $port "endpoint_id" . }}{{ end }}
+{{- with .protocol }}{{ $_ := set $port "protocol" (lower .) }}{{ end }}
 {{- with .route }}{{ $_ := set $port "route" . }}{{ end }}
 {{- $ports = append $ports (merge $port (deepCopy (default dict .config))) }}
 {{- end }}

@@ -41,7 +41,7 @@ spec:
           {{- with .lastPort }}
           endPort: {{ . }}
           {{- end }}
-          protocol: TCP
+          protocol: {{ default "TCP" .protocol }}
         {{- end }}
       {{- with $policy.proxyFrom }}
       from:

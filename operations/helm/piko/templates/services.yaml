@@ -73,6 +73,9 @@ spec:
     - name: {{ $more.name }}{{ if $more.lastPort }}-{{ . }}{{ end }}
       port: {{ default . $more.servicePort }}
       targetPort: {{ . }}
+      {{- with $more.protocol }}
+      protocol: {{ . }}
+      {{- end }}
     {{- end }}
     {{- end }}
     {{- end }}

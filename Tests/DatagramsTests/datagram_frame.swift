@@ -1,0 +1,1 @@
+../Fuzz/datagram_frame.swift
