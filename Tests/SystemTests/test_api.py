@@ -193,6 +193,7 @@ def test_bad_input_changes_nothing_and_names_the_field(api, tmp_path):
         assert answer.status in (400, 409) and json.loads(answer.body).get("field") == field, (method, body, answer.body)
     for body, status in [(b"{", 400), (b"[]", 400), (b'{"note":"\xff"}', 400), (b"[" * 999, 400), (b"{}".ljust(49_153), 413)]:
         api("PUT", "tenants/new", body, status=status)
+    assert api.send("DELETE", "revocations").get("allow") == "GET, POST"
     api("GET", "tenants/" + "a" * 9_000, status=414)
     assert stored(api) == before
     api("PUT", "tenants/largest", b"{}".ljust(49_152))
@@ -236,7 +237,9 @@ def test_settings_can_be_written_back_without_their_secrets(api):
 def test_a_connection_serves_several_calls_with_any_framing(api):
     head = f"PUT /api/v1/tenants/framed HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer {api.credential}\r\n"
     with Connection(api.address, DEADLINE) as client:
-        client.send(f'{head}Transfer-Encoding: chunked\r\n\r\n1\r\n{{\r\nb\r\n"note":"a"}}\r\n0\r\n\r\n{head}Content-Length: 2\r\n\r\n{{}}'.encode())
+        client.send(
+            f'{head}Transfer-Encoding: chunked\r\n\r\n1\r\n{{\r\nb\r\n"note":"a"}}\r\n0\r\n\r\n{head}Content-Length: 2\r\n\r\n{{}}'.encode()
+        )
         assert [json.loads(client.read_response().body)["note"] for _ in range(2)] == ["a", ""]
         assert client.request("GET", "/status/node").get("etag") is None
 

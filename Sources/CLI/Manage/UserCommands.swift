@@ -48,7 +48,11 @@ enum UserCommands {
                 "resume", "End a user's suspension.", "The user's invites work again.", arguments: user,
                 ExampleSpec("piko users resume ada", "Let ada back in:")),
             ManageCommand.spec(
-                "revoke", "End a user's access for good.", "Ends its invites, closes its connections, and frees its hosts and ports.",
+                "revoke", "End a user's access for good.",
+                """
+                Ends its invites, closes its connections, and frees its hosts and ports. To also remove an SSH key, run piko server \
+                invite --revoke NAME as root on the machine that has it.
+                """,
                 arguments: user, ExampleSpec("piko users revoke ada", "Revoke ada:")),
         ])
 

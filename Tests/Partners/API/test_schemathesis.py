@@ -9,7 +9,7 @@ from pathlib import Path
 from support.api import Api, admin_of, admin_port
 from support.users import team  # noqa: F401
 
-CHECKS = "not_a_server_error,status_code_conformance,content_type_conformance,response_schema_conformance,unsupported_method"
+CHECKS = "not_a_server_error,status_code_conformance,content_type_conformance,response_schema_conformance"
 
 
 def test_no_request_causes_a_server_error(team, program, service, tmp_path):

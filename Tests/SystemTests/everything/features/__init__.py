@@ -1,6 +1,7 @@
 """The features that every run has, in the order in which they start."""
 
 from .agent_guards import AgentGuards
+from .api import StoredTenant
 from .certificates import Certificates
 from .claims import Claims
 from .fleet import Devices
@@ -15,3 +16,4 @@ from .tokens import Tokens
 from .usage import Usage
 
 FEATURES = [Certificates, Tenants, Protocols, Routes, Tokens, Usage, Rules, Login, ForwardAuth, AgentGuards, Ports, Claims, Devices, Records]
+FEATURES += [StoredTenant]
