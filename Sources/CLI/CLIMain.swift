@@ -46,6 +46,7 @@ enum CLIMain {
             case .serverInviteNode: text = try ClusterCommands.inviteNode(invocation)
             case .serverJoin: text = try JoinCommand.run(invocation)
             case .serverApply: return try ClusterCommands.apply(invocation)
+            case .serverRecordsKey: text = try ControlCommand.run("records-key", invocation, within: ControlCommand.changeTimeMax)
             case .serverNewKeys: text = try ClusterCommands.newKeys(invocation)
             case .serverRun:
                 text = try become("piko-supervisor", words: invocation.words)

@@ -13,6 +13,7 @@ enum ServerCommands {
             JoinCommand.spec.listed(under: .setUp),
             ClusterCommands.apply.listed(under: .operate),
             ClusterCommands.newKeys.listed(under: .rare),
+            ClusterCommands.recordsKey.listed(under: .rare),
             AdminKeyCommands.page.listed(under: .access),
             AdminKeyCommands.adminKey.listed(under: .access),
             serverCheck.listed(under: .setUp),

@@ -8,7 +8,7 @@ internal import PikoNodeState
 internal import PikoReactor
 internal import PikoServerSettings
 
-/// `piko server invite-node`, `apply` and `new-keys`. Each asks the server on this machine.
+/// `piko server invite-node`, `apply`, `new-keys` and `records-key`. Each asks the server on this machine.
 enum ClusterCommands {
     static let address = FlagSpec(
         name: "address", placeholder: "IP[:PORT]", help: "Where other nodes reach this machine. Piko picks an address if you don't.")
@@ -42,6 +42,15 @@ enum ClusterCommands {
         command: .serverNewKeys,
         flags: [FlagSpec(name: "yes", placeholder: "BOOL", isTruth: true, help: "Confirm that all invites end.")]
             + ServerCommands.controlFlags, examples: [ExampleSpec("piko server new-keys --yes", "Run it on one node only:")])
+
+    static let recordsKey = CommandSpec(
+        name: "records-key", summary: "Give the cluster a key that protects its records.",
+        details: """
+            Creates a key that no worker gets, sends it to all nodes, and prints its fingerprint. An existing key stays. A new or \
+            wiped node then needs the file records.key in its state folder. Clusters that grew with invite-node have the key already.
+            """,
+        command: .serverRecordsKey, flags: ServerCommands.controlFlags,
+        examples: [ExampleSpec("piko server records-key", "Run it on one node, while all nodes are up:")])
 
     static func value(_ flag: String, _ invocation: Invocation) -> String? { invocation.flags.last { $0.name == flag }?.value }
 

@@ -10,7 +10,7 @@
 
 typedef struct ctls_psk ctls_psk;
 
-/* `keys` holds `count` pairs of an identity and a key, each of CTLS_PSK_BYTES. A client uses the first pair. NULL: OpenSSL refuses. */
+/* `keys` holds `count` pairs of an identity and a key, each of CTLS_PSK_BYTES. A client uses the first. NULL on failure. */
 ctls_psk *ctls_psk_create(bool is_server, const uint8_t *keys, size_t count);
 void ctls_psk_free(ctls_psk *session);
 

@@ -24,7 +24,7 @@ public enum Command: Equatable, Sendable {
     case serverSetup
     /// `piko server invite NAME`
     case serverInvite
-    case serverInviteNode, serverJoin, serverApply, serverNewKeys, serverBackup, serverRestore
+    case serverInviteNode, serverJoin, serverApply, serverNewKeys, serverRecordsKey, serverBackup, serverRestore
     /// `piko users …`, `piko tenants …`, `piko server admin-key` and `piko server page`
     case manage
     /// `piko login URL`
