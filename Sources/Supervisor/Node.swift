@@ -70,6 +70,7 @@ final class Node {
             leases.store.book[.udpPort($0)]?.endpoint.text
         },
         LoginService(parts, lifecycle: lifecycle, counters: counters, helper: keySets.helper),
+        BackupSource(parts, lifecycle: lifecycle),
         tenants,
         APIRouter(parts, lifecycle: lifecycle) { [unowned self] in
             let usage = ClusterUsage(parts, memory.usage, cluster: currentCluster)

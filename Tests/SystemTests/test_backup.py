@@ -97,7 +97,7 @@ def test_users_devices_guards_and_certificates_survive_the_loss_of_the_machine(s
     }
     old.start("--domain", DOMAIN, "--config.path", old.file("server.yaml", settings), *LOCAL)
     issued(old.server, DOMAIN)
-    ada, eve = old.invite("ada", "--hosts", "shop.test"), old.invite("eve")
+    ada, eve = old.invite("ada", "--host", "shop.test"), old.invite("eve")
     old.invite("--revoke", "eve")
     (tmp_path / "enrol").write_text(succeeds("fleet", "key", "--key-file", old.folder / "fleet.key", "--prefix", "pump"))
 
@@ -182,7 +182,7 @@ def test_tenant_files_with_their_keys_and_variables_survive_two_restores(machine
     node.file("tenants/a.yaml", {"auth": {"hmac_secret_key_file": node.file("a.key", KEY + "a")}})
     node.file("tenants/b.yaml", {"auth": {"hmac_secret_key": "${KEY_OF_B}"}})
     flags = [f"--{port}.bind-addr=127.0.0.1:0" for port in ("proxy", "upstream", "cluster.gossip")]
-    flags += ["--upstream.tenants-dir", node.folder / "tenants", "--config.expand-env"]
+    flags += ["--upstream.tenants-dir", node.folder / "tenants", "--config.expand-env", "--proxy.auth.hmac-secret-key", KEY]
     flags += ["--server.revoked-tokens-file", node.file("revoked", [{"sub": "eve", "tenant": "a"}])]
     node.start(*flags, *LOCAL, environment={"KEY_OF_B": KEY + "b"})
     for _ in range(2):
@@ -222,6 +222,12 @@ def test_errors_say_what_is_wrong_and_change_nothing(joined, machine, tmp_path):
     ]:
         done = piko("server", *words)
         assert done.returncode == 1 and text in done.stderr and contents() == before, (words, done.stderr)
+
+    theirs.cluster.config.write_text('{"admin.auth.hmac_secret_key": ""}')
+    done = theirs.run("backup", tmp_path / "unguarded")
+    assert done.returncode == 1 and "admin.auth" in done.stderr and contents() == before, done.stderr
+    theirs.cluster.config.write_text('{"log.level": "warn"}')
+    assert "has not loaded yet: log.level" in theirs.run("backup", tmp_path / "edited").stderr
 
     if subprocess.run(["unshare", "--mount", "true"], capture_output=True).returncode != 0:
         pytest.skip("a full disk needs a mount namespace")

@@ -46,6 +46,8 @@ struct StateCollector {
             values.texts["upstream.tenants_dir"] = [Self.tenantsFolder]
         }
         files[StoredSettings.nodeName] = values.yaml
+        // The server may read its key from another place.
+        if let key = node["records_key"]?.string { files[RecordsKey.fileName] = Array(key.utf8) }
         try compactRecords()
     }
 

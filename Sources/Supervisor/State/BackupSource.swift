@@ -5,6 +5,7 @@ import PikoConfig
 import PikoJSON
 import PikoNodeState
 import PikoReactor
+import PikoRecords
 import PikoServerSettings
 
 /// Answers the command `backup`.
@@ -38,7 +39,8 @@ final class BackupSource: NodeFeature {
         if let failure = parts.state.failure ?? parts.records.log.failure {
             throw ConfigError("the state folder is not up to date: \(failure); fix that, or back up another node")
         }
-        let stored = try StoredSettings(parts.invocation, environment: environment)
+        // A restore refuses the mistakes that a start tolerates, and by then nobody could correct them.
+        let stored = try StoredSettings(parts.invocation.strictly, environment: environment)
         let current: ServerConfig = try stored.load(read: FileContents.readFile)
         let workingFolder = ProgramEnvironment.workingDirectory ?? "/"
         let own = stored.own.resolvingPaths(in: workingFolder)
@@ -53,6 +55,7 @@ final class BackupSource: NodeFeature {
             "working_dir": .string(workingFolder), "home": .string(environment["HOME"] ?? ""),
             "settings": try SettingsBundle(own, read: FileContents.readFile).json, "in_state_dir": .object(kept),
             "environment": variables.map { .object($0.map { JSONMember($0, .string($1)) }) } ?? .null,
+            "records_key": .text(parts.records.key?.text),
             "not_in_effect": JSONValue(strings: Array(Self.differences(running, current).prefix(5))),
         ])
     }
