@@ -37,12 +37,9 @@ enum CLIMain {
         do throws(CommandFailure) {
             let text: String
             switch invocation.command {
-            case .serverSetup:
-                text = try SetupCommand.run(invocation)
-            case .serverRun where SetupCommand.isMeant(by: invocation):
-                text = try SetupCommand.run(invocation)
-            case .serverInvite:
-                return try InviteCommand.run(invocation)
+            case .serverSetup: text = try SetupCommand.run(invocation)
+            case .serverRun where SetupCommand.isMeant(by: invocation): text = try SetupCommand.run(invocation)
+            case .serverInvite: return try InviteCommand.run(invocation)
             case .serverInviteNode: text = try ClusterCommands.inviteNode(invocation)
             case .serverJoin: text = try JoinCommand.run(invocation)
             case .serverApply: return try ClusterCommands.apply(invocation)
@@ -60,7 +57,7 @@ enum CLIMain {
             case .serverStatusUpstreamEndpoints, .serverStatusClusterNodes, .serverStatusClusterNode, .serverStatusGossipNodes,
                 .serverStatusGossipNode, .serverStatusNode, .serverStatusWorkers, .serverStatusUpstreamTunnels,
                 .serverStatusUpstreamTraffic, .serverStatusClusterSummary, .serverStatusEndpoints, .serverStatusFailures, .serverUsage,
-                .serverStatusProblems, .serverStatusPorts:
+                .serverStatusProblems, .serverStatusPorts, .serverStatusRoutes, .serverStatus:
                 text = try StatusCommand.run(invocation)
             case .tokenCreate: text = try TokenCommand.create(invocation)
             case .tokenInspect: text = try TokenCommand.inspect(invocation)
@@ -90,8 +87,6 @@ enum CLIMain {
                     within: ControlCommand.changeTimeMax)
             case .serverDrain:
                 text = try ControlCommand.run("drain", invocation, [JSONMember("off", .bool(invocation.isOff))])
-            case .serverStatusRoutes, .serverStatus:
-                text = try StatusCommand.run(invocation)
             case .serverBackup: text = try BackupCommand.run(invocation)
             case .serverRestore: text = try RestoreCommand.run(invocation)
             case .serverCertificates: text = try CertificatesCommand.run(invocation)
