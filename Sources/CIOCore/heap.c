@@ -24,6 +24,9 @@
 #define QUIET_NS 20000000000ull
 /* The kernel may have to compact memory. The next page waits so many times as long as the last one took. */
 #define PAUSE_FACTOR 100u
+/* Free bytes that stay at the top of the heap. */
+#define SPARE_BYTES (2 << 20)
+#define BUSY_SPARE_BYTES (8 << 20)
 
 static struct {
     uintptr_t start; /* 0: no huge pages */
@@ -31,6 +34,16 @@ static struct {
     uint64_t events, counted_since, paused_until;
     uint64_t quiet_at; /* 0: not busy */
 } huge;
+
+/* Setting one threshold stops glibc from adjusting either. */
+static void set_thresholds(int spare_bytes) {
+#ifdef __GLIBC__
+    (void)mallopt(M_MMAP_THRESHOLD, 1 << 20);
+    (void)mallopt(M_TRIM_THRESHOLD, spare_bytes);
+#else
+    (void)spare_bytes;
+#endif
+}
 
 void cio_heap_follow_load(void) {
     /* MADV_COLLAPSE ignores the machine's setting. */
@@ -53,18 +66,25 @@ static void collapse_next(uint64_t now) {
     if (huge.next_page >= count || huge.next_page == HUGE_PAGES_MAX) huge.next_page = 0;
     (void)madvise((void *)(huge.start + huge.next_page++ * HUGE_BYTES), HUGE_BYTES, MADV_COLLAPSE);
     huge.paused_until = now + (cio_clock_monotonic() - now) * PAUSE_FACTOR;
+}
+
+/* glibc would shrink and grow the heap with every large response, and fault the same pages in again. */
+static void be_busy(uint64_t now) {
+    if (huge.quiet_at == 0) set_thresholds(BUSY_SPARE_BYTES);
     huge.quiet_at = now + QUIET_NS;
+    collapse_next(now);
 }
 
 uint64_t heap_note_load(uint32_t events, uint64_t now) {
     if (huge.start == 0) return UINT64_MAX;
     if ((huge.events += events) >= BUSY_EVENTS) {
-        if (now - huge.counted_since <= BUSY_NS) collapse_next(now);
+        if (now - huge.counted_since <= BUSY_NS) be_busy(now);
         huge.events = 0;
         huge.counted_since = now;
     }
     if (huge.quiet_at != 0 && huge.quiet_at <= now) {
         huge.quiet_at = 0;
+        set_thresholds(SPARE_BYTES);
         cio_heap_trim();
     }
     return huge.quiet_at == 0 ? UINT64_MAX : huge.quiet_at;
@@ -78,10 +98,4 @@ void cio_heap_trim(void) {
 #endif
 }
 
-void cio_heap_map_large_blocks(void) {
-#ifdef __GLIBC__
-    /* Setting one threshold stops glibc from adjusting either. It would keep the second at twice the first. */
-    (void)mallopt(M_MMAP_THRESHOLD, 1 << 20);
-    (void)mallopt(M_TRIM_THRESHOLD, 2 << 20);
-#endif
-}
+void cio_heap_map_large_blocks(void) { set_thresholds(SPARE_BYTES); }

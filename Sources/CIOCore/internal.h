@@ -374,8 +374,6 @@ uint64_t timed_expire(cio_loop *loop);
 
 /* heap.c: takes the events of the last turn. Returns when to call again at the latest. */
 uint64_t heap_note_load(uint32_t events, uint64_t now);
-/* reference_counts.c: call it before another thread runs Swift code. */
-void reference_counts_share(void);
 
 /* The slot's last completion has come in: closes and frees it if it is a zombie, goes on with a detach if not. */
 void slot_quiet(cio_loop *loop, struct slot *slot);
