@@ -177,6 +177,7 @@ def test_stack_on_request(new_node):
     for worker in node.workers():
         for _ in range(3):
             mark = node.mark()
+            wait_until(lambda: "(sleeping)" in Path(f"/proc/{worker}/status").read_text(), what="the worker to wait in its loop")
             os.kill(worker, signal.SIGUSR1)
             line = node.wait_log("stack of a worker", after=mark, pid=worker)
             assert line["level"] == "warn" and line["signal"] == signal.SIGUSR1
