@@ -44,7 +44,7 @@ package final class ServiceFlows {
     private var sockets: [FlowSocket?] = []
     private var lanes: [UInt64: ServiceLane] = [:]
     private var filled: [ServiceLane] = []
-    private var group: DatagramGroup?
+    private var watched: (group: DatagramGroup, reader: BatchReader)? { willSet { watched?.reader.close() } }
     private var addresses: [SocketAddress] = []
     private var problem: String? { didSet { if problem != oldValue { problemChanged(problem) } } }
     private lazy var ticker = CallbackTimer(context.loop) { [unowned self] in tick() }
@@ -81,7 +81,7 @@ package final class ServiceFlows {
     package func close() {
         use([])
         for lane in exchange(&lanes, with: [:]).values { lane.stream?.abort() }
-        group = nil
+        watched = nil
     }
 
     // MARK: Datagrams
@@ -94,14 +94,14 @@ package final class ServiceFlows {
         context.batch.send(datagram, on: socket.descriptor.raw)
     }
 
-    private func receive() {
-        guard let group else { return }
+    private func receive(from group: DatagramGroup) -> Int {
+        var total = 0
         let (batch, now) = (context.batch, context.now)
         batch.forEachReadable(in: group) { slot in
             guard slot < sockets.count, let socket = sockets[slot] else { return }
             guard let count = batch.receive(from: socket.descriptor.raw) else { return refused(slot, socket.address) }
             if count > 0, problem != nil { problem = nil }
-            context.count(.received, count)
+            total += count
             let lane = socket.lane
             if lane.isQueueEmpty { filled.append(lane) }
             for index in 0..<count {
@@ -112,6 +112,8 @@ package final class ServiceFlows {
             }
         }
         while let lane = filled.popLast() { lane.flush() }
+        context.count(.received, total)
+        return total
     }
 
     /// A flow that has had an answer keeps its socket, because the service may only be restarting. Others try the next address.
@@ -138,8 +140,7 @@ package final class ServiceFlows {
         let slot = table.insert(Flow(id: id, path: path, now: context.now))
         if slot == sockets.count { sockets.append(nil) }
         do throws(SystemError) {
-            if group == nil { group = try DatagramGroup(context.loop) { [unowned self] in receive() } }
-            if let group { sockets[slot] = FlowSocket(try group.connect(to: address, tag: slot), lane, address) }
+            sockets[slot] = FlowSocket(try group().connect(to: address, tag: slot), lane, address)
         } catch {
             _ = table.remove(slot)
             context.count(.sendFailed)
@@ -151,6 +152,13 @@ package final class ServiceFlows {
         context.flowCount += 1
         lane.flowCount += 1
         return slot
+    }
+
+    private func group() throws(SystemError) -> DatagramGroup {
+        if let watched { return watched.group }
+        let group = try DatagramGroup()
+        watched = (group, try BatchReader(context.loop, watching: group.descriptor.raw) { [self] in receive(from: group) })
+        return group
     }
 
     private func end(_ slot: Int) {
@@ -167,6 +175,6 @@ package final class ServiceFlows {
             lane.tidy()
             if lane.stream == nil, lane.flowCount == 0 { lanes[secret] = nil }
         }
-        if lanes.isEmpty { (sockets, group) = ([], nil) } else { ticker.schedule(after: .seconds(1)) }
+        if lanes.isEmpty { (sockets, watched) = ([], nil) } else { ticker.schedule(after: .seconds(1)) }
     }
 }

@@ -92,16 +92,10 @@ public final class DatagramBatch {
 
 /// Connected UDP sockets that take one handle of the loop together. Unlike a `ReadinessSource` for each, they need no rearming.
 public final class DatagramGroup {
-    fileprivate let descriptor: OwnedDescriptor
-    private let source: ReadinessSource
+    /// Readable while one of the sockets is.
+    public let descriptor: OwnedDescriptor
 
-    public init(_ loop: Loop, readable: @escaping () -> Void) throws(SystemError) {
-        let group = OwnedDescriptor(try cio_group_create().orThrow("watch UDP sockets"))
-        source = try ReadinessSource(loop, readable: group.raw, handler: readable)
-        descriptor = group
-    }
-
-    deinit { source.close() }
+    public init() throws(SystemError) { descriptor = OwnedDescriptor(try cio_group_create().orThrow("watch UDP sockets")) }
 
     /// A new socket, which leaves the group when it is closed.
     public func connect(to address: SocketAddress, tag: Int) throws(SystemError) -> OwnedDescriptor {

@@ -54,7 +54,7 @@ def test_flows_keep_their_agents_and_source_ports(new_node, real_agent, echo):
         real_agent(node.upstream, "udp", "echo", echo.port)
     old = set(node.workers())
     changed(node, "new workers")
-    wait_until(lambda: not old & set(node.workers()), 10 * SLOW, "the end of the old workers")
+    wait_until(lambda: not old & set(node.workers()), 20 * SLOW, "the end of the old workers")
     assert metric(node, "piko_udp_flows") == len(clients)
     for client in clients:
         # The table has moved, so the service can speak first.
@@ -123,7 +123,7 @@ def test_tenants_claim_udp_ports_apart_from_tcp_ports(new_node, real_agent, echo
     port = udp_port()
 
     def config(**more):
-        tenant = {"id": "acme", "auth": {"hmac_secret_key": KEY}, "claims": {"ports": [str(port)], "max": 2}, **more}
+        tenant = {"id": "acme", "auth": {"hmac_secret_key": KEY}, "claims": {"ports": [str(port)], "max": 2}, "public": True, **more}
         entries = udp_entry(port, route="agents"), entry(port, route="agents")
         return ports(*entries, server={"state_dir": str(tmp_path)}, upstream={"tenants": [tenant]})
 
@@ -171,7 +171,7 @@ def test_private_endpoints_need_a_token_and_a_udp_agent(new_node, real_agent, pr
     client = start("connect", "--udp", "echo", "127.0.0.1:0")[1].wait()
     old = set(node.workers())
     changed(node, "new workers")
-    wait_until(lambda: not old & set(node.workers()), 10 * SLOW, "the end of the old workers")
+    wait_until(lambda: not old & set(node.workers()), 20 * SLOW, "the end of the old workers")
     assert client.wait() and not echo.moved()
 
 

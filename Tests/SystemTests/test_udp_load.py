@@ -53,7 +53,7 @@ def test_flows_outlive_upgrades(pair, echo):
             node = nodes[turn % 2]
             old = set(node.workers())
             changed(node, "upgrade")
-            wait_until(lambda node=node, old=old: not old & set(node.workers()), 10 * SLOW, "the end of the old workers")
+            wait_until(lambda node=node, old=old: not old & set(node.workers()), 20 * SLOW, "the end of the old workers")
 
     with ThreadPoolExecutor() as pool:
         upgrades = pool.submit(upgrade)

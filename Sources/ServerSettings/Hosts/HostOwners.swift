@@ -122,7 +122,7 @@ public struct HostOwners {
     }
 
     private func tenant(thatMayClaim name: ClaimName) -> String? {
-        if case .port(let port) = name { return tenantPorts.first { $0.ports.contains(port) }?.tenant }
+        if let port = name.number { return tenantPorts.first { $0.ports.contains(port) }?.tenant }
         return tenantHosts[name.text] ?? HeldNames.domains(of: name.text).dropFirst().compactMap { tenantHosts["*." + $0] }.first
     }
 

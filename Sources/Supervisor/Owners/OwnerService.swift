@@ -195,7 +195,8 @@ final class OwnerService: NodeFeature {
     private func checkGrants(_ change: UserChange, of user: User) throws(OwnerError) {
         let wanted = HeldNames.exactNames(in: ClaimScope(hosts: change.hosts ?? [], ports: change.ports ?? []))
         for name in Set(wanted).subtracting(HeldNames.exactNames(in: user.scope)).sorted() {
-            let claimant = leases.store.book[name].map(\.endpoint.text).flatMap { HeldNames.firstWord(of: $0) == user.name ? nil : $0 }
+            let claims = [name, name.number.map(ClaimName.udpPort) ?? name].compactMap { leases.store.book[$0]?.endpoint.text }
+            let claimant = claims.first { HeldNames.firstWord(of: $0) != user.name }
             guard let owner = table.names.rival(of: user.name, for: name) ?? claimant.map({ "the endpoint \(VisibleText.escaping($0))" })
             else { continue }
             throw OwnerError(.conflict, field: name.isPort ? "ports" : "hosts", "\(name.phrase) belongs to \(owner); choose another one")

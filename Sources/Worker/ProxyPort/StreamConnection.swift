@@ -28,8 +28,6 @@ final class StreamConnection: EndpointClient {
     private var relay: Relay?
     /// Whether the client's connection ends with this stream.
     private(set) var hasOwnSocket = true
-    /// Whether the client is a UDP port of this worker.
-    var isLane = false
 
     /// Takes over the request's quota and its place at the agent.
     init(_ port: ProxyPort, _ request: RequestPhases, _ router: Router) {
@@ -55,8 +53,6 @@ final class StreamConnection: EndpointClient {
     }
 
     func revoke(_ error: HTTPError) -> Bool { relay?.abort() != nil }
-
-    func cut() { relay?.abort() }
 
     func countProgress() { if let relay { port.telemetry.usage?.add(request, relay.carriedBytes, since: &counted) } }
 

@@ -209,7 +209,6 @@ final class RawConnection: ChannelDelegate, EndpointClient, RouterClient {
     private func carry(_ service: StreamConnection.End) {
         summary.status = 101
         let stream = StreamConnection(port, request, router)
-        stream.isLane = !client.hasOwnSocket
         request.drawn = QuotaHold()
         if port.telemetry.accessLog.isEnabled { stream.log = (entry, []) }
         leave(isOpen: true)

@@ -7,6 +7,7 @@ import PikoMemory
 import PikoReactor
 import PikoTelemetry
 import PikoTransport
+import PikoWire
 
 /// A worker's part in UDP.
 final class UDPPorts {
@@ -55,12 +56,12 @@ final class UDPPorts {
 
     /// A lane never ends by itself, and would keep this worker for ever. Its port opens another stream at once.
     private func cutPassingStreams() {
+        defer { sweeper.schedule(after: .seconds(1)) }
         // An agent whose session is still here replaces its streams itself when it leaves, without loss.
         let held = Set(tunnels.open.lazy.filter { $0.offer?.offer.kind == .udp }.map(\.endpoint.name))
-        for stream in Array(proxy.connections.streams.values) where !stream.isLane {
-            guard let name = stream.request.target.endpoint?.name, proxy.leases.kind(of: name) == .udp, !held.contains(name) else { continue }
-            stream.cut()
+        for client in proxy.connections.clients where client.request.target.tcp != nil {
+            guard let name = client.request.target.endpoint?.name, proxy.leases.kind(of: name) == .udp else { continue }
+            if !held.contains(name) { _ = client.revoke(HTTPError(status: 503, reason: "draining", cause: .draining)) }
         }
-        leave()
     }
 }
