@@ -93,12 +93,13 @@ def test_users_devices_guards_and_certificates_survive_the_loss_of_the_machine(s
         "proxy": {"bind_addr": f"127.0.0.1:{port}", "access_log": {"disable": True}},
         "cluster": {"node_id": "old", "gossip": {"bind_addr": "127.0.0.1:0"}},
         "fleet": {"key_file": [old.file("fleet.key", KEY)]},
-        "endpoints": [{"match": "ada-private", "access": {"allow": ["192.0.2.0/24"]}}],
     }
     old.start("--domain", DOMAIN, "--config.path", old.file("server.yaml", settings), *LOCAL)
     issued(old.server, DOMAIN)
     ada, eve = old.invite("ada", "--host", "shop.test"), old.invite("eve")
     old.invite("--revoke", "eve")
+    old.file("server.yaml", {**settings, "endpoints": [{"match": "ada-private", "access": {"allow": ["192.0.2.0/24"]}}]})
+    succeeds("server", "reload", *old.control)
     (tmp_path / "enrol").write_text(succeeds("fleet", "key", "--key-file", old.folder / "fleet.key", "--prefix", "pump"))
 
     def agent(name, *flags):
@@ -223,9 +224,9 @@ def test_errors_say_what_is_wrong_and_change_nothing(joined, machine, tmp_path):
         done = piko("server", *words)
         assert done.returncode == 1 and text in done.stderr and contents() == before, (words, done.stderr)
 
-    theirs.cluster.config.write_text('{"admin.auth.hmac_secret_key": ""}')
-    done = theirs.run("backup", tmp_path / "unguarded")
-    assert done.returncode == 1 and "admin.auth" in done.stderr and contents() == before, done.stderr
+    theirs.cluster.config.write_text("upstream.bind_addr: 127.0.0.1:0")
+    done = theirs.run("backup", tmp_path / "mistaken")
+    assert done.returncode == 1 and "needs a fixed port" in done.stderr and contents() == before, done.stderr
     theirs.cluster.config.write_text('{"log.level": "warn"}')
     assert "has not loaded yet: log.level" in theirs.run("backup", tmp_path / "edited").stderr
 

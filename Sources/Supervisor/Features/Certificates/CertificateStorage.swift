@@ -106,7 +106,7 @@ class CertificateStorage {
 
     /// Excludes the nodes that don't see this folder's locks. `done` gets the name's turn and then the account's, or nil if another
     /// node has one of them.
-    func takeTurn(for name: String, _ done: @escaping ([Turn]?) -> Void) { done([]) }
+    func takeTurn(for name: String, _ done: @escaping ([OrderTurn]?) -> Void) { done([]) }
 
     private func lockPath(_ name: String) -> String { "\(folder)/locks/\(StorageItem.fileName(name))" }
 

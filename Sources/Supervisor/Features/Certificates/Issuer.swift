@@ -77,7 +77,7 @@ final class Issuer {
         }
     }
 
-    private func start(_ name: String, _ config: ACMEConfig, _ turns: [Turn], now: UnixTime) throws(SystemError) {
+    private func start(_ name: String, _ config: ACMEConfig, _ turns: [OrderTurn], now: UnixTime) throws(SystemError) {
         try storage.prepare()
         guard let lock = try storage.lock(name) else { return hold(name, for: .seconds(2)) }
         cache.reload(name)

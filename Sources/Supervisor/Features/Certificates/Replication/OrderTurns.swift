@@ -6,7 +6,7 @@ import PikoReactor
 import PikoText
 
 /// Lasts for as long as it lives.
-final class Turn {
+final class OrderTurn {
     private let release: () -> Void
 
     init(release: @escaping () -> Void) { self.release = release }
@@ -42,7 +42,7 @@ final class OrderTurns {
 
     /// `done` gets a turn for each subject, or nil. All nodes must agree on the records at `keys`, because the last holder's result may
     /// still be on its way.
-    func request(_ subjects: [String], keys: [String], _ done: @escaping ([Turn]?) -> Void) {
+    func request(_ subjects: [String], keys: [String], _ done: @escaping ([OrderTurn]?) -> Void) {
         guard !isAsking, table.request(subjects) else { return done(nil) }
         let peers = records.peers
         silentSince = silentSince.filter { peers.contains($0.key) }
@@ -61,7 +61,7 @@ final class OrderTurns {
         }
     }
 
-    private func conclude(_ subjects: [String], keys: [String], _ answers: [JSONValue]) -> [Turn]? {
+    private func conclude(_ subjects: [String], keys: [String], _ answers: [JSONValue]) -> [OrderTurn]? {
         isAsking = false
         let (now, own) = (SystemClock.now, digest(keys))
         let isFree = answers.allSatisfy { $0["free"] == .bool(true) }
@@ -72,6 +72,6 @@ final class OrderTurns {
         differentSince[matter] = differs ? differentSince[matter] ?? now : nil
         let doubts = Array(silentSince.values) + [differentSince[matter]].compactMap { $0 }
         guard table.conclude(isPermitted: isFree && doubts.allSatisfy { now - $0 > Self.patience }) else { return nil }
-        return subjects.map { subject in Turn { [self] in table.release(subject) } }
+        return subjects.map { subject in OrderTurn { [self] in table.release(subject) } }
     }
 }

@@ -92,7 +92,7 @@ final class ReplicatedStorage: CertificateStorage {
 
     override var isBusy: Bool { turns.isAsking || !records.isCaughtUp }
 
-    override func takeTurn(for name: String, _ done: @escaping ([Turn]?) -> Void) {
+    override func takeTurn(for name: String, _ done: @escaping ([OrderTurn]?) -> Void) {
         let items: [StorageItem] = [.certificate(name), .state(name), .account]
         turns.request(isRegistered ? [name] : [name, TurnTable.account], keys: items.map { key($0.path) }, done)
     }
