@@ -49,23 +49,25 @@ struct StoredTenant {
 /// All of them, and why some are not in effect.
 struct TenantRecords {
     private var entries: [String: (stored: StoredTenant, config: Result<TenantConfig, APIError>)] = [:]
+    private var order: [(created: UInt64, id: String)] = []
     /// By ID, since the last `adding`.
     private(set) var problems: [String: String] = [:]
 
     init(_ map: RecordMap) { for record in map.records(of: .tenant) { read(record.key.name, from: map) } }
 
     /// The oldest first. Of two tenants that contradict each other, every node keeps the first.
-    var all: [StoredTenant] { entries.values.map(\.stored).sorted { ($0.created, $0.id) < ($1.created, $1.id) } }
+    var all: [StoredTenant] { order.compactMap { self[$0.id] } }
 
     subscript(id: String) -> StoredTenant? { entries[id]?.stored }
 
     /// Takes a tenant's current records.
     mutating func read(_ id: String, from map: RecordMap) {
-        entries[id] = nil
+        if entries.removeValue(forKey: id) != nil { order.removeAll { $0.id == id } }
         guard let json = map.value(RecordKey(.tenant, id)).flatMap(JSONValue.init(document:)) else { return }
         var tenant = StoredTenant(id: id, name: json.text("name"), created: UInt64(json.number("created")), note: json.text("note"))
         tenant.settings = TenantDocument(json["settings"] ?? .null)
         tenant.isSuspended = map.value(tenant.suspensionKey) != nil
+        order.insert((tenant.created, id), at: order.lastIndex { $0 < (tenant.created, id) }.map { $0 + 1 } ?? 0)
         entries[id] = (tenant, Result { () throws(APIError) in try tenant.config() })
     }
 
