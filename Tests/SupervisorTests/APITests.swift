@@ -67,8 +67,8 @@ import Testing
 
     @Test func knowsPublicAddresses() {
         let inner = "0.0.0.0 10.1.2.3 100.64.0.1 127.0.0.1 169.254.1.1 172.31.0.1 192.168.0.1 255.255.255.255 :: ::1 fd00::1 fe80::1"
-        for text in inner.split(separator: " ") + ["::ffff:10.0.0.1", "64:ff9b::a00:1", "2002:a00:1::"] {
-            #expect(IPAddress(text: String(text))?.isPublic == false, "\(text)")
+        for text in inner.split(separator: " ").map({ String($0) }) + ["::ffff:10.0.0.1", "64:ff9b::a00:1", "2002:a00:1::"] {
+            #expect(IPAddress(text: text)?.isPublic == false, "\(text)")
         }
         for text in ["11.0.0.0", "172.32.0.0", "2a00::"] { #expect(IPAddress(text: text)?.isPublic == true) }
     }

@@ -1,4 +1,5 @@
 """/api/v1 at one node: who may do what, bad input, lists, the audit log, and the commands."""
+# ruff: noqa: F811
 
 import contextlib
 import csv

@@ -1,4 +1,5 @@
 """Tenants that come through the API: in a cluster, beside users and files, and over reloads, upgrades and restarts."""
+# ruff: noqa: F811
 
 import json
 import signal
@@ -10,10 +11,11 @@ from threading import Event
 import pytest
 
 from peer.http1 import wait_until
-from programs import SLOW
+from programs import BIN, SLOW
 from support.api import Api, admin_of, admin_port, new_key
 from support.domain import DEADLINE, piko, succeeds
 from support.fleets import fleet, web  # noqa: F401
+from support.releases import VERSION_0_3_0, built
 from support.tokens import SECRET, bearer, token
 from support.users import team  # noqa: F401
 
@@ -118,6 +120,23 @@ def test_tenants_and_changes_survive_reloads_upgrades_and_restarts(team, program
     node.start()
     assert node.get("web", headers=[("x-piko-tenant-id", "t0")]).status == 403
     wait_until(lambda: node.get("web.acme").status == 200, DEADLINE)
+
+
+@pytest.mark.soak
+def test_a_rollback_closes_stored_tenants_and_loses_none(team, program, web):
+    node = team.add()
+    api = admin_of(node)
+    api("PUT", "tenants/acme", {"domains": ["acme.localhost"]})
+    agent_token, client = api.token("acme"), bearer(api.token("acme", role="client"))
+    agent = node.agent(program, agent_token, "http", "web", web, "--connect.tenant-id", "acme")
+    succeeds("server", "upgrade", "--binary", built(VERSION_0_3_0) / "piko", *node.control)
+    assert node.get("web.acme").status >= 400
+    assert "too old" in piko("tenants", "list", *node.control).stderr
+    agent.kill()
+    succeeds("server", "upgrade", "--binary", BIN / "piko", *node.control)
+    node.agent(program, agent_token, "http", "web", web, "--connect.tenant-id", "acme")
+    assert node.get("web.acme", headers=client).status == 200
+    assert api.names("tenants") == ["acme"]
 
 
 def test_a_file_wins_and_is_read_only(team, tmp_path):

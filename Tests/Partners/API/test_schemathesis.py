@@ -1,4 +1,5 @@
 """schemathesis sends what the OpenAPI document allows, and what it forbids, to one node of three."""
+# ruff: noqa: F811
 
 import json
 import os

@@ -1,5 +1,7 @@
 """A tenant that comes through the API. Each change goes to a random node."""
 
+from collections.abc import Callable, Iterator
+
 from programs import BIN
 
 from ..agents import Agent
@@ -34,16 +36,16 @@ class StoredTenant(Feature):
         site.agents[TENANT] = Agent(site, TENANT, TENANT, lambda: listeners)
         site.agents[TENANT].wait_connected()
 
-    def probes(self):
+    def probes(self) -> list[Probe]:
         return [Probe("stored tenant", self.suspension.probe)] if self.is_possible else []
 
-    def actions(self):
+    def actions(self) -> list[Callable[[], Iterator[None]]]:
         return [self.suspend_stored_tenant] if self.is_possible else []
 
     def write(self) -> None:
         self.api(self.site.dice.choice(ADDRESSES))("PATCH", f"tenants/{TENANT}", {"suspended": self.suspension.is_closed})
 
-    def suspend_stored_tenant(self):
+    def suspend_stored_tenant(self) -> Iterator[None]:
         self.suspension.switch(True, self.write)
         yield
         self.suspension.switch(False, self.write)
