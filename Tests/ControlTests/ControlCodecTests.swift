@@ -150,6 +150,7 @@ private let rows: [Row] = [
     Row(name: "revoked-last", sender: .supervisor, message: .revoked([], last: true)),
     Row(name: "host-routes", sender: .supervisor, message: .hostRoutes(["a.test=a", "b.test/c=d/"])),
     Row(name: "leases", sender: .supervisor, message: .leases),
+    Row(name: "port-returned", sender: .worker, message: .portLoan(PortLoan(.returned, "[::]:53"))),
     Row(name: "offers", sender: .worker, message: .offers),
     Row(name: "applied", sender: .worker, message: .applied(generation: 9)),
     Row(name: "inquire", sender: .supervisor, message: .inquire(request: 9, path: "tunnels")),

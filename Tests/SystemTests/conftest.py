@@ -44,6 +44,7 @@ ON_ONE_TRANSPORT = {
     "test_edge", "test_ending_access", "test_everything", "test_failure_causes", "test_first_steps", "test_forward_hints", "test_grpc",
     "test_host_header", "test_http2", "test_max_forwards", "test_orphans", "test_rates", "test_saved_files", "test_security_rows",
     "test_service_manager", "test_status", "test_tenants", "test_tls", "test_tls_entrance", "test_tls_upgrades", "test_usage",
+    "test_udp",
 }
 
 

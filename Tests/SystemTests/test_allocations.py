@@ -13,6 +13,8 @@ import programs
 from peer import agent as agents
 from peer import http1
 from programs import command_of
+from support.tcp_ports import ports
+from support.udp import Client, echo, udp_entry, udp_port  # noqa: F401
 
 HERE = Path(__file__).parent
 COMPILER = shutil.which("clang") or shutil.which("cc")
@@ -33,6 +35,20 @@ def counting(tmp_path_factory):
         return struct.unpack("<Q", (folder / str(pid)).read_bytes())[0]
     # A release build has its runtime inside, which can't find the program that prints a backtrace, and says so.
     return {"LD_PRELOAD": str(library), "PIKO_CHILD_ALLOCATIONS": str(folder), "SWIFT_BACKTRACE": "enable=no"}, read
+
+
+def test_datagrams_allocate_nothing(new_node, real_agent, echo, counting, monkeypatch):
+    monkeypatch.setattr(programs, "BIN", Path(RELEASE))
+    (environment, read), port = counting, udp_port()
+    node = new_node(workers=1, config=ports(udp_entry(port, endpoint_id="echo")), environment=environment)
+    pids = [*node.workers(), real_agent(node.upstream, "udp", "echo", echo.port, environment=environment).pid]
+    client, counts = Client(port).wait(), []
+    for _ in range(10):
+        before = [read(pid) for pid in pids]
+        for _ in range(100):
+            client.wait()
+        counts.append([read(pid) - count for pid, count in zip(pids, before)])
+    assert min(map(sum, counts)) < 2, f"allocations of the worker and the agent per 100 datagrams: {counts}"
 
 
 @pytest.mark.parametrize("method, body", [("GET", b""), ("POST", b"x" * 100)])

@@ -130,7 +130,7 @@ LET_THROUGH = """
     writev splice close shutdown getpeername getsockname getsockopt ppoll poll pipe2 eventfd2 timerfd_create timerfd_settime
     timerfd_gettime memfd_create ftruncate fstat pread64 pwrite64 lseek dup munmap mremap madvise brk futex clock_gettime
     clock_getres gettimeofday clock_nanosleep getrandom sched_yield sched_getaffinity sysinfo getpid gettid restart_syscall
-    rt_sigreturn rt_sigaction rt_sigprocmask sigaltstack exit exit_group mmap mprotect prlimit64 openat open accept4 recvmmsg
+    rt_sigreturn rt_sigaction rt_sigprocmask sigaltstack exit exit_group mmap mprotect prlimit64 openat open accept4 recvmmsg sendmmsg
 """.split()
 
 

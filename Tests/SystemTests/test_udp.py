@@ -83,6 +83,21 @@ def test_flows_outlive_an_agents_reload_and_a_services_restart(new_node, program
     assert again.sources == echo.sources
 
 
+@pytest.mark.parametrize(
+    "entries, says",
+    [
+        ([udp_entry(5353, route="sni")], "a UDP port can't have"),
+        ([udp_entry(5353, endpoint_id="a"), udp_entry(5353, endpoint_id="b")], "overlaps proxy.ports.0"),
+        ([udp_entry(8003, endpoint_id="a")], "is taken by cluster.gossip.bind_addr"),
+        ([udp_entry(8000, endpoint_id="a")], None),
+    ],
+)
+def test_mistakes_in_udp_ports(program, tmp_path, entries, says):
+    (tmp_path / "server.yaml").write_text(ports(*entries))
+    check = program("server", "check", "--config.path", tmp_path / "server.yaml")
+    assert check.wait() == bool(says) and (says or "") in check.log + check.output
+
+
 def test_limits_and_address_rules_follow_reloads(new_node, real_agent, echo):
     port = udp_port()
     node = new_node(config=ports())

@@ -43,7 +43,7 @@ def test_each_client_gets_its_own_datagrams_whole(pair, echo):
     assert crowd.loss < scaled(0.01, 0.2)
 
 
-@pytest.mark.also_tls
+@pytest.mark.parametrize("security", [pytest.param("plain", marks=pytest.mark.soak), "tls"])
 def test_flows_outlive_upgrades(pair, echo):
     *nodes, _, port = pair
     crowd = Crowd(port, scaled(1000, 50))

@@ -17,6 +17,9 @@ proxy:
     #disable: false
     # The share of requests that is logged. What fails or is cut always is.
     #sample: 1
+  # More ports for TCP and UDP clients. See ports.md.
+  #ports:
+    #- {bind_addr: ":51820", protocol: udp, endpoint_id: vpn}
   # With a certificate the port speaks TLS.
   #tls:
     #cert: /etc/piko/site.pem

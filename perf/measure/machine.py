@@ -53,7 +53,7 @@ def build_tools(folder, with_tls=False):
     compiler = shutil.which("clang") or shutil.which("cc")
     if compiler is None:
         raise Failure("no C compiler")
-    tools = {"load": ["load.c", "load_options.c"], "service": ["service.c"], "tunnels": ["tunnels.c"]}
+    tools = {"load": ["load.c", "load_options.c"], "service": ["service.c"], "tunnels": ["tunnels.c"], "udp": ["udp.c"]}
     if with_tls:
         tools.update(tls_load=["tls_load.c"], browsers=["browsers.c"])
     for name, files in tools.items():

@@ -32,6 +32,12 @@ def tcp_sockets():
     return {f"socket:[{row[9]}]": tuple(row[1:4]) for row in rows}
 
 
+def flow_sockets():
+    """Connected UDP sockets. An agent keeps those of a restarted node's flows for two minutes."""
+    rows = [line.split() for line in Path("/proc/net/udp").read_text().splitlines()[1:]]
+    return {f"socket:[{row[9]}]" for row in rows if row[3] == ESTABLISHED}
+
+
 def kind_of(pid):
     """The program and its first word, such as `piko-worker` or `piko acme-dns`."""
     return " ".join(word for word in command_of(pid).split()[:2] if not word.startswith("-"))
@@ -68,7 +74,8 @@ class Leaks:
 
     def extra_descriptors(self):
         names, sockets = self.processes(), tcp_sockets()
-        held = {pid: list(descriptors(pid).values()) for pid in names}
+        flows = flow_sockets()
+        held = {pid: [one for one in descriptors(pid).values() if one not in flows] for pid in names}
         connections = {pid: [sockets[one] for one in own if one in sockets and sockets[one][2] != LISTENING] for pid, own in held.items()}
         ends = {one[:2] for own in connections.values() for one in own}
         for pid, name in names.items():

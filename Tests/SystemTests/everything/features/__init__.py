@@ -13,7 +13,8 @@ from .routes import Routes
 from .rules import Rules
 from .tenants import Tenants
 from .tokens import Tokens
+from .udp import UDP
 from .usage import Usage
 
 FEATURES = [Certificates, Tenants, Protocols, Routes, Tokens, Usage, Rules, Login, ForwardAuth, AgentGuards, Ports, Claims, Devices, Records]
-FEATURES += [StoredTenant]
+FEATURES += [StoredTenant, UDP]
