@@ -53,7 +53,8 @@ int main(int count, char **words) {
     require(count == 7, "reading the arguments");
     address.sin_port = htons((uint16_t)atoi(words[1]));
     long bytes = atol(words[2]), rate = atol(words[3]), burst = atol(words[4]), clients = atol(words[6]);
-    require(bytes >= 16 && bytes <= 65507 && burst > 0 && rate > burst && clients > 0 && clients <= CLIENTS_MAX, "checking the arguments");
+    require(bytes >= 16 && bytes <= 65507 && burst > 0 && rate > burst && clients > 0 && clients <= CLIENTS_MAX,
+            "checking the arguments");
     int sockets[CLIENTS_MAX], poller = epoll_create1(0), timer = timerfd_create(CLOCK_MONOTONIC, 0);
     for (long index = 0; index < clients; index++) {
         sockets[index] = socket(AF_INET, SOCK_DGRAM | SOCK_NONBLOCK, 0);

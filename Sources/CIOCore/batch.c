@@ -1,5 +1,5 @@
-/* Datagrams in batches, for UDP tunnels. One system call receives or sends many, on either backend. All sockets of a thread share one
- * batch, so a socket holds no memory of its own.
+/* Datagrams in batches, for UDP tunnels. One system call receives or sends many, on either backend. All sockets of a thread share
+ * one batch, so a socket holds no memory of its own.
  */
 #include "ciocore.h"
 

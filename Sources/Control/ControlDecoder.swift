@@ -122,17 +122,9 @@ extension ControlMessage {
 
     private static func clients(_ bytes: Span<UInt8>, _ cursor: inout Cursor) throws(ControlError) -> ControlMessage {
         let listener = try cursor.listener(bytes)
-        let came = try peers(bytes, &cursor)
-        let went = try peers(bytes, &cursor)
+        let came = try cursor.peers(bytes)
+        let went = try cursor.peers(bytes)
         return .clients(listener: listener, came: came, went: went)
-    }
-
-    private static func peers(_ bytes: Span<UInt8>, _ cursor: inout Cursor) throws(ControlError) -> [PeerAddress] {
-        let count = Int(try cursor.u16(bytes))
-        guard count <= ControlLimits.clientsMax else { throw .oversized }
-        var list: [PeerAddress] = []
-        for _ in 0..<count { list.append(try cursor.peer(bytes)) }
-        return list
     }
 
     private static func fromWorker(
@@ -150,9 +142,7 @@ extension ControlMessage {
         case .unregister:
             let tunnel = try cursor.u64(bytes)
             return .unregister(tunnel: tunnel, endpoint: try cursor.endpoint(bytes))
-        case .portLoan:
-            guard let step = PortLoan.Step(rawValue: try cursor.u8(bytes)) else { throw .invalidValue }
-            return .portLoan(PortLoan(step, try cursor.text(bytes, max: ControlLimits.endpointBytesMax)))
+        case .portLoan: return .portLoan(try cursor.portLoan(bytes))
         case .lookup: return .lookup(endpoint: try cursor.endpoint(bytes))
         case .statusRequest:
             let request = try cursor.u64(bytes)
@@ -318,6 +308,19 @@ typealias Cursor = ByteReader<ControlError>
 
 /// Reads the value types of the control protocol.
 extension Cursor {
+    fileprivate mutating func peers(_ bytes: Span<UInt8>) throws(ControlError) -> [PeerAddress] {
+        let count = Int(try u16(bytes))
+        guard count <= ControlLimits.clientsMax else { throw .oversized }
+        var list: [PeerAddress] = []
+        for _ in 0..<count { list.append(try peer(bytes)) }
+        return list
+    }
+
+    fileprivate mutating func portLoan(_ bytes: Span<UInt8>) throws(ControlError) -> PortLoan {
+        guard let step = PortLoan.Step(rawValue: try u8(bytes)) else { throw .invalidValue }
+        return PortLoan(step, try text(bytes, max: ControlLimits.endpointBytesMax))
+    }
+
     fileprivate mutating func revoked(_ bytes: Span<UInt8>) throws(ControlError) -> [RevokedToken] {
         let count = Int(try u16(bytes))
         guard count <= ControlLimits.revokedMax else { throw .oversized }

@@ -23,7 +23,7 @@ package final class DatagramPort {
     private let isIPv6: Bool
     private var source: BatchReader?
     #if !DEBUG
-        @safe @exclusivity(unchecked)
+    @safe @exclusivity(unchecked)
     #endif
     private var table = FlowTable()
     private var keys: FlowKeys?

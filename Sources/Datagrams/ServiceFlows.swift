@@ -37,7 +37,7 @@ package final class ServiceFlows {
     /// Tells this agent from others of the endpoint.
     private let number = Random.number() | 1
     #if !DEBUG
-        @safe @exclusivity(unchecked)
+    @safe @exclusivity(unchecked)
     #endif
     private var table = FlowTable()
     /// By the table's slots.

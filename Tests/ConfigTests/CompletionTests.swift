@@ -28,9 +28,9 @@ import Testing
         ("server --proxy.access-log.disable dr", "drain"),
         ("server --proxy.access-log.disable=", "--proxy.access-log.disable=true --proxy.access-log.disable=false"),
         ("server drain --o", "--off"), ("server status cluster nodes --status ", "active draining unreachable left"),
-        ("server status workers --output ", "yaml json table csv original"), ("agent --config.path f ", "start http tcp tls check diagnose requests replay password"),
+        ("server status workers --output ", "yaml json table csv original"), ("agent --config.path f ", "start http tcp tls udp check diagnose requests replay password"),
         ("agent --config.path ", "a path"), ("agent -", "--help --version"), ("agent http e ", ""), ("agent http e 3000 ", ""),
-        ("forward ", "start tcp check"), ("forward 3000 ", ""), ("forward 3000 t", ""), ("forward -- s", "start"), ("agent http -- --", ""),
+        ("forward ", "start tcp udp check"), ("forward 3000 ", ""), ("forward 3000 t", ""), ("forward -- s", "start"), ("agent http -- --", ""),
         ("server --nothing-like-it=", ""), ("server --nothing-like-it che", "check"), ("server - ", ""), ("server che", "check"),
     ]
 
@@ -38,7 +38,7 @@ import Testing
     func offers(row: Int) { #expect(words(Self.rows[row].0) == Self.rows[row].1, "\(Self.rows[row].0)") }
 
     @Test func theAgentAloneHasItsOwnPart() {
-        #expect(words("", of: Commands.agentProgram) == "login logout status http tcp tls connect agent forward bench completion")
+        #expect(words("", of: Commands.agentProgram) == "login logout status http tcp tls udp connect agent forward bench completion")
         #expect(words("agent http e 1 --acc", of: Commands.agentProgram).hasPrefix("--access-log.level --access-log.disable"))
         #expect(Completion.answer(["complete-words", "b"], in: Commands.agentProgram) == "words\nbench\tMeasure a server\n")
     }

@@ -268,6 +268,7 @@ private func failure(_ bytes: [UInt8], from sender: ControlParty) -> ControlErro
     @Test(arguments: rows) private func refusesOtherSenders(_ row: Row) {
         for sender in [ControlParty.supervisor, .worker, .sibling] where sender != row.sender {
             if case .hello = row.message { continue }
+            if case .portLoan = row.message, sender == .supervisor { continue }
             let bytes = encoded(row.message, row.fields)
             #expect(failure(bytes, from: sender) == .unexpectedType(UInt16(bytes[0])))
         }

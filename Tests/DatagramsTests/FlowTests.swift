@@ -62,7 +62,9 @@ private func flow(_ address: UInt32, _ port: UInt16, now: UInt64 = 0) -> Flow {
     @Test func aFlowKeepsItsNumberInEveryVersion() { #expect(flow(2, 53).id == 0x5dc3_afb3_840c_4b00) }
 
     @Test func readsTheFirstSavedFormat() throws {
-        let words: [UInt64] = [1, keys.secret(ofLane: 0), 3, 5, 7, 9, 0, 0xffff_0000_0002, 0, 0xffff_0000_0001, 53 << 16 | 4, 10, 20, 30, 40]
+        let words: [UInt64] = [
+            1, keys.secret(ofLane: 0), 3, 5, 7, 9, 0, 0xffff_0000_0002, 0, 0xffff_0000_0001, 53 << 16 | 4, 10, 20, 30, 40,
+        ]
         let bytes = words.flatMap { word in (0..<8).map { UInt8(truncatingIfNeeded: word >> (56 - 8 * $0)) } }
         let (read, foreign) = (SavedFlows(bytes.span, keys, now: 99), SavedFlows(bytes.span, FlowKeys(Array(0..<64)), now: 99))
         let saved = try #require(read)

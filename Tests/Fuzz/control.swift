@@ -49,9 +49,10 @@ enum ControlFuzz {
     private static func failureOfOthers(_ message: ControlMessage, _ bytes: [UInt8], from sender: Int) -> String? {
         var isGreeting = false
         if case .hello = message { isGreeting = true }
+        let goesBothWays = if case .portLoan = message { true } else { message == .login }
         for other in parties.indices where other != sender {
             let result = decoded(bytes, from: parties[other])
-            let isAllowed = isGreeting || (message == .login && parties[other] != .sibling)
+            let isAllowed = isGreeting || (goesBothWays && parties[other] != .sibling)
             let wanted: Result<ControlMessage, ControlError> = isAllowed ? .success(message) : .failure(.unexpectedType(UInt16(bytes[0])))
             if result != wanted { return "from another it is \(result)" }
         }

@@ -3,7 +3,7 @@
 // Input: the size of the pieces, then a stream. However it is split, the reader must find what a plain reading of the whole finds.
 
 #if !FUZZING
-    import PikoDatagrams
+import PikoDatagrams
 #endif
 
 enum FrameFuzz {
@@ -36,9 +36,9 @@ enum FrameFuzz {
 }
 
 #if FUZZING
-    @_cdecl("LLVMFuzzerTestOneInput")
-    public func fuzzFrames(_ bytes: UnsafePointer<UInt8>, _ count: Int) -> Int32 {
-        if let failure = FrameFuzz.failure(of: Array(UnsafeBufferPointer(start: bytes, count: count))) { fatalError(failure) }
-        return 0
-    }
+@_cdecl("LLVMFuzzerTestOneInput")
+public func fuzzFrames(_ bytes: UnsafePointer<UInt8>, _ count: Int) -> Int32 {
+    if let failure = FrameFuzz.failure(of: Array(UnsafeBufferPointer(start: bytes, count: count))) { fatalError(failure) }
+    return 0
+}
 #endif

@@ -1,5 +1,7 @@
 """UDP ports, claims, rules and limits, `forward udp`, and what keeps a flow's source port."""
 
+# ruff: noqa: F811
+
 import json
 import os
 import signal
@@ -188,6 +190,20 @@ def test_private_endpoints_need_a_token_and_a_udp_agent(new_node, real_agent, pr
     changed(node, "new workers")
     wait_until(lambda: not old & set(node.workers()), 20 * SLOW, "the end of the old workers")
     assert client.wait() and not echo.moved()
+
+
+@pytest.mark.soak
+def test_a_thousand_ports_move_in_an_upgrade(new_node, real_agent, echo, tmp_path):
+    host, upstream = f"127.9.{os.getpid() % 250}.1", {"auth": {"hmac_secret_key": KEY}}
+    config = ports(udp_entry("12000-12999", host, route="agents"), server={"state_dir": str(tmp_path)}, upstream=upstream)
+    node = new_node(workers=4, config=config)
+    real_agent(node.upstream, "udp", "echo", echo.port, "--port", 12999, "--connect.token", token(KEY, piko=ALL))
+    client, before, old = Client(12999, host).wait(), node.descriptor_counts(), set(node.workers())
+    changed(node, "upgrade")
+    wait_until(lambda: not old & set(node.workers()), 20 * SLOW, "the end of the old workers")
+    assert client.wait() and not echo.moved() and metric(node, "piko_udp_flows_total") == 1
+    assert all(Client(port, host).is_dropped(node, "no_tunnel") for port in range(12000, 12999, 37))
+    node.assert_descriptors_return_to(before, more=40)
 
 
 @pytest.mark.soak

@@ -1,5 +1,7 @@
 """UDP under load: whole datagrams for their owners, upgrades, a stalled agent and a flood of addresses."""
 
+# ruff: noqa: F811
+
 import os
 import signal
 import socket

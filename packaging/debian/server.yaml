@@ -17,9 +17,8 @@ proxy:
     #disable: false
     # The share of requests that is logged. What fails or is cut always is.
     #sample: 1
-  # More ports for TCP and UDP clients. See ports.md.
-  #ports:
-    #- {bind_addr: ":51820", protocol: udp, endpoint_id: vpn}
+  # More ports for TCP and UDP clients, such as {bind_addr: ":51820", protocol: udp, endpoint_id: vpn}. See ports.md.
+  #ports: []
   # With a certificate the port speaks TLS.
   #tls:
     #cert: /etc/piko/site.pem

@@ -103,7 +103,8 @@ struct ScreenState {
         let udp = listener.isUDP ? " --udp" : ""
         if !listener.isHTTP, let profile: String = Profile.name(ofTokenFile: connect.token.file) {
             if let address: String = listener.passThroughAddress { return Fact("Address", address, .strong) }
-            return Fact("Try", "piko connect \(listener.endpoint) 9000\(udp)" + (profile == "default" ? "" : " --profile \(profile)"), .strong)
+            return Fact(
+                "Try", "piko connect \(listener.endpoint) 9000\(udp)" + (profile == "default" ? "" : " --profile \(profile)"), .strong)
         }
         let url: String = listener.clientURL ?? ServerURL(host: server.host, port: 8000, isSecure: server.isSecure).settingText
         let tenant: String = connect.token.tenantID

@@ -28,7 +28,9 @@ public struct ListenerClaims: Equatable, Sendable {
         """)
 
     func validate(_ path: String, _ kind: ListenerProtocol) throws(ConfigError) {
-        if kind == .http, !port.isEmpty { throw ConfigError("\(path).port: applies only to tcp, tls and udp listeners; use hosts for HTTP") }
+        if kind == .http, !port.isEmpty {
+            throw ConfigError("\(path).port: applies only to tcp, tls and udp listeners; use hosts for HTTP")
+        }
         if kind == .udp, !hosts.isEmpty { throw ConfigError("\(path).hosts: datagrams name no host; use port for UDP") }
         if hosts.count > EndpointOffer.hostsMax {
             throw ConfigError("\(path).hosts: has more than \(EndpointOffer.hostsMax) hosts; spread them over several listeners")

@@ -27,7 +27,7 @@ data:
       level: "info"
     proxy:
       bind_addr: ":8000"
-      ports: [{"bind_addr":":5432","endpoint_id":"database"},{"bind_addr":":8443","route":"sni"},{"bind_addr":":20000-20002","route":"agents"}]
+      ports: [{"bind_addr":":5432","endpoint_id":"database"},{"bind_addr":":8443","route":"sni"},{"bind_addr":":20000-20002","route":"agents"},{"bind_addr":":5353","endpoint_id":"dns","protocol":"udp"},{"bind_addr":":20000-20001","protocol":"udp","route":"agents"}]
       public_url: "https://*.piko.example.com"
     server:
       control_socket: "/run/piko/server.sock"
@@ -105,6 +105,11 @@ spec:
         - port: 20000
           endPort: 20002
           protocol: TCP
+        - port: 5353
+          protocol: UDP
+        - port: 20000
+          endPort: 20001
+          protocol: UDP
     # Prometheus and people. The kubelet's probes come from the pod's own machine, which is always let in.
     - ports:
         - port: 8002
@@ -237,6 +242,18 @@ spec:
     - name: agents-20002
       port: 20002
       targetPort: 20002
+    - name: dns
+      port: 53
+      targetPort: 5353
+      protocol: UDP
+    - name: games-20000
+      port: 20000
+      targetPort: 20000
+      protocol: UDP
+    - name: games-20001
+      port: 20001
+      targetPort: 20001
+      protocol: UDP
 ---
 # Source: piko/templates/services.yaml
 apiVersion: v1
@@ -323,7 +340,7 @@ spec:
       annotations:
         # A ConfigMap's change is read on SIGHUP only, when somebody tells the server; so new pods read it instead. Secrets are not in
         # it: the server notices by itself when their files change (keys of gossip need a reload).
-        checksum/config: 1bf65dc79e59909ae2ca2e234974d476a63852a202bc4118a07cf0f48857a894
+        checksum/config: 33df500897e9016226dc516e81be23c5f08cb59f1658e40a16d87170d413123a
     spec:
       serviceAccountName: piko
       automountServiceAccountToken: false
