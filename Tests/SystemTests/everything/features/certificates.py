@@ -3,6 +3,7 @@
 import ssl
 
 from peer.http1 import Connection
+from programs import BIN
 
 from ..checks import PATIENCE, Check, eventually, require
 from ..feature import Feature
@@ -29,13 +30,15 @@ class Certificates(Feature):
     def __init__(self, site):
         super().__init__(site)
         self.http, self.dns = free_port(), free_port()
+        # Earlier releases need a shared folder.
+        self.storage = "" if site.build == BIN else str(site.folder / "acme")
         site.children.append("piko acme-dns")
         ports = {"http-01": self.http, "tls-alpn-01": site.ports.proxy, "dns-01": self.dns}
         site.authority.targets = {kind: [(address, port) for address in site.nodes] for kind, port in ports.items()}
 
     def node_settings(self, address):
         authority = self.site.authority
-        acme = {"accept_terms": True, "directory": f"{authority.url}/directory", "storage": str(self.site.folder / "acme")}
+        acme = {"accept_terms": True, "directory": f"{authority.url}/directory", "storage": self.storage}
         return {
             "acme": {**acme, "dns": {"bind_addr": f"{address}:{self.dns}"}},
             "proxy": {
