@@ -25,7 +25,8 @@ import Testing
 
     @Test(arguments: [
         ("", EndpointOffer()), ("kind=tls, host=A.b, host=a.b,port=any", EndpointOffer(kind: .tls, hosts: ["a.b"], port: .any)),
-        ("kind=udp,later=1,port=22", EndpointOffer(port: .number(22))), ("port=0", nil), ("port=1,port=2", nil), ("host", nil),
+        ("kind=udp,udp-port=53", EndpointOffer(kind: .udp, port: .number(53))),
+        ("kind=new,later=1,port=22", EndpointOffer(port: .number(22))), ("port=0", nil), ("port=1,port=2", nil), ("host", nil),
         ("host=*.a.b", nil), ((0...32).map { "host=h\($0).b" }.joined(separator: ","), nil),
     ])
     func offers(_ text: String, _ expected: EndpointOffer?) {

@@ -55,7 +55,7 @@ private func lease(_ endpoint: String, round: UInt32 = 0, granted: UInt64 = 5, u
         let longest = Lease(name: shop, endpoint: endpoint, holder: .max, round: .max, granted: 9_999_999_999_999, heldUntil: 9_999_999_999)
         let notes: [GossipNote] = [.lease(longest), .fact(.use(.port(22))), .fact(.kind(ExactName("\u{301}a"), .tls))]
         for note in notes { #expect(GossipNote(note.text) == note && note.text.utf8.count <= GossipLimits.textBytesMax) }
-        for text in ["web", "//", "//l", "//l a.b e 1 0 5 9 x", "//l a.b e\n 1 0 5 9 h", "//use *", "//udp web"] {
+        for text in ["web", "//", "//l", "//l a.b e 1 0 5 9 x", "//l a.b e\n 1 0 5 9 h", "//use *", "//new web"] {
             #expect(GossipNote(text) == nil)
         }
     }
