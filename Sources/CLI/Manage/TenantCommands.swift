@@ -17,7 +17,7 @@ enum TenantCommands {
         the keys if the tenant has none, and then keeps them.
         """,
         arguments: tenant + [
-            ArgumentSpec(name: "FILE", help: "A tenant file (docs/customers.md) that names no other files.", isOptional: true)
+            ArgumentSpec(name: "FILE", help: "A tenant file (docs/guides/customers.md) that names no other files.", isOptional: true)
         ],
         flags: [
             FlagSpec(name: "domain", placeholder: "DOMAIN", isList: true, help: "ENDPOINT.DOMAIN leads to the tenant's endpoint."),
