@@ -1,6 +1,7 @@
 """Users through an upgrade from 0.3.0 and back, and in large numbers."""
 # ruff: noqa: F811
 
+import os
 import shutil
 import socket
 import ssl
@@ -12,7 +13,7 @@ from typing import Any
 import pytest
 
 from peer.http1 import Connection, wait_until
-from programs import BIN, SLOW, children_of, scaled
+from programs import BIN, SLOW, children_of
 from support.acme_ca import Authority
 from support.domain import DEADLINE, succeeds
 from support.load import Load
@@ -123,7 +124,7 @@ def test_many_users_cost_a_request_nothing(team: Team, program: Any, service: An
             assert all(client.request(headers=bearer(ada.split("~")[1]), host="ada.localhost").status == 200 for _ in range(300))
             return (used() - start) / 300
 
-    few, times, count = min(nanoseconds_per_request() for _ in range(7)), [], scaled(10_000, 300)
+    few, times, count = min(nanoseconds_per_request() for _ in range(7)), [], int(os.environ.get("PIKO_USERS", "10000"))
     for number in range(count):
         start, name = time.monotonic(), f"user{number}"
         last = node.ask(command="invite", folder=str(node.state.resolve()), name=name, id=f"{name}-1", hosts=[f"{name}.test"])["token"]
