@@ -86,10 +86,10 @@ def invite_by_key(site, tmp_path):
     new_key(tmp_path / "ssh_host_ed25519_key", "ed25519")
     mounts = "mount -n --bind passwd /etc/passwd; mount -n --bind . /etc/ssh; mount -nt tmpfs none /var/lib; mount -nt tmpfs none /run"
 
-    def invite(key, configuration=CONFINEMENT):
+    def invite(key, configuration=CONFINEMENT, then="true"):
         (tmp_path / "sshd_config").write_text(configuration)
         (tmp_path / "sent").write_bytes(key)
-        return subprocess.run(["unshare", "--mount", "sh", "-ec", f'{mounts}; exec "$@"', "sh", BIN / "piko", "server", "invite", "bob",
+        return subprocess.run(["unshare", "--mount", "sh", "-ec", f'{mounts}; "$@"; {then}', "sh", BIN / "piko", "server", "invite", "bob",
                                "--ssh-key", "sent", "--server.state-dir", site.state],
                               cwd=tmp_path, capture_output=True, text=True, timeout=DEADLINE)
     return invite
@@ -109,6 +109,14 @@ def test_keys_of_openssh_and_putty_are_installed(invite_by_key, tmp_path):
         for sent, reason in (key[:70], "is damaged"), (path.read_bytes(), "is a private key"):
             done = invite_by_key(sent)
             assert done.returncode == 1 and reason in done.stderr
+
+
+def test_revoking_removes_the_key_even_of_a_user_who_has_ended(invite_by_key, site, tmp_path):
+    key = new_key(tmp_path / "key", "ed25519")
+    revoke = f'"$1" server invite --revoke bob --server.state-dir {site.state}; test ! -s /var/lib/piko-ssh/authorized_keys'
+    for before in "true", f'"$1" users revoke bob --server.control-socket {site.control[1]}':
+        done = invite_by_key(key, then=f"{before}; {revoke}")
+        assert done.returncode == 0 and "The SSH key is removed" in done.stdout, done.stderr
 
 
 def test_the_command_names_a_port_where_sshd_confines_the_user(invite_by_key, tmp_path):

@@ -183,7 +183,9 @@ final class LeaseKeeper: NodeFeature {
         for lease in store.book.records.values where !lease.isReleased || facts.holds(.use(lease.name)) {
             guard let user = rules.user(of: lease), users.contains(user.id), user.access.hasLost(lease.name) else { continue }
             var order = DisconnectOrder(number: Random.number())
-            (order.endpoint, order.subject) = (TokenDigest.endpoint(Array(lease.endpoint.text.utf8)), TokenDigest.subject(Array(user.name.utf8)))
+            (order.endpoint, order.subject) = (
+                TokenDigest.endpoint(Array(lease.endpoint.text.utf8)), TokenDigest.subject(Array(user.name.utf8))
+            )
             disconnect(order)
         }
         releaseUnowned(of: users)
