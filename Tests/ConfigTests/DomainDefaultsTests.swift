@@ -57,7 +57,7 @@ import Testing
     @Test func noInviteCoversAForwardAuthService() throws {
         let config = try load(file: "endpoints: [{match: app, forward_auth: {endpoint_id: oauth2-proxy, path: /auth}}]")
         let terms = InviteTerms(text: InviteTerms(config, folder: "/").text)
-        #expect(["oauth2", "oauth", "proxy", "app"].filter(terms.reserves) == ["oauth2"])
+        #expect(["oauth2", "oauth", "proxy", "app"].filter(terms.reserves) == ["oauth2", "app"])
     }
 
     @Test func anEmptyDomainOpensNothing() throws {
