@@ -48,7 +48,7 @@ enum ManualPage {
             page.item((path + command.arguments.map(\.name)).joined(separator: " "), "", command.summary)
         }
         for command in root.subcommands where !groups.contains(where: { $0.name == command.name }) {
-            writeCommand(command, path: ["piko", command.name], given: nil, &page)
+            for (path, command) in tree(["piko", command.name], command) { writeCommand(command, path: path, given: nil, &page) }
         }
         page.section("FLAGS OF ALL COMMANDS")
         writeCommonFlags(&page)

@@ -288,7 +288,7 @@ private final class Client: ChannelDelegate {
         let server = try ControlServer(loop, path: path) { $1(.null) }
         defer { server.close() }
         let client = try Client(loop, path: path)
-        client.stream.write([UInt8](repeating: 0x20, count: 80_000).span)
+        client.stream.write([UInt8](repeating: 0x20, count: JSONValue.bytesMax + 1).span)
         run(loop, "the end of a connection with a long line") { client.hasEnded }
         var clients: [Client] = []
         for _ in 0..<ControlServer.connectionsMax + 3 { clients.append(try Client(loop, path: path)) }

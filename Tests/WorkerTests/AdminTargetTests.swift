@@ -45,6 +45,6 @@ import Testing
         var text = ByteBuffer()
         page.append(to: &text)
         #expect(text.count > 200)
-        #expect(text.count < 32_768)
+        #expect(text.count < 65_536)
     }
 }

@@ -85,7 +85,7 @@ struct ConnectionGate {
         } else if ports[place].connectionsMax > 0 {
             let (count, limit) = (open(), UInt64(ports[place].connectionsMax))
             if count >= limit { return .connections }
-            ports[place].headroom = (limit - count) / 16
+            ports[place].headroom = (limit - count) / 128
         }
         let isNode = address.map(clients.nodes.contains) ?? false
         if !isNode, ports[place].perAddressMax > 0, let address, clients.count(kind, address) >= ports[place].perAddressMax { return .address }
