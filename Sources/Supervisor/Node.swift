@@ -35,6 +35,7 @@ final class Node {
     private(set) lazy var keySets = KeySets(loop, log: log) { [unowned self] in ("\(parts.folder)/piko", processes.confinement.user) }
     private(set) lazy var readiness = Readiness(parts, processes: processes, cluster: currentCluster)
     private(set) lazy var dials = NodeDialer(loop, lifecycle: lifecycle, registry: registry, cluster: currentCluster)
+    private lazy var adminRelay = AdminRelay(parts, dispatcher: pool.dispatcher)
     private lazy var tls = NodeTLS(loop, log: log, lifecycle: lifecycle, processes: processes)
     private lazy var keys = TokenKeyWatcher(log: log, lifecycle: lifecycle, processes: processes, keySets: keySets)
     private lazy var revocations = RevocationWatcher(parts, lifecycle: lifecycle, processes: processes)
@@ -64,7 +65,7 @@ final class Node {
         ownerTable, leases, ownerFiles, presence, owners,
         FleetFeature(parts, registry: registry, oldNodes: oldNodes, counters: counters, cluster: currentCluster),
         CertificateFeature(parts, lifecycle: lifecycle, registry: registry, leases: leases, counters: counters, memory: memory),
-        sharedSettings,
+        sharedSettings, adminRelay,
         NodeInviter(parts, lifecycle: lifecycle, editor: editor, shared: sharedSettings, cluster: currentCluster),
         PortLender(parts, lifecycle: lifecycle, registry: registry, counters: counters) { [leases] in
             leases.store.book[.udpPort($0)]?.endpoint.text
@@ -429,7 +430,7 @@ extension Node: WorkerPoolOwner {
             for feature in features { feature.tunnelUnregistered(tunnel, endpoint: endpoint, at: process) }
         case .lookup(let endpoint): registry.answer(link, lookup: endpoint)
         case .dial(let request, let id): dials.dial(link, request, id)
-        case .dialAdmin(let request, let id): dials.dialAdmin(link, request, id)
+        case .dialAdmin(let request, let id): dials.dialAdmin(link, request, id, otherwise: adminRelay)
         case .reportRequest(let request, let path): status.report(link, request, path)
         case .statusRequest(let request, let kind): status.answer(link, request, kind)
         case .inquiryPage(let request, let bytes, let last): inquiries.page(from: process.worker, request, bytes, isLast: last)

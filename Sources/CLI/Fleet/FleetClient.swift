@@ -34,7 +34,7 @@ final class FleetClient {
         var places: [String: Int] = [:]
         var failure: CommandFailure?
         (nodes, missing) = ([], [])
-        let asked = config.controlSocket.isEmpty ? try ClusterNodes.list(config.status) : [("local", true)]
+        let asked = config.controlSocket.isEmpty ? try ClusterNodes.list(config.status) : try nodesOfSocket()
         for (node, isReachable) in asked {
             do throws(CommandFailure) {
                 guard isReachable else { throw CommandFailure("unreachable") }
@@ -81,7 +81,7 @@ final class FleetClient {
     }
 
     private func get(_ page: String?, from node: String) throws(CommandFailure) -> JSONValue {
-        guard config.controlSocket.isEmpty else { return try askSocket(["page": page.map { .string($0) }]) }
+        guard config.controlSocket.isEmpty else { return try askSocket(["page": page.map { .string($0) }, "node": .string(node)]) }
         return try ClusterNodes.get("/status/devices" + (page.map { "/\($0)" } ?? ""), from: node, config.status)
     }
 
@@ -103,10 +103,18 @@ final class FleetClient {
             let answer =
                 config.controlSocket.isEmpty
                 ? try StatusCommand.get("/fleet/orders", asked, posting: ["x-piko-order: \(DeviceProof.encode(request.documentBytes))"])
-                : try askSocket(["order": request])
+                : try askSocket(["order": request, "node": .string(node)])
             reached += answer["reached"]?.allStrings ?? []
         }
         return reached
+    }
+
+    /// An older server answers with the page, which names no nodes.
+    private func nodesOfSocket() throws(CommandFailure) -> [(name: String, isReachable: Bool)] {
+        let answer = try askSocket(["list_nodes": .bool(true), "page": .string("0")])
+        guard let live = answer["live"]?.allStrings else { return [("local", true)] }
+        if !config.status.forward.isEmpty { return [(config.status.forward, true)] }
+        return live.map { ($0, true) } + (answer["unreachable"]?.allStrings ?? []).map { ($0, false) }
     }
 
     private func askSocket(_ fields: KeyValuePairs<String, JSONValue?>) throws(CommandFailure) -> JSONValue {

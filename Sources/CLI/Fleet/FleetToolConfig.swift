@@ -49,7 +49,7 @@ struct FleetToolConfig: Configuration {
         Setting.group("", \.status, StatusConfig.common.filter { $0.path != "watch" }) + [
             Setting(
                 "server.control_socket", \.controlSocket, placeholder: "PATH",
-                "Use this control socket instead of the admin port. It needs no token, but reaches only the devices at that node."),
+                "Use this control socket instead of the admin port. It needs no token. It reaches other nodes only if they share settings."),
             Setting("tenant_id", \.tenant, "Only the devices of this tenant."),
         ]
 

@@ -36,11 +36,11 @@ final class NodeDialer {
     }
 
     /// Connects to another node's admin port for a worker.
-    func dialAdmin(_ link: WorkerLink, _ request: UInt64, _ id: String) {
+    func dialAdmin(_ link: WorkerLink, _ request: UInt64, _ id: String, otherwise relay: AdminRelay) {
         let fail = { (code: UInt32) in _ = link.send(.dialFailed(request: request, code: code)) }
         guard let cluster = cluster(), cluster.knows(id) else { return fail(DialCode.unknownNode) }
         guard !lifecycle.isFrozen else { return fail(DialCode.notNow) }
-        guard let address = cluster.adminAddress(of: id) else { return fail(DialCode.unreachable) }
+        guard let address = cluster.adminAddress(of: id) else { return relay.dial(link, request, id) }
         connect(link, request, address)
     }
 

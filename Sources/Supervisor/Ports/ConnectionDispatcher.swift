@@ -67,6 +67,11 @@ final class ConnectionDispatcher: AfterTurn {
         put(Waiting(descriptor: descriptor.take(), peer: peer, listener: listener))
     }
 
+    /// Takes the Unix socket of another node's admin request. That node has proved the cluster's keys, so the gate does not apply.
+    func dispatchRelayed(_ descriptor: consuming OwnedDescriptor) {
+        put(Waiting(descriptor: descriptor.take(), peer: .none, listener: .admin))
+    }
+
     /// Closes a connection of which nothing was read.
     private func refuse(
         _ descriptor: consuming OwnedDescriptor, _ listener: ListenerKind, _ refusal: GateRefusal, _ address: SocketAddress?

@@ -292,7 +292,8 @@ final class AdminConnection: HTTPConnection, TrackedConnection {
             if code == 0 { return notFound() }
             return respondError(status: 502, "upstream unreachable")
         }
-        guard let channel = try? port.tls.channelToNode(descriptor, .admin) else {
+        let isRelayed = AdminForward.isRelayed(descriptor)
+        guard let channel = try? isRelayed ? Stream(context.loop, adopting: descriptor) : port.tls.channelToNode(descriptor, .admin) else {
             endWaiting()
             return respondError(status: 502, "upstream unreachable")
         }
@@ -305,6 +306,8 @@ final class AdminConnection: HTTPConnection, TrackedConnection {
             guard let answer else { return respondError(status: 502, "upstream unreachable") }
             respond(status: answer.status, contentType: answer.contentType, body: answer.body.span)
         }
+        // The supervisor reads no HTTP, so it needs the end of the stream to find the end of the request.
+        if isRelayed { channel.finish() }
     }
 
     override func connectionClosed() {

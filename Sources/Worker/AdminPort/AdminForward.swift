@@ -47,6 +47,9 @@ final class AdminForward {
 
     deinit { Self.room.giveBack(takenBytes) }
 
+    /// Whether this is a Unix socket to the supervisor, which carries the request between nodes (`AdminRelay`).
+    static func isRelayed(_ descriptor: borrowing OwnedDescriptor) -> Bool { SocketAddress.name(of: descriptor.raw) == nil }
+
     /// Returns false if there is no room for a body of this size.
     private func reserve(_ bodyBytes: Int) -> Bool {
         let more = max(0, bodyBytes - Self.freeBytes - takenBytes)

@@ -89,6 +89,8 @@ final class ConnectionTable {
     /// A connection that the supervisor has just accepted. A load balancer's header comes before its TLS.
     func accept(_ descriptor: consuming OwnedDescriptor, _ listener: ListenerKind, _ peer: PeerAddress) {
         let arrival = Arrival(listener: listener, peer: peer, socket: descriptor.raw)
+        // The supervisor has relayed it from another node, so it has neither TLS nor a client address.
+        if listener == .admin, AdminForward.isRelayed(descriptor) { return adopt(descriptor, arrival, input: ByteBuffer()) }
         guard !listener.carriesTraffic || telemetry.descriptors.admits(descriptor.raw) else {
             entrances.lost(listener, peer)
             return telemetry.connectionLost(listener)

@@ -5,8 +5,10 @@ import PikoBase
 import PikoConfig
 import PikoControl
 import PikoFleet
+import PikoGossip
 import PikoJSON
 import PikoReactor
+import PikoRecords
 import PikoTelemetry
 
 /// Answers workers and operators, and hands each order to the worker that has the device.
@@ -16,6 +18,9 @@ final class FleetFeature: NodeFeature, APIResource {
     private let processes: ProcessTable
     private let inventory: InventoryStore
     private let duplicates: DuplicateWatch
+    private let records: RecordStore
+    /// Takes the control socket's requests to other nodes.
+    private var question: ClusterQuestion!
     /// All workers ask this one ledger.
     private var proofs = ProofLedger(now: SystemClock.now)
 
@@ -28,6 +33,8 @@ final class FleetFeature: NodeFeature, APIResource {
         inventory = InventoryStore(parts, counters: counters)
         routes = DeviceRoutes(parts, inventory, cluster: cluster).routes
         duplicates = DuplicateWatch(parts, inventory, registry: registry, oldNodes: oldNodes, counters: counters, cluster: cluster)
+        records = parts.records
+        question = ClusterQuestion("devices", parts, cluster: cluster) { [unowned self] in answer($0).body }
     }
 
     func start() {
@@ -56,7 +63,7 @@ final class FleetFeature: NodeFeature, APIResource {
         }
     }
 
-    var commands: [String: ControlCommand] { ["devices": { [self] request, reply in reply(answer(request)) }] }
+    var commands: [String: ControlCommand] { ["devices": command] }
 
     func report(at path: String) -> Report? {
         path == "devices" || path.hasPrefix("devices/") ? inventory.report(page: path.dropFirst("devices/".count)) : nil
@@ -65,11 +72,22 @@ final class FleetFeature: NodeFeature, APIResource {
     var problems: [Problem] { duplicates.problems }
 
     /// The answer is passed as text, so that the supervisor need not parse a long list.
-    private func answer(_ request: JSONValue) -> JSONValue {
+    private func command(_ request: JSONValue, _ reply: @escaping (JSONValue) -> Void) {
+        func send(_ body: [UInt8]) { reply(JSONValue(fields: ["body": .string(String(decoding: body, as: UTF8.self))])) }
+        if request["list_nodes"] != nil {
+            // Without shared settings, a control socket speaks for its own node only.
+            if records.records(of: .settings).isEmpty { return send(JSONValue.object([]).documentBytes) }
+            let (live, lost) = (JSONValue(strings: question.liveNodes), JSONValue(strings: question.nodes(.unreachable)))
+            return send(JSONValue(fields: ["live": live, "unreachable": lost]).documentBytes)
+        }
+        guard let node = request["node"]?.string, node != "local" else { return send(answer(request).body) }
+        question.ask(request, of: [node]) { answers, failures in send(answers[node] ?? Report.failure(502, failures[node] ?? "").body) }
+    }
+
+    private func answer(_ request: JSONValue) -> Report {
         var order = request["order"].flatMap(FleetOrder.init(json:))
         order?.author = "control socket"
-        let report = request["order"] == nil ? inventory.report(page: request.text("page")[...]) : carryOut(order)
-        return JSONValue(fields: ["body": .string(String(decoding: report.body, as: UTF8.self))])
+        return request["order"] == nil ? inventory.report(page: request.text("page")[...]) : carryOut(order)
     }
 
     private func carryOut(_ order: FleetOrder?) -> Report {
