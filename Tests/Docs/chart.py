@@ -9,12 +9,15 @@ Status 1, and what is wrong, when something is. Of Tests/Docs/requirements.txt.
 
 import re
 import sys
+from pathlib import Path
 
 import helm_python as helm
 import kubernetes_validate
 import yaml
 
 CHART = "operations/helm/piko"
+# Gets the files of ConfigMaps, so that a document can run a server with them.
+RENDERED = Path("/tmp/chart")
 # Groups that Kubernetes itself does not have.
 FOREIGN = ("cert-manager.io/", "monitoring.coreos.com/", "gateway.networking.k8s.io/", "kustomize.config.k8s.io/")
 
@@ -73,7 +76,12 @@ def command(words):
             plain.append(word)
     if len(plain) != 2:
         raise ValueError(f"helm {action}: a name and a chart are wanted")
-    objects, _ = render(plain[1], values)
+    # A release folder has the charts as archives.
+    objects, _ = render(re.sub(r"^(.*)-[\d.]+\.tgz$", r"operations/helm/\1", plain[1]), values)
+    RENDERED.mkdir(exist_ok=True)
+    for one in objects:
+        for name, text in one["data"].items() if one["kind"] == "ConfigMap" else []:
+            (RENDERED / name).write_text(text)
     print(f"{plain[1]} was rendered: {len(objects)} objects; nothing was installed")
 
 

@@ -27,8 +27,8 @@ import markdown
 # Programs that stay, and what they have written when they are ready.
 STAYS = [
     (re.compile(r"piko server( --\S+|$)"), '"server ready"'),
-    (re.compile(r"piko(-agent agent| agent) (http|tcp|start) "), '"connected"'),
-    (re.compile(r"piko forward "), '"listening"'),
+    (re.compile(r"piko(-agent agent| agent)? (http|tcp|udp|start) "), '"connected"'),
+    (re.compile(r"piko (forward|connect) "), '"listening"'),
     (re.compile(r"piko test cluster"), "nodes serve"),
     (re.compile(r"piko-demo-service "), ":"),
     (re.compile(r"python3 -m http\.server"), "Serving HTTP"),
