@@ -304,7 +304,8 @@ def test_the_commands_for_tenants_work_from_another_machine(site, api, tmp_path)
         return piko("tenants", *words, "--server.url", api.url, environment={"PIKO_ADMIN_KEY": key})
 
     (tmp_path / "far.yaml").write_text("public: no\nlimits: {max_tunnels: 3}\nauth: {audience: 007}\n")
-    assert tenants("put", "far", tmp_path / "far.yaml").returncode == 0
+    for flags in ["--note", "kept"], []:
+        assert json.loads(tenants("put", "far", tmp_path / "far.yaml", *flags).stdout)["note"] == "kept"
     settings = json.loads(tenants("put", "far", "--domain", "far.test").stdout)["settings"]
     assert (settings["limits"], settings["domains"], settings["auth"]["audience"]) == ({"max_tunnels": 3}, ["far.test"], "007")
     client = [("x-piko-tenant-id", "far"), ("Authorization", "Bearer " + tenants("token", "far", "--client", "--sub", "me").stdout.strip())]
@@ -345,5 +346,30 @@ def test_a_thousand_tenants(team):
 
 
 def test_a_node_without_a_state_folder_refuses_changes(new_node):
-    done = piko("tenants", "put", "acme", "--server.control-socket", new_node(workers=1).control_socket)
+    node = new_node(workers=1, arguments=["--upstream.auth.hmac-secret-key", SECRET])
+    done = piko("tenants", "put", "acme", "--server.control-socket", node.control_socket)
     assert done.returncode == 1 and "state_dir" in done.stderr
+
+
+def test_a_node_that_admits_any_agent_takes_no_tenant(new_node, tmp_path):
+    node = new_node(workers=1, arguments=["--server.state-dir", tmp_path])
+    done = piko("tenants", "put", "acme", "--server.control-socket", node.control_socket)
+    assert done.returncode == 1 and "upstream.auth" in done.stderr
+    assert Api(node.admin).names("tenants") == []
+
+
+@pytest.mark.soak
+def test_slow_bodies_and_admin_keys_are_limited(team):
+    node = team.add()
+    api = admin_of(node)
+
+    def keys(method, name):
+        return node.ask(command="api", method=method, target=f"/api/v1/admin-keys/{name}")["status"]
+
+    with Connection(api.address, DEADLINE) as slow:
+        head = f"PUT /api/v1/tenants/slow HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer {api.credential}\r\nContent-Length: 3\r\n\r\n"
+        slow.send(head.encode() + b"{}")
+        assert [keys("POST", "many") for _ in range(1_000)] == [201] * 999 + [409]
+        assert (keys("DELETE", "many"), keys("POST", "more")) == (200, 201)
+        assert slow.read_response().status == 408
+    assert api.names("tenants") == []

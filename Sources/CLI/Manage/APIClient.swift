@@ -53,7 +53,13 @@ struct APIClient {
         return answer.body
     }
 
-    func exists(_ path: String) throws(CommandFailure) -> Bool { try send(.get, path, nil).status != 404 }
+    /// Nil if there is no such object.
+    func find(_ path: String) throws(CommandFailure) -> JSONValue? {
+        let answer = try send(.get, path, nil)
+        return answer.status == 404 ? nil : answer.body
+    }
+
+    var isLocal: Bool { if case .socket = way { true } else { false } }
 
     /// The items of all pages.
     func list(_ path: String, _ query: [(String, String)] = []) throws(CommandFailure) -> [JSONValue] {

@@ -13,8 +13,8 @@ enum TenantCommands {
     private static let put = ManageCommand.spec(
         "put", "Add or change a tenant.",
         """
-        FILE replaces all of the tenant's settings, except a suspension. Without FILE, only what the flags name changes. Piko makes \
-        the keys if the tenant has none, and then keeps them.
+        FILE replaces all of the tenant's settings, except its note and a suspension. Without FILE, only what the flags name changes. \
+        Piko makes the keys if the tenant has none, and then keeps them.
         """,
         arguments: tenant + [
             ArgumentSpec(name: "FILE", help: "A tenant file (docs/guides/customers.md) that names no other files.", isOptional: true)
@@ -97,10 +97,12 @@ enum TenantCommands {
     private static func put(_ command: ManageCommand, _ path: String) throws(CommandFailure) -> Int32 {
         let file = try command.invocation.arguments.dropFirst().first.map(read)
         let isPublic: Bool? = try command.value("public")
+        let old = try command.client.find(path)
+        let note = command.text("note") ?? file.flatMap { $0["note"] ?? old?["note"] }
         let settings = (file ?? .null).updating(fields: [
-            "domains": command.list("domain"), "public": isPublic.map { .bool($0) }, "note": command.text("note"),
+            "domains": command.list("domain"), "public": isPublic.map { .bool($0) }, "note": note,
         ])
-        let (exists, name) = (try command.client.exists(path), command.name)
+        let (exists, name) = (old != nil, command.name)
         let answer = try command.client.call(exists && file == nil ? .patch : .put, path, settings)
         return command.print(answer, saying: exists ? "Changed \(name)." : "Added \(name). For its agent, run: piko tenants token \(name)")
     }
@@ -112,10 +114,11 @@ enum TenantCommands {
             "endpoints": command.list("endpoint"), "sub": command.text("sub"), "prefix": prefix,
         ])
         let answer = try command.client.call(.post, path + "/tokens", request)
+        let words = prefix == nil ? "web 3000 --connect.token-file FILE" : "'{device}' 3000 --enrol.token-file FILE --state-dir device"
         let use =
             isClient
             ? "Send it as \"x-piko-authorization: Bearer TOKEN\". Outside the tenant's domains, add \"x-piko-tenant-id: \(name)\"."
-            : "Give it to piko agent, with --connect.tenant-id \(name)."
+            : "The customer saves it as FILE, and runs:\n  piko agent http \(words) --connect.url URL --connect.tenant-id \(name)"
         return command.print(
             secret: answer.text("token"), of: answer,
             "This token is valid \(ManageCommand.validity(answer)), and its jti is \(answer.text("jti")).\n\(use)")

@@ -100,6 +100,16 @@ struct TenantRoutes: APIResource {
         throw APIError(409, field: "name", "a configuration file defines \(name), so it is read-only here; use that file and its keys")
     }
 
+    /// Such a port ignores an agent's tenant once the last one is removed. It would then publish that customer's private services.
+    private func refuseOpenPort() throws(APIError) {
+        let config = lifecycle.setup.config
+        if config.upstream.auth.isEnabled || config.upstream.hasFileTenants || config.fleet.isEnabled { return }
+        throw APIError(
+            409,
+            "this server admits agents without a token, so it could not lock a tenant out; set upstream.auth.hmac_secret_key_file "
+                + "on every node (piko token key makes a key), and reload")
+    }
+
     private func changeable(_ request: APIRequest) throws(APIError) -> StoredTenant {
         try refuseFile(request.name)
         guard let tenant = stored(request.name).first else { throw Self.unknown(request) }
@@ -113,6 +123,7 @@ struct TenantRoutes: APIResource {
         if request.name.hasPrefix(".") || request.name.hasPrefix("-") { throw APIError(field: "name", "must not start with . or -") }
         let old = stored(request.name).first
         try request.checkConditions(revision: old?.revision)
+        if old == nil { try refuseOpenPort() }
         let new = StoredTenant(id: Hex.encode(Random.bytes(8)), name: request.name, created: StateFolder.now)
         try write(old ?? new, settings: try request.json(), request, isNew: old == nil)
     }
