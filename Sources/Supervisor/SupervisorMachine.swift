@@ -256,6 +256,9 @@ struct SupervisorMachine {
     /// Whether a reload may begin.
     var mayReload: Bool { phase == .serving && coming == nil }
 
+    /// Whether the workers can take other tenants. A node that shuts down still carries connections, which a removal must close.
+    var mayChangeTenants: Bool { if case .delaying = phase { true } else { mayReload || isEnding } }
+
     /// Whether another generation may start.
     func hasRoom(for policy: SupervisorPolicy) -> Bool { generations.count < policy.generationsMax }
 

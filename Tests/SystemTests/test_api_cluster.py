@@ -1,8 +1,11 @@
 """Tenants that come through the API: in a cluster, beside users and files, and over reloads, upgrades and restarts."""
 # ruff: noqa: F811
 
+import contextlib
 import json
 import signal
+import socket
+import ssl
 import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -10,7 +13,8 @@ from threading import Event
 
 import pytest
 
-from peer.http1 import wait_until
+from peer import agent as agents
+from peer.http1 import Connection, wait_until
 from programs import BIN, SLOW
 from support.api import Api, admin_of, admin_port, new_key
 from support.domain import DEADLINE, piko, succeeds
@@ -137,6 +141,51 @@ def test_a_rollback_closes_stored_tenants_and_loses_none(team, program, web):
     node.agent(program, agent_token, "http", "web", web, "--connect.tenant-id", "acme")
     assert node.get("web.acme", headers=client).status == 200
     assert api.names("tenants") == ["acme"]
+
+
+@pytest.mark.parametrize("delay", ["0s", pytest.param("10m", marks=pytest.mark.soak)])
+def test_a_removal_closes_connections_at_a_node_that_shuts_down(team, program, service, delay):
+    api, node = admin_of(team.add()), team.add("--grace-period", "10m", "--shutdown-delay", delay)
+    api("PUT", "tenants/acme", {"public": True})
+    node.agent(program, api.token("acme"), "tcp", "db", service(agents.echo).port, "--connect.tenant-id", "acme")
+    upgrade = [("Connection", "Upgrade"), ("Upgrade", "piko-raw/1"), ("x-piko-tenant-id", "acme")]
+
+    def is_closed():
+        with socket.socket() as probe:
+            return probe.connect_ex(("127.0.0.1", node.port)) != 0
+
+    with Connection(node.address, DEADLINE) as client, contextlib.ExitStack() as stack:
+        stack.callback(team.nodes.pop().server.kill)
+        assert client.request("GET", "/_piko/v1/tcp/db", upgrade, host="forward.localhost").status == 101
+        node.server.send_signal(signal.SIGTERM)
+        node.server.wait_log("^draining")
+        wait_until(lambda: delay != "0s" or is_closed(), DEADLINE)
+        client.send(b"ping")
+        assert client.read_exactly(4) == b"ping"
+        api.send("DELETE", "tenants/acme")
+        with contextlib.suppress(ConnectionError, ssl.SSLError):
+            assert client.socket.recv(1) == b""
+
+
+def test_only_a_public_tenant_gets_tls_passed_through(team, program, service):
+    node = team.add()
+    api = admin_of(node)
+    api("PUT", "tenants/acme", {"domains": ["acme.localhost"], "public": True})
+    node.agent(program, api.token("acme"), "tls", "db", service(agents.echo).port, "--connect.tenant-id", "acme")
+    sent = ssl.MemoryBIO()
+    with pytest.raises(ssl.SSLWantReadError):
+        ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).wrap_bio(ssl.MemoryBIO(), sent, server_hostname="db.acme.localhost").do_handshake()
+    hello = sent.read()
+
+    def is_echoed():
+        with Connection(("127.0.0.1", node.port), DEADLINE) as client:
+            client.send(hello)
+            return client.read_exactly(6) == hello[:6]
+
+    wait_until(is_echoed, DEADLINE)
+    api("PATCH", "tenants/acme", {"public": False})
+    assert not is_echoed()
+    assert node.get("db.acme").status == 401
 
 
 def test_a_file_wins_and_is_read_only(team, tmp_path):

@@ -127,7 +127,8 @@ final class TenantStore: NodeFeature {
 
     /// Looks at the folder, and applies what has changed. Runs every few seconds.
     func refresh() {
-        guard lifecycle.change.isNone, lifecycle.machine.mayReload, !lifecycle.isFrozen else {
+        let mayApply = hasRecordChanges ? lifecycle.machine.mayChangeTenants : lifecycle.machine.mayReload
+        guard lifecycle.change.isNone, mayApply, !lifecycle.isFrozen else {
             if hasRecordChanges, !lifecycle.isFrozen { continuation.schedule(after: .milliseconds(20)) }
             return
         }
@@ -150,7 +151,7 @@ final class TenantStore: NodeFeature {
         lifecycle.change = .preparing
         keySets.want(lifecycle.setup.config, new)
         keySets.whenTried { [unowned self, new] in
-            guard lifecycle.machine.mayReload, !lifecycle.isFrozen else { return endUpdate() }
+            guard lifecycle.machine.mayChangeTenants, !lifecycle.isFrozen else { return endUpdate() }
             let next = GenerationSetup(new, after: lifecycle.setup) { _ in true }
             apply(next.with(credentials: lifecycle.setup.credentials))
         }

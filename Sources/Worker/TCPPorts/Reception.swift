@@ -152,7 +152,7 @@ final class Reception {
     private func sort(_ stream: Stream, _ arrival: Arrival, by outcome: OpeningReader.Outcome, input: consuming ByteBuffer) {
         switch outcome {
         case .hello(let hello, let isPostgres):
-            if port.config.passesTLSThrough, let endpoint = hello.serverName.flatMap(ServerNames(port).passedThrough) {
+            if port.config.passesTLSThrough, let endpoint = hello.serverName.flatMap(ServerNames(port).passedThroughAtProxy) {
                 guard takeRole(.proxy, stream, arrival) else { return }
                 return passThrough(stream, arrival, RawTarget(endpoint, isPostgres: isPostgres), input: input)
             }

@@ -18,6 +18,14 @@ struct ServerNames {
         return port.leases.kind(of: endpoint) == .tls ? endpoint : nil
     }
 
+    /// The same at the proxy port. A domain turns pass-through on before any tenant is stored, and that must not open a private tenant.
+    func passedThroughAtProxy(_ name: String) -> String? {
+        guard let endpoint = passedThrough(name) else { return nil }
+        let (tenants, parts) = (port.authentications.tenants, endpoint.parts(between: "/"))
+        guard tenants.hasUsers, parts.count > 1, let tenant = tenants.named(parts[0]), !tenant.ownerID.isEmpty else { return endpoint }
+        return tenant.proxy?.isEnabled == false ? endpoint : nil
+    }
+
     /// Whether logins, agents, other nodes or `piko forward` connect to the name. Whoever got its connections could obtain a certificate for it,
     /// and then read their tokens and traffic.
     private func isOwn(_ name: String) -> Bool {
@@ -27,7 +35,7 @@ struct ServerNames {
     /// Throws if the request came on another name's connection. Browsers do that when our certificate covers both names.
     func checkRequest(_ head: borrowing Head, _ bytes: Span<UInt8>, _ target: EndpointResolver) throws(HTTPError) {
         guard target.tcp == nil, let endpoint = target.endpoint, port.leases.kind(of: endpoint.name) == .tls,
-            passedThrough(String(decoding: EndpointName.host(from: head, bytes: bytes), as: UTF8.self)) != nil
+            passedThroughAtProxy(String(decoding: EndpointName.host(from: head, bytes: bytes), as: UTF8.self)) != nil
         else { return }
         throw .misdirected("this host needs a TLS connection of its own")
     }
