@@ -10,6 +10,7 @@ import pytest
 
 from peer import http1
 from programs import BIN, address_of
+from support.api import admin_of
 from support.domain import DEADLINE, Laptop, Site, succeeds
 
 CONFINEMENT = (Path(__file__).parents[2] / "packaging/debian/sshd.conf").read_text()
@@ -114,9 +115,14 @@ def test_keys_of_openssh_and_putty_are_installed(invite_by_key, tmp_path):
 def test_revoking_removes_the_key_even_of_a_user_who_has_ended(invite_by_key, site, tmp_path):
     key = new_key(tmp_path / "key", "ed25519")
     revoke = f'"$1" server invite --revoke bob --server.state-dir {site.state}; test ! -s /var/lib/piko-ssh/authorized_keys'
-    for before in "true", f'"$1" users revoke bob --server.control-socket {site.control[1]}':
+    remote = admin_of(site)
+    for before in "true", f'PIKO_ADMIN_KEY={remote.credential} "$1" users revoke bob --server.url {remote.url}':
         done = invite_by_key(key, then=f"{before}; {revoke}")
         assert done.returncode == 0 and "The SSH key is removed" in done.stdout, done.stderr
+    assert "bob had an SSH key" in done.stderr
+    local = f'"$1" users revoke bob --server.control-socket {site.control[1]}'
+    done = invite_by_key(key, then=f"{local}; test ! -s /var/lib/piko-ssh/authorized_keys")
+    assert done.returncode == 0 and "The SSH key is removed" in done.stderr, done.stderr
 
 
 def test_the_command_names_a_port_where_sshd_confines_the_user(invite_by_key, tmp_path):

@@ -42,7 +42,7 @@ struct InviteCommand {
             throw CommandFailure(
                 """
                 piko: no server with a domain has run with the state folder \(candidates[0].folder); start one with piko server \
-                --domain NAME, or name its folder with --server.state-dir
+                --domain NAME, or name its folder with --server.state-dir. piko users finds a running server without its folder
                 """)
         }
         (self.name, self.config, self.files) = (name, config, files)

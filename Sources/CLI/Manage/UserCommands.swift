@@ -3,6 +3,7 @@
 import PikoConfig
 import PikoHelpers
 import PikoJSON
+import PikoOwners
 import PikoReactor
 import PikoWire
 
@@ -13,7 +14,12 @@ enum UserCommands {
             name: "reach", placeholder: "ENDPOINT", isList: true,
             help: "Other people's private endpoints that the user may connect to, but not serve. A name may end with *."),
         FlagSpec(name: "host", placeholder: "HOST", isList: true, help: "The hosts that the user may claim, such as *.example.com."),
-        FlagSpec(name: "port", placeholder: "PORTS", isList: true, help: "The public ports that it may claim: a number, a range or any."),
+        FlagSpec(
+            name: "port", placeholder: "PORTS", isList: true,
+            help: """
+                The public ports that it may claim: a number, a range or any. The server must offer them in proxy.ports, for example \
+                {bind_addr: ":20000-20099", route: agents}.
+                """),
         FlagSpec(name: "max-endpoints", placeholder: "NUMBER", help: "How many endpoints it may serve at once on each node."),
         ManageCommand.note,
     ]
@@ -49,15 +55,12 @@ enum UserCommands {
                 ExampleSpec("piko users resume ada", "Let ada back in:")),
             ManageCommand.spec(
                 "revoke", "End a user's access for good.",
-                """
-                Ends its invites, closes its connections, and frees its hosts and ports. To also remove an SSH key, run piko server \
-                invite --revoke NAME as root on the machine that has it.
-                """,
+                "Ends its invites, closes its connections, and frees its hosts and ports. As root, it also removes an SSH key here.",
                 arguments: user, ExampleSpec("piko users revoke ada", "Revoke ada:")),
         ])
 
     static func run(_ command: ManageCommand) throws(CommandFailure) -> Int32 {
-        let (client, path, name) = (command.client, command.path(in: "users"), command.name)
+        let (client, path) = (command.client, command.path(in: "users"))
         switch command.verb {
         case "list":
             return try command.printList(
@@ -70,9 +73,22 @@ enum UserCommands {
             Output.complain("piko: users change needs one of \(settings.map { "--" + $0.name }.joined(separator: ", "))\n")
             return 2
         case "suspend", "resume": return try suspend(command, path)
-        case "revoke": return command.print(try client.call(.delete, path), saying: "Revoked \(name).")
+        case "revoke": return try revoke(command, path)
         default: return command.print(try client.call(.get, path))
         }
+    }
+
+    private static func revoke(_ command: ManageCommand, _ path: String) throws(CommandFailure) -> Int32 {
+        let (client, name, mark) = (command.client, command.name, command.name + InviteOrder.sshMark)
+        let status = command.print(try client.call(.delete, path), saying: "Revoked \(name).")
+        let revoked = try client.list("revocations", [("search", mark)]).filter { $0["tenant"] == .null }
+        let ids = revoked.map { $0.text("jti") }.filter { $0.hasPrefix(mark) }
+        if client.isLocal, ProgramEnvironment.userIdentifier == 0, try SSHAccess.remove(ids: ids) {
+            Output.complain("The SSH key is removed.\n")
+        } else if !ids.isEmpty {
+            Output.complain("\(name) had an SSH key. To remove it, run piko server invite --revoke \(name) as root on its node.\n")
+        }
+        return status
     }
 
     /// Suspends or resumes a user or a tenant.
