@@ -13,6 +13,7 @@ from peer import agent as agents
 from peer.http1 import Connection, request, wait_until
 from programs import BIN, ENVIRONMENT, address_of
 from support.domain import DEADLINE, Laptop, new_site, succeeds  # noqa: F401
+from support.ports import free_port
 from support.releases import VERSION_0_3_0, built
 from support.tenants import CLIENT_KEY, KEYS, credentials
 from support.terminal import Terminal
@@ -27,28 +28,38 @@ def online(address, headers):
 
 
 def test_an_invited_user_connects_and_sees_only_their_own(new_site, tmp_path, program, service):
-    site, ada, bob = new_site(), Laptop(tmp_path / "ada", program), Laptop(tmp_path / "bob", program)
+    port, config = free_port(), tmp_path / "server.yaml"
+    config.write_text(yaml.dump({"proxy": {"ports": [{"bind_addr": f"127.0.0.1:{port}", "route": "agents"}]}}))
+    site, ada, bob = new_site("--config.path", config), Laptop(tmp_path / "ada", program), Laptop(tmp_path / "bob", program)
     for words in ["status"], ["connect", "ada-db", 1]:
         done = ada.run(*words)
         assert done.returncode == 1 and "piko login" in done.stderr
-    assert ada.log_in(site, site.invite("ada", "--host", "shop.test")).returncode == 0
+    assert ada.log_in(site, site.invite("ada", "--host", "shop.test", "--port", "any")).returncode == 0
     assert bob.log_in(site, site.invite("bob")).returncode == 0
-    ada.share("tcp", "ada-db", service(agents.echo).port)
-    ada.share("http", "ada-web", 1)
+    ada.share("tcp", "ada-db", service(agents.echo).port, "--port", "any")
+    ada.share("http", "ada-web", 1, "--host", "shop.test")
+    ada.share("udp", "ada-dns", 1)
 
     with Connection(address_of(ada.start("connect", "ada-db", "127.0.0.1:0").wait_log("listening")["addr"]), DEADLINE) as connection:
         connection.send(b"ping")
         assert connection.read_exactly(4) == b"ping"
     assert ada.run("connect", "ada-db", "--stdio", stdin="ping").stdout == "ping"
-    assert bob.run("connect", "--stdio", "ada-db", stdin="ping").returncode == 1
+    refused = bob.run("connect", "--stdio", "ada-db", stdin="ping")
+    assert refused.returncode == 1 and "piko users change bob --reach" in refused.stderr
+    assert "--connect.tenant-id" in bob.log_in(site, token()).stderr
     assert 'PORT: "ada-db"' in ada.run("connect", 5432, "ada-db").stderr
 
     text = succeeds("status", environment=ada.environment)
     for line in "User       ada", "May reach  ada, ada-*", "Own hosts  shop.test", "piko connect ada-db PORT", "https://ada-web.localhost":
         assert line in text
+    assert f"(also at port {port})" in text and "(also at host shop.test)" in text
     status = json.loads(bob.run("status", "--output", "json").stdout)
     assert status["share"]["online"] == status["reach"]["online"] == []
     assert site.get("ada-web", ROUTE).status == 401
+
+    succeeds("users", "change", "bob", "--reach", "ada-d*", *site.control)
+    text = succeeds("status", environment=bob.environment)
+    assert "ada-d*" in text and "piko connect ada-db PORT\n" in text and "piko connect ada-dns PORT --udp" in text and "ada-web" not in text
 
     succeeds("server", "invite", "--revoke", "bob", "--server.state-dir", site.state)
     wait_until(lambda: (done := bob.run("status")).returncode == 1 and "revoked" in done.stdout, DEADLINE, "the revocation")

@@ -48,4 +48,11 @@ struct Invite: Equatable {
         ]
         return rewordings.first { refusal.hasSuffix($0.0) }.map { refusal.dropLast($0.0.count) + $0.1 } ?? refusal
     }
+
+    /// The same for a client, which may have been granted more than its token names.
+    static func explainToClient(_ refusal: String, token: String) -> String {
+        let text = explain(refusal, token: token)
+        guard refusal.hasSuffix("endpoint not permitted"), let invite = Invite(token: token) else { return text }
+        return text.dropLast() + ", and what the operator adds with piko users change \(invite.user) --reach; see piko status)"
+    }
 }

@@ -82,7 +82,9 @@ enum LoginCommand {
                 throw ProgramError("\(url) refused the token (\(reason)); ask its operator for a new one from piko server invite")
             }
             let reason = token.isEmpty ? "needs a token" : "refused the token (\(message))"
-            throw ProgramError("\(url) \(reason); ask its operator for one from piko server invite, and copy all of it")
+            let mayBeTenant = claims != nil && Invite(token: token) == nil
+            let other = mayBeTenant ? ". A tenant's token needs no login; give it to piko agent, with --connect.tenant-id" : ""
+            throw ProgramError("\(url) \(reason); ask its operator for one from piko server invite, and copy all of it\(other)")
         }
         // The original Piko names the WebSocket version in a header, and says nothing else.
         if [400, 426].contains(response.status), text.contains("websocket") { return }

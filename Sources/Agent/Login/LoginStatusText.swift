@@ -1,5 +1,6 @@
 // Lays out the answer of `piko status` for people.
 
+internal import PikoBase
 internal import PikoJSON
 internal import PikoText
 
@@ -30,8 +31,10 @@ enum LoginStatusText {
             let name = row.text("name")
             // Another user may have chosen the name, and the command is meant to be pasted.
             let word = !name.hasPrefix("-") && name.utf8.allSatisfy { ASCII.isAlphanumeric($0, or: "-_.") } ? name : "NAME"
-            let command = "piko connect \(word) PORT" + (profile == "default" ? "" : " --profile \(profile)")
-            return TerminalText.pad(name, width) + (row["url"]?.string ?? (reach == .null ? "-" : command))
+            let flags = (row["udp"] == .bool(true) ? " --udp" : "") + (profile == "default" ? "" : " --profile \(profile)")
+            let address = row["url"]?.string ?? (reach == .null ? "-" : "piko connect \(word) PORT\(flags)")
+            let claims = (row["claims"]?.allStrings ?? []).compactMap { ClaimName($0)?.phrase }.joined(separator: ", ")
+            return TerminalText.pad(name, width) + address + (claims.isEmpty ? "" : "  (also at \(claims))")
         }
         return [TerminalText.pad("ONLINE", width) + "ADDRESS"] + lines + (isWhole ? [] : ["More endpoints may be online."])
     }

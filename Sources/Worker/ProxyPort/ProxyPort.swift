@@ -36,7 +36,7 @@ final class ProxyPort: Port {
     var cookies = CookieGuard()
     var fleet: WorkerFleet!
     private(set) lazy var tokenStatus = (connections.ports[ListenerKind.upstream.place] as? UpstreamPort).map {
-        TokenStatus($0, supervisor: supervisor, kind: leases.kind(of:))
+        TokenStatus($0, supervisor: supervisor, kind: leases.kind(of:), claims: leases.claims(of:))
     }
 
     init(

@@ -20,12 +20,16 @@ final class TokenStatus {
     private let questions: OnlineQuestions
     private unowned let upstream: UpstreamPort
     private let kind: (_ endpoint: String) -> EndpointKind?
+    private let claims: (_ endpoints: Set<String>) -> [String: [ClaimName]]
     private var second: UInt64 = 0
     /// Who has asked in that second, once for each request.
     private var askers: [String] = []
 
-    init(_ upstream: UpstreamPort, supervisor: SupervisorLink, kind: @escaping (_ endpoint: String) -> EndpointKind?) {
-        (self.upstream, self.kind) = (upstream, kind)
+    init(
+        _ upstream: UpstreamPort, supervisor: SupervisorLink, kind: @escaping (_ endpoint: String) -> EndpointKind?,
+        claims: @escaping (_ endpoints: Set<String>) -> [String: [ClaimName]]
+    ) {
+        (self.upstream, self.kind, self.claims) = (upstream, kind, claims)
         questions = OnlineQuestions(upstream.context.loop, supervisor)
     }
 
@@ -70,19 +74,24 @@ final class TokenStatus {
             guard let connection, connection.isRouting, connection.withHeadBytes({ [UInt8](copying: $0) }) == head else { return }
             let permitted = Set(names).filter { permission.endpoints.permits(Array($0.utf8.dropFirst(prefix.utf8.count))) }
             let scope = permission.claims.scope
+            let claimed = permitted.isEmpty || scope == ClaimScope() ? [:] : claims(permitted)
+            let rows = permitted.sorted().map { row($0, claims: claimed[$0]) }
             let body = JSONValue(fields: [
                 "user": .string(permission.identity.subject), "expiry": permission.expiry.map { JSONValue(unsigned: $0) },
                 "endpoints": JSONValue(strings: permission.endpoints.names ?? ["*"]), "hosts": JSONValue(strings: scope.hosts),
-                "ports": JSONValue(strings: scope.portTexts), "online": .array(permitted.sorted().map(row)), "complete": .bool(isComplete),
+                "ports": JSONValue(strings: scope.portTexts), "online": .array(rows), "complete": .bool(isComplete),
             ]).documentBytes
             connection.respond(status: 200, contentType: "application/json", fields: "Cache-Control: no-store\r\n", body: body.span)
         }
     }
 
-    private func row(_ name: String) -> JSONValue {
+    private func row(_ name: String, claims: [ClaimName]?) -> JSONValue {
         let endpoint = upstream.routes.endpoint(named: name)
         let url = kind(name) ?? .http == .http ? upstream.publicURL(of: endpoint) : nil
-        return JSONValue(fields: ["name": .string(endpoint.ownName), "url": url.map { .string($0) }])
+        return JSONValue(fields: [
+            "name": .string(endpoint.ownName), "url": url.map { .string($0) }, "udp": kind(name) == .udp ? .bool(true) : nil,
+            "claims": claims.map { JSONValue(strings: $0.sorted().map(\.text)) },
+        ])
     }
 
     private func count(_ user: String) throws(HTTPError) {

@@ -36,6 +36,14 @@ final class LeaseTable {
     /// Only `tcp`, `tls` and `udp` are recorded. Nil for HTTP, and if no agent has said, as with released and original agents.
     func kind(of endpoint: String) -> EndpointKind? { current.kinds.isEmpty ? nil : current.kinds[endpoint] }
 
+    /// The hosts and ports of these endpoints. Reads the whole table.
+    func claims(of endpoints: Set<String>) -> [String: [ClaimName]] {
+        var found: [String: [ClaimName]] = [:]
+        for (host, endpoint) in current.hosts where endpoints.contains(endpoint) { found[endpoint, default: []].append(.host(host)) }
+        for (port, endpoint) in current.ports where endpoints.contains(endpoint) { found[endpoint, default: []].append(port) }
+        return found
+    }
+
     func apply(_ update: LeaseUpdate) {
         switch update {
         case .begin: next = Contents()
