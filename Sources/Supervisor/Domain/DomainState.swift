@@ -12,6 +12,8 @@ enum DomainState {
     /// Reads the configuration. An existing key is never replaced. `formerFolder`: the running server's state folder.
     static func load(_ invocation: Invocation, formerFolder: String = "") throws(ConfigError) -> ServerConfig {
         let stored = try StoredSettings(invocation, environment: ProgramEnvironment.variables)
+        // The service's user can write these settings, and they can name a program to run.
+        if !stored.node.texts.isEmpty || !stored.shared.texts.isEmpty { try refuseServiceFolder(stored.folder) }
         for name in [StoredSettings.nodeName, StoredSettings.sharedName] where !formerFolder.isEmpty {
             guard FileAccess.owner(of: "\(formerFolder)/\(name)") != nil, FileAccess.isMissing("\(stored.folder)/\(name)") else { continue }
             throw ConfigError("server.state_dir: \(formerFolder) has this node's settings; stop the server, and move that folder")
@@ -30,13 +32,7 @@ enum DomainState {
     private static func create(for config: ServerConfig, formerFolder: String, derivesKeys: Bool) throws(ConfigError) {
         guard !config.server.domain.isEmpty else { return }
         let folder = config.server.stateFolder
-        if folder == DomainDefaults.systemStateFolder, ProgramEnvironment.userIdentifier == 0, FileAccess.owner(of: folder) ?? 0 != 0 {
-            throw ConfigError(
-                """
-                server.state_dir: \(folder) belongs to the system's service, which could not read root's files; configure that service \
-                with piko server setup, or name another folder with --server.state-dir
-                """)
-        }
+        try refuseServiceFolder(folder)
         try DomainMove.copy(from: formerFolder, for: config)
         let files = DomainFiles.used(by: config)
         let keys = files.filter { $0.kind != .revocations }
@@ -63,6 +59,19 @@ enum DomainState {
             }
         } catch {
             throw ConfigError("server.state_dir: cannot create the server's keys: \(error); name a writable folder with --server.state-dir")
+        }
+    }
+
+    private static func refuseServiceFolder(_ folder: String) throws(ConfigError) {
+        let system = DomainDefaults.systemStateFolder
+        if [system, ProgramEnvironment.realPath(system)].contains(folder), ProgramEnvironment.userIdentifier == 0,
+            FileAccess.owner(of: folder) ?? 0 != 0
+        {
+            throw ConfigError(
+                """
+                server.state_dir: \(folder) belongs to the system's service, which could not read root's files; configure that service \
+                with piko server setup, or name another folder with --server.state-dir
+                """)
         }
     }
 
