@@ -31,6 +31,9 @@ package enum SharedKeys {
             && !["FOLDER", "PATH"].contains(SettingValues.setting(key)?.placeholder)
     }
 
+    /// Whether a key or section has anything that nodes share.
+    package static func overlaps(_ path: String) -> Bool { contains(path) || sections.contains { $0.hasPrefix(path + ".") } }
+
     /// What other nodes can use of a node's settings. `host`: that node's address.
     package static func part(of values: SettingValues, host: String) -> SettingValues {
         var shared = values.filter(contains)
@@ -38,7 +41,7 @@ package enum SharedKeys {
             guard let (bound, ports) = split(shared[key]), !["", "0.0.0.0", "::", ownHost].contains(bound) else { continue }
             if bound == host {
                 shared.texts[key] = [ownHost + ports]
-            } else if bound == "localhost" || SocketAddress(address: bound, port: 1)?.isLoopback == true {
+            } else if isLoopback(bound) {
                 continue
             } else if let element = SettingValues.element(of: key) {
                 // Such a port asks for no token, and its address may be all that keeps it private.
@@ -65,6 +68,8 @@ package enum SharedKeys {
         let host = split(own["cluster.gossip.bind_addr"])?.host ?? ""
         return ["", "0.0.0.0", "::"].contains(host) ? "127.0.0.1" : host
     }
+
+    static func isLoopback(_ host: String) -> Bool { host == "localhost" || SocketAddress(address: host, port: 1)?.isLoopback == true }
 
     private static func split(_ address: String) -> (host: String, ports: String)? {
         address.lastIndex(of: ":").map { (String(address[..<$0].filter { $0 != "[" && $0 != "]" }), String(address[$0...])) }

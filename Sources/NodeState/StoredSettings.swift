@@ -64,9 +64,16 @@ package struct StoredSettings {
         own["cluster.gossip.secret_keys"].isEmpty && own.texts["cluster.gossip.secret_key_files"] == ["\(folder)/\(Self.clusterKeyName)"]
     }
 
+    /// What other nodes could use of these settings. Loopback is a node's own address only if it has joined others there. Otherwise a
+    /// private port would move to the address that a node gets later.
+    package func sharedPart(of values: SettingValues) -> SettingValues {
+        let host = SharedKeys.host(of: own)
+        return SharedKeys.part(of: values, host: SharedKeys.isLoopback(host) && !hasClusterKey ? "" : host)
+    }
+
     /// Those of the node's own settings that other nodes could use.
     package func ownSharedPart() throws(ConfigError) -> SettingsBundle {
-        try SettingsBundle(SharedKeys.part(of: own, host: SharedKeys.host(of: own)), read: FileContents.readFile)
+        try SettingsBundle(sharedPart(of: own), read: FileContents.readFile)
     }
 
     /// The shared settings, with this node's paths and address.

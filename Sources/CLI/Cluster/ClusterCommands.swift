@@ -107,23 +107,26 @@ enum ClusterCommands {
         let nulls = SettingValues.nulls(in: expanded)
         let values = try SettingValues(bare, file: file, environment: environment).removing(nulls)
         let bundle = try SettingsBundle(values.filter(SharedKeys.contains), read: FileContents.read)
-        if bundle.values.texts.isEmpty, nulls.isEmpty {
+        let localNulls = nulls.filter { !SharedKeys.overlaps($0) }
+        if bundle.values.texts.isEmpty, nulls == localNulls {
             throw ConfigError("\(path): has no setting that nodes share; docs/running-a-cluster.md lists them")
         }
         try SharedKeys.checkSize(bundle)
         let request = JSONValue(fields: ["settings": bundle.json, "remove": JSONValue(strings: nulls)])
-        return (request, values.keys.filter { !SharedKeys.contains($0) })
+        return (request, values.keys.filter { !SharedKeys.contains($0) } + localNulls)
     }
 
     static func newKeys(_ invocation: Invocation) throws(CommandFailure) -> String {
         guard value("yes", invocation)?.lowercased() == "true" else {
-            throw CommandFailure("piko: new keys end every invite and separate this node from all others; add --yes to go on")
+            throw CommandFailure(
+                "piko: new keys end every invite and admin key, and separate this node from all others; add --yes to go on")
         }
         let answer = try ask("new-keys", invocation, .null)
         let (nodes, secrets) = (answer["nodes"]?.allStrings ?? [], answer["secrets"]?.allStrings ?? [])
-        var lines = ["This node has new keys. Give each user a new invite."]
+        var lines = ["This node has new keys. Give each user a new invite. All admin keys are revoked."]
         if !nodes.isEmpty { lines.append("These nodes are locked out until they join again: \(nodes.joined(separator: ", "))") }
         if !secrets.isEmpty { lines.append("They also know these settings, so replace them: \(secrets.joined(separator: ", "))") }
+        if answer.number("tenants") > 0 { lines.append("They also know the tenants' secrets, so set new ones with piko tenants put.") }
         return (lines + ["docs/running-a-cluster.md lists the remaining steps."]).map { VisibleText.escaping($0) + "\n" }.joined()
     }
 }

@@ -215,8 +215,17 @@ final class NodeInviter: NodeFeature {
             // Without new sockets, this can't fail.
             try? cluster()?.restart(config, nil)
             AuditLog(parts.log).note(action: "keys.replace", object: config.server.domain)
-            parts.records.write([.set(Self.digestKey, keyDigest)], isBestEffort: true) { _ in
-                turn.finish(JSONValue(fields: ["nodes": JSONValue(strings: nodes), "secrets": JSONValue(strings: secrets)]))
+            // The other machine has seen the admin keys in use, and could make its own.
+            let endings = parts.records.records(of: .adminKey).filter { !$0.isEnded }.map { RecordChange.end($0.key) }
+            let tenants = parts.records.records(of: .tenant).count { !$0.isEnded }
+            parts.records.write([.set(Self.digestKey, keyDigest)] + endings, isBestEffort: true) { outcome in
+                if let reason = outcome.refusal?.description ?? outcome.storageFailure {
+                    return turn.fail("cannot revoke the admin keys: \(reason); run the command again")
+                }
+                turn.finish(
+                    JSONValue(fields: [
+                        "nodes": JSONValue(strings: nodes), "secrets": JSONValue(strings: secrets), "tenants": .count(tenants),
+                    ]))
             }
         }
     }

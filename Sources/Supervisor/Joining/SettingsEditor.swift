@@ -48,6 +48,8 @@ final class SettingsEditor {
 
     func end() { isBusy = false }
 
+    var clusterID: String { lifecycle.setup.config.cluster.id }
+
     /// A command that waits for its turn.
     func command(_ run: @escaping (JSONValue, Turn) throws(ConfigError) -> Void) -> ControlCommand {
         { [unowned self] request, reply in

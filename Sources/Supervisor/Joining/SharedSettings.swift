@@ -128,10 +128,15 @@ final class SharedSettings: NodeFeature {
     private func apply(_ request: JSONValue, _ turn: SettingsEditor.Turn) throws(ConfigError) {
         if let refusal = parts.records.refusal { throw ConfigError(refusal.description) }
         let (patch, before, stored) = (try SharedKeys.bundle(request["settings"]), try current(), try editor.read())
-        let part = SharedKeys.part(of: patch.values, host: SharedKeys.host(of: stored.own))
+        let usable = stored.sharedPart(of: patch.values)
+        // Someone who names one address does not mean that all nodes listen on every address.
+        let part = usable.filter { !usable[$0].hasPrefix(":") || usable[$0] == patch.values[$0] }
         let values = before.values.removing(request["remove"]?.allStrings ?? []).merging(part)
         if values["server.domain"].isEmpty, !before.values["server.domain"].isEmpty {
             throw ConfigError("server.domain: can't be removed, because the nodes would admit anyone")
+        }
+        if values["cluster.id"] != before.values["cluster.id"], values["cluster.id"] != editor.clusterID {
+            throw ConfigError("cluster.id: can't be changed, because each node would lose the others at its next start")
         }
         let bundle = try SettingsBundle(values, files: before.files.merging(patch.files) { $1 })
         try SharedKeys.checkSize(bundle)
