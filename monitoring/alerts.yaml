@@ -140,6 +140,24 @@ groups:
           description: "A file was damaged, or a key was missing and has been created anew."
           action: "`piko server status problems` names the file. Restore it from a backup, or accept the loss."
           document: "docs/troubleshooting.md#lost-state"
+      - alert: PikoRecordsFail
+        expr: piko_problems{problem="records", severity="critical"} > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot store or share records"
+          description: "It may admit revoked users, or lose changes at a restart."
+          action: "`piko server status problems` names the cause."
+          document: "docs/troubleshooting.md#problems"
+      - alert: PikoRecordsAtRisk
+        expr: piko_problems{problem="records", severity="warning"} > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The records of {{ $labels.instance }} need attention"
+          description: "The node is cut off, the records are near their limit, or the cluster has no records key."
+          action: "`piko server status problems` names the cause."
+          document: "docs/troubleshooting.md#problems"
       - alert: PikoConfigurationMistake
         expr: max by (job, instance) (piko_problems{problem="configuration"}) > 0
         for: 5m

@@ -146,6 +146,33 @@ tests:
               action: "Compare keys, `cluster.id` and clocks of the nodes; the gossip port should be open to nodes only."
               document: "docs/running-a-cluster.md#keys"
 
+  - name: a node that is cut off, and then cannot store records
+    interval: 1m
+    input_series:
+      - {series: 'piko_problems{job="piko", instance="a:8002", problem="records", severity="warning"}', values: "1x20"}
+      - {series: 'piko_problems{job="piko", instance="a:8002", problem="records", severity="critical"}', values: "0x9 1x10"}
+    alert_rule_test:
+      - {eval_time: 10m, alertname: PikoRecordsFail, exp_alerts: []}
+      - eval_time: 16m
+        alertname: PikoRecordsFail
+        exp_alerts:
+          - exp_labels: {severity: critical, job: piko, instance: "a:8002", problem: records}
+            exp_annotations:
+              summary: "a:8002 cannot store or share records"
+              description: "It may admit revoked users, or lose changes at a restart."
+              action: "`piko server status problems` names the cause."
+              document: "docs/troubleshooting.md#problems"
+      - {eval_time: 10m, alertname: PikoRecordsAtRisk, exp_alerts: []}
+      - eval_time: 16m
+        alertname: PikoRecordsAtRisk
+        exp_alerts:
+          - exp_labels: {severity: warning, job: piko, instance: "a:8002", problem: records}
+            exp_annotations:
+              summary: "The records of a:8002 need attention"
+              description: "The node is cut off, the records are near their limit, or the cluster has no records key."
+              action: "`piko server status problems` names the cause."
+              document: "docs/troubleshooting.md#problems"
+
   - name: a certificate that is about to expire, and then expires
     interval: 1m
     input_series:
