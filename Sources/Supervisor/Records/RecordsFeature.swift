@@ -118,12 +118,14 @@ final class RecordsFeature: NodeFeature {
     private func progress(_ standing: RecordStore.Standing) -> RecordStore.Progress {
         guard !store.isCaughtUp, hasClusterKey, let cluster = cluster(), let started else { return .caughtUp }
         let waited = parts.loop.now - started
-        let isPulling = waited < Self.catchUpTimeMax && store.replica.peers.contains { !$0.wasPulled && $0.failure == nil }
-        if isPulling { return store.progress }
+        let searchTime = min(Self.searchTime, lifecycle.setup.config.cluster.readyTimeout)
+        var awaited = store.replica.peers.filter { !$0.wasPulled && $0.failure == nil }
+        // A hanging member that has announced nothing new must not delay a start.
+        if standing.hasMetPeer, waited >= searchTime { awaited.removeAll { $0.digest == store.map.digest } }
+        if !awaited.isEmpty, waited < Self.catchUpTimeMax { return store.progress }
         if standing.hasMetPeer { return .caughtUp }
         let expectsNobody = knownPeers.addresses.isEmpty && cluster.join.state == .joined && standing.unreachable.isEmpty
         if standing.peers.isEmpty, expectsNobody || !standing.olderNodes.isEmpty { return .caughtUp }
-        let searchTime = min(Self.searchTime, lifecycle.setup.config.cluster.readyTimeout)
         return cluster.join.holdsReadiness || waited < searchTime ? store.progress : .isolated
     }
 
