@@ -83,6 +83,21 @@ def test_a_node_catches_up_before_it_is_ready(start):
     wait_until(lambda: ready(b)["state"] == "caught_up", 10 * SLOW, b.tail)
 
 
+def test_a_cluster_without_records_has_no_problem_and_waits_for_no_hanging_node(clusters):
+    # Slow gossip keeps the hanging node active.
+    flags = ["--cluster.gossip.secret-keys", GOSSIP_KEY, "--cluster.ready-timeout", "300ms", "--cluster.gossip.interval", "2s"]
+    a = clusters.node([], "a", flags)
+    b = clusters.node([a], "b", flags)
+    assert "PIKO_RECORDS_KEY_FILE" in b.wait_log("no records key")["hint"] and "records" not in problems(b)
+    os.kill(b.pid, signal.SIGSTOP)
+    try:
+        c = clusters.node([a], "c", flags)
+        wait_until(lambda: ready(c)["state"] == "caught_up", 5 * SLOW, c.tail)
+        assert ready(c)["peers"] == ["a", "b"] and counter(c, "piko_cluster_calls_failed_total") == 0
+    finally:
+        os.kill(b.pid, signal.SIGCONT)
+
+
 def test_a_peer_repairs_a_damaged_file(start, tmp_path):
     stored = [record("ada", b"her grants"), record("bob")]
     a = start("a", stored=stored)
@@ -201,7 +216,10 @@ def test_the_records_key_keeps_holders_of_the_gossip_key_out(start):
     a = start("a", stored=[record("ada")])
     b = start("b", a)
     agree([a, b], 1)
+    wait_until(lambda: "run piko server records-key" in problems(a), 5 * SLOW, a.tail)
+    a.wait_log("this node has a problem", problem="records")
     code, text = command(b, "records-key")
+    assert "records-key" not in problems(a) + problems(b)
     assert code == 0 and ready(a)["key_fingerprint"] in text, text
     key = (a.state / "records.key").read_bytes()
     assert (b.state / "records.key").stat().st_mode & 0o077 == 0

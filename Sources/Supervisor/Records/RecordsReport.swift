@@ -13,6 +13,7 @@ final class RecordsReport {
     private let knownPeers: KnownPeers
     /// When each current fault was first seen, in seconds since 1970.
     private var since: [String: UInt64] = [:]
+    private var hasMentionedKey = false
 
     /// Gossip notices a dead node sooner, and reports it itself.
     private static let peerPatienceSeconds: UInt64 = 5
@@ -28,7 +29,22 @@ final class RecordsReport {
     }
 
     /// Notes when faults begin.
-    func refresh() { _ = problems }
+    func refresh() {
+        _ = problems
+        // A cluster that uses no records gets one line in the log, and no alert.
+        guard !hasMentionedKey, store.map.isEmpty, let advice = keyAdvice else { return }
+        hasMentionedKey = true
+        log.info(.cluster, "the cluster has no records key") { $0.field("hint", advice) }
+    }
+
+    /// How to get a records key, once all members could use one. A node that only lacks its peers' key has another problem.
+    private var keyAdvice: String? {
+        guard store.key == nil, store.keyring.failure == nil, store.olderNodes.isEmpty,
+            store.replica.peers.contains(where: { $0.wasPulled && $0.failure == nil })
+        else { return nil }
+        guard store.whyWritesWouldNotLast != nil else { return "run piko server records-key on one node, while all nodes are up" }
+        return "give all nodes one output of piko token key through \(RecordsKeyring.fileVariable) (Helm: gossip.recordsKey)"
+    }
 
     var problems: [Problem] {
         var (found, current) = ([Problem](), [String: UInt64]())
@@ -41,6 +57,9 @@ final class RecordsReport {
         let map = store.map
         if let failure = store.log.failure { add("disk", .critical, "cannot store records: \(failure)") }
         if let failure = store.keyring.failure { add("key", .critical, "cannot use the records key: \(failure)") }
+        if !map.isEmpty, let advice = keyAdvice {
+            add("no key", .warning, "only the gossip key, which workers also hold, protects the cluster's records; \(advice)")
+        }
         if store.progress == .isolated {
             let advice = knownPeers.addresses.isEmpty ? "check cluster.join" : "if it is the only node now, remove \(knownPeers.path)"
             add("isolated", .warning, "this node got no other node's records, so it may lack recent changes and revocations; \(advice)")
