@@ -24,6 +24,8 @@ final class RecordStore: ReplicaHost {
         var unreachable: [String] = []
         /// Live nodes of a cluster that has no key.
         var unshared: [String] = []
+
+        var members: [String] { peers + olderNodes + unreachable + unshared }
     }
 
     var standing = Standing()
@@ -116,6 +118,8 @@ final class RecordStore: ReplicaHost {
             openWrites -= 1
             if outcome.refusal == nil {
                 (outcome.tooOld, outcome.unreachable) = (standing.olderNodes, standing.unreachable)
+                // Gossip forgets members at a restart and in a long partition.
+                if standing.members.isEmpty { outcome.unreachable = knownPeers.addresses }
                 for node in standing.unshared { outcome.lacking[node] = CallFailure.noClusterKey.description }
                 if outcome.isComplete { writes.complete += 1 } else { writes.incomplete += 1 }
             } else {
@@ -136,7 +140,7 @@ final class RecordStore: ReplicaHost {
 
     /// Returns the records key. If there is none, makes one and gives it to all members.
     func ensureKey(_ done: @escaping (Result<RecordsKey, CallFailure>) -> Void) {
-        keyring.ensure(members: peers + olderNodes + standing.unreachable + standing.unshared, done: done)
+        keyring.ensure(members: standing.members, done: done)
     }
 
     /// Changes the key at this node only, and forgets the nodes that have the old one. Returns why it can't.
