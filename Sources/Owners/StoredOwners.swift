@@ -1,6 +1,7 @@
 // The owners and claims in a state folder. A start reads tenants before it has a node, and `check` has none. Both get the running
 // server's answer, because nobody hears of a claim or a grant before the disk has it. Pure.
 
+import PikoAuthentication
 import PikoBase
 import PikoConfig
 public import PikoGossip
@@ -39,6 +40,12 @@ public struct StoredOwners {
                 let isKept = recorded.file(ofTenant: lease.tenant) != nil || book.held.user(ofEndpoint: lease.endpoint.text) != nil
                 return scopes[lease.tenant]?.permits(lease.name) ?? isKept
             })
+    }
+
+    /// Whether a new user of this name would get the traffic of someone else's claim. A user of version 0.3.0 holds claims by its `sub`.
+    public func hasClaim(against name: String) -> Bool {
+        let own = TokenDigest.subject(Array(name.utf8))
+        return leases.contains { HeldNames.firstWord(of: $0.endpoint.text) == name && $0.holder != own && !book.ended.contains($0.holder) }
     }
 
     /// What a server with this configuration would show as blocked.

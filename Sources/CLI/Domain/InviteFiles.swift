@@ -19,9 +19,11 @@ struct InviteFiles {
     /// Issues an invite of the old kind.
     func invite(_ order: InviteOrder, _ old: InviteOrder.OldTerms) throws(CommandFailure) -> InviteToken {
         try files.locking { () throws(CommandFailure) in
-            let held = files.book.held
-            guard !terms.reserves(name) && !held.fleets.contains(name) || held.users.contains(name) else {
-                throw CommandFailure("piko: \(name) is in use by a route, a rule, a fleet or forward_auth; choose another name")
+            let owners = files.owners
+            let held = owners.book.held
+            guard !terms.reserves(name) && !held.fleets.contains(name) && !owners.hasClaim(against: name) || held.users.contains(name)
+            else {
+                throw CommandFailure("piko: \(name) is in use by a route, a rule, a fleet, a claim or forward_auth; choose another name")
             }
             do throws(OwnerError) {
                 let token = try order.signed(terms, old: old)
