@@ -83,8 +83,12 @@ public struct UserTable: Sendable {
         permission.quotas = [Quota(subject: subject, limits: limits)]
     }
 
+    /// An invite's ID ends with 64 random bits in base 36. The operator's own tokens must not be mistaken for one.
     private static func looksLikeInvite(_ permission: TokenPermission) -> Bool {
         let name = permission.identity.subject
-        return permission.identity.id.hasPrefix(name + "-") && permission.endpoints.names?.first == name
+        guard let random = permission.identity.id.split(separator: "-").last, random.utf8.count > 6, UInt64(random, radix: 36) != nil
+        else { return false }
+        if permission.identity.id == "\(name)-ssh-\(random)" { return permission.endpoints.names?.first == name }
+        return permission.identity.id == "\(name)-\(random)" && permission.endpoints.names == [name, name + "-*"]
     }
 }

@@ -61,8 +61,15 @@ final class OwnerFileWatch: NodeFeature {
         if hasDomain { termsFile.keep(Array(terms.text.utf8), waits: true) }
     }
 
+    /// A wiped first node has nobody to join, so it counts as caught up. But it derives its former keys, and peers may still come.
+    private var mayLearnFromPeers: Bool {
+        let records = parts.records
+        guard !config.isAlone, !records.hasMetPeer, records.whyWritesWouldNotLast == nil else { return false }
+        return records.olderNodes.isEmpty || !records.peers.isEmpty
+    }
+
     func recordsStateChanged() {
-        if parts.records.isCaughtUp { imported.isFresh = false }
+        if parts.records.isCaughtUp, !mayLearnFromPeers { imported.isFresh = false }
         table.holdsOldInvites = hasDomain && imported.isFresh
         if table.holdsOldInvites { importFile.keep(imported.stored, waits: true) }
         refreshSoon()
