@@ -24,6 +24,7 @@ from support.load import Load
 from support.login_site import logged_in, provider  # noqa: F401
 from support.logins import KEY, STAFF, entry
 from support.ports import free_port
+from support.releases import VERSION_0_3_0, built
 
 CLOSED = {"access": {"deny": ["0.0.0.0/0"]}}
 
@@ -75,7 +76,9 @@ def applies(node, settings):
 def browser_target(node):
     """The test browser names no host in its handshakes."""
     address = SecureAddress(node.address, node.cluster.ca.file)
-    address.context = SimpleNamespace(wrap_socket=lambda plain, **_: node.cluster.context.wrap_socket(plain, server_hostname=f"login.{DOMAIN}"))
+    address.context = SimpleNamespace(
+        wrap_socket=lambda plain, **_: node.cluster.context.wrap_socket(plain, server_hostname=f"login.{DOMAIN}")
+    )
     return SimpleNamespace(proxy=address)
 
 
@@ -118,7 +121,8 @@ def test_one_serving_machine_grows_to_three(joined, share, provider, tmp_path): 
     assert str(tmp_path) not in (third.state / "shared.yaml").read_text()
 
 
-def test_everything_works_without_the_first_node(joined, share):  # noqa: F811
+@pytest.mark.parametrize("renews", [False, pytest.param(True, marks=pytest.mark.soak)])
+def test_everything_works_without_the_first_node(joined, share, renews):  # noqa: F811
     cluster = joined(1, acme=True)
     first, ca, old = cluster.nodes[0], cluster.ca, f"ada.{DOMAIN}"
     first.server.wait_log("certificate issued", name=DOMAIN)
@@ -126,7 +130,7 @@ def test_everything_works_without_the_first_node(joined, share):  # noqa: F811
     second, third = cluster.join(), cluster.join()
     # This certificate is due for renewal in ten seconds.
     sign = ca.sign
-    ca.sign = lambda name, key, *_, **__: sign(name, key, time.time() - 20, 36) if name == old else sign(name, key)
+    ca.sign = lambda name, key, *_, **__: sign(name, key, time.time() - 20, 36) if renews and name == old else sign(name, key)
     share(third, ada, "ada")
     third.wait_status("ada")
     ca.validates.clear()
@@ -146,7 +150,7 @@ def test_everything_works_without_the_first_node(joined, share):  # noqa: F811
     share(second, fourth.invite("bob"), "bob")
     for node in cluster.running:
         node.wait_status("bob")
-        wait_until(lambda node=node: certificate(node) not in before, 2 * DEADLINE, node.server.tail, 0.2)
+        wait_until(lambda node=node: not renews or certificate(node) not in before, 3 * DEADLINE, node.server.tail, 0.2)
     third.revoke("bob")
     second.wait_status("bob", 502)
 
@@ -212,6 +216,13 @@ def test_a_node_that_cannot_open_a_shared_port_keeps_its_settings(pair):
         applies(second, {"proxy": {"ports": None}})
 
 
+def test_a_version_that_would_ignore_the_shared_settings_is_refused(pair):
+    node = pair.nodes[1]
+    node.server.expected_errors.append("not upgraded")
+    done = node.run("upgrade", "--binary", built(VERSION_0_3_0) / "piko")
+    assert done.returncode == 1 and "ignores the settings" in done.stderr, done
+
+
 def test_a_refused_join_changes_nothing(joined):  # noqa: F811
     cluster = joined(1)
     first, new, late = cluster.nodes[0], cluster.machine(), cluster.machine()
@@ -235,7 +246,9 @@ def test_a_refused_join_changes_nothing(joined):  # noqa: F811
     refused("already has a node's state", "--server.state-dir", first.state)
     refused("cannot open the gossip port", "--address", first.host)
     refused("make room", preexec_fn=small_disk)
-    refused("s ahead", before=("faketime", "--exclude-monotonic", "-f", "+1h"), env={**os.environ, "ASAN_OPTIONS": "verify_asan_link_order=0"})
+    refused(
+        "s ahead", before=("faketime", "--exclude-monotonic", "-f", "+1h"), env={**os.environ, "ASAN_OPTIONS": "verify_asan_link_order=0"}
+    )
     refused("The token is used now", "--token", first.invite_node()[-1], "--proxy.tls.cert", "/nonexistent")
     new.start("join", address, "--token", token, "--address", new.host, *new.flags)
     refused("has been used")

@@ -3,9 +3,11 @@
 Node N has the address 127.0.0.N, and all nodes use the same port numbers, as separate machines would.
 """
 
+import contextlib
 import json
 import os
 import shlex
+import socket
 import ssl
 from pathlib import Path
 from typing import Any
@@ -17,10 +19,22 @@ from peer.http1 import Connection, wait_until
 from programs import BIN, SLOW, Program
 from support.acme_ca import Authority, key_pem, pem
 from support.domain import piko, succeeds
-from support.ports import free_port
+from support.ports import free_port, held_ports
 
 DOMAIN = "piko.localhost"
 DEADLINE = 30 * SLOW
+
+
+def free_gossip_port() -> int:
+    """Free for UDP too. A socket on an address that no node has keeps the number from clients that bind to all addresses."""
+    while True:
+        port: int = free_port()
+        with contextlib.suppress(OSError):
+            with socket.socket(type=socket.SOCK_DGRAM) as probe:
+                probe.bind(("0.0.0.0", port))
+            held_ports.append(socket.socket(type=socket.SOCK_DGRAM))
+            held_ports[-1].bind(("127.0.255.254", port))
+            return port
 
 
 class Member:
@@ -105,7 +119,7 @@ class JoinedCluster:
     """Starts with one node that has `flags` and the file `config`. Its certificates come from `ca`: by ACME, or else as files."""
 
     def __init__(self, folder: Path, *flags: object, config: Any = None, acme: bool = False, workers: int = 1) -> None:
-        self.folder, self.workers, self.port, self.gossip_port = folder, workers, free_port(), free_port()
+        self.folder, self.workers, self.port, self.gossip_port = folder, workers, free_port(), free_gossip_port()
         self.ca = Authority(folder)
         self.context = ssl.create_default_context(cafile=self.ca.file)
         self.nodes: list[Member] = []
