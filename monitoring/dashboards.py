@@ -249,6 +249,15 @@ PROXY = dashboard("proxy", "Piko: proxy", "Requests, endpoints, tunnels and byte
         Panel("Raw bytes", "All of TCP and upgraded connections, spliced or copied.",
               per_instance(("piko_stream_bytes_received_total", "from clients"), ("piko_stream_bytes_sent_total", "to clients")), "Bps"),
     ]),
+    ("UDP", [
+        Panel("Datagrams", "At the nodes' UDP ports.",
+              per_instance(("piko_udp_received_total", "from clients"), ("piko_udp_sent_total", "to clients")), "pps"),
+        Panel("Dropped datagrams", "docs/ports.md explains each reason.",
+              [(rate("piko_udp_dropped_total", by="reason"), "{{reason}}")], "pps", stack=True),
+        Panel("Open flows", "One for each client address and port.", [(of("piko_udp_flows"), "{{instance}}")]),
+        Panel("New and evicted flows", "A full table evicts idle flows to make room for new ones.",
+              per_instance(("piko_udp_flows_total", "new"), ("piko_udp_flows_evicted_total", "evicted")), "ops"),
+    ]),
 ], endpoints="piko_endpoint_requests_total")
 
 GOSSIP = dashboard("gossip", "Piko: gossip", "How nodes know of each other.", "piko_cluster_nodes", [
