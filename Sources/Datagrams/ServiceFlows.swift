@@ -26,8 +26,10 @@ package final class ServiceFlows {
         let descriptor: OwnedDescriptor
         let lane: ServiceLane
         let address: SocketAddress
+        let port: UInt16
 
         init(_ descriptor: consuming OwnedDescriptor, _ lane: ServiceLane, _ address: SocketAddress) {
+            port = SocketAddress.name(of: descriptor.raw)?.port ?? 0
             self.descriptor = descriptor
             (self.lane, self.address) = (lane, address)
         }
@@ -42,6 +44,7 @@ package final class ServiceFlows {
     private var table = FlowTable()
     /// By the table's slots.
     private var sockets: [FlowSocket?] = []
+    private var quarantine = PortQuarantine()
     private var lanes: [UInt64: ServiceLane] = [:]
     private var filled: [ServiceLane] = []
     private var watched: (group: DatagramGroup, reader: BatchReader)? { willSet { watched?.reader.close() } }
@@ -50,6 +53,8 @@ package final class ServiceFlows {
     private lazy var ticker = CallbackTimer(context.loop) { [unowned self] in tick() }
     /// Gets the reason why the service is unreachable, and nil when it answers again.
     package var problemChanged: (String?) -> Void = { _ in }
+
+    private static let socketAttemptsMax = 16
 
     package init(_ context: DatagramContext) {
         self.context = context
@@ -106,7 +111,8 @@ package final class ServiceFlows {
             if lane.isQueueEmpty { filled.append(lane) }
             for index in 0..<count {
                 batch.withDatagram(index) {
-                    _ = table.permitsReply(slot, bytes: $0.count, now: now)
+                    // A port that has vanished closes no flow, so the service alone must not keep one open.
+                    if lane.stream != nil { _ = table.permitsReply(slot, bytes: $0.count, now: now) }
                     lane.add(.datagram, flow: table.flows[slot].id ^ lane.secret, $0, now: now)
                 }
             }
@@ -140,18 +146,29 @@ package final class ServiceFlows {
         let slot = table.insert(Flow(id: id, path: path, now: context.now))
         if slot == sockets.count { sockets.append(nil) }
         do throws(SystemError) {
-            sockets[slot] = FlowSocket(try group().connect(to: address, tag: slot), lane, address)
+            sockets[slot] = try connect(to: address, slot: slot, lane)
         } catch {
-            _ = table.remove(slot)
-            context.count(.sendFailed)
             problem = error.description
             skip(address)
+        }
+        guard sockets[slot] != nil else {
+            _ = table.remove(slot)
+            context.count(.sendFailed)
             return nil
         }
         context.count(.flows)
         context.flowCount += 1
         lane.flowCount += 1
         return slot
+    }
+
+    /// Returns nil if the kernel offers only quarantined ports.
+    private func connect(to address: SocketAddress, slot: Int, _ lane: ServiceLane) throws(SystemError) -> FlowSocket? {
+        for _ in 0..<Self.socketAttemptsMax {
+            let socket = FlowSocket(try group().connect(to: address, tag: slot), lane, address)
+            if !quarantine.contains(socket.port, now: context.now) { return socket }
+        }
+        return nil
     }
 
     private func group() throws(SystemError) -> DatagramGroup {
@@ -163,13 +180,17 @@ package final class ServiceFlows {
 
     private func end(_ slot: Int) {
         context.flush()
-        _ = table.remove(slot)
-        sockets[slot].take()?.lane.flowCount -= 1
+        let flow = table.remove(slot)
+        if let socket = sockets[slot].take() {
+            socket.lane.flowCount -= 1
+            quarantine.add(socket.port, isEstablished: flow.isEstablished, now: context.now)
+        }
         context.flowCount -= 1
     }
 
     private func tick() {
         let now = context.now
+        quarantine.expire(now: now)
         for slot in table.slots(where: { now >= $0.lastUsed + FlowTable.idleTime }) { end(slot) }
         for (secret, lane) in lanes {
             lane.tidy()

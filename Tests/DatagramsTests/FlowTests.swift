@@ -58,6 +58,16 @@ private func flow(_ address: UInt32, _ port: UInt16, now: UInt64 = 0) -> Flow {
         #expect(table.flows[2].lastUsed == 0)
     }
 
+    @Test func theQuarantineIsBoundedAndKeepsRoomForEstablishedFlows() {
+        var quarantine = PortQuarantine()
+        let ports = UInt16(1)...10_000
+        for port in ports { quarantine.add(port, isEstablished: port > 5_000, now: 0) }
+        #expect(ports.filter { quarantine.contains($0, now: second) } == Array(1...2_048) + Array(5_001...7_048))
+        quarantine.expire(now: FlowTable.idleTime)
+        quarantine.add(9, isEstablished: false, now: FlowTable.idleTime)
+        #expect(ports.filter { quarantine.contains($0, now: FlowTable.idleTime) } == [9])
+    }
+
     /// Another number would give the flow another source port after an upgrade.
     @Test func aFlowKeepsItsNumberInEveryVersion() { #expect(flow(2, 53).id == 0x5dc3_afb3_840c_4b00) }
 
@@ -77,13 +87,18 @@ private final class Tunnel: DatagramDelegate, DatagramPortOwner {
     let context: DatagramContext
     let service: ServiceFlows
     var (sizes, streams, endedFlows) = ([Int](), 0, 0)
+    var source: SocketAddress?
 
     init(_ loop: Loop) {
         context = DatagramContext(loop, counters: Counters(), flowsMax: 100)
         service = ServiceFlows(context)
     }
 
-    override func datagram(_ socket: DatagramSocket, bytes: Span<UInt8>, from: SocketAddress) { sizes.append(bytes.count) }
+    override func datagram(_ socket: DatagramSocket, bytes: Span<UInt8>, from: SocketAddress) {
+        sizes.append(bytes.count)
+        source = from
+    }
+
     func refusal(of client: DatagramPath) -> UDPCounter? { nil }
     func streamWasNotGreeted() { Issue.record("no greeting") }
     func flowEnded(_ flow: Flow) { endedFlows += 1 }
@@ -110,7 +125,16 @@ private final class Tunnel: DatagramDelegate, DatagramPortOwner {
         #expect(loop.turn { tunnel.sizes == [0, 65_507, 1] })
         #expect(!loop.skip(upTo: .seconds(115)) { tunnel.context.flowCount != 2 })
         #expect(loop.skip { tunnel.context.flowCount == 0 && tunnel.streams == 0 && tunnel.endedFlows == 1 })
-        port.close()
+        // The port goes without closing its flow, and the service keeps sending.
+        peer.send(Span(), to: address)
+        #expect(loop.turn { tunnel.sizes.count == 4 })
+        _ = port.handOver()
+        let source = try #require(tunnel.source)
+        for _ in 0..<3 {
+            _ = loop.skip(upTo: .seconds(42)) { false }
+            peer.send(Span(), to: source)
+        }
+        #expect(tunnel.context.flowCount == 0)
         peer.close()
     }
 }
