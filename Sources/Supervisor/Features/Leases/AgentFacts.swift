@@ -31,6 +31,12 @@ struct AgentFacts {
         return holds(.kind(endpoint, .tls)) && !holds(.kind(endpoint, .http)) ? .tls : nil
     }
 
+    /// The kind of connected agents that can't share the endpoint with this one. Routing can't tell a lane from a TCP client.
+    func rival(of kind: EndpointKind, at endpoint: ExactName) -> EndpointKind? {
+        let rivals: [EndpointKind] = kind == .udp ? [.tcp, .tls] : [.udp]
+        return rivals.first { isCurrent(.kind(endpoint, $0)) }
+    }
+
     /// An agent of any kind has come or gone. That matters if the endpoint has TLS agents.
     mutating func agentsChanged(of endpoint: ExactName) {
         if holds(.kind(endpoint, .tls)) { changed.insert(.kind(endpoint, .tls)) }

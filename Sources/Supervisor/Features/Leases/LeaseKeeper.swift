@@ -279,17 +279,23 @@ final class LeaseKeeper: NodeFeature {
             resume(line, of: process)
             return isNew
         }
+        func decline(_ verdict: ClaimVerdict) -> Bool {
+            counters.count(.refused)
+            process.link.send(.refused(tunnel: tunnel), fields: ControlFields(.verdict, line: verdict.text))
+            flushSoon()
+            return true
+        }
+        if let wanted = line.offer.offer.kind, let rival = facts.rival(of: wanted, at: ExactName(endpoint)) {
+            let reason = "a \(rival.rawValue) agent serves it; give each protocol its own name"
+            return decline(.refused(status: 409, message: "\(ClaimRefusal.prefix)the endpoint for \(wanted.rawValue): \(reason)"))
+        }
         // A volume with other leases may have been mounted since the last look.
         if line.offer.offer.hasClaims {
             store.file.refresh()
             followOwners()
         }
         switch decide(line, grants: true, subject: process.link.receivedFields.number(.tokenOwner)) {
-        case .failure(let refusal):
-            counters.count(.refused)
-            process.link.send(.refused(tunnel: tunnel), fields: ControlFields(.verdict, line: ClaimVerdict(refusal).text))
-            flushSoon()
-            return true
+        case .failure(let refusal): return decline(ClaimVerdict(refusal))
         case .success(let leases):
             return registry.register(process, tunnel, endpoint, kind, quotas) {
                 grant(leases, line, at: process.worker)
