@@ -5,6 +5,7 @@ internal import PikoConfig
 internal import PikoHelpers
 internal import PikoJSON
 internal import PikoMemory
+internal import PikoNodeState
 internal import PikoReactor
 internal import PikoServerSettings
 internal import PikoTelemetry
@@ -17,10 +18,26 @@ enum ControlCommand {
     static func run(
         _ command: String, _ invocation: Invocation, _ members: [JSONMember] = [], within time: Duration = Questioner.timeMax
     ) throws(CommandFailure) -> String {
-        let config = try ConfigurationFile.load(ServerConfig.self, invocation, environment: ProgramEnvironment.variables)
+        let config = try target(of: invocation)
         let answer = try answer(command, config, members, within: time)
         let isTable = [.serverInfo, .serverWorkers].contains(invocation.command) && ProgramEnvironment.isTerminal(1)
         return isTable ? StatusTable.write(answer, keys: "name") : YAML.write(JSONAsYAML.convert(answer, isSorted: false))
+    }
+
+    /// The configuration that says where the running server's socket is.
+    static func target(of invocation: Invocation) throws(CommandFailure) -> ServerConfig {
+        let environment = ProgramEnvironment.variables
+        do {
+            return try ConfigurationFile.load(ServerConfig.self, invocation, environment: environment)
+        } catch {
+            // Applied settings may be valid only together with the server's own file or flags, which this command lacks.
+            guard invocation.configPath == nil, let stored = try? StoredSettings(invocation, environment: environment),
+                !stored.shared.texts.isEmpty
+            else { throw error }
+            var config = ServerConfig()
+            config.server.controlSocket = stored.own["server.control_socket"]
+            return config
+        }
     }
 
     /// The answer of the first socket at which a server listens.

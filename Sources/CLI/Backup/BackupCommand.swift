@@ -23,7 +23,7 @@ enum BackupCommand {
 
     static func run(_ invocation: Invocation) throws(CommandFailure) -> String {
         let path = invocation.arguments[0]
-        let config = try ConfigurationFile.load(ServerConfig.self, invocation, environment: ProgramEnvironment.variables)
+        let config = try ControlCommand.target(of: invocation)
         let node = try ControlCommand.answer("backup", config, within: ControlCommand.changeTimeMax)
         var archive = BackupArchive(time: SystemClock.unixNanoseconds / 1_000_000_000, node: node.text("node"), domain: node.text("domain"))
         var warnings: [String] = []

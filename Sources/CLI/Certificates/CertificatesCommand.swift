@@ -15,7 +15,7 @@ enum CertificatesCommand {
         } catch {
             throw CommandFailure(error.description)
         }
-        let config = try ConfigurationFile.load(ServerConfig.self, invocation, environment: ProgramEnvironment.variables)
+        let config = try ControlCommand.target(of: invocation)
         var members = [JSONMember("retry", .bool(invocation.retriesOrders)), JSONMember("new_account", .bool(invocation.wantsNewAccount))]
         if let flag = invocation.flags.last(where: { $0.name == CertificateCommands.renew.name }) {
             members.append(JSONMember("renew", .string(flag.value)))

@@ -55,7 +55,7 @@ enum ClusterCommands {
     static func value(_ flag: String, _ invocation: Invocation) -> String? { invocation.flags.last { $0.name == flag }?.value }
 
     private static func ask(_ command: String, _ invocation: Invocation, _ request: JSONValue) throws(CommandFailure) -> JSONValue {
-        let config = try ConfigurationFile.load(ServerConfig.self, invocation, environment: ProgramEnvironment.variables)
+        let config = try ControlCommand.target(of: invocation)
         return try ControlCommand.answer(command, config, request.allMembers, within: ControlCommand.changeTimeMax)
     }
 

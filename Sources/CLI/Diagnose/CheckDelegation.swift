@@ -48,7 +48,7 @@ enum CheckDelegation {
     private static func askServer(_ kind: SelfCheck.Kind, _ invocation: Invocation) throws(CommandFailure) -> SelfCheck.Outcome? {
         guard invocation.flags.allSatisfy({ ["output", "config.path", socketFlag].contains($0.name) }),
             let format = try? invocation.diagnosisOutput(), FileContents.isFileOrNothing(invocation.configPath ?? ""),
-            let config = try? ConfigurationFile.load(ServerConfig.self, invocation, environment: ProgramEnvironment.variables)
+            let config = try? ControlCommand.target(of: invocation)
         else { return nil }
         guard let (_, info) = ControlCommand.info(config) else {
             let path = config.server.controlSocket.isEmpty ? ControlSocketPath.system : config.server.controlSocket

@@ -34,7 +34,7 @@ struct APIClient {
         }
         let (environment, local) = (ProgramEnvironment.variables, only(ServerCommands.controlFlags))
         guard invocation.flags.contains(where: { $0.name == "server.url" }) else {
-            way = .socket(try ConfigurationFile.load(ServerConfig.self, local, environment: environment))
+            way = .socket(try ControlCommand.target(of: local))
             return
         }
         if let other = local.flags.first { throw CommandFailure("piko: --server.url can't be combined with --\(other.name)") }
