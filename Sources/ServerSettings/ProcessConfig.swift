@@ -32,7 +32,7 @@ public struct ProcessConfig: Equatable, Sendable {
             "domain", \.domain, flag: "domain", placeholder: "NAME", check: ServerDomain.rule, isGuard: true,
             """
             Run a public server for NAME and *.NAME. This changes other defaults: HTTPS on port 443 for visitors and agents, and tunnels \
-            only for users of piko server invite. piko server check shows the result (docs/getting-started.md).
+            only for users of piko server invite. piko server check shows the result (docs/guides/team.md).
             """),
         Setting(
             "workers", \.workers, check: Rule.within(0...1024),
@@ -56,8 +56,9 @@ public struct ProcessConfig: Equatable, Sendable {
         Setting(
             "state_dir", \.stateFolder, placeholder: "FOLDER",
             """
-            A folder for what must survive a restart: tenants' usage totals, the owners of their domains, and the last good list of \
-            revoked tokens. Defaults to $STATE_DIRECTORY, which systemd sets for units with StateDirectory=.
+            A folder for what must survive a restart: keys, certificates, users and their invites, tenants, revocations, shared \
+            settings, claims, devices and usage totals. Defaults to $STATE_DIRECTORY, which systemd sets for units with \
+            StateDirectory=. Otherwise, a server with a domain uses /var/lib/piko as root, or ~/.local/state/piko.
             """),
         Setting(
             "revoked_tokens_file", \.revokedTokensFile, placeholder: "FILE",
