@@ -54,12 +54,15 @@ final class ListenerWatch {
         isTLS = config.protocol == .tls
         asksForInspector = config.isInspected
         tls = config.tls
-        let rules = config.rules
-        guards = [
-            (rules.secretLink.value != nil, "a secret link"), (config.basicAuth.isEnabled, "a password"),
-            (!rules.people.isEmpty, "a login"),
-            (!rules.addresses.isEmpty, "an IP allow list"), (rules.webhook != .off, "webhook signatures"),
-        ].filter(\.0).map(\.1)
+        guards = config.offer.guards.map {
+            switch $0 {
+            case .secretLink: "a secret link"
+            case .password: "a password"
+            case .login: "a login"
+            case .allowList: "an IP allow list"
+            case .signature: "webhook signatures"
+            }
+        }
         target = (isHTTP && !config.address.isURL && config.address.unixSocket == nil ? "http://" : "") + config.address.settingText
     }
 

@@ -22,6 +22,14 @@ public enum VisitorNeed: String, Sendable {
     case address, login
 }
 
+/// A check that an agent makes itself. The server only shows it to the operator.
+public enum AgentGuard: String, Sendable {
+    case secretLink = "secret-link"
+    case password, login
+    case allowList = "allow-list"
+    case signature
+}
+
 /// An endpoint's kind and claims.
 public struct EndpointOffer: Equatable, Sendable {
     public var kind: EndpointKind?
@@ -31,6 +39,7 @@ public struct EndpointOffer: Equatable, Sendable {
     /// In the server's answer: what it can tell, and the key that marks its statements.
     public var visitors: VisitorNeed?
     public var visitorKey: String?
+    public var guards: [AgentGuard] = []
 
     /// The most hosts of one listener.
     public static let hostsMax = 32
@@ -57,6 +66,7 @@ public struct EndpointOffer: Equatable, Sendable {
         if let port { items.append("\(kind == .udp ? "udp-port" : "port")=\(port.text)") }
         if let visitors { items.append("visitors=\(visitors.rawValue)") }
         if let visitorKey { items.append("visitor-key=\(visitorKey)") }
+        items += guards.map { "guard=\($0.rawValue)" }
         return items.joined(separator: ",")
     }
 
@@ -70,6 +80,7 @@ public struct EndpointOffer: Equatable, Sendable {
             case "kind": kind = EndpointKind(rawValue: value)
             case "visitors": visitors = VisitorNeed(rawValue: value)
             case "visitor-key": visitorKey = value.utf8.count == 32 && value.allSatisfy(\.isHexDigit) ? value : nil
+            case "guard": if let known = AgentGuard(rawValue: value), !guards.contains(known) { guards.append(known) }
             case "host":
                 guard let host = ClaimName.hostName(value), hosts.count < Self.hostsMax else { return nil }
                 if !hosts.contains(host) { hosts.append(host) }

@@ -41,9 +41,15 @@ public struct ListenerClaims: Equatable, Sendable {
 extension ListenerConfig {
     /// What the listener tells the server.
     public var offer: EndpointOffer {
-        EndpointOffer(
+        var offer = EndpointOffer(
             kind: EndpointKind(rawValue: self.protocol.rawValue), hosts: claims.hosts.compactMap(ClaimName.hostName),
             port: PortWish(claims.port), visitors: !rules.people.isEmpty ? .login : rules.needsVisitors ? .address : nil)
+        let guards: [(Bool, AgentGuard)] = [
+            (rules.secretLink.value != nil, .secretLink), (basicAuth.isEnabled, .password), (!rules.people.isEmpty, .login),
+            (!rules.addresses.isEmpty, .allowList), (rules.webhook != .off, .signature),
+        ]
+        offer.guards = guards.filter(\.0).map(\.1)
+        return offer
     }
 }
 

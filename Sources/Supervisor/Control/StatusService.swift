@@ -51,6 +51,7 @@ final class StatusService {
         case "workers": ask("loop", "loops", [JSONMember("workers", workers)], link, request)
         case "upstream/tunnels":
             ask("tunnels", "tunnels", [], isShort: registry.routes.tunnelCount > ControlLimits.tunnelsToldMax, link, request)
+        case _ where path == "upstream/impaired" || path.hasPrefix("upstream/tunnels/"): ask(path, "tunnels", [], link, request)
         case "ports": send(Report(PortReport.json(lifecycle.setup.config, parts.ports, registry.routes)), to: link, request)
         case "upstream/traffic": send(Report(trafficReport), to: link, request)
         case "endpoints": send(Report(EndpointReport.json(registry, traffic, now: parts.loop.now)), to: link, request)

@@ -21,6 +21,7 @@ final class ProblemWatch {
     private var droppedLines = Episode(endingAfter: .seconds(60))
     private var failedStarts = Episode(endingAfter: .seconds(60))
     private var diskSince: UInt64?
+    private var certificatesSince: [[String]: UInt64] = [:]
     private let started = SystemClock.unixNanoseconds / 1_000_000_000
     /// The problems that are in the log already.
     private var logged: [[String]: Problem.Kind] = [:]
@@ -51,7 +52,7 @@ final class ProblemWatch {
     /// Returns the current problems, and logs those that are new or over.
     @discardableResult
     func check() -> [Problem] {
-        var problems = features.flatMap { $0.problems }
+        var problems = backdated(features.flatMap { $0.problems })
         problems += diskProblems() + counterProblems() + workerProblems() + lostNodes()
         problems += oldNodes.problems + configurationProblems() + parts.state.problems
         var current: [[String]: Problem.Kind] = [:]
@@ -69,6 +70,18 @@ final class ProblemWatch {
             parts.log.info(.server, "a problem of this node is over") { $0.field("problem", kind.rawValue) }
         }
         logged = current
+        return problems
+    }
+
+    /// A certificate's problem carries the time of its last attempt, or of the report. This keeps the earliest time while it lasts.
+    private func backdated(_ problems: [Problem]) -> [Problem] {
+        var (problems, starts) = (problems, [[String]: UInt64]())
+        for (index, problem) in problems.enumerated() where problem.kind == .certificate {
+            let key = [problem.severity.rawValue, file(of: problem)]
+            problems[index].since = min(problem.since, certificatesSince[key] ?? .max)
+            starts[key] = problems[index].since
+        }
+        certificatesSince = starts
         return problems
     }
 

@@ -17,6 +17,9 @@ enum AdminRoute: Equatable {
     /// Below `/api/v1/`. The supervisor finds the route.
     case api
 
+    /// An endpoint's whole name follows.
+    static let tunnelsOfEndpoint = "upstream/tunnels/"
+
     /// Whether it is part of the page for people, which each node has itself.
     var isOfPage: Bool {
         switch self {
@@ -42,6 +45,12 @@ enum AdminRoute: Equatable {
         case OrderRequest.path, "/status/devices": self = .report("devices")
         case _ where path.hasPrefix("/status/devices/") && Self.isName(path.dropFirst("/status/devices/".count)):
             self = .report(String(path.dropFirst("/status/".count)))
+        case "/status/upstream/impaired": self = .report("upstream/impaired")
+        case _ where path.hasPrefix("/status/" + Self.tunnelsOfEndpoint):
+            guard let report = PercentText.decode(String(path.dropFirst("/status/".count))),
+                report.utf8.count <= ControlLimits.reportPathBytesMax, report.utf8.allSatisfy({ $0 > 0x20 })
+            else { return nil }
+            self = .report(report)
         case "/status/upstream/endpoints": self = .endpoints
         case "/status/cluster/nodes", "/status/gossip/nodes", "/status/node", "/status/workers", "/status/upstream/tunnels",
             "/status/upstream/traffic", "/status/usage", "/status/endpoints", "/status/failures", "/status/history",

@@ -24,6 +24,9 @@ final class WorkerAnswers {
     private let telemetry: WorkerTelemetry
     private let supervisor: SupervisorLink
 
+    /// The most tunnels of one endpoint that a worker describes.
+    private static let describedMax = 1_000
+
     init(
         _ loop: Loop, _ setup: WorkerSetup, tunnels: TunnelTable, agents: AgentTable, connections: ConnectionTable,
         waitingRoom: WaitingRoom, nodes: NodeTable, succession: Succession, disconnector: Disconnector,
@@ -49,6 +52,14 @@ final class WorkerAnswers {
         case "tunnels":
             // One that ended before it is its turn is told of as it was.
             parts = tunnels.open.prefix(ControlLimits.tunnelsToldMax).map { tunnel in { [unowned self] in .object(members(of: tunnel)) } }
+        case "upstream/impaired":
+            let impaired = tunnels.open.filter { $0.place.flatMap(agents.load).map(service) ?? "ok" != "ok" }
+            parts = impaired.prefix(ControlLimits.tunnelsToldMax).map { tunnel in { [unowned self] in .object(members(of: tunnel)) } }
+        case _ where question.hasPrefix(AdminRoute.tunnelsOfEndpoint):
+            let name = question.utf8.dropFirst(AdminRoute.tunnelsOfEndpoint.count)
+            parts = tunnels.open.filter { $0.endpoint.bytes.elementsEqual(name) }.prefix(Self.describedMax).map { tunnel in
+                { [unowned self] in .object(members(of: tunnel) + (TunnelExposure(tunnel, connections)?.members ?? [])) }
+            }
         case "connections":
             parts = connectionParts
         case "failures": parts = telemetry.failures.report(at: SystemClock.unixNanoseconds).map { failure in { failure } }
@@ -88,12 +99,16 @@ final class WorkerAnswers {
     /// How busy the agent is, and whether it reaches its service.
     private func load(of tunnel: Tunnel) -> [JSONMember] {
         guard let place = tunnel.place, let load = agents.load(place) else { return [] }
-        // A pause may last only a second. Keep showing the failure for a minute, unless the service has answered since.
-        let hasFailed = load.pausedUntil != 0 && load.pausedUntil &+ 60_000_000_000 > loop.now.nanoseconds
         return [
             JSONMember("agent_id", .string(AgentTable.text(place.agent))), JSONMember("running", .integer(Int64(clamping: load.running))),
-            JSONMember("service", .string(load.traits.contains(.unhealthy) ? "unhealthy" : hasFailed ? "unreachable" : "ok")),
+            JSONMember("service", .string(service(load))),
         ]
+    }
+
+    private func service(_ load: AgentLoad) -> String {
+        // A pause may last only a second. Keep showing the failure for a minute, unless the service has answered since.
+        let hasFailed = load.pausedUntil != 0 && load.pausedUntil &+ 60_000_000_000 > loop.now.nanoseconds
+        return load.traits.contains(.unhealthy) ? "unhealthy" : hasFailed ? "unreachable" : "ok"
     }
 
     /// Ends whom the order names, and tells how many.

@@ -58,7 +58,8 @@ class Member(Site):
         return ["--connect.url", self.url, "--connect.tls.root-cas", certificate() / "cert", "--grace-period", "1s", "--access-log.disable"]
 
     def agent(self, program: Any, invite: str, *words: object, wait: str = "^connected") -> Any:
-        agent = program("agent", *words, *self.agent_flags(), "--connect.token", invite.split("~", maxsplit=1)[0])
+        flags = [flag for flag in self.agent_flags() if words[0] != "udp" or flag != "--access-log.disable"]
+        agent = program("agent", *words, *flags, "--connect.token", invite.split("~", maxsplit=1)[0])
         agent.wait_log(wait)
         return agent
 

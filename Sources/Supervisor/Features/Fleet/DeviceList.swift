@@ -74,6 +74,7 @@ enum DeviceList {
             "enrolled": .bool(facts["enrolled"] == .bool(true)),
             "last_seen": .time(online.isEmpty ? UInt64(facts.number("last_seen")) : nil), "node": .string(best.node),
             "version": .string(facts.text("version")), "host": .string(facts.text("host")), "address": .string(facts.text("address")),
+            "config": .string(facts.text("config")),
             "token_expires": .time(facts["expires"]?.integer.map { UInt64(clamping: $0) }),
             "endpoints": JSONValue(strings: all("endpoints").sorted()), "labels": .object(facts["labels"]?.allMembers ?? []),
         ])
