@@ -19,6 +19,21 @@ static const uint8_t health_js[] = {
 static const uint8_t tables_js[] = {
 #embed "page/tables.js"
 };
+static const uint8_t client_js[] = {
+#embed "page/client.js"
+};
+static const uint8_t views_js[] = {
+#embed "page/views.js"
+};
+static const uint8_t dialog_js[] = {
+#embed "page/dialog.js"
+};
+static const uint8_t endpoints_js[] = {
+#embed "page/endpoints.js"
+};
+static const uint8_t people_js[] = {
+#embed "page/people.js"
+};
 static const uint8_t style_css[] = {
 #embed "page/style.css"
 };
@@ -59,6 +74,11 @@ static const struct {
     [CASSETS_TABLES_JS] = {tables_js, sizeof tables_js},
     [CASSETS_LISTS_JS] = {lists_js, sizeof lists_js},
     [CASSETS_HEALTH_JS] = {health_js, sizeof health_js},
+    [CASSETS_CLIENT_JS] = {client_js, sizeof client_js},
+    [CASSETS_VIEWS_JS] = {views_js, sizeof views_js},
+    [CASSETS_DIALOG_JS] = {dialog_js, sizeof dialog_js},
+    [CASSETS_ENDPOINTS_JS] = {endpoints_js, sizeof endpoints_js},
+    [CASSETS_PEOPLE_JS] = {people_js, sizeof people_js},
     [CASSETS_STYLE_CSS] = {style_css, sizeof style_css},
     [CASSETS_ICON_SVG] = {icon_svg, sizeof icon_svg},
     [CASSETS_OPENAPI_JSON] = {openapi_json, sizeof openapi_json},

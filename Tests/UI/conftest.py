@@ -135,8 +135,18 @@ class Browser(webdriver.Chrome):
         """What is written in an element, shown or not; empty when there is none."""
         return self.execute_script("return document.querySelector(arguments[0])?.textContent ?? ''", selector)
 
+    def show(self, view):
+        """Goes to a view of the open page."""
+        self.execute_async_script("""
+            const [view, done] = arguments;
+            if (location.hash === `#/${view}`) return done();
+            addEventListener("hashchange", () => done(), { once: true });
+            location.hash = `#/${view}`;""", view)
+
     def rows(self, section):
-        """The rows of a section's table: {column: text} of each."""
+        """The rows of a section's table: {column: text} of each. Goes to the section's view first."""
+        if self.execute_script("return document.getElementById(arguments[0]).closest('.view').hidden", section):
+            self.show(section)
         return self.execute_script("""
             const table = document.querySelector(`#${arguments[0]} table`);
             const names = [...table.tHead.rows[0].cells].map((cell) => cell.textContent);

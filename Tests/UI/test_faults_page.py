@@ -50,13 +50,16 @@ def assert_named(browser, name, *texts):
     for text in texts:
         browser.wait(lambda text=text: text in browser.text("#problems"), text)
     assert ("service" in browser.text("#problems")) == any("service" in text for text in texts)
-    browser.execute_script("document.getElementById('workers').open = true")
     for width, selector in ((1280, "header, .problem, .tiles div, .scroll, td span, th span"), (400, "header, .problem, .tiles div")):
         metrics = {"width": width, "height": 1700 if width > 400 else 1500, "deviceScaleFactor": 1, "mobile": False}
         browser.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", metrics)
+        browser.show("overview")
         if folder := os.environ.get("PIKO_PICTURES"):
             browser.save_screenshot(str(Path(folder) / f"{name}-{width}.png"))
-        cut = browser.execute_script(CUT, selector)
+        cut = []
+        for view in ("endpoints", "traffic", "failures", "nodes", "overview"):
+            browser.show(view)
+            cut += browser.execute_script(CUT, selector)
         browser.execute_cdp_cmd("Emulation.clearDeviceMetricsOverride", {})
         assert cut == []
 
@@ -125,8 +128,19 @@ def test_one_error_is_a_warning_and_stays_in_the_tiles(new_node, browser, peers)
     peers.call(tunnel.close())
 
 
+def test_one_cause_is_one_row_with_its_start(new_node, browser, tmp_path):
+    names = [f"pump{number}.test" for number in range(20)]
+    acme = f"{{accept_terms: true, directory: 'http://127.0.0.1:1/directory', names: {names}}}"
+    browser.get(page_of(new_node(config=f"server: {{state_dir: {tmp_path}}}\nacme: {acme}\n")))
+    browser.wait(lambda: re.search(r"\d+ hostsno certificate", browser.text("#problems")), "the hosts")
+    browser.wait(lambda: not re.search(r"\([0-3] s\)", browser.text("#problems")), "problems that grow older")
+    assert len(browser.find_elements(By.CSS_SELECTOR, "#problems .problem")) <= 3
+    assert_named(browser, "one-cause", "cannot reach the CA")
+
+
 def test_tiles_follow_the_time_range(pair, browser):
     pair()
+    browser.show("overview")
     browser.execute_script("""
         const real = window.fetch;
         window.fetch = async (target, options) => {

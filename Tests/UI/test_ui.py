@@ -67,11 +67,12 @@ def test_cluster_at_a_glance(page, cluster):
 
 def test_endpoints_are_shown_sorted_and_searched(page):
     def row(name):
-        return next((one for one in page.rows("endpoints") if one["Endpoint"] == name), None)
+        return next((one for one in page.rows("traffic") if one["Endpoint"] == name), None)
     page.wait(lambda: all(row(name) and figure(row(name)["Requests/s"]) > 0 for name in ENDPOINTS), "each endpoint's requests")
     one = row("billing")
     assert one["Agents"] == "2" and one["State"] == "serving" and one["Errors"] == "0 %" and one["Nodes"] == "n1, n2" and figure(one["Requests"]) > 0
     page.wait(lambda: figure(row("billing")["Mean latency"]), "a mean latency")
+    page.show("endpoints")
     search = page.find_element(By.ID, "endpoint-search")
     search.send_keys("  BILL")
     page.wait(lambda: [one["Endpoint"] for one in page.rows("endpoints")] == ["billing"], "only what is called so")
@@ -87,8 +88,9 @@ def test_endpoints_are_shown_sorted_and_searched(page):
     assert page.execute_script("return arguments[0].parentNode.getAttribute('aria-sort')", header) == "ascending"
     header.click()
     assert [one["Endpoint"] for one in page.rows("endpoints")] == names[::-1] and names != names[::-1]
-    tunnels = page.rows("tunnels")
-    assert len(tunnels) == 2 * len(ENDPOINTS) and {one["Node"] for one in tunnels} == {"n1", "n2", "n3"}
+    page.find_element(By.LINK_TEXT, "billing").click()
+    tunnels = page.wait(lambda: page.rows("tunnels"), "its tunnels")
+    assert [one["Node"] for one in tunnels] == ["n1", "n2"]
     assert {one["Transport"] for one in tunnels} == {"direct"} and all(one["Agent's address"].startswith("127.0.0.1") for one in tunnels)
 
 
@@ -100,8 +102,9 @@ def test_names_are_text(new_node, browser, peers):
     tunnel = peers.call(agents.Agent.connect(node.upstream, path, agents.Recorder(), headers=[("User-Agent", program)]))
     browser.get(page_of(node))
     http1.request(node.proxy, host="x", headers=[("x-piko-endpoint", endpoint)])
-    browser.wait(lambda: [(row["Endpoint"], row["Requests"]) for row in browser.rows("endpoints")] == [(endpoint, "1")], "the endpoint")
-    browser.wait(lambda: [(row["Endpoint"], row["Program"]) for row in browser.rows("tunnels")] == [(endpoint, program)], "its tunnel")
+    browser.wait(lambda: [(row["Endpoint"], row["Requests"]) for row in browser.rows("traffic")] == [(endpoint, "1")], "the endpoint")
+    browser.find_element(By.CSS_SELECTOR, "#traffic tbody a").click()
+    browser.wait(lambda: [(browser.text("#endpoint-title"), row["Program"]) for row in browser.rows("tunnels")] == [(endpoint, program)], "its tunnel")
     assert browser.execute_script("return document.querySelectorAll('#content img, plaintext').length") == 0
     assert browser.title.startswith("Piko")
     peers.call(tunnel.close())
@@ -128,7 +131,7 @@ upstream: {{auth: {{hmac_secret_key: "{SECRET}"}}}}
     headers = [("x-piko-offer", "host=shop.test"), ("Authorization", "Bearer " + jwt.encode({"piko": {"hosts": ["*"]}}, SECRET))]
     agent = peers.call(agents.Agent.connect(node.upstream, "shop", headers=headers))
     browser.get(page_of(node))
-    browser.wait(lambda: "shop.test" in browser.text("#routes"), "the claim")
+    browser.wait(lambda: browser.rows("routes"), "the claim")
     assert [(row["Name"], row["Type"], row["Endpoint"], row["State"]) for row in browser.rows("routes")] == [
         ("fixed.test/api", "route", "api", "configured"), ("shop.test", "host", "shop", "active")]
     peers.call(agent.abort())
@@ -141,7 +144,7 @@ acme: {{accept_terms: true, directory: "http://127.0.0.1:1/directory", names: [s
 """)
     node.wait_log("cannot get a certificate")
     browser.get(page_of(node))
-    browser.wait(lambda: "shop.test" in browser.text("#certificates"), "the certificate")
+    browser.wait(lambda: browser.rows("certificates"), "the certificate")
     [row] = browser.rows("certificates")
     assert row["State"] == "failed" and "cannot reach the CA" in row["Last error"] and row["Next attempt"].startswith("20")
 
@@ -155,11 +158,13 @@ def test_keys_reach_everything(page):
                 || one.labels?.[0]?.textContent || "";
             window.reached.push([one.id || one.getAttribute("aria-labelledby") || one.className || one.textContent, name.slice(0, 40), one.matches(":focus-visible")]);
         });""")
-    ActionChains(page).send_keys(Keys.TAB * 60).perform()
+    for view in ("overview", "endpoints", "failures", "nodes"):
+        page.show(view)
+        ActionChains(page).send_keys(Keys.TAB * 40).perform()
+        page.find_element(By.CLASS_NAME, "skip").send_keys("")
     reached = page.execute_script("return window.reached")
     order = [key for key, _, _ in reached]
-    wanted = ["skip", "Overview", "Nodes", "pause", "1 hour", "endpoint-search", "endpoints-title", "failure-search", "failures-title", "nodes-title", "tunnel-search", "tunnels-title",
-              "heading"]
+    wanted = ["skip", "Overview", "Nodes", "pause", "1 hour", "endpoint-search", "endpoints-title", "failure-search", "failures-title", "members-title", "workers-title"]
     places = [order.index(key) for key in wanted]
     assert places == sorted(places), order
     assert all(name and is_visible for _, name, is_visible in reached), [one for one in reached if not one[1] or not one[2]]
@@ -177,15 +182,17 @@ def test_keys_reach_everything(page):
 def test_is_said_to_screen_readers(page):
     """By the browser's own accessibility tree: landmarks, headings, tables with names, columns that say how they are sorted."""
     page.execute_cdp_cmd("Accessibility.enable", {})
-    tree = page.execute_cdp_cmd("Accessibility.getFullAXTree", {})["nodes"]
-    page.execute_cdp_cmd("Accessibility.disable", {})
     roles = {}
-    for one in tree:
-        if not one.get("ignored"):
-            roles.setdefault(one["role"]["value"], []).append(one.get("name", {}).get("value", ""))
-    assert roles["main"] and roles["banner"] and roles["navigation"] == ["Sections"]
-    assert roles["heading"][1:] == ["The cluster at a glance", "Endpoints", "Last failures", "Nodes", "Tunnels", "Workers"], roles["heading"]
-    assert len(roles["table"]) == 4 and all(roles["table"]), roles["table"]
+    for view in ("overview", "endpoints", "people", "nodes"):
+        page.show(view)
+        for one in page.execute_cdp_cmd("Accessibility.getFullAXTree", {})["nodes"]:
+            if not one.get("ignored"):
+                roles.setdefault(one["role"]["value"], []).append(one.get("name", {}).get("value", ""))
+    page.execute_cdp_cmd("Accessibility.disable", {})
+    assert roles["main"] and roles["banner"] and set(roles["navigation"]) == {"Sections", "Endpoints", "People"}
+    headings = [text for text in roles["heading"] if not text.startswith("Piko")]
+    assert headings == ["The cluster at a glance", "Busiest endpoints", "Endpoints", "Users", "Nodes", "Workers"]
+    assert len(roles["table"]) == 5 and all(roles["table"]), roles["table"]
     assert len(roles["image"] if "image" in roles else roles["img"]) >= 4
     assert roles["searchbox"] == ["Search"] * 3 and "rowheader" in roles and "columnheader" in roles
     assert all(roles["button"]), roles["button"]
@@ -213,10 +220,11 @@ def test_contrast(page, scheme):
 
 
 def test_narrow_window(page):
+    page.show("traffic")
     with narrow(page):
         page.wait(lambda: page.execute_script("return document.documentElement.scrollWidth <= innerWidth"), "no scrolling to the side")
         # The state of an endpoint and its errors are in sight.
-        right = "return document.querySelector('#endpoints thead th:nth-child(3)').getBoundingClientRect().right"
+        right = "return document.querySelector('#traffic thead th:nth-child(3)').getBoundingClientRect().right"
         assert page.execute_script(right) <= 400
 
 
@@ -237,15 +245,10 @@ def test_screenshots(page, cluster, pytestconfig):
         pytest.skip("without --screenshots")
     # Charts that have something to show.
     points = "return (document.querySelector('#charts path').getAttribute('d').match(/L/g) ?? []).length"
-    page.wait(lambda: page.execute_script(points) > 70, "two minutes of figures", 240)
+    page.wait(lambda: page.execute_script(points) > 30, "a minute of figures", 240)
     for scheme in ("light", "dark"):
         page.look(scheme)
-        take(page, Path(folder) / f"ui-{scheme}.png", 1440, above(page, "tunnels"))
-
-
-def above(page, section):
-    """The page's height down to a section."""
-    return page.execute_script("return document.getElementById(arguments[0]).getBoundingClientRect().top + scrollY - 8", section)
+        take(page, Path(folder) / f"ui-{scheme}.png", 1280, page.execute_script("return document.body.offsetHeight - 24"))
 
 
 def take(page, path, width, height):
@@ -277,7 +280,7 @@ def test_reload(page, cluster, pytestconfig):
     page.wait(lambda: page.text("#state") == HEALTHY and page.text("#problems") == "", "all well")
 
 
-def test_both_generations(new_node, browser, peers, pytestconfig):
+def test_both_generations(new_node, browser, peers):
     """A request that runs holds the old generation; the page shows both, and says so."""
     release = threading.Event()
 
@@ -294,10 +297,6 @@ def test_both_generations(new_node, browser, peers, pytestconfig):
     reload = [BIN / "piko", "server", "reload", "--new-workers", "--server.control-socket", node.control_socket]
     subprocess.run(reload, check=True, capture_output=True)
     browser.wait(lambda: browser.text("#reloads") == "edge-1: generation 2 takes over from generation 1.", "both generations")
-    folder = pytestconfig.getoption("--screenshots")
-    if folder:
-        browser.execute_script("for (const id of ['glance', 'endpoints', 'failures', 'tunnels']) document.getElementById(id).hidden = true; document.getElementById('workers').open = true")
-        take(browser, Path(folder) / "ui-reload.png", 1440, browser.execute_script("return document.getElementById('workers').getBoundingClientRect().bottom + 20"))
     browser.wait(lambda: any(row["State"] in ("retiring", "draining") for row in browser.rows("workers")), "the old worker's state")
     assert {row["Generation"] for row in browser.rows("workers")} == {"1", "2"}
     release.set()
@@ -308,14 +307,16 @@ def test_both_generations(new_node, browser, peers, pytestconfig):
 
 
 def test_many_endpoints(new_node, browser, peers):
-    """A table shows 200 rows and says how many more there are; a search finds the others."""
+    """A table shows 20 rows at a time. A search finds any, and has a URL."""
     node = new_node()
     tunnels = [peers.call(agents.Agent.connect(node.upstream, f"device-{index}", agents.Recorder())) for index in range(230)]
     browser.get(page_of(node))
-    browser.wait(lambda: browser.text("#endpoints .count") == "230; the first 200 are shown, 30 more are not", "200 of 230")
-    assert len(browser.rows("endpoints")) == 200 and len(browser.rows("tunnels")) == 200
-    browser.find_element(By.ID, "tunnel-search").send_keys("device-229")
-    browser.wait(lambda: [row["Endpoint"] for row in browser.rows("tunnels")] == ["device-229"], "the last one")
+    browser.wait(lambda: len(browser.rows("endpoints")) == 20, "the first page")
+    browser.find_element(By.CSS_SELECTOR, "#endpoints .pager :last-child").click()
+    assert browser.text("#endpoints .pager span") == "21–40 of 230" and browser.rows("endpoints")[0]["Endpoint"] == "device-20"
+    browser.find_element(By.ID, "endpoint-search").send_keys("device-229")
+    browser.refresh()
+    browser.wait(lambda: [row["Endpoint"] for row in browser.rows("endpoints")] == ["device-229"], "the last one")
     for tunnel in tunnels:
         peers.call(tunnel.close())
 
@@ -348,7 +349,7 @@ def test_node_alone(new_node, browser):
     node = new_node()
     browser.get(page_of(node))
     browser.wait(lambda: browser.text("#state") == "No agents yet, 1 node", "the node")
-    assert len(browser.rows("nodes")) == 1 and browser.text("#endpoints tbody") == "No agent has connected."
+    assert len(browser.rows("nodes")) == 1 and not browser.rows("endpoints") and browser.text("#endpoints tbody") == "No agent has connected."
 
 
 def test_token(new_node, browser):
@@ -410,19 +411,17 @@ def test_each_cause_is_shown(new_node, browser):
         browser.get("about:blank")
 
 
-def test_drain(page, cluster, pytestconfig):
+def test_drain(page, cluster):
     """What is planned is a warning, and no outage."""
     drain = [BIN / "piko", "server", "drain", "--server.control-socket", cluster[2].control_socket]
     subprocess.run(drain, check=True, capture_output=True)
     page.wait(lambda: problems(page).get("n3", ("", ""))[0] == "warning", "the warning")
     assert page.text("#state") == "Warning about n3" and page.find_element(By.ID, "mark").get_attribute("class") == "mark warning"
-    if folder := pytestconfig.getoption("--screenshots"):
-        take(page, Path(folder) / "ui-drain.png", 1440, above(page, "endpoints"))
     subprocess.run([*drain, "--off"], check=True, capture_output=True)
     page.wait(lambda: page.text("#state") == HEALTHY, "all well")
 
 
-def test_outage(page, cluster, pytestconfig):
+def test_outage(page, cluster):
     """The page says what is broken, since when and why: a service that is down, an endpoint that lost its agents, a mistyped name, a rejected agent."""
     agent = ["agent", "http"]
     broken = Program([BIN / "piko", *agent, "legacy-crm", "127.0.0.1:9", "--connect.url", cluster[2].upstream_url, "--access-log.disable"], name="agent")
@@ -437,16 +436,12 @@ def test_outage(page, cluster, pytestconfig):
         page.wait(lambda: problems(page) == expected, lambda: problems(page))
         assert page.text("#state") == "2 problems" and page.find_element(By.ID, "mark").get_attribute("class") == "mark bad"
         # The failing ones come first, with their share of errors.
-        rows = page.wait(lambda: (now := page.rows("endpoints")) and all(row["Errors"] == "100 %" for row in now[:2]) and now, "the shares")
+        rows = page.wait(lambda: (now := page.rows("traffic")) and all(row["Errors"] == "100 %" for row in now[:2]) and now, "the shares")
         assert {row["Endpoint"] for row in rows[:2]} == {"legacy-crm", "payments"} and {row["State"] for row in rows[:2]} == {"failing", "offline"}
         assert all(row["Errors"] == "100 %" and row["Cause"] for row in rows[:2]) and rows[2]["State"] == "serving"
         failures = {(row["Endpoint"], row["Cause"]): row for row in page.rows("failures")}
         assert failures["payments", "no agent serves this endpoint"]["Status"] == "502"
-        if folder := pytestconfig.getoption("--screenshots"):
-            time.sleep(20)      # some seconds of errors for the charts
-            take(page, Path(folder) / "ui-outage.png", 1440, above(page, "nodes"))
-            page.look("dark")
-            take(page, Path(folder) / "ui-narrow.png", 400, 1100)
+        page.show("overview")
         # The time range of the charts.
         page.find_element(By.CSS_SELECTOR, "#spans button").click()
         page.wait(lambda: "5 min" in page.text("#spans [aria-pressed=true]"), "five minutes")

@@ -1,23 +1,25 @@
 // The page's life: asks the admin port about every node of the cluster every two seconds, makes rates of the differences, adds the
-// nodes up and draws. Read-only: it sends nothing but GET. Each node is read on its own time (`isBusy`), so that one that hangs
+// nodes up and draws. Each node is read on its own time (`isBusy`), so that one that hangs
 // holds up nobody; and always by its name, for behind a load balancer any node may answer.
 
-import { askDevices, deviceTable, mergeDevices, routeTable } from "./lists.js";
-import { endpointKey, findProblems, judgeEndpoint, mergeFailures, mergeReports, summarize } from "./health.js";
-import { Chart, Table, age, bytes, count, element, latency, number, percent, rate, setText } from "./tables.js";
+import { api, ask, askIfKnown, session, takeKey } from "./client.js";
+import { drawEndpoint, endpointTables } from "./endpoints.js";
+import { WEIGHTS, endpointKey, findProblems, judgeEndpoint, mergeFailures, mergeReports, summarize } from "./health.js";
+import { deviceTable, portTable, routeTable } from "./lists.js";
+import { tenantTable, userTable } from "./people.js";
+import { Chart, Table, age, bytes, count, day, element, latency, listed, number, percent, rate, setLink, setText } from "./tables.js";
+import { currentView, linkTo, showView } from "./views.js";
 
 const EVERY = 2000;              // between two rounds
-const PATIENCE = 6000;           // for an answer
 const TOLD_EVERY = 10_000;       // for what changes seldom and is long: tunnels and routes
 const FADING = 0.85;             // per reading: an error share covers about the last 15 seconds
 const NODES_MAX = 64;            // nodes that are asked
-const TUNNELS_MAX = 5000;        // tunnels of a node that are read
+const TUNNELS_MAX = 5000;        // tunnels of an older node that are read
 const $ = (id) => document.getElementById(id);
 
 const nodes = new Map();         // by name
-let routesTime = -Infinity;      // when the routes were last asked for
-let devicesDue = -Infinity;      // when the devices are to be asked for again
-let token = null;
+let listDue = 0;                 // when to read the current view's list again
+let knowsAccess = false;
 let isPaused = false;
 let isSignedOut = false;
 let isAsking = false;
@@ -25,29 +27,6 @@ let clusterProblem = "";
 let span = 3600;                 // seconds that the tiles and charts cover
 
 // ---- Asking ----
-
-class Refusal extends Error {
-  constructor(status, text) {
-    super(text);
-    this.status = status;
-  }
-}
-
-async function ask(path, node) {
-  const target = `../status/${path}${node ? `?forward=${encodeURIComponent(node)}` : ""}`;
-  let answer;
-  try {
-    answer = await fetch(target, {
-      headers: token ? { Authorization: `Bearer ${token}` } : {},
-      credentials: "omit", cache: "no-store", redirect: "error", signal: AbortSignal.timeout(PATIENCE),
-    });
-    if (answer.ok) return await answer.json();
-  } catch (error) {
-    throw new Refusal(0, error.name === "TimeoutError" ? `no answer within ${PATIENCE / 1000} s` : "no connection");
-  }
-  const said = await answer.json().then((body) => body.error, () => null);
-  throw new Refusal(answer.status, `status ${answer.status}${said ? `: ${said}` : ""}`);
-}
 
 /** The nodes that the cluster knows; of a node that is in no cluster only itself, without a name to forward to. */
 async function askNodes() {
@@ -86,14 +65,10 @@ function difference(now, before) {
   };
 }
 
-/** Asks for what older nodes don't have: then the answer is `missing`. */
-async function askIfKnown(path, node, missing) {
-  try {
-    return await ask(path, node);
-  } catch (error) {
-    if (error.status === 404) return missing;
-    throw error;
-  }
+/** The tunnels whose agents can't reach their service. Older nodes only list all tunnels. */
+async function askImpaired(name, upstreams) {
+  const answer = await askIfKnown("upstream/impaired", name, null) ?? (upstreams <= TUNNELS_MAX ? await ask("upstream/tunnels", name) : null);
+  return answer?.tunnels ?? [];
 }
 
 /** The endpoints of a node. Older nodes list agents and traffic apart, without causes. */
@@ -156,13 +131,14 @@ async function read(node) {
     if (now.started !== node.now?.started) node.traffic = null;
     node.rates = difference(now, node.now);
     node.now = now;
-    readEndpoints(node, await askEndpoints(name));
+    // A long list is read less often: every ten seconds for 10,000 endpoints.
+    if (!node.traffic || performance.now() - node.trafficTime > node.traffic.size) readEndpoints(node, await askEndpoints(name));
     node.failures = (await askIfKnown("failures", name, { failures: [] })).failures;
     node.reports = (await askIfKnown("problems", name, { problems: [] })).problems;
     readHistory(node, await askIfKnown("history", name, { samples: [] }));
     const time = performance.now();
     if (node.told !== `${now.endpoints} ${now.upstreams}` || time - node.toldTime > TOLD_EVERY) {
-      node.tunnels = now.upstreams <= TUNNELS_MAX ? (await ask("upstream/tunnels", name)).tunnels : [];
+      node.tunnels = await askImpaired(name, now.upstreams);
       node.told = `${now.endpoints} ${now.upstreams}`;
       node.toldTime = time;
     }
@@ -175,47 +151,59 @@ async function read(node) {
   }
 }
 
-/** Every node knows all claims and certificates, so one answer is enough. After a failure the previous list stays. */
-async function readRoutes() {
-  if (performance.now() - routesTime < TOLD_EVERY) return;
-  routesTime = performance.now();
-  const routes = await askIfKnown("routes", null, []).catch(() => null);
-  if (!routes) return;
-  tables.routes.set(routes);
-  $("routes").hidden = $("to-routes").hidden = routes.length === 0;
-  const { certificates } = await askIfKnown("certificates", null, {}).catch(() => ({}));
-  if (!certificates) return;
-  tables.certificates.set(certificates);
-  $("certificates").hidden = $("to-certificates").hidden = certificates.length === 0;
+/** Every node knows all claims and certificates, so one answer is enough. */
+const listReaders = {
+  routes: () => askIfKnown("routes", null, []),
+  certificates: async () => (await askIfKnown("certificates", null, { certificates: [] })).certificates,
+  ports: async () => (await Promise.all([...nodes.values()].filter((node) => node.status !== "unreachable").map(async (node) =>
+    (await ask("ports", node.isAlone ? null : node.id).catch(() => [])).map((port) => ({ ...port, node: node.id }))))).flat(),
+};
+
+/** Reads what only the current view needs. After a failure the previous list stays until the next round. */
+function readView() {
+  const { name } = currentView();
+  tables[name]?.refresh?.();
+  if (!listReaders[name] || performance.now() < listDue) return;
+  listDue = performance.now() + TOLD_EVERY;
+  listReaders[name]().then((rows) => tables[name].set(rows), () => { listDue = 0; });
 }
 
-/** Reads all inventories. The section appears once an agent is enrolled or has labels. */
-async function readDevices() {
-  if (performance.now() < devicesDue) return;
-  devicesDue = Infinity;
-  const asked = [...nodes.values()].filter((node) => node.status !== "unreachable");
-  const all = (await Promise.all(asked.map((node) => askDevices(node, askIfKnown, ask).catch(() => [])))).flat();
-  // A large fleet is read less often.
-  devicesDue = performance.now() + TOLD_EVERY + all.length;
-  tables.devices.set(mergeDevices(all));
-  if (tables.devices.rows.some((row) => row.enrolled || row.labels)) $("devices").hidden = $("to-devices").hidden = false;
+/** Asks whether the credential may make changes. A key can expire, so that is asked in every round. */
+async function readAccess() {
+  if (knowsAccess && !session.mayChange) return;
+  const { token } = session;
+  const access = await api("GET", "access").catch((error) => {
+    if (error.status === 401) throw error;
+    return error.status === 404 ? { may_change: false } : null;
+  });
+  if (!access || token !== session.token) return;
+  knowsAccess = true;
+  session.mayChange = access.may_change;
+  document.body.classList.toggle("admin", access.may_change);
 }
 
 async function round() {
   if (isAsking || isPaused || isSignedOut || document.hidden) return;
   isAsking = true;
+  const { token } = session;
   try {
-    const listed = (await askNodes()).filter((one) => one.status !== "left");
-    clusterProblem = listed.length > NODES_MAX ? `The cluster has ${listed.length} nodes; the first ${NODES_MAX} are shown.` : "";
-    for (const id of nodes.keys()) if (!listed.some((one) => one.id === id)) nodes.delete(id);
-    for (const one of listed.slice(0, NODES_MAX)) {
+    const [known] = await Promise.all([askNodes(), readAccess()]);
+    const members = known.filter((one) => one.status !== "left");
+    clusterProblem = members.length > NODES_MAX ? `The cluster has ${members.length} nodes; the first ${NODES_MAX} are shown.` : "";
+    for (const id of nodes.keys()) if (!members.some((one) => one.id === id)) nodes.delete(id);
+    for (const one of members.slice(0, NODES_MAX)) {
       const node = nodes.get(one.id) ?? { failures: [], reports: [], recent: [], tunnels: [], trafficRates: new Map(), problem: "" };
       nodes.set(one.id, Object.assign(node, one));
     }
-    const readings = Promise.all([...[...nodes.values()].map(read), readRoutes(), readDevices()]);
-    await Promise.race([readings, new Promise((done) => setTimeout(done, EVERY * 0.75))]);
-    if (!isSignedOut && !isPaused) draw();
+    $("content").hidden = false;
+    readView();
+    const drawIfLive = () => { if (!isSignedOut && !isPaused) draw(); };
+    const readings = Promise.all([...nodes.values()].map(read));
+    const isOnTime = await Promise.race([readings, new Promise((done) => setTimeout(done, EVERY * 0.75))]);
+    if (!isOnTime && !hasHistory) readings.then(drawIfLive);
+    drawIfLive();
   } catch (error) {
+    if (token !== session.token) return;
     if (error.status === 401 || error.status === 403) signOut(error);
     else fail(error);
   } finally {
@@ -228,8 +216,8 @@ async function round() {
 function signOut(refusal) {
   if (isSignedOut) return;
   isSignedOut = true;
-  setText($("refusal"), token ? `The node refused the token (${refusal.message}).` : "");
-  token = null;
+  setText($("refusal"), session.token ? `The node refused the token (${refusal.message}).` : "");
+  Object.assign(session, { token: null, mayChange: false });
   $("content").hidden = true;
   $("sign-in").hidden = false;
   say("warning", "Waiting for a token");
@@ -237,15 +225,18 @@ function signOut(refusal) {
   $("token").focus();
 }
 
-$("sign-in").addEventListener("submit", (event) => {
-  event.preventDefault();
-  token = $("token").value.trim();
+function signIn() {
   $("token").value = "";
   $("sign-in").hidden = true;
-  isSignedOut = false;
-  nodes.clear();
+  isSignedOut = knowsAccess = false;
   say("", "Connecting…");
   round();
+}
+
+$("sign-in").addEventListener("submit", (event) => {
+  event.preventDefault();
+  session.token = $("token").value.trim();
+  signIn();
 });
 
 // ---- Drawing ----
@@ -255,27 +246,42 @@ function say(mark, text) {
   setText($("state"), text);
 }
 
-const PROBLEMS_MAX = 12;         // that are shown above everything else
+const PROBLEMS_MAX = 6;          // that are shown until the reader asks for all
+
+/** The view that says more about a problem. */
+function problemLink({ noun, names, subject, text, isListed }) {
+  if (noun !== "endpoint") return noun && linkTo(noun === "host" ? "certificates" : "nodes");
+  if (!isListed) return linkTo("failures");
+  return names.size > 1 ? linkTo("endpoints", { search: text }) : linkTo("endpoint", { name: subject });
+}
 
 /** Shows what needs attention: { mark, subject, text, since, share }. */
 function showProblems(all) {
   const list = $("problems");
-  const shown = all.slice(0, PROBLEMS_MAX);
+  const isExpanded = $("more-problems").ariaExpanded === "true";
+  const shown = isExpanded ? all : all.slice(0, PROBLEMS_MAX);
   while (list.children.length > shown.length) list.lastChild.remove();
   shown.forEach((one, index) => {
-    const line = list.children[index] ?? list.appendChild(element("p", {}, element("b"), element("span"), element("small")));
+    const line = list.children[index] ?? list.appendChild(element("p", {}, element("a"), element("span"), element("small"), element("small", { className: "names" })));
     if (line.className !== `problem ${one.mark}`) line.className = `problem ${one.mark}`;
     setText(line.children[0], one.subject);
-    setText(line.children[1], one.text);
+    setLink(line.children[0], problemLink(one));
+    setText(line.children[3], one.names?.size > 1 ? listed([...one.names], 4) : "");
+    setText(line.children[1], one.names?.size > 1 ? one.text.replace("this endpoint", "them").replace("served it", "served them") : one.text);
     const share = one.share > 0 ? `${percent(one.share)} of requests fail` : "";
     const since = one.since === null || one.since === undefined ? "" : `since ${clock(one.since)} (${age(one.since)})`;
     setText(line.children[2], [share, since].filter(Boolean).join(", "));
   });
-  setText($("more-problems"), all.length > shown.length ? `and ${all.length - shown.length} more` : "");
+  $("more-problems").hidden = all.length <= PROBLEMS_MAX;
+  setText($("more-problems"), isExpanded ? "Show fewer" : `Show ${all.length - shown.length} more`);
+  $("more-problems").onclick = ({ target }) => {
+    target.ariaExpanded = String(!isExpanded);
+    showProblems(all);
+  };
 }
 
-/** The time of day so many seconds ago. */
-const clock = (ago) => new Date(Date.now() - ago * 1000).toLocaleTimeString("en-GB");
+/** The time so many seconds ago, or the date if that is more than a day. */
+const clock = (ago) => ago > 86_400 ? day(Date.now() - ago * 1000) : new Date(Date.now() - ago * 1000).toLocaleTimeString("en-GB");
 
 function fail(error) {
   say("bad", "The admin port does not answer");
@@ -342,14 +348,10 @@ const charts = {
   bytes: new Chart($("charts"), "Bytes per second", ["to clients", "from clients"], bytes, 1000),
 };
 
-const muted = (condition) => condition ? "muted" : "";
 const certificateMark = (row) => row.state === "failed" ? "bad" : row.last_error ? "warning" : row.state === "valid" ? "good" : "";
-const WEIGHTS = { bad: 4, warning: 2, "": 0, good: 0 };
 
-/** What a tunnel is at. The service's state is missing in answers of older nodes. */
-const tunnelState = (row) => row.going_away ? "closing" : (row.service ?? "ok") === "ok" ? "open" : `service ${row.service}`;
 const tables = {
-  nodes: new Table($("nodes"), "Nodes of the cluster", [
+  nodes: new Table($("members"), "Nodes of the cluster", [
     { name: "Node", value: (row) => row.id },
     { name: "Status", value: (row) => row.shown, kind: (row) => `badge ${row.mark}`, title: (row) => row.problem },
     { name: "Version", value: (row) => row.now?.version ?? "–", kind: () => "name" },
@@ -361,20 +363,8 @@ const tables = {
     { name: "In flight", isFigure: true, value: (row) => row.now?.requests.in_flight, text: (row) => number(row.now?.requests.in_flight) },
     { name: "CPU", isFigure: true, value: (row) => row.rates?.cpu, text: (row) => percent(row.rates?.cpu) },
     { name: "Memory", isFigure: true, value: (row) => row.now?.memory_bytes, text: (row) => bytes(row.now?.memory_bytes) },
-  ]),
-  endpoints: new Table($("endpoints"), "Endpoints: state and traffic at all nodes", [
-    { name: "Endpoint", value: (row) => row.key, kind: () => "name", title: (row) => row.key },
-    { name: "State", value: (row) => WEIGHTS[row.mark] + row.share, text: (row) => row.state, kind: (row) => `badge ${row.mark}`, isRanked: true },
-    { name: "Errors", isFigure: true, value: (row) => row.share, text: (row) => percent(row.share), kind: (row) => row.share ? "bad" : "muted", title: () => "share of requests" },
-    { name: "Cause", value: (row) => row.text, kind: () => "cause", title: (row) => row.text },
-    { name: "Agents", isFigure: true, value: (row) => row.agents, text: (row) => number(row.agents), kind: (row) => muted(!row.agents) },
-    { name: "Requests/s", isFigure: true, value: (row) => row.requests, text: (row) => rate(row.requests), kind: (row) => muted(!row.requests) },
-    { name: "Mean latency", isFigure: true, value: (row) => row.mean, text: (row) => latency(row.mean), kind: (row) => muted(row.mean === null) },
-    { name: "To clients/s", isFigure: true, value: (row) => row.bytesOut, text: (row) => bytes(row.bytesOut), kind: (row) => muted(!row.bytesOut) },
-    { name: "From clients/s", isFigure: true, value: (row) => row.bytesIn, text: (row) => bytes(row.bytesIn), kind: (row) => muted(!row.bytesIn) },
-    { name: "Requests", isFigure: true, value: (row) => row.total, text: (row) => number(row.total), title: () => "since the nodes started" },
-    { name: "Nodes", value: (row) => row.nodes.join(", "), kind: () => "name muted", title: (row) => row.nodes.join(", ") },
-  ], { sortBy: 1, descending: true, searched: (row) => [row.key, row.text], empty: "No agent has connected." }),
+  ], { pageSize: 10 }),
+  ...endpointTables,
   failures: new Table($("failures"), "Last failures of requests and agents", [
     { name: "Last", value: (row) => -row.ago, text: (row) => clock(row.ago), kind: () => "name", isRanked: true, title: (row) => `${age(row.ago)} ago` },
     { name: "Endpoint", value: (row) => row.key, text: (row) => row.key || "–", kind: () => "name", title: (row) => row.key },
@@ -386,28 +376,18 @@ const tables = {
     { name: "From", value: (row) => row.client_addr ?? row.agent_addr ?? "–", kind: () => "name" },
     { name: "Nodes", value: (row) => row.nodes.join(", "), kind: () => "name muted" },
   ], { sortBy: 0, descending: true, searched: (row) => [row.key, row.text, row.cause, row.client_addr ?? row.agent_addr ?? ""], empty: "Nothing has failed." }),
-  tunnels: new Table($("tunnels"), "Tunnels: the agents' connections", [
-    { name: "Endpoint", value: (row) => endpointKey(row), kind: () => "name", title: (row) => endpointKey(row) },
-    { name: "Node", value: (row) => row.node, kind: () => "name" },
-    { name: "Agent's address", value: (row) => row.agent_addr, kind: () => "name" },
-    { name: "Program", value: (row) => row.agent || "–", kind: (row) => `name ${muted(!row.agent)}`, title: (row) => row.agent },
-    { name: "Transport", value: (row) => row.transport },
-    { name: "State", value: (row) => tunnelState(row), kind: (row) => `badge ${tunnelState(row) === "open" ? "good" : row.going_away ? "warning" : "bad"}` },
-    { name: "Open for", isFigure: true, value: (row) => row.age, text: (row) => age(row.age), title: (row) => `since ${row.since}` },
-    { name: "Running", isFigure: true, value: (row) => row.running ?? 0, text: (row) => number(row.running ?? 0), title: () => "requests and connections" },
-    { name: "Streams", isFigure: true, value: (row) => row.streams, text: (row) => number(row.streams) },
-    { name: "From agent", isFigure: true, value: (row) => row.bytes_in, text: (row) => bytes(row.bytes_in) },
-    { name: "To agent", isFigure: true, value: (row) => row.bytes_out, text: (row) => bytes(row.bytes_out) },
-  ], { searched: (row) => [endpointKey(row), row.node, row.agent_addr, row.agent, row.transport], empty: "No agent has connected." }),
+  people: userTable(),
+  tenants: tenantTable(),
+  ports: portTable($("ports")),
   devices: deviceTable($("devices")),
   routes: routeTable($("routes")),
   certificates: new Table($("certificates"), "Automatic certificates", [
-    { name: "Name", value: (row) => row.name, kind: () => "name", title: (row) => row.name },
+    { name: "Name", value: (row) => row.name, kind: () => "name long", title: (row) => row.name },
     { name: "State", value: (row) => WEIGHTS[certificateMark(row)], text: (row) => row.state, kind: (row) => `badge ${certificateMark(row)}`, isRanked: true },
     { name: "Days left", isFigure: true, value: (row) => row.days_left, text: (row) => number(row.days_left), title: (row) => row.expires ?? "" },
     { name: "Next attempt", value: (row) => row.next_attempt ?? "–", kind: () => "name" },
     { name: "Last error", value: (row) => row.last_error, kind: () => "cause", title: (row) => row.last_error },
-  ], { sortBy: 1, descending: true, searched: (row) => [row.name, row.state, row.last_error] }),
+  ], { sortBy: 1, descending: true, searched: (row) => [row.name, row.state, row.last_error], empty: "This server has no automatic certificates." }),
   workers: new Table($("workers"), "Workers: the processes that carry the traffic", [
     { name: "Node", value: (row) => row.node },
     { name: "Worker", isFigure: true, value: (row) => row.id, text: (row) => String(row.id) },
@@ -420,7 +400,9 @@ const tables = {
     { name: "CPU", isFigure: true, value: (row) => row.cpu, text: (row) => percent(row.cpu) },
     { name: "CPU time", isFigure: true, value: (row) => row.cpu_seconds, text: (row) => `${number(row.cpu_seconds)} s` },
     { name: "Memory", isFigure: true, value: (row) => row.memory_bytes, text: (row) => bytes(row.memory_bytes) },
-  ]),
+  ], { searched: (row) => [row.node, row.state] }),
+  busiest: new Table($("busiest"), "The endpoints with the most requests", endpointTables.traffic.columns.filter(({ name }) => name !== "Cause"),
+    { sortBy: 4, descending: true, empty: "No requests yet." }),
 };
 
 /** Each endpoint at all nodes together, with its state. */
@@ -429,14 +411,14 @@ function endpointRows(all, failures, reports) {
   for (const node of all) {
     for (const [key, traffic] of node.trafficRates) {
       if (!rows.has(key)) {
-        rows.set(key, { key, agents: 0, impaired: [], recentRequests: 0, recentErrors: 0, requests: 0, errors: 0, bytesIn: 0, bytesOut: 0, count: 0, seconds: 0, total: 0, totalErrors: 0, nodes: [], offlineAgo: null, lastFailure: null });
+        rows.set(key, { key, tenant: traffic.entry.tenant, holders: [], agents: 0, impaired: [], recentRequests: 0, recentErrors: 0, requests: 0, errors: 0, bytesIn: 0, bytesOut: 0, count: 0, seconds: 0, total: 0, totalErrors: 0, offlineAgo: null, lastFailure: null });
       }
       const row = rows.get(key);
       const entry = traffic.entry;
       for (const name of ["recentRequests", "recentErrors", "requests", "errors", "bytesIn", "bytesOut", "count", "seconds", "total"]) row[name] += traffic[name];
       row.totalErrors += entry.errors;
       row.agents += entry.agents ?? 0;
-      if (entry.agents) row.nodes.push(node.id);
+      if (entry.agents) row.holders.push(node);
       if (entry.last_failure && !(row.lastFailure?.time > entry.last_failure.time)) row.lastFailure = entry.last_failure;
       if (entry.lost_node) row.lostNode = entry.lost_node;
       if (entry.offline_since) row.offlineAgo = Math.min(row.offlineAgo ?? Infinity, Math.max(0, (Date.parse(node.now.now) - Date.parse(entry.offline_since)) / 1000));
@@ -446,9 +428,11 @@ function endpointRows(all, failures, reports) {
     const row = rows.get(endpointKey(tunnel));
     if (row && !tunnel.going_away && (tunnel.service ?? "ok") !== "ok") row.impaired.push(`${tunnel.agent_addr} at ${tunnel.node}`);
   }
+  const failed = new Set(failures.map((one) => one.key));
   for (const row of rows.values()) {
+    row.nodes = row.holders.map((node) => node.id);
     row.mean = row.count ? row.seconds / row.count : null;
-    Object.assign(row, judgeEndpoint(row, failures, reports));
+    Object.assign(row, judgeEndpoint(row, failed.has(row.key) ? failures : [], reports));
   }
   return [...rows.values()];
 }
@@ -521,9 +505,9 @@ function draw() {
   tables.nodes.set(all);
   tables.endpoints.set(endpoints);
   tables.failures.set(failures);
-  tables.tunnels.set(answering.flatMap((node) => node.tunnels.map((tunnel) => Object.assign(tunnel, {
-    node: node.id, age: (Date.parse(node.now.now) - Date.parse(tunnel.since)) / 1000,
-  }))));
+  tables.traffic.set(endpoints);
+  tables.busiest.set(endpoints.filter((row) => row.total).sort((left, right) => right.requests - left.requests || right.total - left.total).slice(0, 5));
+  drawEndpoint();
   tables.workers.set(answering.flatMap((node) => node.now.workers.map((worker) =>
     Object.assign(worker, { node: node.id, cpu: node.rates?.workers.get(worker.pid) }))));
   const reloads = answering.flatMap((node) => {
@@ -532,20 +516,34 @@ function draw() {
   });
   setText($("reloads"), reloads.join(" "));
 
-  const notes = [clusterProblem, ...answering.filter((node) => node.now.upstreams > TUNNELS_MAX).map((node) => `${node.id} has ${number(node.now.upstreams)} tunnels, too many to list.`)];
-  setText($("notes"), notes.filter(Boolean).join(" "));
+  setText($("notes"), clusterProblem);
   const problems = findProblems(endpoints, failures, all, reports);
   showProblems(problems);
   say(...summarize(problems, endpoints, all.length));
   setText($("updated"), new Date().toLocaleTimeString("en-GB"));
   $("content").classList.remove("stale");
-  $("content").hidden = false;
 }
 
 // ---- Beginning ----
 
 setText($("place"), location.host);
-document.title = `Piko ${location.host}`;
+
+function navigate() {
+  if (takeKey()) signIn();
+  showView();
+  setText($("notice"), "");
+  for (const table of Object.values(tables)) table.enter();
+  listDue = 0;
+  if ($("content").hidden) return;
+  readView();
+  drawEndpoint();
+}
+
+addEventListener("hashchange", navigate);
+document.querySelector(".skip").addEventListener("click", (event) => {
+  event.preventDefault();
+  $("main").focus();
+});
 $("pause").addEventListener("click", () => {
   isPaused = !isPaused;
   $("pause").setAttribute("aria-pressed", String(isPaused));
@@ -562,4 +560,5 @@ for (const button of document.querySelectorAll("#spans button")) {
 }
 document.addEventListener("visibilitychange", round);
 setInterval(round, EVERY);
+navigate();
 round();

@@ -1,52 +1,67 @@
-// The tables of what changes seldom: devices, merged from each node's inventory, and routes.
+// The tables of what changes seldom: devices, routes and ports.
 
+import { api } from "./client.js";
+import { confirmChange, showDetails } from "./dialog.js";
 import { endpointKey } from "./health.js";
-import { Table, age } from "./tables.js";
+import { ApiTable, Table, age, ago, day, listed, stateColumn } from "./tables.js";
+import { linkTo } from "./views.js";
 
 const CLAIM_MARKS = { active: "good", held: "warning", blocked: "bad" };
-const DEVICE_MARKS = { online: "good", offline: "warning", duplicate: "bad" };
+const PORT_MARKS = { "open": "good", "no agent": "warning", "closed": "bad" };
 
-/** A node's inventory. A long one comes in pages. */
-export async function askDevices(node, askIfKnown, ask) {
-  const name = node.isAlone ? null : node.id;
-  const { pages, devices } = await askIfKnown("devices", name, { pages: 0, devices: [] });
-  for (let page = 0; page < pages; page++) for (const device of (await ask(`devices/${page}`, name)).devices) devices.push(device);
-  return devices.map((device) => Object.assign(device, { node: node.id }));
-}
+const deviceKey = (device) => device.tenant ? `${device.tenant}/${device.name}` : device.name;
+const labels = (device) => Object.entries(device.labels).map(([name, value]) => `${name}=${value}`).join(" ");
+const lastSeen = (device) => device.last_seen ? ago(device.last_seen) : "now";
 
-/** One row for each device, from the node that saw it last. */
-export function mergeDevices(all) {
-  const rows = new Map();
-  all.sort((left, right) => left.online - right.online || left.last_seen - right.last_seen);
-  for (const device of all) {
-    const key = device.tenant ? `${device.tenant}/${device.name}` : device.name;
-    const instances = new Set([...(rows.get(key)?.instances ?? []), ...(device.instances ?? [])]);
-    const labels = Object.entries(device.labels ?? {}).map(([name, value]) => `${name}=${value}`).join(" ");
-    rows.set(key, { ...device, key, instances, labels, status: instances.size > 1 ? "duplicate" : device.online ? "online" : "offline" });
-  }
-  return [...rows.values()];
+function showDevice(device) {
+  const [key, tenant] = [deviceKey(device), device.tenant ? { tenant: device.tenant } : {}];
+  const forget = () => confirmChange({
+    title: `Forget ${key}?`, verb: "Forget", done: `Forgot ${key}.`, effect: () => "The device leaves this list. It can still connect again.",
+    send: () => api("DELETE", `devices/${encodeURIComponent(device.name)}?${new URLSearchParams(tenant)}`),
+  });
+  const revoke = () => confirmChange({
+    title: `Revoke ${key}?`, verb: "Revoke", done: `Revoked ${key}.`, isDangerous: true,
+    effect: () => `This closes the device's tunnels (${listed(device.endpoints, 10) || "none"}) and locks it out. You can't undo this.`,
+    send: () => api("POST", "revocations", { sub: device.name, ...tenant }),
+  });
+  showDetails(key, {
+    "Status": device.state, "Last seen": lastSeen(device), "Endpoints": listed(device.endpoints, 50), "Labels": labels(device), "Host": device.host,
+    "Version": device.version, "Address": device.address, "Node": device.node, "Config": device.config, "Token expires": day(device.token_expires),
+  }, [device.state === "offline" && ["Forget", forget], device.enrolled && ["Revoke", revoke, "bad"]]);
 }
 
 export function deviceTable(section) {
-  return new Table(section, "Devices: every agent that the cluster has seen", [
-    { name: "Name", value: (row) => row.key, kind: () => "name", title: (row) => row.endpoints.join(", ") },
-    { name: "Status", value: (row) => row.status, kind: (row) => `badge ${DEVICE_MARKS[row.status]}` },
-    { name: "Offline for", isFigure: true, value: (row) => row.online ? null : Date.now() / 1000 - row.last_seen, text: (row) => age(row.online ? null : Date.now() / 1000 - row.last_seen) },
-    { name: "Labels", value: (row) => row.labels || "–", kind: () => "name", title: (row) => row.labels },
-    { name: "Host", value: (row) => row.host || "–", kind: () => "name" },
-    { name: "Version", value: (row) => row.version || "–", kind: () => "name" },
-    { name: "Address", value: (row) => row.address, kind: () => "name" },
+  return new ApiTable(section, "devices", "Devices: every agent that the cluster has seen", [
+    { name: "Name", value: deviceKey, kind: () => "name long", open: showDevice },
+    stateColumn("Status"),
+    { name: "Last seen", value: lastSeen, kind: () => "minor" },
+    { name: "Labels", value: labels, kind: () => "note", title: labels },
+    { name: "Host", value: (row) => row.host, kind: () => "name minor" },
+    { name: "Version", value: (row) => row.version, kind: () => "name minor" },
+    { name: "Address", value: (row) => row.address, kind: () => "name minor" },
+    { name: "Node", value: (row) => row.node, kind: () => "name minor" },
+  ], "No agent has connected.");
+}
+
+const endpointLink = (row) => row.endpoint && linkTo("endpoint", { name: endpointKey(row) });
+
+export function portTable(section) {
+  return new Table(section, "The TCP and UDP ports in each node's configuration", [
+    { name: "Address", value: (row) => row.address, kind: () => "name long" },
+    { name: "State", value: (row) => row.state, kind: (row) => `badge ${PORT_MARKS[row.state] ?? ""}` },
+    { name: "Route", value: (row) => row.route },
+    { name: "Endpoint", value: (row) => row.endpoint, kind: () => "name", link: endpointLink },
+    { name: "TLS", value: (row) => row.tls },
     { name: "Node", value: (row) => row.node, kind: () => "name" },
-    { name: "Config", value: (row) => row.config || "–", kind: () => "name muted" },
-  ], { searched: (row) => [row.key, row.status, row.labels, row.host ?? "", row.version, row.address, row.config ?? "", ...row.endpoints] });
+  ], { searched: (row) => [row.address, row.state, row.route, row.endpoint, row.node] });
 }
 
 export function routeTable(section) {
   return new Table(section, "Configured routes, and the hosts and ports that agents have claimed", [
-    { name: "Name", value: (row) => row.name, kind: () => "name", title: (row) => row.name },
+    { name: "Name", value: (row) => row.name, kind: () => "name long", title: (row) => row.name },
     { name: "Type", value: (row) => row.type },
-    { name: "Endpoint", value: (row) => endpointKey(row), kind: () => "name", title: (row) => endpointKey(row) },
+    { name: "Endpoint", value: (row) => endpointKey(row), kind: () => "name", title: (row) => endpointKey(row), link: endpointLink },
     { name: "State", value: (row) => row.state, kind: (row) => `badge ${CLAIM_MARKS[row.state] ?? ""}`, title: (row) => row.held_until ? `until ${row.held_until}` : "" },
     { name: "Age", isFigure: true, value: (row) => row.age_seconds, text: (row) => age(row.age_seconds) },
-  ], { searched: (row) => [row.name, endpointKey(row), row.state] });
+  ], { searched: (row) => [row.name, endpointKey(row), row.state], empty: "There are no routes, and no agent has claimed a host or port." });
 }

@@ -1,6 +1,9 @@
 // What the page draws with: figures as text, tables that are sorted and searched, charts. All text that came from elsewhere is
 // written as text (textContent), never as HTML.
 
+import { api } from "./client.js";
+import { currentView, linkTo } from "./views.js";
+
 /** An element with properties and children. */
 export function element(name, properties = {}, ...children) {
   const made = document.createElement(name);
@@ -15,6 +18,19 @@ export function element(name, properties = {}, ...children) {
 /** Sets text only where it changes: what a screen reader has said is not said again, and a selection stays. */
 export function setText(target, text) {
   if (target.textContent !== text) target.textContent = text;
+}
+
+/** Fills a description list. Empty values are left out. */
+export function setFacts(list, facts) {
+  const texts = Object.entries(facts).filter(([, value]) => value).flat();
+  while (list.children.length > texts.length) list.lastChild.remove();
+  texts.forEach((text, index) => setText(list.children[index] ?? list.appendChild(element(index % 2 ? "dd" : "dt")), text));
+}
+
+/** Without a target, the link is plain text. Other sites open in a new tab, because this one holds the key. */
+export function setLink(link, target) {
+  if (!target) link.removeAttribute("href");
+  else if (link.getAttribute("href") !== target) Object.assign(link, { href: target, target: target[0] === "#" ? "" : "_blank", rel: "noreferrer" });
 }
 
 // ---- Figures as text ----
@@ -70,36 +86,62 @@ export function age(seconds) {
   return minutes ? `${minutes} min${whole % 60 ? ` ${whole % 60} s` : ""}` : `${whole} s`;
 }
 
+export const ago = (time) => time ? `${age((Date.now() - Date.parse(time)) / 1000)} ago` : "never";
+export const day = (time) => time ? new Date(time).toLocaleDateString("en-GB", { dateStyle: "medium" }) : "";
+export const plural = (amount, noun) => `${number(amount)} ${noun}${amount === 1 ? "" : "s"}`;
+export const listed = (list, most) => list.slice(0, most).join(", ") + (list.length > most ? ` and ${number(list.length - most)} more` : "");
+
 // ---- Tables ----
 
-const ROWS_MAX = 200;
 const names = new Intl.Collator("en", { numeric: true });
+const STATE_MARKS = { online: "good", suspended: "warning", expired: "warning", blocked: "bad", duplicate: "bad" };
+
+export const stateColumn = (name) => ({ name, value: (row) => row.state, kind: (row) => `badge ${STATE_MARKS[row.state] ?? ""}`, title: (row) => row.problem });
 
 /**
- * A table below a section's heading. Columns: `name`, `value(row)` to sort by, `text(row)` to show (or the value), `isFigure`,
- * `isRanked` for text that is sorted by weight, `kind(row)` for a class, `title(row)`. Rows are reused, so that neither focus nor selection is lost when figures change.
+ * A paged table below a section's heading. Columns: `name`, `value(row)` to sort by, `text(row)` to show (or the value), `isFigure`,
+ * `isRanked` for text that is sorted by weight, `kind(row)` for a class, `title(row)`, `link(row)`, `open(row)` for a click.
+ * Rows are reused, so that neither focus nor selection is lost when figures change.
  */
 export class Table {
-  constructor(section, caption, columns, { sortBy = 0, descending = false, searched = null, empty = "None." } = {}) {
-    this.columns = columns;
-    this.sortBy = sortBy;
-    this.isDescending = descending;
-    this.searched = searched;
-    this.rows = [];
-    this.empty = empty;
+  constructor(section, caption, columns, { sortBy = 0, descending = false, searched = null, empty = "None.", pageSize = 20, drawn = null } = {}) {
+    Object.assign(this, { columns, sortBy, isDescending: descending, searched, empty, pageSize, drawn, rows: [], shown: [], page: 0 });
+    this.view = section.closest(".view");
     this.count = section.querySelector(".count");
-    this.search = section.querySelector("input[type=search]");
-    this.headers = columns.map((column, index) => {
-      const button = element("button", { type: "button" }, column.name);
-      button.addEventListener("click", () => this.sort(index));
-      return element("th", { scope: "col", className: column.isFigure ? "number" : "text" }, button);
-    });
+    this.filters = [...section.querySelectorAll(".heading [name]")];
+    this.headers = columns.map((column, index) => element("th", { scope: "col", className: column.isFigure ? "number" : "text" },
+      column.value && sortBy !== null ? element("button", { type: "button", onclick: () => this.sort(index) }, column.name) : element("span", {}, column.name)));
     this.body = element("tbody");
     const table = element("table", {}, element("caption", { textContent: caption }),
       element("thead", {}, element("tr", {}, ...this.headers)), this.body);
+    const turner = (text, step) => element("button", { type: "button", onclick: () => this.turn(this.page + step) }, text);
+    this.pager = element("div", { className: "pager", hidden: true }, element("span", { role: "status" }), turner("Previous", -1), turner("Next", 1));
     // A region that can be scrolled by keys, as it may be wider than the window.
-    section.append(element("div", { className: "scroll", tabIndex: 0, role: "region", "aria-labelledby": `${section.id}-title` }, table));
-    this.search?.addEventListener("input", () => this.draw());
+    section.append(element("div", { className: "scroll", tabIndex: 0, role: "region", "aria-labelledby": `${section.id}-title` }, table), this.pager);
+    for (const filter of this.filters) filter.addEventListener(filter.type === "search" ? "input" : "change", () => this.filter(filter));
+  }
+
+  /** The filters that are set, by name. */
+  get query() { return Object.fromEntries(this.filters.map((one) => [one.name, one.value.trim()]).filter(([, value]) => value)); }
+
+  filter({ name, value }) {
+    const { query } = currentView();
+    if (value) query.set(name, value);
+    else query.delete(name);
+    history.replaceState(null, "", linkTo(this.view.id, query.size && query));
+    this.turn(0);
+  }
+
+  /** Takes the filters from the URL, if it names this table's view. */
+  enter() {
+    if (this.view.hidden) return;
+    const before = JSON.stringify(this.query);
+    for (const filter of this.filters) filter.value = currentView().query.get(filter.name) ?? "";
+    this.turn(JSON.stringify(this.query) === before ? this.page : 0);
+  }
+
+  turn(page) {
+    this.page = page;
     this.draw();
   }
 
@@ -107,52 +149,63 @@ export class Table {
     const { isFigure, isRanked } = this.columns[index];
     this.isDescending = this.sortBy === index ? !this.isDescending : Boolean(isFigure || isRanked);
     this.sortBy = index;
-    this.draw();
+    this.turn(0);
   }
 
   set(rows) {
     this.rows = rows;
+    this.isLoaded = true;
     this.draw();
   }
 
   draw() {
-    const wanted = this.search?.value.trim().toLowerCase() ?? "";
+    if (this.view.hidden) return;
+    const wanted = this.query.search?.toLowerCase();
     const found = wanted ? this.rows.filter((row) => this.searched(row).some((text) => text.toLowerCase().includes(wanted))) : this.rows;
     const sign = this.isDescending ? -1 : 1;
     const order = (left, right) => typeof left === "string" ? names.compare(left, right) : left - right;
     const first = this.columns[0].value;
     const key = this.columns[this.sortBy].value;
+    this.page = Math.max(0, Math.min(this.page, Math.ceil(found.length / this.pageSize) - 1));
+    const end = (this.page + 1) * this.pageSize;
     const shown = found
       .map((row) => [key(row) ?? -1, first(row), row])
       .sort((left, right) => sign * order(left[0], right[0]) || order(left[1], right[1]))
-      .slice(0, ROWS_MAX).map((entry) => entry[2]);
+      .slice(end - this.pageSize, end).map((entry) => entry[2]);
     this.headers.forEach((header, index) => {
       const now = index !== this.sortBy ? "none" : this.isDescending ? "descending" : "ascending";
       if (header.getAttribute("aria-sort") !== now) header.setAttribute("aria-sort", now);
     });
-    this.drawRows(shown, wanted ? "No matches." : this.empty);
-    const more = found.length > shown.length ? `; the first ${number(shown.length)} are shown, ${number(found.length - shown.length)} more are not` : "";
-    setText(this.count, (wanted ? `${number(found.length)} of ${number(this.rows.length)}` : number(this.rows.length)) + more);
+    this.drawPage(shown, found.length, end < found.length, !this.isLoaded ? "Loading…" : wanted ? "No matches." : this.empty);
+    setText(this.count, wanted ? `${number(found.length)} of ${number(this.rows.length)}` : number(this.rows.length));
+    this.drawn?.(shown);
   }
 
-  drawRows(shown, empty) {
-    const isEmpty = shown.length === 0;
-    if (isEmpty !== (this.body.dataset.empty === "yes")) {
-      this.body.replaceChildren();
-      this.body.dataset.empty = isEmpty ? "yes" : "no";
+  drawPage(shown, total, hasNext, empty) {
+    const [range, previous, next] = this.pager.children;
+    const start = this.page * this.pageSize;
+    setText(range, `${number(start + 1)}–${number(start + shown.length)} of ${number(total)}`);
+    [previous.disabled, next.disabled, this.pager.hidden] = [!this.page, !hasNext, !shown.length || !this.page && !hasNext];
+    if (!shown.length !== !this.shown.length) this.body.replaceChildren();
+    this.shown = shown;
+    if (shown.length) {
+      while (this.body.rows.length > shown.length) this.body.lastChild.remove();
+      return this.drawRows();
     }
-    if (isEmpty) {
-      if (!this.body.firstChild) this.body.append(element("tr", {}, element("td", { colSpan: this.columns.length, className: "empty" })));
-      setText(this.body.firstChild.firstChild, empty);
-      return;
-    }
-    while (this.body.rows.length > shown.length) this.body.lastChild.remove();
-    shown.forEach((row, place) => {
-      const line = this.body.rows[place] ?? this.body.appendChild(this.emptyRow());
+    if (!this.body.firstChild) this.body.append(element("tr", {}, element("td", { colSpan: this.columns.length, className: "empty" })));
+    setText(this.body.firstChild.firstChild, empty);
+  }
+
+  drawRows() {
+    this.shown.forEach((row, place) => {
+      const line = this.body.rows[place] ?? this.body.appendChild(this.emptyRow(place));
       this.columns.forEach((column, index) => {
         const cell = line.cells[index];
-        setText(cell.firstChild, String((column.text ?? column.value)(row)));
-        const kind = `${column.isFigure ? "number" : "text"} ${column.kind?.(row) ?? ""}`.trim();
+        const content = cell.firstChild.firstElementChild ?? cell.firstChild;
+        const text = String((column.text ?? column.value)(row) ?? "");
+        setText(content, text);
+        if (column.link) setLink(content, column.link(row));
+        const kind = `${column.isFigure ? "number" : "text"} ${text ? column.kind?.(row) ?? "" : "none"}`.trim();
         if (cell.className !== kind) cell.className = kind;
         const title = column.title?.(row) ?? "";
         if (cell.title !== title) cell.title = title;
@@ -160,9 +213,44 @@ export class Table {
     });
   }
 
-  emptyRow() {
-    return element("tr", {}, ...this.columns.map((_, index) =>
-      element(index ? "td" : "th", index ? {} : { scope: "row" }, element("span"))));
+  emptyRow(place) {
+    return element("tr", {}, ...this.columns.map(({ link, open }, index) => {
+      const control = open ? element("button", { type: "button", onclick: () => open(this.shown[place]) }) : link ? element("a") : "";
+      return element(index ? "td" : "th", index ? {} : { scope: "row" }, element("span", {}, control));
+    }));
+  }
+}
+
+/** A list of /api/v1. The server searches and pages it. At most one request is open, and a slow list is refreshed less often. */
+export class ApiTable extends Table {
+  constructor(section, path, caption, columns, empty) {
+    super(section, caption, columns, { sortBy: null, empty });
+    Object.assign(this, { path, cursors: [null], due: 0 });
+    this.drawPage([], 0, false, "Loading…");
+    document.addEventListener("changed", () => this.draw());
+  }
+
+  turn(page) {
+    this.cursors = this.cursors.slice(0, Math.max(0, page) + 1);
+    super.turn(this.cursors.length - 1);
+  }
+
+  refresh() { if (!this.isAsking && performance.now() >= this.due) this.draw(); }
+
+  async draw() {
+    this.isOutdated = this.isAsking;
+    if (this.view.closest("[hidden]") || this.isAsking) return;
+    this.isAsking = true;
+    const [start, after] = [performance.now(), this.cursors[this.page]];
+    const query = new URLSearchParams({ ...this.query, limit: this.pageSize, ...after && { after } });
+    const { items = [], total, next, missing_nodes: missing = [], error } = await api("GET", `${this.path}?${query}`).catch((error) => ({ error }));
+    this.isAsking = false;
+    this.due = start + Math.min(30_000, (performance.now() - start) * 30);
+    if (this.isOutdated) return this.draw();
+    if (!error && !items.length && this.page) return this.turn(this.page - 1);
+    if (next) this.cursors[this.page + 1] = next;
+    this.drawPage(items, total, Boolean(next), error ? `Can't read the list: ${error.reason}.` : Object.keys(this.query).length ? "No matches." : this.empty);
+    setText(this.count, number(total) + (missing.length ? `; no answer from ${listed(missing, 3)}` : ""));
   }
 }
 

@@ -9,7 +9,7 @@ import PikoMemory
 
 /// A file of the page.
 enum AdminPage: Int32, CaseIterable {
-    case index, app, lists, health, tables, style, icon, openAPI
+    case index, app, lists, health, tables, client, views, dialog, endpoints, people, style, icon, openAPI
 
     /// Where the page is; what comes to `folder` without its slash is sent there.
     static let folder = "/ui/"
@@ -17,10 +17,7 @@ enum AdminPage: Int32, CaseIterable {
     private var name: String {
         switch self {
         case .index: ""
-        case .app: "app.js"
-        case .lists: "lists.js"
-        case .health: "health.js"
-        case .tables: "tables.js"
+        case .app, .lists, .health, .tables, .client, .views, .dialog, .endpoints, .people: "\(self).js"
         case .style: "style.css"
         case .icon: "icon.svg"
         case .openAPI: "openapi.json"
@@ -34,6 +31,11 @@ enum AdminPage: Int32, CaseIterable {
         case .lists: CASSETS_LISTS_JS
         case .health: CASSETS_HEALTH_JS
         case .tables: CASSETS_TABLES_JS
+        case .client: CASSETS_CLIENT_JS
+        case .views: CASSETS_VIEWS_JS
+        case .dialog: CASSETS_DIALOG_JS
+        case .endpoints: CASSETS_ENDPOINTS_JS
+        case .people: CASSETS_PEOPLE_JS
         case .style: CASSETS_STYLE_CSS
         case .icon: CASSETS_ICON_SVG
         case .openAPI: CASSETS_OPENAPI_JSON
@@ -49,7 +51,7 @@ enum AdminPage: Int32, CaseIterable {
     var contentType: StaticString {
         switch self {
         case .index: "text/html; charset=utf-8"
-        case .app, .lists, .health, .tables: "text/javascript; charset=utf-8"
+        case .app, .lists, .health, .tables, .client, .views, .dialog, .endpoints, .people: "text/javascript; charset=utf-8"
         case .style: "text/css; charset=utf-8"
         case .icon: "image/svg+xml"
         case .openAPI: "application/json"

@@ -1,6 +1,5 @@
 """What a fleet must show at its real size. PIKO_FLEET_DEVICES and PIKO_FLEET_SECONDS make the first test smaller."""
 
-import json
 import os
 import socket
 import threading
@@ -13,7 +12,7 @@ from peer import agent as agents
 from peer import http1
 from peer.http1 import wait_until
 from programs import SLOW
-from support.fleets import Fleet, output
+from support.fleets import Fleet, output, store_devices
 
 DEVICES = int(os.environ.get("PIKO_FLEET_DEVICES", "200"))
 SECONDS = int(os.environ.get("PIKO_FLEET_SECONDS", "600"))
@@ -94,26 +93,9 @@ def test_load_rotation_rollout_and_revocation(fleet, service):
     assert time.monotonic() - started < 2 * SLOW
 
 
-def checksum(data):
-    value = 0xCBF29CE484222325
-    for byte in data:
-        value = (value ^ byte) * 0x100000001B3 & 0xFFFFFFFFFFFFFFFF
-    return value
-
-
 def test_fifty_thousand_devices(fleet, service):
     """Each device is known to one of three nodes, from files in the stored format."""
-    pages = {}
-    for number in range(50_000):
-        name = f"pump-{checksum(b'%d' % number):020d}"
-        facts = {"name": name, "enrolled": True, "version": "piko/1.0.0", "address": "192.0.2.17:40000", "jti": "image-1",
-                 "host": f"pump{number}", "labels": {"site": f"site-{number % 100}"}, "allows": ["listeners"],
-                 "config": "0123456789ab", "order": None, "endpoints": [name]}
-        line = f"{name}\tdevice image-1\t1700000000\t{json.dumps(facts, separators=(',', ':'))}".encode()
-        pages.setdefault((number % 3, checksum(name.encode()) % 65_521 % 16), []).append(b"%d\t%s\n" % (checksum(line), line))
-    for (node, page), lines in pages.items():
-        (fleet.folder / f"node{node}").mkdir(exist_ok=True)
-        (fleet.folder / f"node{node}" / f"devices-{page}").write_bytes(b"piko devices 1\n" + b"".join(lines))
+    store_devices([fleet.folder / f"node{node}" for node in range(3)], 50_000)
     fleet.start(3)
     clients = Clients(fleet, [fleet.device("a", service().port).device], 0.005)
     fleet.wait_reported(1)

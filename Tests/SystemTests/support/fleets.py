@@ -19,6 +19,28 @@ def piko(*words: object, timeout: int = 120) -> subprocess.CompletedProcess[str]
     return subprocess.run([str(BIN / "piko"), *map(str, words)], capture_output=True, text=True, timeout=timeout * SLOW, check=False)
 
 
+def checksum(data: bytes) -> int:
+    value = 0xCBF29CE484222325
+    for byte in data:
+        value = (value ^ byte) * 0x100000001B3 & 0xFFFFFFFFFFFFFFFF
+    return value
+
+
+def store_devices(folders: list[Path], count: int) -> None:
+    """Spreads offline devices over these state folders, in the stored format."""
+    pages: dict[tuple[Path, int], list[bytes]] = {}
+    for number in range(count):
+        name = f"pump-{checksum(b'%d' % number):020d}"
+        facts = {"name": name, "enrolled": True, "version": "piko/1.0.0", "address": "192.0.2.17:40000", "jti": "image-1",
+                 "host": f"pump{number}", "labels": {"site": f"site-{number % 100}"}, "allows": ["listeners"],
+                 "config": "0123456789ab", "order": None, "endpoints": [name]}
+        line = f"{name}\tdevice image-1\t1700000000\t{json.dumps(facts, separators=(',', ':'))}".encode()
+        pages.setdefault((folders[number % len(folders)], checksum(name.encode()) % 65_521 % 16), []).append(b"%d\t%s\n" % (checksum(line), line))
+    for (folder, page), lines in pages.items():
+        folder.mkdir(0o700, parents=True, exist_ok=True)
+        (folder / f"devices-{page}").write_bytes(b"piko devices 1\n" + b"".join(lines))
+
+
 def output(*words: object) -> str:
     done = piko(*words)
     assert done.returncode == 0, done.stderr

@@ -1,0 +1,96 @@
+// The page's one dialog: details, forms, confirmations, and secrets that are shown once.
+
+import { session } from "./client.js";
+import { element, setFacts, setText } from "./tables.js";
+
+const dialog = document.getElementById("dialog");
+let isSending = false;
+
+dialog.addEventListener("cancel", (event) => { if (isSending) event.preventDefault(); });
+// A secret must not stay in the document.
+dialog.addEventListener("close", () => { if (!dialog.open) dialog.replaceChildren(); });
+
+const button = (text, onclick, className = "") => element("button", { type: "button", onclick, className }, text);
+const buttons = (close, ...others) => element("div", { className: "buttons" }, button(close, () => dialog.close()), ...others);
+
+function open(title, ...content) {
+  dialog.replaceChildren(element("h2", { id: "dialog-title" }, title), ...content);
+  if (!dialog.open) dialog.showModal();
+  dialog.querySelector("input, select, textarea, button").focus();
+}
+
+/** `actions`: [text, function, class] each, or a false value. Only admins see them. */
+export function showDetails(title, facts, actions) {
+  const list = element("dl", { className: "facts" });
+  setFacts(list, facts);
+  open(title, list, buttons("Close", ...actions.filter((one) => one && session.mayChange).map((one) => button(...one))));
+}
+
+function showSecret({ title, text, value }, warning) {
+  const field = element("textarea", { value, rows: 7, readOnly: true, "aria-label": title, onfocus: () => field.select() });
+  const copy = button("Copy", () => {
+    field.select();
+    // The newer clipboard API is missing on plain HTTP.
+    setText(copy, document.execCommand("copy") ? "Copied" : "Press Ctrl+C");
+  }, "primary");
+  open(title, element("p", {}, `${text} It is shown only once.`), field, element("p", { className: "bad" }, warning), buttons("Close", copy));
+}
+
+/** Which nodes lack a change; empty if all have it. */
+function shortfall({ failure, unreachable = [] } = {}) {
+  if (failure) return `Not every node has the change: ${failure}.`;
+  return unreachable.length ? `These nodes are unreachable, and get the change when they return: ${unreachable.join(", ")}.` : "";
+}
+
+function explain(error, isNew) {
+  if (error.status === 412) return isNew ? "This name is taken." : "Someone else has changed this. Close the dialog and open it again.";
+  return [0, 504].includes(error.status) ? `The change may or may not have happened (${error.reason}).` : error.reason;
+}
+
+function labelled({ label, hint = "", choices, ...properties }) {
+  const control = choices
+    ? element("select", properties, ...choices.map(([value, text]) => element("option", { value }, text)))
+    : element("input", { autocomplete: "off", spellcheck: false, ...properties });
+  return element("label", {}, label, control, element("small", {}, hint));
+}
+
+/**
+ * Asks before a change. `effect(values)` says what will happen, `send(values)` calls the API, `done` reports success, and
+ * `secret(answer)` picks what to show once. Fields have the API's names, so that an error finds its field.
+ */
+export function confirmChange({ title, verb, fields = [], effect, send, done, secret, isDangerous = false, isNew = false }) {
+  const [outlook, complaint] = [element("p", { role: "status" }), element("p", { className: "bad", role: "alert" })];
+  const submit = element("button", { className: isDangerous ? "danger" : "primary" }, verb);
+  const form = element("form", {}, ...fields.map(labelled), outlook, complaint, buttons("Cancel", submit));
+  const values = () => Object.fromEntries(new FormData(form));
+  const setSending = (flag) => {
+    isSending = flag;
+    for (const one of form.querySelectorAll("button")) one.disabled = flag;
+  };
+  form.addEventListener("input", ({ target }) => {
+    target.removeAttribute("aria-invalid");
+    setText(outlook, effect(values()));
+  });
+  form.addEventListener("submit", async (event) => {
+    event.preventDefault();
+    setSending(true);
+    try {
+      const answer = await send(values());
+      const warning = shortfall(answer.nodes);
+      if (secret) showSecret(secret(answer), warning);
+      else if (warning) open(done, element("p", { className: "bad" }, warning), buttons("Close"));
+      else dialog.close();
+      setText(document.getElementById("notice"), done ?? "");
+    } catch (error) {
+      setText(complaint, explain(error, isNew));
+      const field = form.elements.namedItem(error.field?.split(/[.[]/)[0] ?? "");
+      field?.setAttribute("aria-invalid", "true");
+      field?.focus();
+    } finally {
+      setSending(false);
+      document.dispatchEvent(new Event("changed"));
+    }
+  });
+  setText(outlook, effect(values()));
+  open(title, form);
+}

@@ -1,0 +1,130 @@
+// The list of endpoints, and the view of one. Addresses, owners and guards come from tunnels, which are read only for the endpoints in sight.
+
+import { askIfKnown } from "./client.js";
+import { WEIGHTS, endpointKey } from "./health.js";
+import { Table, age, bytes, latency, listed, number, percent, plural, rate, setFacts, setText } from "./tables.js";
+import { currentView, linkTo } from "./views.js";
+
+const KEPT = 10_000;             // how long an endpoint's tunnels are shown before they are read again
+const $ = (id) => document.getElementById(id);
+const muted = (condition) => condition ? "muted" : "";
+const unique = (list) => [...new Set(list)];
+
+/** By endpoint: { due, agents, tunnels, addresses, owner, access }. */
+const profiles = new Map();
+const profile = (row) => profiles.get(row.key) ?? { tunnels: [], addresses: [] };
+
+async function askTunnels(key, node) {
+  const name = node.isAlone ? null : node.id;
+  const { tunnels } = await askIfKnown(`upstream/tunnels/${encodeURIComponent(key)}`, name, { tunnels: node.tunnels });
+  return tunnels.filter((one) => endpointKey(one) === key)
+    .map((one) => ({ ...one, node: node.id, age: (Date.parse(node.now.now) - Date.parse(one.since)) / 1000 }));
+}
+
+/** A request may go to any agent, so one tunnel without guards makes the endpoint public. Older nodes report no guards. */
+function accessOf(tunnels, isComplete) {
+  if (tunnels.some((one) => one.guards?.length === 0)) return "public";
+  if (!isComplete || !tunnels.length || tunnels.some((one) => !one.guards)) return "";
+  return `protected: ${unique(tunnels.map((one) => one.guards.join(" and "))).join(", or ").replaceAll("-", " ")}`;
+}
+
+async function readProfile(row) {
+  profiles.set(row.key, { ...profile(row), due: Infinity, agents: row.agents });
+  const answers = await Promise.all(row.holders.map((node) => askTunnels(row.key, node).catch(() => [])));
+  const tunnels = answers.flat();
+  profiles.set(row.key, {
+    due: performance.now() + KEPT, agents: row.agents, tunnels, access: accessOf(tunnels, answers.every((list) => list.length)),
+    addresses: [...new Map(tunnels.flatMap((one) => one.addresses ?? []).map((one) => [one.url, one])).values()],
+    owner: listed(unique(tunnels.map((one) => one.subject).filter(Boolean)), 2), kind: unique(tunnels.map((one) => one.kind)).join(", "),
+  });
+}
+
+function readProfiles(rows, redraw) {
+  const now = performance.now();
+  for (const [key, { due }] of profiles) if (due + KEPT < now) profiles.delete(key);
+  for (const row of rows) if (profile(row).agents !== row.agents || profile(row).due < now) readProfile(row).then(redraw);
+}
+
+const owner = (row) => row.tenant ?? profile(row).owner;
+const webLink = (address) => /^https?:[^*]+$/.test(address?.url) && address.url;
+const addressText = ({ url }) => url.replace("://:", " port ");
+const certificateText = (address) =>
+  address?.certificate === "valid" ? `valid, ${plural(address.days_left, "day")}` : address?.certificate === "file" ? "from a file" : address?.certificate;
+const certificateKind = (address) => address?.certificate === "missing" ? "badge bad" : "muted minor";
+const worstAddress = (row) => profile(row).addresses.find((one) => one.certificate === "missing") ?? profile(row).addresses[0];
+
+function firstAddress(row) {
+  const { addresses, kind } = profile(row);
+  if (row.state === "offline") return `no agent for ${age(row.since)}`;
+  if (!addresses.length) return kind && kind !== "http" ? `${kind}, no public port` : "";
+  return addressText(addresses[0]) + (addresses.length > 1 ? ` +${addresses.length - 1}` : "");
+}
+
+const nameAndState = [
+  { name: "Endpoint", value: (row) => row.key, kind: () => "name", title: (row) => row.key, link: (row) => linkTo("endpoint", { name: row.key }) },
+  { name: "State", value: (row) => WEIGHTS[row.mark] + row.share, text: (row) => row.state, kind: (row) => `badge ${row.mark}`, title: (row) => row.text, isRanked: true },
+];
+const listOptions = { sortBy: 1, descending: true, searched: (row) => [row.key, row.state, row.text, row.cause ?? ""], empty: "No agent has connected." };
+
+const list = new Table($("endpoints"), "Endpoints: addresses, owners and access", [
+  ...nameAndState,
+  { name: "Address", text: firstAddress, kind: (row) => `name wide ${muted(!profile(row).addresses.length)}`, link: (row) => webLink(profile(row).addresses[0]) },
+  { name: "Owner", text: owner, kind: () => "name" },
+  { name: "Access", text: (row) => profile(row).access, kind: (row) => profile(row).access ? `pill ${profile(row).access === "public" ? "" : "good"}` : "" },
+  { name: "Certificate", text: (row) => certificateText(worstAddress(row)), kind: (row) => certificateKind(worstAddress(row)), title: (row) => worstAddress(row)?.error },
+  { name: "Requests/s", isFigure: true, value: (row) => row.requests, text: (row) => rate(row.requests), kind: (row) => `minor ${muted(!row.requests)}` },
+], { ...listOptions, drawn: (rows) => readProfiles(rows, () => list.drawRows()) });
+
+const traffic = new Table($("traffic"), "Endpoints: state and traffic at all nodes", [
+  ...nameAndState,
+  { name: "Errors", isFigure: true, value: (row) => row.share, text: (row) => percent(row.share), kind: (row) => row.share ? "bad" : "muted", title: () => "share of requests" },
+  { name: "Cause", value: (row) => row.text, kind: () => "cause", title: (row) => row.text },
+  { name: "Agents", isFigure: true, value: (row) => row.agents, text: (row) => number(row.agents), kind: (row) => muted(!row.agents) },
+  { name: "Requests/s", isFigure: true, value: (row) => row.requests, text: (row) => rate(row.requests), kind: (row) => muted(!row.requests) },
+  { name: "Mean latency", isFigure: true, value: (row) => row.mean, text: (row) => latency(row.mean), kind: (row) => muted(row.mean === null) },
+  { name: "To clients/s", isFigure: true, value: (row) => row.bytesOut, text: (row) => bytes(row.bytesOut), kind: (row) => muted(!row.bytesOut) },
+  { name: "From clients/s", isFigure: true, value: (row) => row.bytesIn, text: (row) => bytes(row.bytesIn), kind: (row) => muted(!row.bytesIn) },
+  { name: "Requests", isFigure: true, value: (row) => row.total, text: (row) => number(row.total), title: () => "since the nodes started" },
+  { name: "Nodes", value: (row) => row.nodes.join(", "), kind: () => "name muted", title: (row) => row.nodes.join(", ") },
+], listOptions);
+
+const addresses = new Table($("addresses"), "The endpoint's addresses", [
+  { name: "Address", value: addressText, kind: () => "name wide", link: webLink },
+  { name: "Certificate", text: certificateText, kind: certificateKind },
+  { name: "Problem", text: (row) => row.error, kind: () => "cause" },
+], { pageSize: 5, empty: "No public address is known." });
+
+/** Older nodes don't report the service's state. */
+const tunnelState = (row) => row.going_away ? "closing" : (row.service ?? "ok") === "ok" ? "open" : `service ${row.service}`;
+const tunnels = new Table($("tunnels"), "Tunnels: the agents' connections", [
+  { name: "Node", value: (row) => row.node, kind: () => "name" },
+  { name: "Agent's address", value: (row) => row.agent_addr, kind: () => "name" },
+  { name: "Program", value: (row) => row.agent || "–", kind: (row) => `name ${muted(!row.agent)}`, title: (row) => row.agent },
+  { name: "Transport", value: (row) => row.transport },
+  { name: "State", value: (row) => tunnelState(row), kind: (row) => `badge ${tunnelState(row) === "open" ? "good" : row.going_away ? "warning" : "bad"}` },
+  { name: "Open for", isFigure: true, value: (row) => row.age, text: (row) => age(row.age), title: (row) => `since ${row.since}` },
+  { name: "Running", isFigure: true, value: (row) => row.running ?? 0, text: (row) => number(row.running ?? 0), title: () => "requests and connections" },
+  { name: "Streams", isFigure: true, value: (row) => row.streams, text: (row) => number(row.streams) },
+  { name: "From agent", isFigure: true, value: (row) => row.bytes_in, text: (row) => bytes(row.bytes_in) },
+  { name: "To agent", isFigure: true, value: (row) => row.bytes_out, text: (row) => bytes(row.bytes_out) },
+], { pageSize: 10, searched: (row) => [row.node, row.agent_addr, row.agent, row.transport], empty: "No agent is connected." });
+
+export const endpointTables = { endpoints: list, traffic, addresses, tunnels };
+
+/** Draws the view of one endpoint, if the URL names it. */
+export function drawEndpoint() {
+  const { name, query } = currentView();
+  if (name !== "endpoint") return;
+  const key = query.get("name") ?? "";
+  const row = list.rows.find((one) => one.key === key);
+  if (row) readProfiles([row], drawEndpoint);
+  const known = profile({ key });
+  setText($("endpoint-title"), key);
+  setFacts($("endpoint-facts"), !row ? { "State": "no node lists this endpoint" } : {
+    "State": row.state + (row.since === null ? "" : ` for ${age(row.since)}`), "Cause": row.text, "Kind": known.kind, "Owner": owner(row), "Access": known.access,
+    "Requests": `${rate(row.requests)} a second; ${number(row.total)} in all, with ${plural(row.totalErrors, "error")}`,
+    "Traffic": `${bytes(row.bytesOut)}/s to clients, ${bytes(row.bytesIn)}/s from clients`,
+  });
+  addresses.set(known.addresses);
+  tunnels.set(known.tunnels);
+}

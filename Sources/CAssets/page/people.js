@@ -1,0 +1,161 @@
+// Users and tenants: their lists, and the changes that an admin can make.
+
+import { api } from "./client.js";
+import { confirmChange, showDetails } from "./dialog.js";
+import { ApiTable, ago, day, listed, plural, stateColumn } from "./tables.js";
+import { linkTo } from "./views.js";
+
+const $ = (id) => document.getElementById(id);
+const words = (text) => text.split(/[\s,]+/).filter(Boolean);
+const pathOf = (list, { name }) => `${list}/${encodeURIComponent(name)}`;
+/** Fails if somebody else has changed the row since it was shown. */
+const update = (method, list, row, body) => api(method, pathOf(list, row), body, { "If-Match": `"${row.revision}"` });
+const create = (list, row, body) => api("PUT", pathOf(list, row), body, { "If-None-Match": "*" });
+
+const DAY = 86_400;
+const LIFETIME = { name: "expires_in", label: "Expires", choices: [[365 * DAY, "in a year"], [30 * DAY, "in 30 days"], [DAY, "in a day"], [0, "never"]] };
+const noteField = (row) => ({ name: "note", label: "Note", value: row.note ?? "" });
+const noteColumn = { name: "Note", value: (row) => row.note, kind: () => "note", title: (row) => row.note };
+
+/** The actions that close an owner's connections. `closing` names its endpoints that are online. */
+function endings(list, row, closing, [verb, past]) {
+  const closes = `This closes ${closing ? `${closing}, and ` : ""}all connections of ${row.name}.`;
+  const action = (verb, past, effect, send, isDangerous) =>
+    [verb, () => confirmChange({ title: `${verb} ${row.name}?`, verb, effect: () => effect, send, done: `${past} ${row.name}.`, isDangerous }), isDangerous ? "bad" : ""];
+  const toggle = () => update("PATCH", list, row, { suspended: !row.suspended });
+  return [
+    row.suspended
+      ? action("Resume", "Resumed", `The tokens of ${row.name} will work again.`, toggle, false)
+      : action("Suspend", "Suspended", `${closes} The tokens work again after you resume.`, toggle, true),
+    action(verb, past, `${closes} It ends all tokens, and frees the hosts and ports. You can't undo this.`, () => update("DELETE", list, row), true),
+  ];
+}
+
+/** What a form has removed from one of a row's lists. */
+const removed = (row, values, name) => row[name].filter((one) => !words(values[name]).includes(one));
+
+// ---- Users ----
+
+const userFields = (user) => [
+  noteField(user),
+  { name: "hosts", label: "Hosts", value: user.hosts?.join(", ") ?? "", hint: "Own hosts, such as shop.example.com or *.example.com." },
+  { name: "ports", label: "Ports", value: user.ports?.join(", ") ?? "", hint: "Public TCP and UDP ports: numbers, ranges, or any." },
+  { name: "reach", label: "Reach", value: user.reach?.join(", ") ?? "", hint: "Other people's private endpoints, such as ada-db or pump-*." },
+  { name: "max_endpoints", label: "Endpoints at once", type: "number", min: 1, required: true, value: user.max_endpoints ?? 10 },
+];
+const userSettings = ({ note, hosts, ports, reach, max_endpoints }) =>
+  ({ note, hosts: words(hosts), ports: words(ports), reach: words(reach), max_endpoints: Number(max_endpoints) });
+const inviteOf = (name, invite) => ({ title: `Invite for ${name}`, text: `Send this command to ${name} privately.`, value: invite.command });
+
+function inviteUser() {
+  confirmChange({
+    title: "Invite a user", verb: "Invite", isNew: true,
+    fields: [{ name: "name", label: "Name", required: true, pattern: "[a-z0-9]{1,32}", hint: "Lower-case letters and digits." }, ...userFields({}), LIFETIME],
+    effect: ({ name }) => `The user can serve the endpoints ${name || "NAME"} and ${name || "NAME"}-*.`,
+    send: (values) => create("users", values, { ...userSettings(values), expires_in: Number(values.expires_in) }),
+    secret: (user) => inviteOf(user.name, user.invite),
+  });
+}
+
+function changeUser(user) {
+  confirmChange({
+    title: `Change ${user.name}`, verb: "Save", fields: userFields(user), done: `Changed ${user.name}.`,
+    effect(values) {
+      const losses = [["hosts", "tunnels that need the host"], ["ports", "tunnels that need the port"], ["reach", "connections to"]]
+        .flatMap(([name, what]) => removed(user, values, name).map((one) => `${what} ${one}`));
+      return `${losses.length ? `This closes the user's ${listed(losses, 8)}. ` : ""}The user needs no new invite.`;
+    },
+    send: (values) => update("PATCH", "users", user, userSettings(values)),
+  });
+}
+
+function inviteAgain(user) {
+  confirmChange({
+    title: `New invite for ${user.name}`, verb: "Invite", fields: [LIFETIME], effect: () => "Earlier invites stay valid.",
+    send: (values) => api("POST", `${pathOf("users", user)}/invites`, { expires_in: Number(values.expires_in) }),
+    secret: (invite) => inviteOf(user.name, invite),
+  });
+}
+
+const lastSeen = (user) => user.online.length ? "now" : ago(user.last_seen);
+
+function showUser(user) {
+  const closing = user.online.length ? `${plural(user.online.length, "endpoint")} (${listed(user.online, 10)})` : "";
+  showDetails(user.name, {
+    "State": user.state, "Problem": user.problem, "Note": user.note, "Online": listed(user.online, 50), "May serve": user.endpoints.join(", "),
+    "Hosts": user.hosts.join(", "), "Ports": user.ports.join(", "), "Reach": user.reach.join(", "), "Last seen": lastSeen(user),
+    "Invited": day(user.created), "Expires": day(user.expires) || "never",
+  }, [["Change", () => changeUser(user)], ["New invite", () => inviteAgain(user)], ...endings("users", user, closing, ["Revoke", "Revoked"])]);
+}
+
+export function userTable() {
+  $("invite").addEventListener("click", inviteUser);
+  return new ApiTable($("people"), "users", "Invited users", [
+    { name: "Name", value: (row) => row.name, kind: () => "name", open: showUser },
+    stateColumn("State"),
+    { name: "Online", value: (row) => listed(row.online, 2), kind: () => "name wide", link: (row) => row.online.length && linkTo("endpoints", { search: row.name }) },
+    { name: "Hosts and ports", value: (row) => listed([...row.hosts, ...row.ports], 2), kind: () => "name minor" },
+    { name: "Reach", value: (row) => listed(row.reach, 2), kind: () => "name minor" },
+    { name: "Last seen", value: lastSeen, kind: () => "minor" },
+    { name: "Expires", value: (row) => day(row.expires) || "never", kind: () => "minor" },
+    noteColumn,
+  ], "Nobody is invited yet.");
+}
+
+// ---- Tenants ----
+
+const tenantFields = (tenant) => [
+  noteField(tenant), { name: "domains", label: "Domains", value: tenant.domains?.join(", ") ?? "", hint: "ENDPOINT.DOMAIN leads to the tenant's endpoint." },
+];
+const tenantSettings = ({ note, domains }) => ({ note, domains: words(domains) });
+
+function addTenant() {
+  confirmChange({
+    title: "Add a tenant", verb: "Add", isNew: true, done: "Added the tenant. Open it to make its tokens.",
+    fields: [{ name: "name", label: "Name", required: true, pattern: "\\w[\\w.\\-]*" }, ...tenantFields({})],
+    effect: () => "Piko makes the tenant's keys. Set limits and rules with piko tenants put.",
+    send: (values) => create("tenants", values, tenantSettings(values)),
+  });
+}
+
+function changeTenant(tenant) {
+  confirmChange({
+    title: `Change ${tenant.name}`, verb: "Save", fields: tenantFields(tenant), done: `Changed ${tenant.name}.`,
+    effect(values) {
+      const lost = listed(removed(tenant, values, "domains"), 8);
+      return `${lost && `Addresses under ${lost} stop working. `}The other settings stay.`;
+    },
+    send: (values) => update("PATCH", "tenants", tenant, tenantSettings(values)),
+  });
+}
+
+function makeToken(tenant) {
+  confirmChange({
+    title: `New token for ${tenant.name}`, verb: "Make token", effect: () => "The token permits all of the tenant's endpoints.",
+    fields: [{ name: "role", label: "For", choices: [["agent", "an agent"], ["client", "a client"]] }, LIFETIME],
+    send: ({ role, expires_in }) => api("POST", `${pathOf("tenants", tenant)}/tokens`, { role, expires_in: Number(expires_in) }),
+    secret: ({ token, role, jti }) => ({ title: `Token for ${tenant.name}`, text: `This ${role} token has the jti ${jti}.`, value: token }),
+  });
+}
+
+function showTenant(tenant) {
+  const closing = tenant.endpoints_online ? plural(tenant.endpoints_online, "endpoint") : "";
+  showDetails(tenant.name, {
+    "State": tenant.state, "Problem": tenant.problem, "Note": tenant.note, "Online": closing, "Domains": tenant.domains.join(", "),
+    "Added": tenant.read_only ? "by a file; change it there" : day(tenant.created),
+  }, tenant.read_only ? [] : [
+    ["Change", () => changeTenant(tenant)], ["New token", () => makeToken(tenant)], ...endings("tenants", tenant, closing, ["Remove", "Removed"]),
+  ]);
+}
+
+export function tenantTable() {
+  $("add-tenant").addEventListener("click", addTenant);
+  return new ApiTable($("tenants"), "tenants", "Tenants", [
+    { name: "Name", value: (row) => row.name, kind: () => "name", open: showTenant },
+    stateColumn("State"),
+    { name: "Online", value: (row) => row.endpoints_online ? plural(row.endpoints_online, "endpoint") : "", link: (row) => row.endpoints_online && linkTo("endpoints", { search: `${row.name}/` }) },
+    { name: "Domains", value: (row) => listed(row.domains, 2), kind: () => "name wide minor" },
+    { name: "Added", value: (row) => row.read_only ? "by a file" : day(row.created), kind: () => "minor" },
+    noteColumn,
+  ], "There are no tenants yet.");
+}

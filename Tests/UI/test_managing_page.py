@@ -1,0 +1,243 @@
+"""Changes through the page, and its speed and length with a large cluster. PIKO_PICTURES names a folder for screenshots."""
+
+import asyncio
+import os
+import resource
+import time
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+from selenium.webdriver.common.by import By
+
+from peer.agent import Agent, Recorder
+from programs import BIN, SLOW, Program, address_of, scaled
+from support.api import admin_of
+from support.domain import succeeds
+from support.fleets import store_devices
+from support.ports import free_port
+from support.tokens import bearer
+from support.udp import udp_port
+from support.users import Member, Team
+
+NOTE = "<img src=x onerror=document.title='owned'> & <b>Sales</b>"
+
+
+@pytest.fixture
+def team(tmp_path_factory: pytest.TempPathFactory, browser: Any) -> Iterator[Team]:
+    one = Team(tmp_path_factory.mktemp("team"))
+    yield one
+    browser.get("about:blank")
+    one.stop()
+
+
+@pytest.fixture
+def program() -> Iterator[Any]:
+    started = []
+
+    def start(*words: object) -> Program:
+        started.append(Program([BIN / "piko", *words], name="agent"))
+        return started[-1]
+
+    yield start
+    for one in started:
+        one._finish()
+
+
+def open_as_admin(browser: Any, node: Member) -> None:
+    browser.get(succeeds("server", "page", *node.control).strip().replace("localhost", "127.0.0.1"))
+    browser.wait(lambda: browser.find_elements(By.CSS_SELECTOR, "body.admin"), "the right to change")
+
+
+def press(browser: Any, *texts: str) -> None:
+    """Clicks each button in turn, in the dialog if it is open."""
+    find = """return [...(document.querySelector("dialog[open]") ?? document).querySelectorAll("button:enabled")]
+        .find((one) => one.textContent === arguments[0] && one.checkVisibility())"""
+    for text in texts:
+        browser.wait(lambda text=text: browser.execute_script(find, text), lambda text=text: (text, browser.text("dialog"))).click()
+
+
+def fill(browser: Any, **values: str) -> None:
+    for name, value in values.items():
+        field = browser.find_element(By.CSS_SELECTOR, f"dialog [name={name}]")
+        field.clear()
+        field.send_keys(value)
+
+
+def expect(browser: Any, view: str, column: str, *texts: str) -> None:
+    browser.wait(lambda: tuple(row[column] for row in browser.rows(view)) == texts, lambda: (browser.rows(view), browser.text("dialog")))
+
+
+def take_secret(browser: Any) -> str:
+    secret = browser.wait(lambda: browser.execute_script("return document.querySelector('dialog textarea')?.value"), "the secret")
+    press(browser, "Copy", "Close")
+    browser.wait(lambda: not browser.find_elements(By.CSS_SELECTOR, "dialog *"), "an empty dialog")
+    return str(secret)
+
+
+def assert_fits(browser: Any, name: str) -> None:
+    """At most three screens long, and no wider than the window."""
+    for width in (1280, 400):
+        metrics = {"width": width, "height": 800, "deviceScaleFactor": 1, "mobile": False}
+        browser.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", metrics)
+        size = browser.execute_script("return [document.documentElement.scrollWidth, document.documentElement.scrollHeight]")
+        if folder := os.environ.get("PIKO_PICTURES"):
+            for scheme in ("dark", "light"):
+                browser.look(scheme)
+                browser.save_screenshot(str(Path(folder) / f"{name}-{width}-{scheme}.png"))
+        browser.execute_cdp_cmd("Emulation.clearDeviceMetricsOverride", {})
+        assert size[0] <= width and size[1] <= 3 * 800, (name, width, size)
+
+
+def test_invite_change_suspend_and_revoke(team: Team, browser: Any, program: Any) -> None:
+    port, config = udp_port(), team.folder / "server.yaml"
+    config.write_text(f"proxy: {{ports: [{{bind_addr: '127.0.0.1:{port}', protocol: udp, route: agents}}]}}")
+    far, near = team.add("--config.path", config), team.add()
+    browser.expected = ["status of 4(00|12)"]
+    open_as_admin(browser, near)
+    assert "piko_admin" not in browser.execute_script("return JSON.stringify([location, localStorage, sessionStorage, document.cookie])")
+    browser.find_element(By.LINK_TEXT, "People").click()
+    press(browser, "Invite")
+    fill(browser, name="ada", note=NOTE, hosts="shop.example.com", ports="many")
+    press(browser, "Invite")
+    browser.wait(lambda: browser.find_elements(By.CSS_SELECTOR, "[name=ports][aria-invalid]"), "the wrong field")
+    assert_fits(browser, "invite")
+    fill(browser, ports="any")
+    press(browser, "Invite")
+    invite = take_secret(browser).split()[4]
+    expect(browser, "people", "Note", NOTE)
+
+    far.agent(program, invite, "http", "ada", 9, "--basic-auth", "ada:a-long-password")
+    far.agent(program, invite, "tcp", "ada-db", 9)
+    far.agent(program, invite, "udp", "ada-game", 9, "--port", "any")
+    url = f"https://ada.localhost:{far.port}"
+    expect(browser, "endpoints", "Address", url, "tcp, no public port", f"udp://ada-game.localhost:{port}")
+    expect(browser, "endpoints", "Access", "protected: password", "protected: token", "public")
+    expect(browser, "endpoints", "Owner", "ada", "ada", "ada")
+    expect(browser, "endpoints", "Certificate", "from a file", "", "")
+    assert browser.find_element(By.LINK_TEXT, url).get_attribute("href") == url + "/"
+    assert_fits(browser, "addresses")
+    browser.find_element(By.LINK_TEXT, "ada").click()
+    expect(browser, "tunnels", "Node", "node0")
+    assert_fits(browser, "endpoint")
+    browser.back()
+    assert browser.current_url.endswith("#/endpoints")
+    browser.wait(lambda: f"127.0.0.1:{port}/udp" in [row["Address"] for row in browser.rows("ports")], "the UDP port")
+    expect(browser, "routes", "Name", f"{port}/udp")
+    # One agent without a password opens the endpoint.
+    near.agent(program, invite, "http", "ada", 9)
+    expect(browser, "endpoints", "Access", "public", "protected: token", "public")
+
+    expect(browser, "people", "State", "online")
+    press(browser, "ada")
+    assert NOTE in browser.text("dialog") and not browser.find_elements(By.CSS_SELECTOR, "main img, dialog img")
+    assert_fits(browser, "user")
+    press(browser, "Change")
+    assert near.change("ada", reach=["wiki"]) == 200
+    press(browser, "Save")
+    browser.wait(lambda: "Someone else has changed" in browser.text("dialog"), "the conflict")
+    expect(browser, "people", "Reach", "wiki")
+    press(browser, "Cancel", "ada", "Change")
+    fill(browser, reach="pump-*")
+    assert "closes the user's connections to wiki" in browser.text("dialog")
+    press(browser, "Save")
+    expect(browser, "people", "Reach", "pump-*")
+
+    press(browser, "ada", "Revoke")
+    assert "closes 3 endpoints (ada, ada-db, ada-game)" in browser.text("dialog")
+    assert_fits(browser, "revoke")
+    press(browser, "Cancel", "ada", "Suspend", "Suspend")
+    expect(browser, "people", "State", "suspended")
+    browser.wait(lambda: not far.status("upstream/endpoints"), "closed tunnels")
+    press(browser, "ada", "Resume", "Resume")
+    browser.wait(lambda: far.admits(invite, "ada") and browser.rows("people")[0]["State"] != "suspended", "the user's return")
+    press(browser, "ada", "Revoke", "Revoke")
+    expect(browser, "people", "Name")
+    browser.wait(lambda: not far.admits(invite, "ada") and not far.status("upstream/endpoints"), "the user's end")
+
+
+def test_tenants_devices_and_the_end_of_a_key(team: Team, browser: Any, program: Any) -> None:
+    store_devices([team.folder / "node0/state"], 1)
+    node = team.add()
+    browser.expected = ["status of 401"]
+    open_as_admin(browser, node)
+    name = browser.wait(lambda: browser.rows("devices"), "the device")[0]["Name"]
+    press(browser, name, "Revoke", "Revoke", name, "Forget", "Forget")
+    expect(browser, "devices", "Name")
+    assert [one["sub"] for one in admin_of(node)("GET", "revocations")["items"]] == [name]
+
+    expect(browser, "tenants", "Name")
+    press(browser, "Add")
+    fill(browser, name="acme", note=NOTE, domains="acme.example.com")
+    press(browser, "Add", "acme", "New token", "Make token")
+    node.agent(program, take_secret(browser), "http", "web", 9, "--connect.tenant-id", "acme")
+    expect(browser, "endpoints", "Address", f"https://web.acme.example.com:{node.port}")
+    expect(browser, "endpoints", "Access", "protected: token")
+    expect(browser, "tenants", "Note", NOTE)
+    press(browser, "acme", "Suspend", "Suspend")
+    expect(browser, "tenants", "State", "suspended")
+
+    succeeds("server", "admin-key", "--revoke", "page", *node.control)
+    browser.wait(browser.find_element(By.ID, "sign-in").is_displayed, "the key's end")
+    browser.refresh()
+    press(browser, "acme")
+    assert browser.text("dialog .buttons") == "Close" and not browser.find_element(By.ID, "add-tenant").is_displayed()
+    press(browser, "Close")
+    open_as_admin(browser, node)
+    expect(browser, "tenants", "Name", "acme")
+    press(browser, "acme", "Remove", "Remove")
+    expect(browser, "tenants", "Name")
+
+
+@pytest.mark.timeout(600)
+def test_large_cluster(team: Team, browser: Any, peers: Any) -> None:
+    """Three real nodes. Users come through the API, each endpoint has a tunnel, and the devices are offline ones from stored files."""
+    users = scaled(1000, 50)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+    store_devices([team.folder / f"node{number}/state" for number in range(3)], 50 * users)
+    nodes = [team.add("--upstream.bind-addr", f"127.0.0.1:{free_port()}", "--upstream.tls.cert", "") for _ in range(3)]
+    api, agents = admin_of(nodes[0]), []
+
+    async def serve(node: Member, name: str, token: str) -> None:
+        address = address_of(node.ready["upstream_addr"])
+        tunnels = (Agent.connect(address, f"{name}-app{index}", Recorder(), bearer(token), host="localhost") for index in range(10))
+        agents.extend(await asyncio.gather(*tunnels))
+
+    async def end(some: list[Agent]) -> None:
+        await asyncio.gather(*(agent.abort() for agent in some))
+
+    invites = [api("PUT", f"users/user{number}", {"note": "Sales, second floor. " * (number % 20)})["invite"] for number in range(users)]
+    for number, invite in enumerate(invites):
+        peers.call(serve(nodes[number % 3], f"user{number}", invite["token"].split("~")[0]))
+    peers.call(end(agents[:5]))
+    marks = {
+        "overview": ("#tile-endpoints .figure", f"{10 * users - 5:,}"),
+        "endpoints": ("#endpoints tbody tr:nth-child(20)", "https://"),
+        "traffic": ("#traffic .pager", f"of {10 * users:,}"),
+        "people": ("#people .pager", f"of {users:,}"),
+        "devices": ("#devices tbody tr:nth-child(20)", "pump-"),
+        "certificates": ("#certificates tbody", "no automatic"),
+        "nodes": ("#workers tbody tr:nth-child(6)", "ready"),
+    }
+    took = {}
+    for view, (selector, text) in marks.items():
+        browser.get("about:blank")
+        start = time.monotonic()
+        browser.get(f"{api.url}/ui/#/{view}")
+        browser.wait(lambda selector=selector, text=text: text in browser.text(selector), view)
+        took[view] = round(time.monotonic() - start, 2)
+        assert_fits(browser, view)
+    print(f"seconds to open each view in a fresh page: {took}")
+    browser.wait(lambda: browser.text("#state") == "Warning about 5 endpoints", "one row for one cause")
+
+    first = [row["Name"] for row in browser.wait(lambda: browser.rows("people"), "the users")]
+    press(browser, "Next")
+    expect(browser, "people", "Name", *api.names("users?limit=40")[20:])
+    press(browser, "Previous")
+    expect(browser, "people", "Name", *first)
+    browser.show(f"devices?search=pump{50 * users - 1}")
+    expect(browser, "devices", "Host", f"pump{50 * users - 1}")
+    peers.call(end(agents[5:]))
+    # The everyday run has a debug build.
+    assert max(took.values()) < scaled(2, 10) * SLOW, took
