@@ -61,6 +61,8 @@ function labelled({ label, hint = "", choices, ...properties }) {
 export function confirmChange({ title, verb, fields = [], effect, send, done, secret, isDangerous = false, isNew = false }) {
   const [outlook, complaint] = [element("p", { role: "status" }), element("p", { className: "bad", role: "alert" })];
   const submit = element("button", { className: isDangerous ? "danger" : "primary" }, verb);
+  // A double click on the button that opened this dialog must not confirm it.
+  submit.addEventListener("click", (event) => { if (event.detail > 1) event.preventDefault(); });
   const form = element("form", {}, ...fields.map(labelled), outlook, complaint, buttons("Cancel", submit));
   const values = () => Object.fromEntries(new FormData(form));
   const setSending = (flag) => {

@@ -40,7 +40,7 @@ const userFields = (user) => [
   noteField(user),
   { name: "hosts", label: "Hosts", value: user.hosts?.join(", ") ?? "", hint: "Own hosts, such as shop.example.com or *.example.com." },
   { name: "ports", label: "Ports", value: user.ports?.join(", ") ?? "", hint: "Public TCP and UDP ports: numbers, ranges, or any." },
-  { name: "reach", label: "Reach", value: user.reach?.join(", ") ?? "", hint: "Other people's private endpoints, such as ada-db or pump-*." },
+  { name: "reach", label: "Reach", value: user.reach?.join(", ") ?? "", hint: "Others' private endpoints, such as ada-db or pump-*." },
   { name: "max_endpoints", label: "Endpoints at once", type: "number", min: 1, required: true, value: user.max_endpoints ?? 10 },
 ];
 const userSettings = ({ note, hosts, ports, reach, max_endpoints }) =>
