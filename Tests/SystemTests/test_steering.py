@@ -1,6 +1,9 @@
 """A TLS client goes to the worker that has its endpoint's tunnel, unless the endpoint is busy."""
 
 import contextlib
+import os
+import select
+import signal
 import ssl
 
 import pytest
@@ -20,7 +23,9 @@ HOST = "web.example.com"
 async def serve(stream):
     """Answers with the client's address, or with 8 MiB."""
     while message := await http1.read_message(stream):
-        await stream.write(http1.response(body=bytes(8 << 20) if message.target == "/large" else message.all("x-forwarded-for")[0].encode()))
+        await stream.write(
+            http1.response(body=bytes(8 << 20) if message.target == "/large" else message.all("x-forwarded-for")[0].encode())
+        )
 
 
 @pytest.fixture
@@ -29,8 +34,8 @@ def start(new_node, real_agent, service, certificates):  # noqa: F811
     context = client_context(certificates)
     with contextlib.ExitStack() as stack:
 
-        def make(*flags):
-            node = new_node(workers=4, arguments=[*port_tls(certificates, "proxy"), *flags])
+        def make(*flags, workers=4, **options):
+            node = new_node(workers=workers, arguments=[*port_tls(certificates, "proxy"), *flags], **options)
             real_agent(node.upstream, "http", "web", service(serve).port, "--grace-period", "1s")
             return node, lambda name=HOST: stack.enter_context(SecureConnection(node.proxy, context, name, 20 * SLOW))
 
@@ -95,3 +100,34 @@ def test_clients_come_during_an_upgrade(start):
     wait_until(is_over, 30 * SLOW, "the old workers' end")
     before = metric(node, STEERED)
     wait_until(lambda: is_over() and metric(node, STEERED) > before, 5 * SLOW, "a steered client")
+
+
+def test_a_shutdown_waits_for_a_hello_on_its_way(new_node, certificates, transport):  # noqa: F811
+    node = new_node(workers=2, arguments=port_tls(certificates, "proxy"))
+    context = client_context(certificates)
+    with http1.Connection(node.proxy) as client:
+        # Connections are accepted in order.
+        SecureConnection(node.proxy, context, HOST).close()
+        node.send_signal(signal.SIGTERM)
+        assert not select.select([client.socket], [], [], 0.15)[0], "the connection was closed"
+        client.socket = context.wrap_socket(client.socket, server_hostname=HOST)
+        assert client.request(host=HOST).all("connection") == ["close"]
+    assert node.wait() == 0
+
+
+def test_a_worker_without_descriptors_sends_clients_back(start):
+    node, connect = start(workers=2, descriptors_max=64)
+    # They gather at the worker with the tunnel.
+    for _ in range(4):
+        connect()
+    other = min(status(node, "workers")["workers"], key=lambda worker: worker["connections"])["pid"]
+    with contextlib.ExitStack() as idle:
+        for _ in range(90):
+            idle.enter_context(http1.Connection(node.upstream))
+        wait_until(lambda: len(node.logged("out of descriptors; connections are dropped")) >= 2, 5 * SLOW, "two full workers")
+        os.kill(other, signal.SIGKILL)
+        wait_until(lambda: other not in node.workers(), 5 * SLOW, "the worker's end")
+        wait_until(lambda: [worker["state"] for worker in status(node, "workers")["workers"]] == ["serving"] * 2, 5 * SLOW, "a new one")
+        for _ in range(4):
+            connect()
+        assert metric(node, "piko_connections_not_steered_total") > 0

@@ -129,7 +129,9 @@ final class ConnectionTable {
 
     /// A connection that was at another worker. Nothing moves once TLS has begun. `input`: what was read from it and not served.
     func adopt(_ descriptor: consuming OwnedDescriptor, _ arrival: Arrival, input: consuming ByteBuffer) {
-        guard !arrival.listener.carriesTraffic || telemetry.descriptors.admits(descriptor.raw) else { return telemetry.shed() }
+        // `Steering` sends an offered client back if descriptors are short.
+        let mayUseReserve = !arrival.listener.carriesTraffic || arrival.steered?.step == .offered
+        guard mayUseReserve || telemetry.descriptors.admits(descriptor.raw) else { return telemetry.shed() }
         let channel: Stream
         do {
             channel = try Stream(loop, adopting: descriptor)

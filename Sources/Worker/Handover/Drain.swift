@@ -20,6 +20,8 @@ final class Drain {
     private var end: CallbackTimer?
     /// Looks again whether what was queued is sent.
     private var again: CallbackTimer?
+    /// Runs while the first bytes of new connections may still be on their way.
+    private lazy var lastCall = CallbackTimer(loop) { [unowned self] in entrances.close() }
     private var earliest = Instant.never
     private var agentsLeaveBy = Instant.never
 
@@ -52,7 +54,7 @@ final class Drain {
         // Requests that clients have sent already still reach their agents.
         tunnels.askAllToLeave()
         routes.closeData()
-        entrances.close()
+        lastCall.schedule(after: Self.quiet)
         for connection in connections.all where connection.listener.carriesTraffic { connection.finishSoon(quiet: Self.quiet) }
         for client in connections.http2.values { client.goAway() }
         // In a cluster agents have another node to go to, and other nodes may just be sending something.
@@ -70,7 +72,8 @@ final class Drain {
         guard end != nil, connections.relayCount == 0, connections.http2.isEmpty,
             !connections.all.contains(where: { $0 is any EndpointClient })
         else { return }
-        guard retirement.isSent, loop.now >= earliest, tunnels.open.isEmpty || loop.now >= agentsLeaveBy else {
+        let isEntering = lastCall.isScheduled && !entrances.isIdle
+        guard !isEntering, retirement.isSent, loop.now >= earliest, tunnels.open.isEmpty || loop.now >= agentsLeaveBy else {
             again?.schedule(after: Self.step)
             return
         }
