@@ -26,12 +26,10 @@ DEADLINE = 30 * SLOW
 
 
 def free_gossip_port() -> int:
-    """Free for UDP too. A socket on an address that no node has keeps the number from clients that bind to all addresses."""
+    """A UDP socket on an address that no node has keeps the number from clients that bind to all addresses."""
     while True:
         port: int = free_port()
         with contextlib.suppress(OSError):
-            with socket.socket(type=socket.SOCK_DGRAM) as probe:
-                probe.bind(("0.0.0.0", port))
             held_ports.append(socket.socket(type=socket.SOCK_DGRAM))
             held_ports[-1].bind(("127.0.255.254", port))
             return port

@@ -13,6 +13,12 @@ def free_port():
     holder.bind(("0.0.0.0", 0))
     holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
     held_ports.append(holder)
+    # Gossip needs the number for UDP too.
+    with socket.socket(type=socket.SOCK_DGRAM) as probe:
+        try:
+            probe.bind(holder.getsockname())
+        except OSError:
+            return free_port()
     return holder.getsockname()[1]
 
 
