@@ -39,12 +39,17 @@ package struct Frame: Equatable {
         (kind, value, size) = (Kind(rawValue: bytes[start]), bytes.word(at: start + 4), Self.headerBytes + length)
     }
 
-    static func write(_ kind: Kind, _ value: UInt64, _ payload: Span<UInt8>, into buffer: inout ByteBuffer) {
+    static func header(_ kind: Kind, _ value: UInt64, length: Int) -> [12 of UInt8] {
         var header = [12 of UInt8](repeating: 0)
         header[0] = kind.rawValue
-        header[2] = UInt8(payload.count >> 8)
-        header[3] = UInt8(truncatingIfNeeded: payload.count)
+        header[2] = UInt8(length >> 8)
+        header[3] = UInt8(truncatingIfNeeded: length)
         for index in 0..<8 { header[4 + index] = UInt8(truncatingIfNeeded: value >> (56 - 8 * index)) }
+        return header
+    }
+
+    static func write(_ kind: Kind, _ value: UInt64, _ payload: Span<UInt8>, into buffer: inout ByteBuffer) {
+        let header = header(kind, value, length: payload.count)
         buffer.append(header.span)
         buffer.append(payload)
     }

@@ -54,10 +54,9 @@ package final class FrameStream: ChannelDelegate {
         guard isOpen, !hasSentEnd else { return }
         hasSentEnd = kind == .end
         let payload = kind == .open || kind == .greeting ? Frame.magic : []
-        context.loop.withScratch {
-            Frame.write(kind, value, payload.span, into: &$0)
-            channel.write($0.span)
-        }
+        let header = Frame.header(kind, value, length: payload.count)
+        channel.write(header.span)
+        if !payload.isEmpty { channel.write(payload.span) }
     }
 
     /// Sends whole frames.

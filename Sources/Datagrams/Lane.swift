@@ -35,8 +35,10 @@ class Lane {
     final func add(_ kind: Frame.Kind, flow: UInt64, _ payload: Span<UInt8>, now: UInt64) {
         guard payload.count <= Frame.payloadBytesMax else { return context.count(.tooLarge) }
         if now != queuedAt {
-            discard(olderThan: stream == nil ? Self.gapMax : Self.waitMax)
+            discard(olderThan: stream == nil ? Self.openingMax : Self.waitMax)
             if queue.isEmpty { queuedAt = now }
+            // A gap between two streams that is a little too long costs only its excess.
+            guard now - queuedAt < Self.gapMax else { return context.count(.noAgent) }
         }
         guard queue.count + payload.count < Self.queueBytesMax else { return context.count(.congested) }
         Frame.write(kind, flow, payload, into: &queue)

@@ -18,7 +18,7 @@ public enum UDPCounter: Int, CaseIterable, Sendable {
     public static func render(into metrics: inout MetricsWriter, _ value: (UDPCounter) -> UInt64) {
         metrics.counter("piko_udp_received_total", "Datagrams received at UDP sockets.", value(.received))
         metrics.counter("piko_udp_sent_total", "Datagrams passed from tunnels to UDP sockets.", value(.sent))
-        metrics.counter("piko_udp_flows_total", "UDP flows that began.", value(.flows))
+        metrics.counter("piko_udp_flows_opened_total", "UDP flows that began.", value(.flows))
         metrics.gauge("piko_udp_flows", "Open UDP flows.", value(.flowsOpen))
         metrics.counter("piko_udp_flows_evicted_total", "Idle UDP flows that made room for new ones.", value(.flowsEvicted))
         metrics.family("piko_udp_dropped_total", .counter, "Datagrams dropped, by reason (docs/ports.md).")

@@ -201,7 +201,7 @@ def test_a_thousand_ports_move_in_an_upgrade(new_node, real_agent, echo, tmp_pat
     client, before, old = Client(12999, host).wait(), node.descriptor_counts(), set(node.workers())
     changed(node, "upgrade")
     wait_until(lambda: not old & set(node.workers()), 20 * SLOW, "the end of the old workers")
-    assert client.wait() and not echo.moved() and metric(node, "piko_udp_flows_total") == 1
+    assert client.wait() and not echo.moved() and metric(node, "piko_udp_flows_opened_total") == 1
     assert all(Client(port, host).is_dropped(node, "no_tunnel") for port in range(12000, 12999, 37))
     node.assert_descriptors_return_to(before, more=40)
 

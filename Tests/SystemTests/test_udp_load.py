@@ -2,6 +2,7 @@
 
 # ruff: noqa: F811
 
+import fcntl
 import os
 import signal
 import socket
@@ -12,14 +13,29 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from clusters import wait_all_active
+from namespaces import CLONE_NEWNET, LIBC
 from peer.http1 import wait_until
 from programs import SLOW, descriptors, metric, resident_bytes, scaled
 from support.reload import changed
 from support.tcp_ports import ports
 from support.udp import BYTES_MAX, Client, Crowd, drops, echo, udp_entry, udp_port, udp_socket  # noqa: F401
 
-IP_PKTINFO = 8
+IP_PKTINFO, SIOCSIFFLAGS, IFF_UP = 8, 0x8914, 1
 MEGABYTE = 1 << 20
+
+
+@pytest.fixture(autouse=True)
+def own_network():
+    """Thousands of flows would take the ports of the tests beside these."""
+    with open("/proc/thread-self/ns/net") as before:
+        if LIBC.unshare(CLONE_NEWNET) != 0:
+            pytest.skip("needs a network namespace")
+        try:
+            with socket.socket() as handle:
+                fcntl.ioctl(handle, SIOCSIFFLAGS, struct.pack("16sH22x", b"lo", IFF_UP))
+            yield
+        finally:
+            assert LIBC.setns(before.fileno(), CLONE_NEWNET) == 0
 
 
 @pytest.fixture
@@ -61,7 +77,9 @@ def test_flows_outlive_upgrades(pair, echo):
         upgrades = pool.submit(upgrade)
         crowd.run(scaled(2000, 200), upgrades.done)
         upgrades.result()
-    print(f"lost {crowd.sent - crowd.answered} of {crowd.sent}")
+    print(
+        f"lost {crowd.sent - crowd.answered} of {crowd.sent}", {why: drops(nodes[0], why) for why in ("no_tunnel", "congested", "no_flow")}
+    )
     assert not echo.moved()
     # Beside other tests, a process may get no processor for longer than datagrams wait.
     assert crowd.loss < scaled(0.01, 0.5)
