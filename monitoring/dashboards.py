@@ -256,7 +256,7 @@ PROXY = dashboard("proxy", "Piko: proxy", "Requests, endpoints, tunnels and byte
               [(rate("piko_udp_dropped_total", by="reason"), "{{reason}}")], "pps", stack=True),
         Panel("Open flows", "One for each client address and port.", [(of("piko_udp_flows"), "{{instance}}")]),
         Panel("New and evicted flows", "A full table evicts idle flows to make room for new ones.",
-              per_instance(("piko_udp_flows_total", "new"), ("piko_udp_flows_evicted_total", "evicted")), "ops"),
+              per_instance(("piko_udp_flows_opened_total", "new"), ("piko_udp_flows_evicted_total", "evicted")), "ops"),
     ]),
 ], endpoints="piko_endpoint_requests_total")
 

@@ -14,7 +14,7 @@ from programs import SLOW, address_of, descriptors
 from support.domain import Laptop, new_site, succeeds  # noqa: F401
 from support.reload import changed, configure
 from support.tcp_ports import ports
-from support.udp import Client, Crowd, Echo, echo, udp_entry, udp_port  # noqa: F401
+from support.udp import Client, Crowd, Echo, echo, own_network, udp_entry, udp_port  # noqa: F401
 
 
 def test_new_clients_do_not_inherit_the_source_ports_of_ended_flows(new_node, real_agent, echo):

@@ -2,7 +2,6 @@
 
 # ruff: noqa: F811
 
-import fcntl
 import os
 import signal
 import socket
@@ -13,29 +12,14 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from clusters import wait_all_active
-from namespaces import CLONE_NEWNET, LIBC
 from peer.http1 import wait_until
 from programs import SLOW, descriptors, metric, resident_bytes, scaled
 from support.reload import changed
 from support.tcp_ports import ports
-from support.udp import BYTES_MAX, Client, Crowd, drops, echo, udp_entry, udp_port, udp_socket  # noqa: F401
+from support.udp import BYTES_MAX, Client, Crowd, drops, echo, own_network, udp_entry, udp_port, udp_socket  # noqa: F401
 
-IP_PKTINFO, SIOCSIFFLAGS, IFF_UP = 8, 0x8914, 1
+IP_PKTINFO = 8
 MEGABYTE = 1 << 20
-
-
-@pytest.fixture(autouse=True)
-def own_network():
-    """Thousands of flows would take the ports of the tests beside these."""
-    with open("/proc/thread-self/ns/net") as before:
-        if LIBC.unshare(CLONE_NEWNET) != 0:
-            pytest.skip("needs a network namespace")
-        try:
-            with socket.socket() as handle:
-                fcntl.ioctl(handle, SIOCSIFFLAGS, struct.pack("16sH22x", b"lo", IFF_UP))
-            yield
-        finally:
-            assert LIBC.setns(before.fileno(), CLONE_NEWNET) == 0
 
 
 @pytest.fixture

@@ -2,6 +2,7 @@
 
 import collections
 import contextlib
+import fcntl
 import os
 import random
 import resource
@@ -13,13 +14,29 @@ import time
 
 import pytest
 
+from namespaces import CLONE_NEWNET, LIBC
 from peer.http1 import wait_until
 from programs import SLOW, metric
 
 BYTES_MAX = 65_507
-SO_RCVBUFFORCE = 33
+SO_RCVBUFFORCE, SIOCSIFFLAGS, IFF_UP = 33, 0x8914, 1
 NOISE = random.Random(1).randbytes(2 * BYTES_MAX)
 held_numbers = []
+
+
+@pytest.fixture(autouse=True)
+def own_network():
+    """Where permitted. Thousands of flows would take the ports of other tests."""
+    with open("/proc/thread-self/ns/net") as before:
+        if LIBC.unshare(CLONE_NEWNET) != 0:
+            yield
+            return
+        try:
+            with socket.socket() as handle:
+                fcntl.ioctl(handle, SIOCSIFFLAGS, struct.pack("16sH22x", b"lo", IFF_UP))
+            yield
+        finally:
+            assert LIBC.setns(before.fileno(), CLONE_NEWNET) == 0
 
 
 def udp_socket(host="127.0.0.1", port=0):
