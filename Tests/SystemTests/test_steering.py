@@ -121,13 +121,19 @@ def test_a_worker_without_descriptors_sends_clients_back(start):
     for _ in range(4):
         connect()
     other = min(status(node, "workers")["workers"], key=lambda worker: worker["connections"])["pid"]
+
+    def is_replaced():
+        return sum(worker["state"] == "ready" and worker["pid"] != other for worker in status(node, "workers")["workers"]) == 2
+
     with contextlib.ExitStack() as idle:
         for _ in range(90):
             idle.enter_context(http1.Connection(node.upstream))
         wait_until(lambda: len(node.logged("out of descriptors; connections are dropped")) >= 2, 5 * SLOW, "two full workers")
         os.kill(other, signal.SIGKILL)
-        wait_until(lambda: other not in node.workers(), 5 * SLOW, "the worker's end")
-        wait_until(lambda: [worker["state"] for worker in status(node, "workers")["workers"]] == ["serving"] * 2, 5 * SLOW, "a new one")
+        wait_until(is_replaced, 5 * SLOW, "a new worker")
+        # The supervisor learns the new worker's load when that worker's turn comes.
+        for _ in range(2):
+            http1.Connection(node.proxy).close()
         for _ in range(4):
             connect()
         assert metric(node, "piko_connections_not_steered_total") > 0
