@@ -55,7 +55,7 @@ final class Node {
     private lazy var owners = OwnerService(
         parts, lifecycle: lifecycle, table: ownerTable, files: ownerFiles, presence: presence, leases: leases)
     private lazy var editor: SettingsEditor = .init(parts, lifecycle: lifecycle) { [unowned self] in reloader }
-    private lazy var sharedSettings = SharedSettings(parts, editor: editor)
+    private lazy var sharedSettings: SharedSettings = .init(parts, editor: editor) { [unowned self] in releaseTraffic() }
     /// They get each event in this order, and stop in reverse.
     private lazy var features: [any NodeFeature] = [
         RecordsFeature(parts, lifecycle: lifecycle, cluster: currentCluster) { [unowned self] in
@@ -194,6 +194,8 @@ final class Node {
     func start(_ controlServer: ControlServer?) {
         self.controlServer = controlServer
         parts.records.holdsReadiness = true
+        // Only a node with a state folder can use shared settings.
+        if !setup.config.stateFolder.isEmpty { ports.holdTraffic() }
         runClocks()
         cluster?.start()
         keySets.want(setup.config)
@@ -298,13 +300,25 @@ final class Node {
         do throws(SystemError) {
             try ports.accept(pool.dispatcher, counters: counters, log: log)
         } catch {
-            log.error(.server, "cannot accept connections") { $0.field("err", error.description) }
-            exitCode = 1
-            loop.stop()
-            return
+            return acceptFailed(error)
         }
         logServing("server ready")
         parts.services.ready(status: "serving")
+    }
+
+    private func releaseTraffic() {
+        do throws(SystemError) {
+            try ports.releaseTraffic()
+            readiness.announce()
+        } catch {
+            acceptFailed(error)
+        }
+    }
+
+    private func acceptFailed(_ error: SystemError) {
+        log.error(.server, "cannot accept connections") { $0.field("err", error.description) }
+        exitCode = 1
+        loop.stop()
     }
 
     /// The workers of the generation get all new connections from now on.

@@ -23,7 +23,9 @@ final class Readiness {
     }
 
     /// Whether `/ready` reports success.
-    var isReady: Bool { mayBeReady && !isOutOfUse && !parts.records.holdsReadiness && !(cluster()?.join.holdsReadiness ?? false) }
+    var isReady: Bool { mayBeReady && !isOutOfUse && !isCatchingUp }
+
+    private var isCatchingUp: Bool { parts.records.holdsReadiness || parts.ports.holdsTraffic || cluster()?.join.holdsReadiness == true }
 
     /// Whether other nodes should avoid this node.
     var isLeaving: Bool { isOutOfUse || isEnding }

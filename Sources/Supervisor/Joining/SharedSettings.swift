@@ -19,6 +19,7 @@ extension RecordKind {
 final class SharedSettings: NodeFeature {
     private let parts: NodeParts
     private let editor: SettingsEditor
+    private let releaseTraffic: () -> Void
     private var timer: CallbackTimer?
     /// Why the record is not in force here.
     private var failure: String?
@@ -33,12 +34,14 @@ final class SharedSettings: NodeFeature {
     /// A port may have become free, or a file may have changed.
     private static let retryTime = Duration.seconds(60)
 
-    init(_ parts: NodeParts, editor: SettingsEditor) {
+    init(_ parts: NodeParts, editor: SettingsEditor, releaseTraffic: @escaping () -> Void) {
         self.parts = parts
         self.editor = editor
+        self.releaseTraffic = releaseTraffic
     }
 
     func start() {
+        releaseIfCurrent()
         timer = CallbackTimer(parts.loop) { [unowned self] in follow() }
         timer?.schedule(after: .zero)
         parts.calls.serve(Self.checkCall) { [unowned self] request, _, reply in
@@ -59,10 +62,18 @@ final class SharedSettings: NodeFeature {
     func stop() { timer.take()?.cancel() }
     func configurationChanged() { timer?.schedule(after: .seconds(1)) }
     func recordsChanged(_ keys: [RecordKey]) { if keys.contains(Self.key) { timer?.schedule(after: .zero) } }
+    var unfinishedWork: UnfinishedWork? { parts.ports.holdsTraffic && failure == nil ? .brief : nil }
     var commands: [String: ControlCommand] { ["apply": editor.command(apply)] }
     var problems: [Problem] { complaint.map { [Problem(.configuration, failure == nil ? .warning : .critical, since: since, $0)] } ?? [] }
 
+    func recordsStateChanged() {
+        releaseIfCurrent()
+        if parts.ports.holdsTraffic { timer?.schedule(after: .zero) }
+    }
+
     func objection(toProgram report: JSONValue) -> String? {
+        // The next program would serve at once.
+        if parts.ports.holdsTraffic, failure != nil { return complaint }
         guard report["stored_settings"] != .bool(true), let stored = try? editor.read() else { return nil }
         guard let key = (stored.shared.keys + stored.node.keys).first(where: { stored.given.texts[$0] == nil }) else { return nil }
         return "the other version ignores the settings in \(stored.folder), such as \(key); copy them into the configuration file first"
@@ -80,12 +91,19 @@ final class SharedSettings: NodeFeature {
     // MARK: Following
 
     private var complaint: String? {
-        if let failure { return "cannot use the shared settings: \(failure)" }
+        let effect = parts.ports.holdsTraffic ? "; this node serves nobody until you fix that and reload" : ""
+        if let failure { return "cannot use the shared settings: \(failure)\(effect)" }
         if differences.isEmpty { return nil }
         return """
             this node's own \(differences.joined(separator: ", ")) differs from the cluster's; remove it from the node's file and flags, \
             or share it with piko server apply
             """
+    }
+
+    /// A starting node serves only once it has caught up, and has applied the settings that it missed.
+    private func releaseIfCurrent() {
+        guard parts.ports.holdsTraffic, parts.records.progress != .catchingUp else { return }
+        if parts.records.value(Self.key) == nil || !editor.isBusy && (try? current()).map(editor.isInForce) == true { releaseTraffic() }
     }
 
     private func follow() {
@@ -109,6 +127,7 @@ final class SharedSettings: NodeFeature {
         editor.end()
         let before = complaint
         self.failure = failure
+        if failure == nil { releaseIfCurrent() }
         if let bundle, let stored = try? editor.read() {
             stored.removeUnusedFiles()
             if let own = try? stored.ownSharedPart() { differences = SharedKeys.differences(own: own, shared: bundle) }

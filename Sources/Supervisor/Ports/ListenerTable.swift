@@ -29,6 +29,8 @@ final class ListenerTable {
     private var acceptsTraffic = true
     private var acceptsAdmin = true
     private var acceptor: Acceptor?
+    /// While true, clients and agents wait in the kernel's queue, because the node may lack some of the cluster's rules.
+    private(set) var holdsTraffic = false
     /// Called when `udpSockets` may have changed.
     var udpChanged: () -> Void = {}
 
@@ -221,9 +223,18 @@ final class ListenerTable {
         try acceptFromNew()
     }
 
+    /// Call it before `accept`.
+    func holdTraffic() { holdsTraffic = true }
+
+    func releaseTraffic() throws(SystemError) {
+        holdsTraffic = false
+        udpChanged()
+        try acceptFromNew()
+    }
+
     private func acceptFromNew() throws(SystemError) {
         guard let acceptor else { return }
-        for socket in sockets where socket.kind != .udp {
+        for socket in sockets where socket.kind != .udp && !(holdsTraffic && socket.kind.carriesTraffic) {
             try socket.accept(
                 loop, warning: warning, dispatcher: acceptor.dispatcher, counters: acceptor.counters, log: acceptor.log)
         }

@@ -70,7 +70,7 @@ final class PortLender: NodeFeature {
     private func reviewSoon() { timer.schedule(after: .zero) }
 
     private func review() {
-        guard !lifecycle.isFrozen else { return }
+        guard !lifecycle.isFrozen, !parts.ports.holdsTraffic else { return }
         let (now, serving) = (parts.loop.now, workers.filter(\.isServing))
         for loan in loans.values where loan.deadline ?? .never <= now { loan.holders = [] }
         var steps = loans.values.count { $0.deadline != nil && !$0.holders.isEmpty }
