@@ -49,9 +49,10 @@ final class ReplicatedStorage: CertificateStorage {
         guard !unshared.contains(item), let shared = records[key(item.path)] else { return super.read(item) }
         guard case .certificate = item, let file = super.read(item), file != shared else { return shared }
         var (ours, theirs) = (file, shared)
-        let start = StoredCertificate(file: &theirs)?.life.notBefore ?? .zero
-        guard let own = StoredCertificate(file: &ours), own.life.notBefore > start, own.isUsable else { return shared }
-        return file
+        let life = StoredCertificate(file: &theirs)?.life
+        guard let own = StoredCertificate(file: &ours), own.life.notBefore > life?.notBefore ?? .zero, own.isUsable else { return shared }
+        // A CA may backdate a renewal to before the start of the certificate that it replaces.
+        return own.life.notAfter < life?.notAfter ?? .zero ? shared : file
     }
 
     override func write(_ item: StorageItem, _ bytes: [UInt8]) throws(SystemError) {
