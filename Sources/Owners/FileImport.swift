@@ -19,16 +19,24 @@ public struct FileImport: Equatable {
 
     /// Further lines apply only at the node that lists them.
     public static let linesMax = 10_000
+    /// Beyond this many lines in all nodes' files, a line that is shared already gets no further record.
+    private static let listingsMax = 30_000
+    /// Stands for the file of a copied line whose record is lost.
+    private static let unknownFile: UInt64 = 0
 
     /// Whether the state folder was empty at a start, and the node has not caught up since.
     public var isFresh: Bool
+    /// The ID of this node's list. The node's own ID may change with each start.
+    private let file: UInt64
     private var invites: Set<String> = []
     private var lines: Set<Revocation> = []
 
-    public init(isFresh: Bool) { self.isFresh = isFresh }
+    public init(isFresh: Bool, file: UInt64) { (self.isFresh, self.file) = (isFresh, file) }
 
     public init?(stored bytes: [UInt8]) {
-        guard let json = try? JSONValue.parse(bytes.span, bytesMax: bytes.count) else { return nil }
+        guard let json = try? JSONValue.parse(bytes.span, bytesMax: bytes.count), let file = UInt64(json.text("file"), radix: 16)
+        else { return nil }
+        self.file = file
         isFresh = json["fresh"] == .bool(true)
         invites = Set(json["invites"]?.allStrings ?? [])
         lines = Set((json["lines"]?.allStrings ?? []).compactMap(Revocation.init(recordName:)))
@@ -36,7 +44,7 @@ public struct FileImport: Equatable {
 
     public var stored: [UInt8] {
         JSONValue(fields: [
-            "fresh": .bool(isFresh), "invites": JSONValue(strings: invites.sorted()),
+            "fresh": .bool(isFresh), "file": .string(String(file, radix: 16)), "invites": JSONValue(strings: invites.sorted()),
             "lines": JSONValue(strings: lines.map(\.recordName).sorted()),
         ]).documentBytes
     }
@@ -51,8 +59,15 @@ public struct FileImport: Equatable {
         var changes = names.sorted().flatMap { book.ending($0, at: files[$0].map { max($0.modified, 1) - 1 } ?? now) }
         let shared = text.own.filter(\.fitsRecord).suffix(Self.linesMax)
         let orphans = (text.copied + text.ended).filter { book.listed[$0] == nil && $0.fitsRecord }
-        changes += Set(shared + orphans).filter { !book.isRevoked($0) }.map { OwnerRecords.list($0, isListed: true) }
-        changes += lines.subtracting(own).filter { book.listed[$0] == true }.map { OwnerRecords.list($0, isListed: false) }
+        let hasRoom = book.listed.values.reduce(0) { $0 + $1.count } < Self.listingsMax
+        for entry in Set(shared).subtracting(book.revoked) where book.listed[entry]?.contains(file) != true {
+            if hasRoom || !book.isRevoked(entry) { changes.append(OwnerRecords.list(entry, in: file, isListed: true)) }
+        }
+        changes += Set(orphans).subtracting(book.revoked).map { OwnerRecords.list($0, in: Self.unknownFile, isListed: true) }
+        for entry in lines.union(text.withdrawn).subtracting(own) {
+            let listers = (book.listed[entry] ?? []).filter { $0 == file || $0 == Self.unknownFile || text.withdrawn.contains(entry) }
+            changes += listers.map { OwnerRecords.list(entry, in: $0, isListed: false) }
+        }
         (invites, lines) = (present, Set(shared))
         return changes
     }

@@ -28,8 +28,8 @@ public struct OwnerBook {
     public private(set) var ended: Set<UInt64> = []
     /// What stays revoked for ever, including the invites of ended users.
     public private(set) var revoked: Set<Revocation> = []
-    /// The lines of nodes' files, each with whether a file still lists it.
-    public private(set) var listed: [Revocation: Bool] = [:]
+    /// The lines of nodes' files, each with the IDs of the files that still list it.
+    private(set) var listed: [Revocation: Set<UInt64>] = [:]
     /// The user of each `jti`, ended or not.
     private(set) var invites: [String: UInt64] = [:]
     private var facts: [UInt64: [UserFact: [UInt8]]] = [:]
@@ -46,9 +46,14 @@ public struct OwnerBook {
 
     public var sortedUsers: [User] { byName.keys.sorted().flatMap(users(named:)) }
 
-    public var revocations: Set<Revocation> { revoked.union(listed.lazy.filter(\.value).map(\.key)) }
+    public var revocations: Set<Revocation> { revoked.union(listed.lazy.filter { !$0.value.isEmpty }.map(\.key)) }
 
-    public func isRevoked(_ entry: Revocation) -> Bool { revoked.contains(entry) || listed[entry] == true }
+    public func isRevoked(_ entry: Revocation) -> Bool { revoked.contains(entry) || listed[entry]?.isEmpty == false }
+
+    /// The invites that version 0.3.0 would accept although their users are suspended.
+    public var suspendedOldInvites: [String] {
+        users.values.filter(\.isSuspended).flatMap(\.invites).filter(\.isOldKind).map(\.id).sorted()
+    }
 
     /// Why none of the user's invites work, or nil. Version 0.3.0 let a user share a fleet's name, and such a user goes on.
     public func blocker(of user: User) -> String? {
@@ -102,9 +107,18 @@ public struct OwnerBook {
     }
 
     private mutating func read(_ key: RecordKey, _ record: Record?, _ changes: inout Changes) {
-        if key.kind == .revocation || key.kind == .listedRevocation {
+        if key.kind == .listedRevocation {
+            let id = key.name.prefix { $0 != " " }
+            guard let file = UInt64(id, radix: 16), let entry = Revocation(recordName: String(key.name.dropFirst(id.count + 1)))
+            else { return }
+            listed[entry, default: []].remove(file)
+            if record?.value == OwnerRecords.yes { listed[entry]?.insert(file) }
+            changes.revocations.insert(entry)
+            return
+        }
+        if key.kind == .revocation {
             guard let entry = Revocation(recordName: key.name) else { return }
-            if key.kind == .revocation { revoked.insert(entry) } else { listed[entry] = record?.value.map { $0 == OwnerRecords.yes } }
+            revoked.insert(entry)
             changes.revocations.insert(entry)
             return
         }

@@ -68,14 +68,16 @@ public enum OwnerRecords {
 
     public static func forget(_ invite: User.Invite, of user: UInt64) -> RecordChange { .delete(UserFact.invite(invite.id).key(of: user)) }
 
+    public static func isSuspension(_ key: RecordKey) -> Bool { key.kind == .userFact && key.name.hasSuffix(" suspended") }
+
     /// Devices of this enrolment token have names that start with the word.
     public static func fleetKey(word: String, enrolment: String) -> RecordKey { RecordKey(.fleet, "\(word) \(enrolment)") }
 
     public static func revoke(_ entry: Revocation) -> RecordChange { .end(RecordKey(.revocation, entry.recordName)) }
 
-    /// A withdrawn line keeps a value, so that nodes can tell it from one whose record is lost.
-    static func list(_ entry: Revocation, isListed: Bool) -> RecordChange {
-        let key = RecordKey(.listedRevocation, entry.recordName)
+    /// A withdrawn line keeps a value, so that nodes can tell it from one whose record is lost. `file`: the ID of the node's file.
+    static func list(_ entry: Revocation, in file: UInt64, isListed: Bool) -> RecordChange {
+        let key = RecordKey(.listedRevocation, "\(String(file, radix: 16)) \(entry.recordName)")
         return isListed ? .restrict(key, yes) : .set(key, Array("false".utf8))
     }
 }

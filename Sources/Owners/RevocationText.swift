@@ -9,6 +9,11 @@ public import PikoServerSettings
 public struct RevocationText {
     private static let copyMark = "  # from the cluster's records"
     private static let endMark = "  # ends its user"
+    private static let withdrawMark = " # withdraw"
+    /// `RevocationFile.parse` skips such lines.
+    private static let rollbackMark = "  # only for version 0.3.0"
+    /// Version 0.3.0 refuses to start with this line, and shows its key.
+    private static let barrier = "- this version ignores the settings in shared.yaml; copy them to its file and delete this line: true"
 
     /// The entries of the operator, and of version 0.3.0.
     public let own: [Revocation]
@@ -16,6 +21,9 @@ public struct RevocationText {
     public var copied: [Revocation]
     /// The invites of users who were revoked while the server was stopped.
     public var ended: [Revocation]
+    /// Lines that the operator takes back for all nodes, because the node that listed them is gone.
+    private(set) var withdrawn: Set<Revocation>
+    private var rollbackLines: [String]
     private let path: String
     private let ownLines: [ArraySlice<UInt8>]
 
@@ -24,27 +32,34 @@ public struct RevocationText {
         let text = SavedText.withLineFeeds(SavedText.utf8(bytes))
         let lines = text.dropLast(text.last == 0x0a ? 1 : 0).split(separator: 0x0a, omittingEmptySubsequences: false)
         let groups = Dictionary(grouping: lines) { line in
-            [Self.copyMark, Self.endMark].first { line.reversed().starts(with: $0.utf8.reversed()) } ?? ""
+            [Self.copyMark, Self.endMark, Self.withdrawMark, Self.rollbackMark]
+                .first { line.reversed().starts(with: $0.utf8.reversed()) } ?? ""
         }
         func entries(_ mark: String) throws(ConfigError) -> [Revocation] {
             try RevocationFile.parse(ConfigFile(name: path, bytes: Array((groups[mark] ?? []).joined(separator: [0x0a])))) ?? []
         }
         (own, copied, ended) = (try entries(""), try entries(Self.copyMark), try entries(Self.endMark))
+        withdrawn = Set(try entries(Self.withdrawMark))
+        rollbackLines = (groups[Self.rollbackMark] ?? []).map { String(decoding: $0, as: UTF8.self) }
         (self.path, ownLines) = (path, groups[""] ?? [])
     }
 
     /// Adds what the records revoke, and removes the copies of withdrawn lines. Returns whether that changed anything.
-    public mutating func copy(from book: OwnerBook) -> Bool {
-        let kept = copied.filter { book.listed[$0] != false || book.revoked.contains($0) }
+    /// `barsRollback`: version 0.3.0 must not start.
+    public mutating func copy(from book: OwnerBook, barsRollback: Bool = false) -> Bool {
+        let suspended = book.suspendedOldInvites.map { Self.line(Revocation(.id, $0)) }
+        let lines = (suspended + (barsRollback ? [Self.barrier] : [])).map { $0 + Self.rollbackMark }
+        let kept = copied.filter { book.listed[$0]?.isEmpty != true || book.revoked.contains($0) }
         let missing = book.revocations.subtracting(own + kept + ended).map { ($0.recordName, $0) }.sorted { $0.0 < $1.0 }.map(\.1)
-        defer { copied = kept + missing }
-        return kept.count != copied.count || !missing.isEmpty
+        defer { (copied, withdrawn, rollbackLines) = (kept + missing, [], lines) }
+        return kept.count != copied.count || !missing.isEmpty || !withdrawn.isEmpty || lines != rollbackLines
     }
 
     /// The operator's entries and comments stay as they are.
     public func bytes() throws(ConfigError) -> [UInt8] {
         let kept = own.isEmpty ? ownLines.filter { $0.first == UInt8(ascii: "#") } : ownLines
-        let added = ended.map { Self.line($0) + Self.endMark } + copied.map { Self.line($0) + Self.copyMark }
+        var added = ended.map { Self.line($0) + Self.endMark } + copied.map { Self.line($0) + Self.copyMark }
+        added += rollbackLines
         let bytes = kept.flatMap { $0 + [0x0a] } + (own.isEmpty && added.isEmpty ? ["[]"] : added).flatMap { ($0 + "\n").utf8 }
         guard bytes.count <= RevocationFile.bytesMax,
             (try? RevocationFile.parse(ConfigFile(name: path, bytes: bytes))) == own + ended + copied

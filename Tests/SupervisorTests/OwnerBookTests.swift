@@ -14,7 +14,7 @@ private struct Side {
     let name: String
     var map = RecordMap()
     var book = OwnerBook(RecordMap())
-    var imported = FileImport(isFresh: false)
+    lazy var imported = FileImport(isFresh: false, file: UInt64(name.utf8.first ?? 1))
 
     subscript(name: String) -> User? { book.users(named: name).first }
 
@@ -46,7 +46,8 @@ private struct Side {
         let changes = imported.revocations(try RevocationText(path: "list", bytes: Array(list.utf8)), files, book, now: 500)
         try write(changes)
         try write(FileImport.invites(files, book))
-        imported = try #require(FileImport(stored: imported.stored))
+        let stored = imported.stored
+        imported = try #require(FileImport(stored: stored))
     }
 }
 

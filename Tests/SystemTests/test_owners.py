@@ -164,6 +164,29 @@ def test_a_line_in_one_nodes_list_lasts_while_it_is_listed(nodes: list[Member]) 
         wait_until(lambda expected=is_admitted: all(node.admits(invite, "joe") == expected for node in nodes), DEADLINE, every=0.2)
 
 
+def test_a_line_lasts_while_a_stopped_node_lists_it(team: Team) -> None:
+    first, second = team.add(), team.add()
+    invite = first.invite("joe")
+
+    def write(node: Member, text: str) -> None:
+        (node.state / "edited").write_text(text)
+        (node.state / "edited").replace(node.state / "revoked.yaml")
+
+    def wait_copied(node: Member, name: str) -> None:
+        wait_until(lambda: f'"{name}"  # from' in (node.state / "revoked.yaml").read_text(), DEADLINE, every=0.1)
+
+    write(first, "- sub: joe\n")
+    wait_copied(second, "joe")
+    write(second, "- sub: joe\n- sub: other\n")
+    wait_copied(first, "other")
+    team.nodes.pop().stop()
+    write(first, "[]\n")
+    wait_copied(first, "joe")
+    assert not first.admits(invite, "joe")
+    write(first, "- sub: joe  # withdraw\n")
+    wait_until(lambda: first.admits(invite, "joe"), DEADLINE, every=0.2)
+
+
 def test_a_stopped_server_imports_changes_and_lost_state_admits_nobody(team: Team, tmp_path: Path) -> None:
     (tmp_path / "key").write_text(SECRET)
     node = team.add(*(f"--{port}.auth.hmac-secret-key-file={tmp_path / 'key'}" for port in ("proxy", "upstream")))

@@ -53,7 +53,13 @@ public enum RevocationFile {
 
     /// The entries of a file that was read; nil if it is blank.
     public static func parse(_ file: ConfigFile) throws(ConfigError) -> [Revocation]? {
-        file.isBlank ? nil : try entries(file.normalised)
+        if file.isBlank { return nil }
+        // `RevocationText` writes these lines for a rollback.
+        let mark = Array("  # only for version 0.3.0".utf8)
+        let lines = file.normalised.bytes.split(separator: 0x0a, omittingEmptySubsequences: false)
+        let kept: [ArraySlice<UInt8>] = lines.map { $0.suffix(mark.count) == mark[...] ? [] : $0 }
+        let rest = ConfigFile(name: file.name, bytes: Array(kept.joined(separator: [0x0a])))
+        return rest.isBlank ? [] : try entries(rest)
     }
 
     private static func entries(_ file: ConfigFile) throws(ConfigError) -> [Revocation] {

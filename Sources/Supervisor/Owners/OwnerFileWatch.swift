@@ -4,6 +4,7 @@
 import PikoBase
 import PikoConfig
 import PikoJSON
+import PikoNodeState
 import PikoOwners
 import PikoReactor
 import PikoRecords
@@ -22,6 +23,7 @@ final class OwnerFileWatch: NodeFeature {
     private var invited: [String: FileImport.Invited] = [:]
     private var stamps: (invites: FileStamp?, list: FileStamp?)
     private var isStale = true
+    private var barsRollback = false
     private var isRunning = false
     /// Set while the list lacks revocations.
     private var copyProblem: Problem?
@@ -33,7 +35,8 @@ final class OwnerFileWatch: NodeFeature {
         importFile = StateFile(StateFormat(name: "imported.json"), in: parts.state)
         let config = lifecycle.setup.config
         let isFresh = parts.records.startedEmpty && StateFile.stamp(termsFile.format, config) == nil
-        imported = StateFile.peek(importFile.format, config).flatMap(FileImport.init(stored:)) ?? FileImport(isFresh: isFresh)
+        let stored = StateFile.peek(importFile.format, config).flatMap(FileImport.init(stored:))
+        imported = stored ?? FileImport(isFresh: isFresh, file: Random.number())
         table.revocationsChanged = { [unowned self] in refreshSoon() }
     }
 
@@ -51,12 +54,27 @@ final class OwnerFileWatch: NodeFeature {
     }
 
     func stop() {
+        isStale = true
         refresh()
         isRunning = false
         timer.cancel()
     }
 
+    func recordsChanged(_ keys: [RecordKey]) { if keys.contains(where: OwnerRecords.isSuspension) { refreshSoon() } }
+
+    /// Whether version 0.3.0 would run without some shared settings. Other nodes may read a list outside the state folder.
+    private var needsSharedSettings: Bool {
+        guard hasDomain, config.server.revokedTokensFile.hasPrefix(config.stateFolder + "/"),
+            !FileAccess.isMissing("\(config.stateFolder)/\(StoredSettings.sharedName)")
+        else { return false }
+        guard parts.invocation.configPath.map(FileContents.isFileOrNothing) ?? true,
+            let stored = try? StoredSettings(parts.invocation, environment: ProgramEnvironment.variables)
+        else { return true }
+        return stored.shared.keys.contains { stored.given.texts[$0] == nil }
+    }
+
     func configurationChanged() {
+        barsRollback = needsSharedSettings
         recordsStateChanged()
         if hasDomain { termsFile.keep(Array(terms.text.utf8), waits: true) }
     }
@@ -103,7 +121,8 @@ final class OwnerFileWatch: NodeFeature {
             list = $0; return false
         }
         if imports { importFiles(list) }
-        if list?.copy(from: table.book) ?? !table.book.revocations.isEmpty { copyRevocations() } else { copyProblem = nil }
+        let isBehind = list?.copy(from: table.book, barsRollback: barsRollback) ?? !table.book.revocations.isEmpty
+        if isBehind { copyRevocations() } else { copyProblem = nil }
         isStale = false
     }
 
@@ -131,7 +150,7 @@ final class OwnerFileWatch: NodeFeature {
 
     private func copyRevocations() {
         func copy() throws(ConfigError) {
-            try OwnerFiles.editRevocations(at: config.server.revokedTokensFile) { $0.copy(from: table.book) }
+            try OwnerFiles.editRevocations(at: config.server.revokedTokensFile) { $0.copy(from: table.book, barsRollback: barsRollback) }
         }
         do throws(ConfigError) {
             if hasDomain { try files.locking(copy) } else { try copy() }
