@@ -9,6 +9,7 @@ import socket
 import ssl
 import subprocess
 import time
+from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
 
 import pytest
@@ -17,7 +18,7 @@ import yaml
 from clusters import Balancer
 from peer.http1 import request, wait_until
 from peer.secure import SecureAddress
-from programs import BIN
+from programs import BIN, Program
 from support.domain import new_site, piko, succeeds  # noqa: F401
 from support.joined import DEADLINE, DOMAIN, JoinedCluster, joined  # noqa: F401
 from support.load import Load
@@ -25,6 +26,7 @@ from support.login_site import logged_in, provider  # noqa: F401
 from support.logins import KEY, STAFF, entry
 from support.ports import free_port
 from support.releases import VERSION_0_3_0, built
+from support.users import team  # noqa: F401
 
 CLOSED = {"access": {"deny": ["0.0.0.0/0"]}}
 
@@ -128,7 +130,7 @@ def test_everything_works_without_the_first_node(joined, share, renews):  # noqa
     first.server.wait_log("certificate issued", name=DOMAIN)
     ada = first.invite("ada")
     second, third = cluster.join(), cluster.join()
-    # This certificate is due for renewal in ten seconds.
+    # This certificate is due for renewal within seconds. Its successor has an earlier start, because the CA backdates it.
     sign = ca.sign
     ca.sign = lambda name, key, *_, **__: sign(name, key, time.time() - 20, 36) if renews and name == old else sign(name, key)
     share(third, ada, "ada")
@@ -150,7 +152,8 @@ def test_everything_works_without_the_first_node(joined, share, renews):  # noqa
     share(second, fourth.invite("bob"), "bob")
     for node in cluster.running:
         node.wait_status("bob")
-        wait_until(lambda node=node: not renews or certificate(node) not in before, 3 * DEADLINE, node.server.tail, 0.2)
+        wait_until(lambda node=node: not renews or certificate(node) not in before, DEADLINE, node.server.tail, 0.2)
+    assert ca.ordered().count(old) <= 3
     third.revoke("bob")
     second.wait_status("bob", 502)
 
@@ -216,6 +219,61 @@ def test_a_node_that_cannot_open_a_shared_port_keeps_its_settings(pair):
         applies(second, {"proxy": {"ports": None}})
 
 
+def test_a_returning_node_serves_only_with_the_rules_that_it_missed(joined, share):  # noqa: F811
+    first, second = joined(2).nodes
+    share(first, first.invite("ada"), "ada")
+    assert second.server.stop() == 0
+    port = free_port()
+    ports = [{"bind_addr": f"this-node:{port}", "route": "redirect"}]
+    applies(first, {"endpoints": [{"match": "ada", **CLOSED}], "proxy": {"ports": ports}})
+    with ThreadPoolExecutor() as pool:
+        with socket.create_server((second.host, port)):
+            second.server = Program([BIN / "piko", "server", "--server.state-dir", second.state], name="returning node")
+            second.server.expected_errors.append("not reloaded")
+            second.server.wait_log("server ready")
+            visit = pool.submit(second.get, "ada")
+            wait_until(lambda: "serves nobody" in problems(second), DEADLINE, second.server.tail, 0.1)
+            assert second.ask_admin("/ready").status == 503 and not visit.done()
+        assert second.run("reload").returncode == 0
+        assert visit.result().status == 403
+    assert second.ask_admin("/ready").status == 200
+
+
+def test_a_restart_with_the_old_version_opens_nothing(team, tmp_path):  # noqa: F811
+    node, rules = team.add(), tmp_path / "rules.yaml"
+    node.stop()
+    ada, bob = node.invite("ada"), node.invite("bob")
+    node.start()
+    rules.write_text(json.dumps({"endpoints": [{"match": "bob", **CLOSED}]}))
+    assert node.change("ada", suspended=True) == 200
+    succeeds("server", "apply", rules, *node.control)
+    wait_until(lambda: "shared.yaml" in (node.state / "revoked-tokens.last-good").read_text(), DEADLINE)
+    node.stop()
+    old = [str(word) for word in (built(VERSION_0_3_0) / "piko", "server", *node.flags)]
+    done = subprocess.run(old, capture_output=True, text=True, timeout=DEADLINE, check=False)
+    assert done.returncode == 1 and "ignores the settings in shared.yaml" in done.stderr, done
+
+    node.flags += ["--config.path", rules]
+    node.start()
+    node.stop()
+    node.server = Program([*old, "--config.path", rules], name="0.3.0")
+    node.server.wait_log("server ready")
+    assert node.admits(bob, "bob") and not node.admits(ada, "ada")
+    node.stop()
+    node.start()
+    assert node.change("ada", suspended=False) == 200
+    wait_until(lambda: node.admits(ada, "ada") and "ada" not in (node.state / "revoked.yaml").read_text(), DEADLINE, every=0.1)
+
+
+def test_join_says_when_the_node_listens_on_all_addresses(joined):  # noqa: F811
+    cluster = joined(1)
+    first, new = cluster.nodes[0], cluster.machine()
+    words = first.invite_node()
+    applies(first, {"proxy": {"bind_addr": f":{cluster.port}"}})
+    # The first node has the port, so the new node ends without listening.
+    assert "listens on all of its addresses" in piko("server", *words, "--address", new.host, *new.flags).stdout
+
+
 def test_a_version_that_would_ignore_the_shared_settings_is_refused(pair):
     node = pair.nodes[1]
     node.server.expected_errors.append("not upgraded")
@@ -252,6 +310,7 @@ def test_a_refused_join_changes_nothing(joined):  # noqa: F811
     refused("The token is used now", "--token", first.invite_node()[-1], "--proxy.tls.cert", "/nonexistent")
     new.start("join", address, "--token", token, "--address", new.host, *new.flags)
     refused("has been used")
+    assert b"\npiko_cluster_joins_refused_total 3\n" in first.ask_admin("/metrics").body
     refused("does not know this token", "--token", first.invite_node()[-1], at=f"{new.host}:{cluster.gossip_port}")
 
     new.server.kill()

@@ -57,7 +57,12 @@ enum JoinCommand {
             }
             files[StoredSettings.nodeName] = node.yaml
             let domain = settings.values["server.domain"]
-            let note = "This machine is a node of \(domain). Add its public address to the DNS records \(domain) and *.\(domain).\n"
+            var note = "This machine is a node of \(domain). Add its public address to the DNS records \(domain) and *.\(domain).\n"
+            for port in ["proxy", "upstream"] where ClusterCommands.value("\(port).bind-addr", invocation) == nil {
+                guard case let shared = settings.values["\(port).bind_addr"], shared.hasPrefix(":") else { continue }
+                note += "Warning: this node listens on all of its addresses (\(shared)), even if other nodes use only one. "
+                note += "To choose one, set this node's own \(port).bind_addr.\n"
+            }
             return try install.start(files: files, note: note)
         } catch {
             throw CommandFailure("\(error.message)\nThe token is used now. Get a new one with piko server invite-node.")

@@ -21,6 +21,7 @@ final class NodeInviter: NodeFeature {
     private let shared: SharedSettings
     private let cluster: () -> Cluster?
     private var invitations = Invitations()
+    private var refusals: UInt64 = 0
     private var keysDifferSince: UInt64?
 
     /// A digest of the token keys, by which a node notices that it has others.
@@ -45,6 +46,7 @@ final class NodeInviter: NodeFeature {
             do throws(ConfigError) {
                 reply(try redeem(secret, JSONValue(document: request) ?? .null).documentBytes)
             } catch {
+                refusals += 1
                 parts.log.warn(.cluster, "a machine could not join") { $0.field("err", error.message) }
                 reply(JSONValue(fields: ["error": .string(error.message)]).documentBytes)
             }
@@ -53,6 +55,10 @@ final class NodeInviter: NodeFeature {
 
     var commands: [String: ControlCommand] { ["invite-node": editor.command(invite), "new-keys": editor.command(replaceKeys)] }
     var unfinishedWork: UnfinishedWork? { editor.isBusy ? .brief : nil }
+
+    func render(into metrics: inout MetricsWriter) {
+        metrics.counter("piko_cluster_joins_refused_total", "Refused joins with a token that this node has issued.", refusals)
+    }
 
     var problems: [Problem] {
         let differs = parts.records.value(Self.digestKey).map { !parts.records.peers.isEmpty && $0 != keyDigest } ?? false
