@@ -1,6 +1,7 @@
 // The commands that ask a server on this machine over its control socket: one line of JSON there, one line back.
 //
 //     {"command":"info"}  ->  {…}, the answer itself, or {"error":"…"}
+internal import Glibc
 internal import PikoConfig
 internal import PikoHelpers
 internal import PikoJSON
@@ -44,17 +45,25 @@ enum ControlCommand {
     static func answer(
         _ command: String, _ config: ServerConfig, _ members: [JSONMember] = [], within time: Duration = Questioner.timeMax
     ) throws(CommandFailure) -> JSONValue {
+        try reply(command, config, members, within: time).answer
+    }
+
+    /// The same answer, and the user who gave it.
+    static func reply(
+        _ command: String, _ config: ServerConfig, _ members: [JSONMember] = [], within time: Duration
+    ) throws(CommandFailure) -> (answer: JSONValue, peer: ServerUser?) {
         var failures: [String] = []
         for path in paths(config, ProgramEnvironment.variables) {
-            let answer: [UInt8]
-            do throws(CommandFailure) {
-                answer = try ask(command, members, at: path, within: time)
+            let questioner = try Questioner(within: time)
+            let answer: (bytes: [UInt8], peer: ServerUser?)
+            do throws(SystemError) {
+                answer = try questioner.call(line(command, members), at: path)
             } catch {
-                failures.append("\(path): \(error.message)")
+                failures.append("\(path): \(error)")
                 continue
             }
             do throws(CommandFailure) {
-                return try result(of: answer)
+                return (try result(of: answer.bytes), answer.peer)
             } catch {
                 throw CommandFailure("piko: \(path): \(error.message)")
             }
@@ -88,10 +97,29 @@ enum ControlCommand {
     static func ask(
         _ command: String, _ members: [JSONMember], at path: String, within time: Duration
     ) throws(CommandFailure) -> [UInt8] {
+        try Questioner(within: time).ask(line(command, members), at: path)
+    }
+
+    /// Nil if no server listens there, or it is too old for the command. Every other failure is thrown.
+    static func answerIfServed(_ command: String, _ members: [JSONMember], at path: String) throws(CommandFailure) -> JSONValue? {
+        let questioner = try Questioner(within: changeTimeMax)
+        do {
+            let bytes = try questioner.call(line(command, members), at: path).bytes
+            if bytes.isEmpty { throw CommandFailure("the server closed the connection") }
+            return try result(of: bytes)
+        } catch {
+            if let code = (error as? SystemError)?.code, code == ENOENT || code == ECONNREFUSED { return nil }
+            let reason = (error as? CommandFailure)?.message ?? "\(error)"
+            if reason.hasPrefix("unknown command") { return nil }
+            throw CommandFailure("\(path): \(reason)")
+        }
+    }
+
+    private static func line(_ command: String, _ members: [JSONMember]) -> [UInt8] {
         var question = ByteBuffer()
         JSONValue.object([JSONMember("command", .string(command))] + members).write(into: &question)
         question.append(UInt8(ascii: "\n"))
-        return try Questioner(within: time).ask([UInt8](copying: question.span), at: path)
+        return [UInt8](copying: question.span)
     }
 
     /// The path from the root.

@@ -52,14 +52,20 @@ struct Questioner {
     /// Sends a line to a Unix socket and returns the line that comes back.
     func ask(_ line: [UInt8], at path: String) throws(CommandFailure) -> [UInt8] {
         do throws(SystemError) {
-            let stream = try Stream(loop, connectToUnix: path)
-            defer { stream.closeNow() }
-            stream.write(line.span)
-            stream.resumeReading()
-            return try wait(on: stream) { $0.hasEnded || $0.bytes.last == UInt8(ascii: "\n") }.bytes
+            return try call(line, at: path).bytes
         } catch {
             throw CommandFailure("\(error)")
         }
+    }
+
+    /// The same line, and the user who sent it.
+    func call(_ line: [UInt8], at path: String) throws(SystemError) -> (bytes: [UInt8], peer: ServerUser?) {
+        let stream = try Stream(loop, connectToUnix: path)
+        defer { stream.closeNow() }
+        stream.write(line.span)
+        stream.resumeReading()
+        let answer = try wait(on: stream) { $0.hasEnded || $0.bytes.last == UInt8(ascii: "\n") }
+        return (answer.bytes, answer.peer)
     }
 
     /// The addresses of a name, or the address itself.
@@ -99,10 +105,11 @@ struct Questioner {
 private final class Answer: ChannelDelegate {
     var bytes: [UInt8] = []
     var isConnected = false
+    var peer: ServerUser?
     var hasEnded = false
     var failure: SystemError?
 
-    override func streamConnected(_ stream: Stream) { isConnected = true }
+    override func streamConnected(_ stream: Stream) { (isConnected, peer) = (true, ServerUser(peerOf: stream.descriptor)) }
 
     override func channel(_ channel: Channel, received piece: inout MutableSpan<UInt8>) {
         for index in piece.indices { bytes.append(piece[index]) }

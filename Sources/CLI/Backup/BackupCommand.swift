@@ -1,9 +1,11 @@
 // `piko server backup`.
 
+import Glibc
 import PikoBase
 import PikoConfig
 import PikoHelpers
 import PikoJSON
+import PikoNodeState
 import PikoReactor
 import PikoRecords
 import PikoServerSettings
@@ -23,12 +25,17 @@ enum BackupCommand {
 
     static func run(_ invocation: Invocation) throws(CommandFailure) -> String {
         let path = invocation.arguments[0]
-        let config = try ControlCommand.target(of: invocation)
-        let node = try ControlCommand.answer("backup", config, within: ControlCommand.changeTimeMax)
+        // The server's user can write the stored settings, so root must not open the files that they name.
+        var config = ServerConfig()
+        config.server.controlSocket = try ConfigurationFile.reporting { () throws(ConfigError) in
+            try StoredSettings(invocation, environment: ProgramEnvironment.variables).own["server.control_socket"]
+        }
+        let (node, peer) = try ControlCommand.reply("backup", config, within: ControlCommand.changeTimeMax)
+        guard let peer else { throw CommandFailure("piko: cannot find out which user runs the server; try again") }
         var archive = BackupArchive(time: SystemClock.unixNanoseconds / 1_000_000_000, node: node.text("node"), domain: node.text("domain"))
         var warnings: [String] = []
         do {
-            let state = try FileAccess.asOwner(of: node.text("state_dir")) { try StateCollector(node) }
+            let state = try peer.acting { try FileAccess.asOwner(of: node.text("state_dir")) { try StateCollector(node) } }
             for (name, bytes) in state.files { archive.files["state/\(name)"] = bytes }
             (archive.cluster, warnings) = (clusterID(state.files[RecordsKey.fileName]), state.warnings)
         } catch {
@@ -63,7 +70,11 @@ enum BackupCommand {
         let bytes = archive.bytes
         guard bytes.count <= BackupArchive.bytesMax else { throw CommandFailure("piko: the backup would be larger than 1 GiB") }
         do throws(SystemError) {
-            try FileContents.replace(path, with: bytes)
+            // `replace` follows a link, which the server's user may have put at the path.
+            let fresh = "\(path).\(Hex.encode(Random.bytes(8)))"
+            defer { FileContents.remove(fresh) }
+            try FileContents.replace(fresh, with: bytes)
+            if unsafe rename(fresh, path) != 0 { throw SystemError(code: errno, call: "replace \(path)") }
         } catch {
             throw CommandFailure("piko: cannot write the backup: \(error); choose a writable folder with free space")
         }

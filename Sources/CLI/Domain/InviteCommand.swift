@@ -68,14 +68,20 @@ struct InviteCommand {
 
     private var stored: InviteFiles { InviteFiles(name: name, files: OwnerFiles(folder: files.folder), terms: terms) }
 
-    /// Nil if no server with records and this state folder answers.
-    private func ask(_ fields: KeyValuePairs<String, JSONValue?>) -> JSONValue? {
-        guard !terms.controlSocket.isEmpty, let folder = ProgramEnvironment.realPath(files.folder) else { return nil }
-        var target = ServerConfig()
-        target.server.controlSocket = terms.controlSocket
+    /// Nil if the server of this state folder is stopped, has an older version, or has no control socket.
+    private func ask(_ fields: KeyValuePairs<String, JSONValue?>) throws(CommandFailure) -> JSONValue? {
+        if terms.controlSocket.isEmpty { return nil }
+        let folder = ProgramEnvironment.realPath(files.folder) ?? files.folder
         let request = JSONValue(fields: fields).updating(fields: ["name": .string(name), "folder": .string(folder)])
-        let answer = try? ControlCommand.answer("invite", target, request.allMembers, within: ControlCommand.changeTimeMax)
-        return answer.flatMap { $0.allMembers.isEmpty ? nil : $0 }
+        do {
+            let answer = try ControlCommand.answerIfServed("invite", request.allMembers, at: terms.controlSocket)
+            return answer.flatMap { $0.allMembers.isEmpty ? nil : $0 }
+        } catch {
+            // A server that hangs finds the revocation in its list later.
+            let isListed = config.revokes && (try? stored.revoke())?.isEmpty == false
+            let effect = isListed ? "The revocation is in this node's list, but no node has confirmed it. " : ""
+            throw CommandFailure("piko: \(VisibleText.escaping(error.message))\n\(effect)Check the server, and run this command again.")
+        }
     }
 
     private func refusal(_ answer: JSONValue?) -> CommandFailure? {
@@ -103,6 +109,10 @@ struct InviteCommand {
         let ssh = config.sshKeyFile.isEmpty ? nil : try SSHAccess(keyFile: config.sshKeyFile, for: name)
         let order = InviteOrder(for: name, lasting: config.expires, isForSSH: ssh != nil)
         let (token, answer) = try issue(order)
+        if answer == nil || answer?["old"] == .bool(true) {
+            let reason = answer == nil ? "the server is stopped, older, or without a control socket" : "the cluster cannot store users now"
+            Output.complain("Note: \(reason). So this is an invite of the old kind, which carries its own permissions.\n")
+        }
         let expiry = order.expiry.map { "until " + Timestamp.text(unixSeconds: $0).prefix(10) } ?? "without an end"
         guard let ssh else {
             Output.complain("Invited \(name) \(expiry), for the endpoints \(name) and \(name)-*. Send \(name) this command privately:\n")
@@ -124,7 +134,7 @@ struct InviteCommand {
 
     private func issue(_ order: InviteOrder) throws(CommandFailure) -> (InviteToken, JSONValue?) {
         try stored.checkRecord()
-        let answer = ask([
+        let answer = try ask([
             "id": .string(order.id), "expiry": order.expiry.map(JSONValue.init(unsigned:)), "hosts": JSONValue(strings: config.hosts),
             "ports": JSONValue(strings: config.ports), "reach": JSONValue(strings: config.reach),
             "max_endpoints": setsLimit ? .count(config.endpointsMax) : nil,
@@ -143,7 +153,7 @@ struct InviteCommand {
     // MARK: Revoking
 
     private func revoke() throws(CommandFailure) -> (String, JSONValue?) {
-        let answer = ask(["revoke": .bool(true)])
+        let answer = try ask(["revoke": .bool(true)])
         if let refusal = refusal(answer), answer?["unknown"] != .bool(true) { throw refusal }
         let ids = answer == nil ? try stored.revoke() : answer?["ids"]?.allStrings ?? []
         try stored.checkRecord()

@@ -35,7 +35,10 @@ struct InviteRequest {
         try owners.invite(order, change) { invite, outcome in
             // The old kind works without its record.
             let failure = invite.isOldKind ? nil : outcome.failure
-            reply(Self.answer(outcome, failure).updating(fields: ["token": .string(invite.token), "suspended": .bool(isSuspended)]))
+            reply(
+                Self.answer(outcome, failure).updating(fields: [
+                    "old": .bool(invite.isOldKind), "token": .string(invite.token), "suspended": .bool(isSuspended),
+                ]))
         }
         let grants = JSONValue.object(request.allMembers.filter { !["command", "name", "folder"].contains($0.name) })
         AuditLog(log).note(action: "user.invite", object: order.name, detail: grants.documentText)
