@@ -87,17 +87,18 @@ private func member(_ loop: Loop, _ config: ServerConfig) throws -> Node {
         socket.delegate = inbox
         // Its name was looked up when it came.
         _ = loop.turn(within: .milliseconds(300)) { false }
-        here.dials.dialAdmin(link, 1, "b")
+        let relay = AdminRelay(here.parts, dispatcher: here.pool.dispatcher)
+        here.dials.dialAdmin(link, 1, "b", otherwise: relay)
         #expect(loop.turn { inbox.codes == [111] })
-        here.dials.dialAdmin(link, 2, "c")
+        here.dials.dialAdmin(link, 2, "c", otherwise: relay)
         #expect(loop.turn { inbox.codes == [111, 0] })
         here.lifecycle.isFrozen = true
-        here.dials.dialAdmin(link, 3, "b")
+        here.dials.dialAdmin(link, 3, "b", otherwise: relay)
         #expect(loop.turn { inbox.codes == [111, 0, DialCode.notNow] })
         here.lifecycle.isFrozen = false
         there.cluster?.reconfigure(try config("b", admin: "no-such-host.invalid:5"))
         #expect(loop.turn { here.cluster?.known["b"]?.adminAddress == "no-such-host.invalid:5" })
-        here.dials.dialAdmin(link, 4, "b")
+        here.dials.dialAdmin(link, 4, "b", otherwise: relay)
         #expect(loop.turn { inbox.codes == [111, 0, DialCode.notNow, DialCode.unreachable] })
         link.close()
         withExtendedLifetime((here, there, owner)) {}
