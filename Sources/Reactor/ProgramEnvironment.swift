@@ -172,10 +172,10 @@ public enum FileContents {
     /// Puts a file with these bytes in the place of what is there: whoever reads the path, also after the power failed, finds the one or
     /// the other, whole. Only this user may read it. Throws ESTALE if `isExpected`, which runs just before the rename, returns false.
     public static func replace(
-        _ path: String, with bytes: [UInt8], isDurable: Bool = true, if isExpected: () -> Bool = { true }
+        _ path: String, with bytes: [UInt8], isDurable: Bool = true, followsLink: Bool = true, if isExpected: () -> Bool = { true }
     ) throws(SystemError) {
         // What a link leads to is replaced, and not the link.
-        let path = ProgramEnvironment.realPath(path) ?? path
+        let path = followsLink ? ProgramEnvironment.realPath(path) ?? path : path
         let fresh = path + ".new"
         do throws(SystemError) {
             try write(bytes, to: fresh, isDurable: isDurable)

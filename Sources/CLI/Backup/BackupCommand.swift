@@ -1,6 +1,5 @@
 // `piko server backup`.
 
-import Glibc
 import PikoBase
 import PikoConfig
 import PikoHelpers
@@ -70,11 +69,8 @@ enum BackupCommand {
         let bytes = archive.bytes
         guard bytes.count <= BackupArchive.bytesMax else { throw CommandFailure("piko: the backup would be larger than 1 GiB") }
         do throws(SystemError) {
-            // `replace` follows a link, which the server's user may have put at the path.
-            let fresh = "\(path).\(Hex.encode(Random.bytes(8)))"
-            defer { FileContents.remove(fresh) }
-            try FileContents.replace(fresh, with: bytes)
-            if unsafe rename(fresh, path) != 0 { throw SystemError(code: errno, call: "replace \(path)") }
+            // The server's user may have put a link at the path.
+            try FileContents.replace(path, with: bytes, followsLink: false)
         } catch {
             throw CommandFailure("piko: cannot write the backup: \(error); choose a writable folder with free space")
         }

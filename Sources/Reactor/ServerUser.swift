@@ -1,20 +1,20 @@
 // The user of the server at a control socket. The kernel names it, so the server can't claim to be someone else.
 
 internal import Glibc
-internal import PikoReactor
 
 /// Lets root use the paths that a server names with no more than that server's rights.
-struct ServerUser {
+public struct ServerUser {
     private let user: UInt32
     private let group: UInt32
 
-    init?(peerOf socket: Int32) {
+    /// Nil unless it is a connected Unix socket.
+    public init?(peerOf socket: Int32) {
         guard let peer = try? Sockets.credentials(of: socket), peer.user != .max else { return nil }
         (user, group) = (peer.user, peer.group)
     }
 
     /// Runs `body` as that user, with that user's groups. Only root can act as another user.
-    func acting<Value>(_ body: () throws -> Value) throws -> Value {
+    public func acting<Value>(_ body: () throws -> Value) throws -> Value {
         if geteuid() == user { return try body() }
         var groups = [gid_t](repeating: 0, count: Int(max(getgroups(0, nil), 0)))
         let (count, ownGroup) = (unsafe getgroups(Int32(groups.count), &groups), getegid())
