@@ -33,7 +33,8 @@ final class TenantStore: NodeFeature {
     /// The supervisor accepts no client while it reads files, so it pauses after this time.
     private static let readingTimeMax = Duration.milliseconds(5)
 
-    init(_ parts: NodeParts, lifecycle: Lifecycle, keySets: KeySets, configurator: WorkerConfigurator, oldNodes: OldNodes, usage: UsageFile) {
+    init(_ parts: NodeParts, lifecycle: Lifecycle, keySets: KeySets, configurator: WorkerConfigurator, oldNodes: OldNodes, usage: UsageFile)
+    {
         self.usage = usage
         stored = TenantRecords(parts.records.map)
         self.oldNodes = oldNodes
