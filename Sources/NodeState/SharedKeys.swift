@@ -5,13 +5,13 @@
 package import PikoConfig
 package import PikoJSON
 internal import PikoReactor
+internal import PikoServerSettings
 
 /// The rules for shared settings.
 package enum SharedKeys {
     /// The size of a bundle as JSON. It has to fit into one record.
     package static let bytesMax = 1_000_000
-    /// In a shared address, it stands for each node's own address.
-    static let ownHost = "this-node"
+    static let ownHost = BindAddress.ownHost
 
     private static let sections = [
         "proxy", "upstream", "admin.auth", "trusted_proxies", "login", "endpoints", "acme", "fleet", "stream", "server.domain",

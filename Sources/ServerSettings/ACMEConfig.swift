@@ -109,7 +109,9 @@ public struct ACMEConfig: Equatable, Sendable {
 
     @Sendable private static func addressRule(_ text: String) -> String? {
         if text.isEmpty { return nil }
-        guard let address = try? BindAddress(settingText: text), address.port != 0, DomainName.normalised(address.host) == nil else {
+        guard let address = try? BindAddress(settingText: text), address.port != 0,
+            address.host == BindAddress.ownHost || DomainName.normalised(address.host) == nil
+        else {
             return "is not an IP address with a port (for example 192.0.2.1:53)"
         }
         return nil

@@ -9,7 +9,7 @@ import pytest
 from peer.http1 import request, wait_until
 from programs import BIN
 from support.domain import succeeds
-from support.joined import DEADLINE, DOMAIN, JoinedCluster
+from support.joined import DEADLINE, DOMAIN, JoinedCluster, free_gossip_port, joined  # noqa: F401
 from support.ports import free_port
 
 
@@ -69,3 +69,17 @@ def test_root_does_not_run_the_settings_of_the_service():
     words = ["unshare", "-mn", "sh", "-ec", script, BIN / "piko"]
     done = subprocess.run(words, capture_output=True, text=True, timeout=DEADLINE, check=False)
     assert done.returncode == 1 and "belongs to the system's service" in done.stderr, done
+
+
+def test_a_joined_node_opens_shared_ports_on_its_own_address(joined):  # noqa: F811
+    names, redirect = free_gossip_port(), free_port()
+    config = {"proxy": {"ports": [{"bind_addr": f"127.0.0.1:{redirect}", "route": "redirect"}]}}
+    second = joined(2, "--acme.dns.bind-addr", f"127.0.0.1:{names}", config=config, acme=True).nodes[1]
+    assert f"this-node:{names}" in (second.state / "shared.yaml").read_text()
+    assert request((second.host, redirect), host=DOMAIN).status == 308
+
+    def has_name_server():
+        with socket.socket() as client:
+            return client.connect_ex((second.host, names)) == 0
+
+    wait_until(has_name_server, DEADLINE, second.server.tail)

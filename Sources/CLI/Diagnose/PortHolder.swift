@@ -64,7 +64,13 @@ struct RunningServer {
 
     static func ports(_ info: JSONValue) -> Set<UInt16> {
         guard case .array(let listeners)? = info["listeners"] else { return [] }
-        return Set(listeners.compactMap { listener in
+        let listed = info.items("ports").filter { $0["state"]?.string != "closed" }.flatMap { row -> [UInt16] in
+            let text = row["address"]?.string?.split(separator: ":").last ?? ""
+            let ends = text.split { !$0.isNumber }.compactMap { UInt16($0) }
+            guard let first = ends.min(), let last = ends.max() else { return [] }
+            return Array(first...last)
+        }
+        return Set(listed + listeners.compactMap { listener in
             listener["address"]?.string.flatMap { $0.split(separator: ":").last }.flatMap { UInt16($0) }
         })
     }

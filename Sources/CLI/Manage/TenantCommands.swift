@@ -118,7 +118,7 @@ enum TenantCommands {
         let use =
             isClient
             ? "Send it as \"x-piko-authorization: Bearer TOKEN\". Outside the tenant's domains, add \"x-piko-tenant-id: \(name)\"."
-            : "The customer saves it as FILE, and runs:\n  piko agent http \(words) --connect.url URL --connect.tenant-id \(name)"
+            : "The customer saves it as FILE, and runs:\n  piko-agent agent http \(words) --connect.url URL --connect.tenant-id \(name)"
         return command.print(
             secret: answer.text("token"), of: answer,
             "This token is valid \(ManageCommand.validity(answer)), and its jti is \(answer.text("jti")).\n\(use)")

@@ -146,6 +146,7 @@ final class StatusService {
             JSONMember("node_id", .string(registry.nodeID)),
             JSONMember("nodes", .integer(Int64((cluster()?.known.count ?? 0) + 1))),
             JSONMember("listeners", listeners),
+            JSONMember("ports", PortReport.json(lifecycle.setup.config, parts.ports, registry.routes)),
             JSONMember("workers", workers),
         ]
     }
