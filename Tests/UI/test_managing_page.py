@@ -197,6 +197,7 @@ def test_large_cluster(team: Team, browser: Any, peers: Any) -> None:
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
     store_devices([team.folder / f"node{number}/state" for number in range(3)], 50 * users)
     nodes = [team.add("--upstream.bind-addr", f"127.0.0.1:{free_port()}", "--upstream.tls.cert", "") for _ in range(3)]
+    succeeds("server", "records-key", *nodes[0].control)
     api, agents = admin_of(nodes[0]), []
 
     async def serve(node: Member, name: str, token: str) -> None:
