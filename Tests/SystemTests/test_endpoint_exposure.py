@@ -10,7 +10,7 @@ from support.users import Team, team  # noqa: F401
 
 
 def test_addresses_and_guards_also_after_tunnels_move(team: Team, program: Any, service: Any) -> None:  # noqa: F811
-    port, config = udp_port(), team.folder / "server.yaml"
+    port, fixed, config = udp_port(), udp_port(), team.folder / "server.yaml"
     ports = [{"bind_addr": f"127.0.0.1:{port}", "route": "agents", "protocol": protocol} for protocol in ("tcp", "udp")]
     rules = [
         {"match": "*-token", "token": "required"},
@@ -20,16 +20,21 @@ def test_addresses_and_guards_also_after_tunnels_move(team: Team, program: Any, 
     config.write_text(json.dumps({"proxy": {"ports": ports}, "endpoints": rules}))
     node, other = team.add("--config.path", config), team.add()
     invite, target = node.invite("ada", "--port", "any", "--host", "shop.example.com"), service().port
+    # An invite is refused for a name that the configuration already uses.
+    ports.append({"bind_addr": f"127.0.0.1:{fixed}", "protocol": "udp", "endpoint_id": "ada-vpn"})
+    config.write_text(json.dumps({"proxy": {"ports": ports, "routes": ["docs.example.com/v1=ada-most"]}, "endpoints": rules}))
+    succeeds("server", "reload", *node.control)
     usual = f"https://NAME.localhost:{node.port}"
     table = [
         ("http", "ada", ["--host", "shop.example.com"], [f"https://shop.example.com:{node.port}", usual], []),
-        ("http", "ada-most", [], [usual], []),
+        ("http", "ada-most", [], [f"https://docs.example.com:{node.port}/v1", usual], []),
         ("http", "ada-token", [], [usual], ["token"]),
         ("http", "ada-office", [], [usual], ["allow-list"]),
         ("http", "ada-password", ["--basic-auth", "ada:a-long-password"], [usual], ["password"]),
         ("tcp", "ada-db", [], [], ["token"]),
         ("tcp", "ada-ssh", ["--port", "any"], [f"tcp://NAME.localhost:{port}"], []),
         ("udp", "ada-game", ["--port", "any"], [f"udp://NAME.localhost:{port}"], []),
+        ("udp", "ada-vpn", [], [f"udp://NAME.localhost:{fixed}"], []),
         ("tls", "ada-tls", [], [f"tls://NAME.localhost:{node.port}"], []),
     ]
     for kind, name, flags, _, guards in table:

@@ -137,16 +137,21 @@ upstream: {{auth: {{hmac_secret_key: "{SECRET}"}}}}
     peers.call(agent.abort())
 
 
-def test_certificates(browser, new_node, tmp_path):
+def test_certificates(browser, new_node, peers, tmp_path):
     node = new_node(config=f"""
 server: {{state_dir: {tmp_path}}}
 acme: {{accept_terms: true, directory: "http://127.0.0.1:1/directory", names: [shop.test]}}
+proxy: {{routes: [shop.test=shop]}}
 """)
     node.wait_log("cannot get a certificate")
     browser.get(page_of(node))
     browser.wait(lambda: browser.rows("certificates"), "the certificate")
     [row] = browser.rows("certificates")
     assert row["State"] == "failed" and "cannot reach the CA" in row["Last error"] and row["Next attempt"].startswith("20")
+    agent = peers.call(agents.Agent.connect(node.upstream, "shop"))
+    browser.wait(lambda: [(row["Address"], row["Certificate"]) for row in browser.rows("endpoints")] == [("https://shop.test", "missing")],
+                 lambda: browser.rows("endpoints"), 10)
+    peers.call(agent.abort())
 
 
 def test_keys_reach_everything(page):

@@ -51,7 +51,7 @@ struct TunnelExposure {
         let isSecure = server?.isSecure ?? (proxy.config.tls.isEnabled || tls.isAutomatic(.proxy))
         let number = server?.port ?? proxy.config.bindAddress.port
         let port = number == 0 || number == (isSecure ? 443 : 80) ? "" : ":\(number)"
-        let routes = proxy.config.routes.filter { $0.endpointID == tunnel.endpoint.name }.map { ($0.host, $0.path) }
+        let routes = proxy.hosts.routes(to: tunnel.endpoint).map { ($0.host, $0.path) }
         return (routes + hosts.map { ($0, "") }).map { host, path in
             let address = JSONValue(fields: ["url": .string("\(isSecure ? "https" : "http")://\(host)\(port)\(path)")])
             guard tls.isAutomatic(.proxy), !tls.hasFile(for: host, at: .proxy) else {

@@ -36,6 +36,12 @@ final class HostTable {
     private var serverNames: Set<String> = []
     private var nextServerNames: Set<String> = []
 
+    /// The operator's and the tenant's routes that lead to the endpoint.
+    func routes(to endpoint: Endpoint) -> [HostRoute] {
+        let own = endpoint.tenant.isEmpty ? [] : routes[String(decoding: endpoint.tenant, as: UTF8.self)] ?? []
+        return (routes[""] ?? []).filter { $0.endpointID == endpoint.name } + own.filter { $0.endpointID == endpoint.ownName }
+    }
+
     /// Returns the routes of the page.
     @discardableResult
     func add(page texts: [String]) -> [HostRoute] {
