@@ -481,6 +481,8 @@ function draw() {
   const failures = mergeFailures(answering.map((node) => ({ node: node.id, now: node.now.now, failures: node.failures })));
   const reports = mergeReports(answering.map((node) => ({ node: node.id, now: node.now.now, problems: node.reports })));
   const endpoints = endpointRows(answering, failures, reports);
+  const lacksNodes = Boolean(clusterProblem) || all.some((node) => node.problem);
+  for (const row of endpoints) row.lacksNodes = lacksNodes;
   const tunnels = sum(answering, (node) => node.now.upstreams);
   const total = (name) => measured.length ? sum(measured, (node) => node.rates[name]) : null;
   const [requests, errors] = ["requests", "errors"].map(total);

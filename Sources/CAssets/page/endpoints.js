@@ -32,8 +32,9 @@ async function readProfile(row) {
   profiles.set(row.key, { ...profile(row), due: Infinity, agents: row.agents });
   const answers = await Promise.all(row.holders.map((node) => askTunnels(row.key, node).catch(() => [])));
   const tunnels = answers.flat();
+  const isComplete = answers.every((list) => list.length) && tunnels.length >= row.agents;
   profiles.set(row.key, {
-    due: performance.now() + KEPT, agents: row.agents, tunnels, access: accessOf(tunnels, answers.every((list) => list.length)),
+    due: performance.now() + KEPT, agents: row.agents, tunnels, access: accessOf(tunnels, isComplete),
     addresses: [...new Map(tunnels.flatMap((one) => one.addresses ?? []).map((one) => [one.url, one])).values()],
     owner: listed(unique(tunnels.map((one) => one.subject).filter(Boolean)), 2), kind: unique(tunnels.map((one) => one.kind)).join(", "),
   });
@@ -43,6 +44,12 @@ function readProfiles(rows, redraw) {
   const now = performance.now();
   for (const [key, { due }] of profiles) if (due + KEPT < now) profiles.delete(key);
   for (const row of rows) if (profile(row).agents !== row.agents || profile(row).due < now) readProfile(row).then(redraw);
+}
+
+/** A node that serves, but doesn't answer this page, may have an agent without guards. */
+function accessText(row) {
+  const { access } = profile(row);
+  return row.lacksNodes && access?.startsWith("protected") ? `unconfirmed (${access})` : access;
 }
 
 const owner = (row) => row.tenant ?? profile(row).owner;
@@ -70,7 +77,7 @@ const list = new Table($("endpoints"), "Endpoints: addresses, owners and access"
   ...nameAndState,
   { name: "Address", text: firstAddress, kind: (row) => `name wide ${muted(!profile(row).addresses.length)}`, link: (row) => webLink(profile(row).addresses[0]) },
   { name: "Owner", text: owner, kind: () => "name" },
-  { name: "Access", text: (row) => profile(row).access, kind: (row) => profile(row).access ? `pill ${profile(row).access === "public" ? "" : "good"}` : "" },
+  { name: "Access", text: accessText, kind: (row) => `pill ${accessText(row).startsWith("protected") ? "good" : ""}` },
   { name: "Certificate", text: (row) => certificateText(worstAddress(row)), kind: (row) => certificateKind(worstAddress(row)), title: (row) => worstAddress(row)?.error },
   { name: "Requests/s", isFigure: true, value: (row) => row.requests, text: (row) => rate(row.requests), kind: (row) => `minor ${muted(!row.requests)}` },
 ], { ...listOptions, drawn: (rows) => readProfiles(rows, () => list.drawRows()) });
@@ -121,7 +128,7 @@ export function drawEndpoint() {
   const known = profile({ key });
   setText($("endpoint-title"), key);
   setFacts($("endpoint-facts"), !row ? { "State": "no node lists this endpoint" } : {
-    "State": row.state + (row.since === null ? "" : ` for ${age(row.since)}`), "Cause": row.text, "Kind": known.kind, "Owner": owner(row), "Access": known.access,
+    "State": row.state + (row.since === null ? "" : ` for ${age(row.since)}`), "Cause": row.text, "Kind": known.kind, "Owner": owner(row), "Access": accessText(row),
     "Requests": `${rate(row.requests)} a second; ${number(row.total)} in all, with ${plural(row.totalErrors, "error")}`,
     "Traffic": `${bytes(row.bytesOut)}/s to clients, ${bytes(row.bytesIn)}/s from clients`,
   });

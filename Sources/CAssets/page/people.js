@@ -1,6 +1,6 @@
 // Users and tenants: their lists, and the changes that an admin can make.
 
-import { api } from "./client.js";
+import { Refusal, api } from "./client.js";
 import { confirmChange, showDetails } from "./dialog.js";
 import { ApiTable, ago, day, listed, plural, stateColumn } from "./tables.js";
 import { linkTo } from "./views.js";
@@ -9,7 +9,7 @@ const $ = (id) => document.getElementById(id);
 const words = (text) => text.split(/[\s,]+/).filter(Boolean);
 const pathOf = (list, { name }) => `${list}/${encodeURIComponent(name)}`;
 /** Fails if somebody else has changed the row since it was shown. */
-const update = (method, list, row, body) => api(method, pathOf(list, row), body, { "If-Match": `"${row.revision}"` });
+const update = (method, list, row, body, suffix = "") => api(method, pathOf(list, row) + suffix, body, { "If-Match": `"${row.revision}"` });
 const create = (list, row, body) => api("PUT", pathOf(list, row), body, { "If-None-Match": "*" });
 
 const DAY = 86_400;
@@ -72,7 +72,11 @@ function changeUser(user) {
 function inviteAgain(user) {
   confirmChange({
     title: `New invite for ${user.name}`, verb: "Invite", fields: [LIFETIME], effect: () => "Earlier invites stay valid.",
-    send: (values) => api("POST", `${pathOf("users", user)}/invites`, { expires_in: Number(values.expires_in) }),
+    async send(values) {
+      // An invite creates its user if there is none, which would bring a revoked one back.
+      if ((await api("GET", pathOf("users", user))).revision !== user.revision) throw new Refusal(412, "changed");
+      return update("POST", "users", user, { expires_in: Number(values.expires_in) }, "/invites");
+    },
     secret: (invite) => inviteOf(user.name, invite),
   });
 }
@@ -133,7 +137,7 @@ function makeToken(tenant) {
   confirmChange({
     title: `New token for ${tenant.name}`, verb: "Make token", effect: () => "The token permits all of the tenant's endpoints.",
     fields: [{ name: "role", label: "For", choices: [["agent", "an agent"], ["client", "a client"]] }, LIFETIME],
-    send: ({ role, expires_in }) => api("POST", `${pathOf("tenants", tenant)}/tokens`, { role, expires_in: Number(expires_in) }),
+    send: ({ role, expires_in }) => update("POST", "tenants", tenant, { role, expires_in: Number(expires_in) }, "/tokens"),
     secret: ({ token, role, jti }) => ({ title: `Token for ${tenant.name}`, text: `This ${role} token has the jti ${jti}.`, value: token }),
   });
 }
