@@ -287,7 +287,8 @@ final class LeaseKeeper: NodeFeature {
         }
         if let wanted = line.offer.offer.kind, let rival = facts.rival(of: wanted, at: ExactName(endpoint)) {
             let reason = "a \(rival.rawValue) agent serves it; give each protocol its own name"
-            return decline(.refused(status: 409, message: "\(ClaimRefusal.prefix)the endpoint for \(wanted.rawValue): \(reason)"))
+            // The conflict ends when that agent leaves. After a 409, an agent would wait for its longest backoff.
+            return decline(.refused(status: 503, message: "\(ClaimRefusal.prefix)the endpoint for \(wanted.rawValue): \(reason)"))
         }
         // A volume with other leases may have been mounted since the last look.
         if line.offer.offer.hasClaims {
