@@ -110,6 +110,8 @@ def test_a_new_node_has_all_imported_certificates_when_it_is_ready(setup, member
     assert node.stop() == 0 and len(list(members.state(2).glob("acme/ca/*/certificates/*.pem"))) == count and not setup.ca.orders
 
 
+@pytest.mark.soak
+@pytest.mark.timeout(900 * SLOW)
 def test_certificates_survive_a_rollback_to_0_3_0_and_the_next_upgrade(setup, members):
     first, second = members.add(), members.add()
     wait_all_active(members.nodes)

@@ -239,6 +239,8 @@ def test_a_returning_node_serves_only_with_the_rules_that_it_missed(joined, shar
     assert second.ask_admin("/ready").status == 200
 
 
+@pytest.mark.soak
+@pytest.mark.timeout(900)
 def test_a_restart_with_the_old_version_opens_nothing(team, tmp_path):  # noqa: F811
     node, rules = team.add(), tmp_path / "rules.yaml"
     node.stop()
@@ -274,6 +276,8 @@ def test_join_says_when_the_node_listens_on_all_addresses(joined):  # noqa: F811
     assert "listens on all of its addresses" in piko("server", *words, "--address", new.host, *new.flags).stdout
 
 
+@pytest.mark.soak
+@pytest.mark.timeout(900)
 def test_a_version_that_would_ignore_the_shared_settings_is_refused(pair):
     node = pair.nodes[1]
     node.server.expected_errors.append("not upgraded")

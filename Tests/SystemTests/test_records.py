@@ -244,6 +244,8 @@ def test_a_damaged_key_admits_nobody(start, tmp_path):
     assert "cannot use the records key" in problems(a)
 
 
+@pytest.mark.soak
+@pytest.mark.timeout(900)
 def test_records_survive_upgrades_and_a_rollback(start):
     a = start("a", stored=[record("ada"), record("bob")])
     b = start("b", a)

@@ -95,6 +95,8 @@ def test_a_port_without_tokens_lists_nothing(node):
     assert online(node.proxy, []) == online(node.upstream, []) == 404
 
 
+@pytest.mark.soak
+@pytest.mark.timeout(900)
 def test_status_reads_the_token_if_the_server_is_older(new_node, tmp_path, program):
     node = new_node(
         arguments=["--upstream.auth.hmac-secret-key", SECRET], command=lambda _, *words: [built(VERSION_0_3_0) / "piko", *words]
