@@ -227,6 +227,19 @@ def test_put_is_idempotent_and_conditions_prevent_lost_updates(api, path):
     assert (replaced["state"], replaced["note"]) == ("suspended", "")
 
 
+@pytest.mark.parametrize("path, credentials", [("users/former", "invites"), ("tenants/earlier", "tokens")])
+def test_an_outdated_request_gets_no_credential(api, path, credentials):
+    api("PUT", path, status=201)
+    condition = [("If-Match", api.send("GET", path).get("etag"))]
+    api("POST", f"{path}/{credentials}", {}, condition, status=201)
+    condition = [("If-Match", api.send("GET", path).get("etag"))]
+    api("DELETE", path)
+    assert api.send("POST", f"{path}/{credentials}", {}, condition).status in (404, 412)
+    api("PUT", path, status=201)
+    api("POST", f"{path}/{credentials}", {}, condition, status=412)
+    api("DELETE", path)
+
+
 def test_settings_can_be_written_back_without_their_secrets(api):
     first = api("PUT", "tenants/masked", {"auth": {"hmac_secret_key": SECRET, "extra_hmac_secret_keys": [SECRET + "2"]}, "note": "a"})
     assert SECRET not in json.dumps(first)

@@ -16,9 +16,9 @@ def test_an_open_dialog_makes_no_token_for_an_ended_owner(team: Team, browser: A
     api = admin_of(node)
     browser.expected = ["status of 4(04|12)"]
     open_as_admin(browser, node)
-    for view, kind, name, action, verb in (
-        ("people", "users", "ada", "New invite", "Invite"),
-        ("tenants", "tenants", "acme", "New token", "Make token"),
+    for view, kind, name, action, verb, refusal in (
+        ("people", "users", "ada", "New invite", "Invite", "Someone else has changed"),
+        ("tenants", "tenants", "acme", "New token", "Make token", "is called"),
     ):
         api("PUT", f"{kind}/{name}", {})
         expect(browser, view, "Name", name)
@@ -27,7 +27,7 @@ def test_an_open_dialog_makes_no_token_for_an_ended_owner(team: Team, browser: A
         press(browser, name, action)
         api("DELETE", f"{kind}/{name}")
         press(browser, verb)
-        browser.wait(lambda: "is called" in browser.text("dialog"), "the refusal")
+        browser.wait(lambda refusal=refusal: refusal in browser.text("dialog"), "the refusal")
         assert api.names(kind) == []
         api("PUT", f"{kind}/{name}", {})
         press(browser, verb)

@@ -1,6 +1,6 @@
 // Users and tenants: their lists, and the changes that an admin can make.
 
-import { Refusal, api } from "./client.js";
+import { api } from "./client.js";
 import { confirmChange, showDetails } from "./dialog.js";
 import { ApiTable, ago, day, listed, plural, stateColumn } from "./tables.js";
 import { linkTo } from "./views.js";
@@ -72,11 +72,7 @@ function changeUser(user) {
 function inviteAgain(user) {
   confirmChange({
     title: `New invite for ${user.name}`, verb: "Invite", fields: [LIFETIME], effect: () => "Earlier invites stay valid.",
-    async send(values) {
-      // An invite creates its user if there is none, which would bring a revoked one back.
-      if ((await api("GET", pathOf("users", user))).revision !== user.revision) throw new Refusal(412, "changed");
-      return update("POST", "users", user, { expires_in: Number(values.expires_in) }, "/invites");
-    },
+    send: (values) => update("POST", "users", user, { expires_in: Number(values.expires_in) }, "/invites"),
     secret: (invite) => inviteOf(user.name, invite),
   });
 }

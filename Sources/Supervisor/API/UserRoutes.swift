@@ -55,6 +55,7 @@ struct UserRoutes: APIResource {
     }
 
     private func invite(_ request: APIRequest) throws {
+        try request.checkConditions(revision: owners.user(named: request.name).map(Self.revision))
         let fields = try request.fields(Self.settings + ["expires_in"])
         try owners.invite(request.name, try Self.change(fields), lasting: .seconds(try fields.lifetime() ?? 0)) { invite, outcome in
             let detail = fields.json.updating(fields: ["jti": .string(invite.id)]).documentText
