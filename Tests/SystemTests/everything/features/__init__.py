@@ -11,10 +11,12 @@ from .protocols import Protocols
 from .records import Records
 from .routes import Routes
 from .rules import Rules
+from .secret_link import SecretLink
 from .tenants import Tenants
 from .tokens import Tokens
 from .udp import UDP
 from .usage import Usage
 
 FEATURES = [Certificates, Tenants, Protocols, Routes, Tokens, Usage, Rules, Login, ForwardAuth, AgentGuards, Ports, Claims, Devices, Records]
-FEATURES += [StoredTenant, UDP]
+# A run that starts with 0.3.0 leaves these out.
+NEW_FEATURES = [StoredTenant, UDP, SecretLink]

@@ -1,7 +1,6 @@
-"""Guards that the agent enforces: a password, a secret link, and the signatures of webhooks."""
+"""Guards that the agent enforces: a password, and the signatures of webhooks."""
 
 import base64
-import json
 import os
 
 
@@ -25,8 +24,7 @@ class AgentGuards(Feature):
         self.own = {
             "acme": [{"endpoint_id": "hooks", "addr": site.services.http("acme/hooks"), "verify_webhook": "github",
                       "webhook_secret_file": str(secret)}],
-            "beta": [{"endpoint_id": "wiki", "addr": site.services.http("beta/wiki"), "basic_auth": ACCOUNT},
-                     {"endpoint_id": "draft", "addr": site.services.http("beta/draft"), "secret_link": "1d"}],
+            "beta": [{"endpoint_id": "wiki", "addr": site.services.http("beta/wiki"), "basic_auth": ACCOUNT}],
         }
 
     def listeners(self):
@@ -38,16 +36,9 @@ class AgentGuards(Feature):
         return [
             Probe("password", Visit(self.site, "beta/wiki", headers=basic(ACCOUNT)).served),
             Probe("wrong password", lambda address: guess.refused(address, 401)),
-            Probe("secret link", self.link),
-            Probe("no secret link", lambda address: Visit(self.site, "beta/draft").refused(address, 403)),
             Probe("signed webhook", self.webhook),
             Probe("forged webhook", lambda address: forged.refused(address, 401)),
         ]
-
-    def link(self, address):
-        (file,) = self.site.folder.glob("piko/links/*.json")
-        cookie = f"__Host-secret-link-new={json.loads(file.read_text())['key']}"
-        Visit(self.site, "beta/draft", headers=[("Cookie", cookie)]).served(address)
 
     def webhook(self, address):
         visit, body = Visit(self.site, "acme/hooks"), os.urandom(70_000)

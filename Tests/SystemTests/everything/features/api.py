@@ -2,8 +2,6 @@
 
 from collections.abc import Callable, Iterator
 
-from programs import BIN
-
 from ..agents import Agent
 from ..feature import Feature, Probe
 from ..gate import Gate
@@ -17,8 +15,6 @@ TENANT = "stored"
 class StoredTenant(Feature):
     def __init__(self, site: Site) -> None:
         super().__init__(site)
-        # A run that starts with an earlier release has no API.
-        self.is_possible = site.build == BIN
         self.suspension = Gate(Visit(site, f"{TENANT}/web"), 403)
         self.key = ""
 
@@ -26,8 +22,6 @@ class StoredTenant(Feature):
         return Api((address, self.site.ports.admin), self.key)
 
     def start(self) -> None:
-        if not self.is_possible:
-            return
         site = self.site
         self.key = new_key(site.nodes[ADDRESSES[0]].control_socket)
         settings = {"auth": {"hmac_secret_key": key(TENANT)}, "domains": [f"{TENANT}.test"], "public": True}
@@ -37,10 +31,10 @@ class StoredTenant(Feature):
         site.agents[TENANT].wait_connected()
 
     def probes(self) -> list[Probe]:
-        return [Probe("stored tenant", self.suspension.probe)] if self.is_possible else []
+        return [Probe("stored tenant", self.suspension.probe)]
 
     def actions(self) -> list[Callable[[], Iterator[None]]]:
-        return [self.suspend_stored_tenant] if self.is_possible else []
+        return [self.suspend_stored_tenant]
 
     def write(self) -> None:
         self.api(self.site.dice.choice(ADDRESSES))("PATCH", f"tenants/{TENANT}", {"suspended": self.suspension.is_closed})
@@ -51,4 +45,4 @@ class StoredTenant(Feature):
         self.suspension.switch(False, self.write)
 
     def stored(self) -> list[str]:
-        return [self.api(address)("GET", f"tenants/{TENANT}")["id"] for address in ADDRESSES if self.is_possible]
+        return [self.api(address)("GET", f"tenants/{TENANT}")["id"] for address in ADDRESSES]
