@@ -15,12 +15,12 @@ from urllib.parse import quote
 
 import pytest
 
-from peer.http1 import Connection, wait_until
-from programs import SLOW
+from peer.http1 import Connection, request, wait_until
+from programs import SLOW, secure
 from support.api import Api, admin_of, admin_port, new_key
 from support.domain import DEADLINE, piko, succeeds
 from support.terminal import Terminal
-from support.tokens import SECRET, token
+from support.tokens import SECRET, bearer, token
 from support.users import Member, team  # noqa: F401
 
 LISTS = ("users", "tenants", "revocations")
@@ -52,7 +52,9 @@ def operations(api):
     found = [(method.upper(), path[1:]) for path, item in paths.items() for method in item if method != "parameters"]
     found += [("GET", "admin-keys"), ("POST", "admin-keys/{name}"), ("DELETE", "admin-keys/{name}")]
     for method, path in sorted(found, key=lambda one: (one[0] != "PUT", one[0] == "DELETE")):
-        body = {"jti": "x"} if (method, path) == ("POST", "revocations") else {"note": "new"} if method in ("PUT", "PATCH") else None
+        body = {"note": "new"} if method in ("PUT", "PATCH") else None
+        if (method, path) == ("POST", "revocations"):
+            body = {"jti": "x", "tenant": "*"}
         yield method, path.format(name="mine"), body
 
 
@@ -170,12 +172,29 @@ BAD_OTHERS = [
     ("POST", "tenants/kept/tokens", {"role": "admin"}, "role"),
     ("POST", "tenants/kept/tokens", {"endpoints": []}, "endpoints"),
     ("POST", "revocations", {}, "jti"),
-    ("POST", "revocations", {"sub": ""}, "sub"),
+    ("POST", "revocations", {"sub": "", "tenant": "*"}, "sub"),
+    ("POST", "revocations", {"sub": "a"}, "tenant"),
+    ("POST", "revocations", {"jti": "a", "tenant": ""}, "tenant"),
     ("POST", "revocations", {"jti": "a", "tenant": "a/b"}, "tenant"),
     ("GET", "users?limit=0", None, "limit"),
     ("GET", "devices?state=asleep", None, "state"),
     ("GET", "tenants?page=2", None, "page"),
 ]
+
+
+def test_a_revocation_ends_only_the_tokens_of_its_tenant(site, api):
+    headers = []
+    for name in "north", "south":
+        api("PUT", f"tenants/{name}")
+        made = api("POST", f"tenants/{name}/tokens", {"role": "agent", "sub": "pump"})
+        headers.append([*bearer(made["token"]), ("x-piko-tenant-id", name)])
+
+    def answers():
+        return [request(secure(("localhost", site.port)), "GET", "/piko/v1/upstream/web", one, host="localhost").status for one in headers]
+
+    for tenant, expected in ("north", [401, 426]), ("*", [401, 401]):
+        api("POST", "revocations", {"sub": "pump", "tenant": tenant})
+        wait_until(lambda expected=expected: answers() == expected, DEADLINE, f"the revocation for {tenant}")
 
 
 def test_bad_input_changes_nothing_and_names_the_field(api, tmp_path):

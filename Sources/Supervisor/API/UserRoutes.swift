@@ -131,7 +131,11 @@ struct RevocationRoutes: APIResource {
         let fields = try request.fields(["jti", "sub", "tenant"])
         let (id, subject) = try (fields.text("jti"), fields.text("sub"))
         guard let value = id ?? subject, id == nil || subject == nil else { throw APIError(field: "jti", "give either jti or sub") }
-        let entry = Revocation(id == nil ? .subject : .id, value, tenant: try fields.text("tenant") ?? "")
+        // Tenants may use the same names, and a revocation is final, so a forgotten tenant must not mean all.
+        guard let tenant = try fields.text("tenant"), !tenant.isEmpty else {
+            throw APIError(field: "tenant", "give a tenant's name, or * for your own tokens and those of all tenants")
+        }
+        let entry = Revocation(id == nil ? .subject : .id, value, tenant: tenant == "*" ? "" : tenant)
         try owners.revoke(entry) { outcome in
             request.reply(APIAnswer(Self.json(entry, isFinal: true), status: 201, detail: fields.json.documentText, after: outcome))
         }
