@@ -55,10 +55,11 @@ public struct StoredOwners {
         var names = HostOwners(whole.config)
         names.held = book.held
         found += book.sortedUsers.compactMap { user in book.conflict(of: user, names).map { "user \(user.name): \($0)" } }
+        let policy = ClaimPolicy(whole.config).with(book.held)
         for lease in leases {
-            guard case .host(let host) = lease.name, names.reservation(of: host, against: lease.endpoint.text, of: lease.tenant) != nil
-            else { continue }
-            found.append("the claim of \(host) is blocked: a route or a domain takes it from \(lease.endpoint.text)")
+            guard let reason = policy.objection(to: lease.name, of: lease.endpoint.text, isNew: false) else { continue }
+            let refusal = ClaimRefusal(reason, lease.name).message
+            found.append("the claim of \(lease.name.phrase) is blocked: \(lease.endpoint.text) \(refusal)")
         }
         return found
     }

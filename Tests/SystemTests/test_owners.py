@@ -258,3 +258,15 @@ def test_check_and_the_server_keep_users_names_from_tenants(team: Team, program:
     node.start()
     node.server.expected_errors.append("forward_auth")
     assert node.admits(ada, "ada") and not node.admits(ada, "ada-gate")
+
+
+def test_check_reports_a_blocked_port_claim(team: Team, program: Any, tmp_path: Path) -> None:
+    port, config = free_port(), tmp_path / "server.yaml"
+    config.write_text(json.dumps({"proxy": {"ports": [{"bind_addr": f"127.0.0.1:{port}", "route": "agents"}]}}))
+    node = team.add("--config.path", config)
+    node.agent(program, node.invite("ada", "--port", "any"), "tcp", "ada", 1, "--port", "any").stop()
+    assert "is blocked" not in succeeds("server", "check", *node.flags)
+    config.write_text("{}")
+    assert f"port {port} is blocked" in succeeds("server", "check", *node.flags)
+    succeeds("server", "reload", *node.control)
+    assert [row["state"] for row in node.status("routes")] == ["blocked"]

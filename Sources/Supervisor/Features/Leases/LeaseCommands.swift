@@ -5,6 +5,7 @@ import PikoConfig
 import PikoControl
 import PikoGossip
 import PikoJSON
+import PikoOwners
 import PikoServerSettings
 import PikoTelemetry
 

@@ -1,13 +1,12 @@
 // What the configuration lets agents claim: the reserved names, the ports for agents, and each tenant's cap. Pure.
 
-import PikoBase
+public import PikoBase
 import PikoConfig
-import PikoControl
-import PikoGossip
-import PikoServerSettings
+public import PikoGossip
+public import PikoServerSettings
 
 /// The rules of one configuration.
-struct ClaimPolicy: ClaimRules {
+public struct ClaimPolicy: ClaimRules {
     private var hosts: HostOwners
     private let hasFileTenants: Bool
     private var tenants: [String: (scope: ClaimScope, countMax: Int)] = [:]
@@ -17,7 +16,7 @@ struct ClaimPolicy: ClaimRules {
     private var portTenants: [UInt8] = []
 
     /// `recorded` keeps the hosts of a tenant whose file is rejected.
-    init(_ config: ServerConfig, recorded: NameOwners = NameOwners()) {
+    package init(_ config: ServerConfig, recorded: NameOwners = NameOwners()) {
         agentPorts = config.proxy.agentPorts
         agentUDPPorts = config.proxy.agentUDPPorts
         hasFileTenants = config.upstream.tenants.contains { $0.ownerID.isEmpty }
@@ -31,14 +30,14 @@ struct ClaimPolicy: ClaimRules {
     }
 
     /// The same rules, with the users' names.
-    func with(_ held: HeldNames) -> ClaimPolicy {
+    public func with(_ held: HeldNames) -> ClaimPolicy {
         var policy = self
         policy.hosts.held = held
         return policy
     }
 
-    func objection(to name: ClaimName, of endpoint: String, isNew: Bool) -> ClaimRefusal.Reason? {
-        let tenant = NameSearch.tenant(endpoint)
+    public func objection(to name: ClaimName, of endpoint: String, isNew: Bool) -> ClaimRefusal.Reason? {
+        let tenant = Lease.tenant(of: endpoint)
         switch name {
         case .host(let host):
             if let reason = reservation(of: host, against: endpoint) { return reason }
@@ -56,21 +55,14 @@ struct ClaimPolicy: ClaimRules {
     }
 
     /// Why the host belongs to someone else by configuration, or nil.
-    func reservation(of host: String, against endpoint: String) -> ClaimRefusal.Reason? {
-        hosts.reservation(of: host, against: endpoint, of: NameSearch.tenant(endpoint))
+    public func reservation(of host: String, against endpoint: String) -> ClaimRefusal.Reason? {
+        hosts.reservation(of: host, against: endpoint, of: Lease.tenant(of: endpoint))
     }
 
-    func ports(of endpoint: String) -> [ClosedRange<UInt16>] {
-        let tenant = NameSearch.tenant(endpoint)
+    public func ports(of endpoint: String) -> [ClosedRange<UInt16>] {
+        let tenant = Lease.tenant(of: endpoint)
         return tenant.isEmpty ? agentPorts + agentUDPPorts : tenants[tenant]?.scope.ports ?? []
     }
 
-    func countMax(of endpoint: String) -> Int { tenants[NameSearch.tenant(endpoint)]?.countMax ?? .max }
-
-    /// Where workers send the traffic for a lease, or nil if the lease has no say. A host that its owner may no longer use leads to
-    /// nobody: without an entry, its first label would select someone else's endpoint.
-    func target(of lease: Lease) -> String? {
-        guard let reason = objection(to: lease.name, of: lease.endpoint.text, isNew: false) else { return lease.endpoint.text }
-        return reason == .tenant && !lease.name.isPort ? LeaseUpdate.nobody : nil
-    }
+    public func countMax(of endpoint: String) -> Int { tenants[Lease.tenant(of: endpoint)]?.countMax ?? .max }
 }
