@@ -15,11 +15,12 @@ def test_addresses_and_guards_also_after_tunnels_move(team: Team, program: Any, 
     rules = [
         {"match": "*-token", "token": "required"},
         {"match": "*-office", "access": {"allow": ["192.0.2.0/24"]}},
+        {"match": "*-all", "access": {"allow": ["192.0.2.0/24", "0.0.0.0/0"]}},
         {"match": "*-most", "access": {"deny": ["192.0.2.0/24"]}},
     ]
     config.write_text(json.dumps({"proxy": {"ports": ports}, "endpoints": rules}))
     node, other = team.add("--config.path", config), team.add()
-    invite, target = node.invite("ada", "--port", "any", "--host", "shop.example.com"), service().port
+    invite, target = node.invite("ada", "--port", "any", "--host", "shop.example.com", "--max-endpoints", "20"), service().port
     # An invite is refused for a name that the configuration already uses.
     ports.append({"bind_addr": f"127.0.0.1:{fixed}", "protocol": "udp", "endpoint_id": "ada-vpn"})
     config.write_text(json.dumps({"proxy": {"ports": ports, "routes": ["docs.example.com/v1=ada-most"]}, "endpoints": rules}))
@@ -28,6 +29,8 @@ def test_addresses_and_guards_also_after_tunnels_move(team: Team, program: Any, 
     table = [
         ("http", "ada", ["--host", "shop.example.com"], [f"https://shop.example.com:{node.port}", usual], []),
         ("http", "ada-most", [], [f"https://docs.example.com:{node.port}/v1", usual], []),
+        ("http", "ada-all", [], [usual], []),
+        ("http", "ada-any", ["--allow-ip", "0.0.0.0/0"], [usual], []),
         ("http", "ada-token", [], [usual], ["token"]),
         ("http", "ada-office", [], [usual], ["allow-list"]),
         ("http", "ada-password", ["--basic-auth", "ada:a-long-password"], [usual], ["password"]),

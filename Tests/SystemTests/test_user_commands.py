@@ -11,13 +11,14 @@ import namespaces
 from clusters import endpoints
 from peer import agent as agents
 from peer.http1 import Connection, request, wait_until
-from programs import BIN, ENVIRONMENT, address_of
-from support.domain import DEADLINE, Laptop, new_site, succeeds  # noqa: F401
+from programs import BIN, ENVIRONMENT, address_of, secure
+from support.domain import DEADLINE, Laptop, certificate, new_site, succeeds  # noqa: F401
 from support.ports import free_port
 from support.releases import VERSION_0_3_0, built
 from support.tenants import CLIENT_KEY, KEYS, credentials
 from support.terminal import Terminal
 from support.tokens import SECRET, bearer, token
+from support.users import team  # noqa: F401
 
 ROUTE = "/_piko/v1/status"
 
@@ -29,7 +30,8 @@ def online(address, headers):
 
 def test_an_invited_user_connects_and_sees_only_their_own(new_site, tmp_path, program, service):
     port, config = free_port(), tmp_path / "server.yaml"
-    config.write_text(yaml.dump({"proxy": {"ports": [{"bind_addr": f"127.0.0.1:{port}", "route": "agents"}]}}))
+    rules = [{"match": "*-private", "token": "required"}]
+    config.write_text(yaml.dump({"proxy": {"ports": [{"bind_addr": f"127.0.0.1:{port}", "route": "agents"}]}, "endpoints": rules}))
     site, ada, bob = new_site("--config.path", config), Laptop(tmp_path / "ada", program), Laptop(tmp_path / "bob", program)
     for words in ["status"], ["connect", "ada-db", 1]:
         done = ada.run(*words)
@@ -39,6 +41,8 @@ def test_an_invited_user_connects_and_sees_only_their_own(new_site, tmp_path, pr
     ada.share("tcp", "ada-db", service(agents.echo).port, "--port", "any")
     ada.share("http", "ada-web", 1, "--host", "shop.test")
     ada.share("udp", "ada-dns", 1)
+    ada.share("tls", "ada-tls", 1)
+    ada.share("tls", "ada-private", 1)
 
     with Connection(address_of(ada.start("connect", "ada-db", "127.0.0.1:0").wait_log("listening")["addr"]), DEADLINE) as connection:
         connection.send(b"ping")
@@ -53,6 +57,7 @@ def test_an_invited_user_connects_and_sees_only_their_own(new_site, tmp_path, pr
     for line in "User       ada", "May reach  ada, ada-*", "Own hosts  shop.test", "piko connect ada-db PORT", "https://ada-web.localhost":
         assert line in text
     assert f"(also at port {port})" in text and "(also at host shop.test)" in text
+    assert f"tls://ada-tls.localhost:{site.port}" in text and "piko connect ada-private PORT" in text
     status = json.loads(bob.run("status", "--output", "json").stdout)
     assert status["share"]["online"] == status["reach"]["online"] == []
     assert site.get("ada-web", ROUTE).status == 401
@@ -63,6 +68,15 @@ def test_an_invited_user_connects_and_sees_only_their_own(new_site, tmp_path, pr
 
     succeeds("server", "invite", "--revoke", "bob", "--server.state-dir", site.state)
     wait_until(lambda: (done := bob.run("status")).returncode == 1 and "revoked" in done.stdout, DEADLINE, "the revocation")
+
+
+def test_a_login_without_a_token_is_no_failure_of_the_server(team, tmp_path, program):
+    """This is how `piko server invite --ssh-key` tests the server's address."""
+    node = team.add()
+    assert "needs a token" in Laptop(tmp_path / "home", program).run("login", node.url, "--ca", certificate() / "cert").stderr
+    assert request(secure(("localhost", node.port)), "GET", "/piko/v1/upstream/stranger", host="localhost").status == 401
+    wait_until(lambda: "stranger" in str(node.status("failures")), DEADLINE, "the agent's failure")
+    assert '"login"' not in json.dumps(node.status("failures"))
 
 
 def test_the_route_lists_what_the_token_permits_in_the_cluster(clusters, tunnel):

@@ -46,7 +46,7 @@ extension ListenerConfig {
             port: PortWish(claims.port), visitors: !rules.people.isEmpty ? .login : rules.needsVisitors ? .address : nil)
         let guards: [(Bool, AgentGuard)] = [
             (rules.secretLink.value != nil, .secretLink), (basicAuth.isEnabled, .password), (!rules.people.isEmpty, .login),
-            (!rules.addresses.isEmpty, .allowList), (rules.webhook != .off, .signature),
+            (!rules.addresses.isEmpty && !rules.addresses.contains { $0.hasSuffix("/0") }, .allowList), (rules.webhook != .off, .signature),
         ]
         offer.guards = guards.filter(\.0).map(\.1)
         return offer

@@ -8,31 +8,39 @@ import PikoJSON
 import PikoReactor
 import PikoServerSettings
 
-/// What `/status/upstream/tunnels/ENDPOINT` adds to each tunnel.
+/// What `/status/upstream/tunnels/ENDPOINT` adds to each tunnel. `piko status` also takes an address from it.
 struct TunnelExposure {
-    private let tunnel: Tunnel
+    private let endpoint: Endpoint
     private let proxy: ProxyPort
     private let tenant: Tenant?
     private let offer: EndpointOffer
     private let publicURL: String?
     private let server: ServerURL?
 
-    init?(_ tunnel: Tunnel, _ connections: ConnectionTable) {
+    init?(_ endpoint: Endpoint, offer: EndpointOffer?, _ connections: ConnectionTable) {
         guard let proxy = connections.ports[ListenerKind.proxy.place] as? ProxyPort,
             let upstream = connections.ports[ListenerKind.upstream.place] as? UpstreamPort
         else { return nil }
-        (self.tunnel, self.proxy) = (tunnel, proxy)
-        tenant = proxy.authentications.tenants.named(NameSearch.tenant(tunnel.endpoint.name))
-        offer = tunnel.offer?.offer ?? EndpointOffer()
-        publicURL = upstream.publicURL(of: tunnel.endpoint)
+        (self.endpoint, self.proxy) = (endpoint, proxy)
+        tenant = proxy.authentications.tenants.named(NameSearch.tenant(endpoint.name))
+        self.offer = offer ?? EndpointOffer()
+        publicURL = upstream.publicURL(of: endpoint)
         server = try? ServerURL(settingText: publicURL ?? String(proxy.config.publicURL.map { $0 == "*" ? "x" : $0 }))
     }
 
-    var members: [JSONMember] {
+    func members(of tunnel: Tunnel) -> [JSONMember] {
         JSONValue(fields: [
             "kind": .string(kind.rawValue), "subject": .string(tunnel.token.subject), "addresses": .array(webAddresses + rawAddresses),
             "guards": JSONValue(strings: Set(guards + offer.guards.map(\.rawValue)).sorted()),
         ]).allMembers
+    }
+
+    /// The first address of a TLS endpoint at which a client needs no token.
+    var publicTLSURL: String? { isRaw && !hosts.isEmpty ? rawAddresses.first?["url"]?.string : nil }
+
+    private var isRaw: Bool {
+        let policy = proxy.authentications.visitors.policy(named: endpoint.name)
+        return !rawAddresses.isEmpty && !policy.needsHTTP && !policy.requiresToken
     }
 
     private var kind: EndpointKind { offer.kind ?? .http }
@@ -40,7 +48,7 @@ struct TunnelExposure {
     /// The agent's own hosts come first.
     private var hosts: [String] {
         let usual = publicURL.map { [PublicHost(url: $0).name] }
-        let label = tunnel.endpoint.ownName
+        let label = endpoint.ownName
         return offer.hosts
             + (usual ?? (tenant?.domains ?? []).compactMap { ClaimName.hostName("\(label).\(String(decoding: $0, as: UTF8.self))") })
     }
@@ -51,7 +59,7 @@ struct TunnelExposure {
         let isSecure = server?.isSecure ?? (proxy.config.tls.isEnabled || tls.isAutomatic(.proxy))
         let number = server?.port ?? proxy.config.bindAddress.port
         let port = number == 0 || number == (isSecure ? 443 : 80) ? "" : ":\(number)"
-        let routes = proxy.hosts.routes(to: tunnel.endpoint).map { ($0.host, $0.path) }
+        let routes = proxy.hosts.routes(to: endpoint).map { ($0.host, $0.path) }
         return (routes + hosts.map { ($0, "") }).map { host, path in
             let address = JSONValue(fields: ["url": .string("\(isSecure ? "https" : "http")://\(host)\(port)\(path)")])
             guard tls.isAutomatic(.proxy), !tls.hasFile(for: host, at: .proxy) else {
@@ -68,7 +76,7 @@ struct TunnelExposure {
 
     /// The addresses at which the server reads no HTTP, and so asks for no token. The host is empty if the server doesn't know its name.
     private var rawAddresses: [JSONValue] {
-        let fixed = proxy.config.ports.filter { $0.route == .endpoint && $0.endpointID == tunnel.endpoint.name }
+        let fixed = proxy.config.ports.filter { $0.route == .endpoint && $0.endpointID == endpoint.name }
         let numbers = [offer.port?.number].compactMap(\.self) + fixed.map(\.address.numbers.lowerBound)
         var urls = numbers.map { "\(kind == .udp ? "udp" : "tcp")://\(hosts.first ?? ""):\($0)" }
         if kind == .tls {
@@ -79,18 +87,26 @@ struct TunnelExposure {
         return urls.map { JSONValue(fields: ["url": .string($0)]) }
     }
 
+    private static func restricts(_ allow: [String]) -> Bool { restricts(AddressBlocks(allow.compactMap { try? AddressBlock($0) })) }
+
+    /// A list that has both ends of IPv4 or of public IPv6, such as `0.0.0.0/0`, is taken to admit everybody.
+    private static func restricts(_ allow: AddressBlocks?) -> Bool {
+        guard let allow, !allow.isEmpty else { return false }
+        let ends = [["0.0.0.0", "255.255.255.255"], ["2000::", "3fff:ffff::"]]
+        return !ends.contains { $0.compactMap { IPAddress(text: $0) }.allSatisfy(allow.contains) }
+    }
+
     /// What the server demands on the easiest way in.
     private var guards: [String] {
-        let (config, policy) = (proxy.config, proxy.authentications.visitors.policy(named: tunnel.endpoint.name))
-        let isRaw = !rawAddresses.isEmpty && !policy.needsHTTP && !policy.requiresToken
+        let (config, policy) = (proxy.config, proxy.authentications.visitors.policy(named: endpoint.name))
         let isPublicHTTP = config.visitors.isHTTPPublic && tenant == nil && (kind == .http || !config.visitors.refusesOtherKinds)
         let hasTokens = (tenant?.proxy ?? proxy.authentications.proxy).isEnabled
-        let hasAllowList = policy.rules.contains { !$0.config.access.allow.isEmpty } || tenant?.proxyAccess.allow.isEmpty == false
+        let hasAllowList = policy.rules.contains { Self.restricts($0.config.access.allow) } || Self.restricts(tenant?.proxyAccess.allow)
         let demands: [(Bool, String)] = [
             (policy.requiresToken || hasTokens && !isRaw && !isPublicHTTP && !policy.waivesToken, "token"),
             (policy.rules.contains(where: \.hasLogin), "login"),
             (policy.rules.contains(where: \.hasForwardAuth), "forward-auth"),
-            (hasAllowList || !isRaw && !config.entrance.allow.isEmpty, "allow-list"),
+            (hasAllowList || !isRaw && Self.restricts(config.entrance.allow), "allow-list"),
             (!isRaw && !config.tls.clientAuthorities.isEmpty, "client-certificate"),
         ]
         return demands.filter(\.0).map(\.1)

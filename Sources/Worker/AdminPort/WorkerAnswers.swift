@@ -58,7 +58,10 @@ final class WorkerAnswers {
         case _ where question.hasPrefix(AdminRoute.tunnelsOfEndpoint):
             let name = question.utf8.dropFirst(AdminRoute.tunnelsOfEndpoint.count)
             parts = tunnels.open.filter { $0.endpoint.bytes.elementsEqual(name) }.prefix(Self.describedMax).map { tunnel in
-                { [unowned self] in .object(members(of: tunnel) + (TunnelExposure(tunnel, connections)?.members ?? [])) }
+                { [unowned self] in
+                    let exposure = TunnelExposure(tunnel.endpoint, offer: tunnel.offer?.offer, connections)
+                    return .object(members(of: tunnel) + (exposure?.members(of: tunnel) ?? []))
+                }
             }
         case "connections":
             parts = connectionParts

@@ -87,11 +87,16 @@ final class TokenStatus {
 
     private func row(_ name: String, claims: [ClaimName]?) -> JSONValue {
         let endpoint = upstream.routes.endpoint(named: name)
-        let url = kind(name) ?? .http == .http ? upstream.publicURL(of: endpoint) : nil
+        let url = kind(name) ?? .http == .http ? upstream.publicURL(of: endpoint) : tlsURL(of: endpoint)
         return JSONValue(fields: [
             "name": .string(endpoint.ownName), "url": url.map { .string($0) }, "udp": kind(name) == .udp ? .bool(true) : nil,
             "claims": claims.map { JSONValue(strings: $0.sorted().map(\.text)) },
         ])
+    }
+
+    private func tlsURL(of endpoint: Endpoint) -> String? {
+        guard kind(endpoint.name) == .tls else { return nil }
+        return TunnelExposure(endpoint, offer: EndpointOffer(kind: .tls), upstream.connections)?.publicTLSURL
     }
 
     private func count(_ user: String) throws(HTTPError) {

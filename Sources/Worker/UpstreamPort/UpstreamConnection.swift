@@ -54,7 +54,8 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
                 do throws(HTTPError) {
                     try beginSession(endpoint)
                 } catch {
-                    if error.status != 426 || !isLoginCheck { rejected(error, endpoint) }
+                    let isExpected = error.status == 426 || error.cause == .tokenMissing
+                    if !isExpected || !isLoginCheck { rejected(error, endpoint) }
                     throw error
                 }
             case .data(let endpoint): try acceptData(endpoint)
@@ -65,6 +66,7 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
     }
 
     /// `piko login` tests its token with a request that can't be upgraded. The 426 is then no failure.
+    /// Nor is a missing token: `piko server invite --ssh-key` logs in without one, to see whether it reaches the server.
     private var isLoginCheck: Bool {
         withHeadBytes { bytes in head.firstValue(of: .userAgent).map { equalsIgnoringCase(bytes, $0, "piko-login") } ?? false }
     }
