@@ -7,15 +7,12 @@ import PikoTransport
 
 /// Decides whether this worker keeps a steered client.
 final class SteeredClients {
-    private struct Client { weak var channel: TLSChannel? }
-
     private struct Entry {
         let endpoint: Endpoint
-        var clients: [Client] = []
+        /// Closed ones stay until the next review. Weak references would slow down every retain of a channel.
+        var channels: [TLSChannel] = []
         var work: UInt64
         var busyUntil = Instant(nanoseconds: 0)
-
-        var channels: [TLSChannel] { clients.compactMap(\.channel).filter(\.isAlive) }
     }
 
     private let loop: Loop
@@ -37,27 +34,27 @@ final class SteeredClients {
 
     func hasRoom(for endpoint: Endpoint) -> Bool {
         guard let entry = entries[ObjectIdentifier(endpoint)] else { return true }
-        return entry.busyUntil <= loop.now && entry.channels.count < Self.clientsMax
+        return entry.busyUntil <= loop.now && entry.channels.count(where: \.isAlive) < Self.clientsMax
     }
 
     func add(_ channel: TLSChannel, of endpoint: Endpoint) {
         if entries.isEmpty { timer?.schedule(after: Self.period) }
         var entry = entries[ObjectIdentifier(endpoint)] ?? Entry(endpoint: endpoint, work: endpoint.work)
-        entry.clients = (entry.channels + [channel]).map { Client(channel: $0) }
+        entry.channels = entry.channels.filter(\.isAlive) + [channel]
         entries[ObjectIdentifier(endpoint)] = entry
     }
 
     private func review() {
         var dismissed: Set<ObjectIdentifier> = []
         for (key, var entry) in entries {
-            let channels = entry.channels
+            if !entry.channels.allSatisfy(\.isAlive) { entry.channels.removeAll { !$0.isAlive } }
             if entry.endpoint.work &- exchange(&entry.work, with: entry.endpoint.work) >= Self.busyWork {
                 entry.busyUntil = loop.now + Self.busyTime
                 // One client is as well off here as anywhere.
-                dismissed.formUnion(channels.dropFirst().map { ObjectIdentifier($0) })
-                entry.clients = channels.prefix(1).map { Client(channel: $0) }
+                dismissed.formUnion(entry.channels.dropFirst().map { ObjectIdentifier($0) })
+                entry.channels = Array(entry.channels.prefix(1))
             }
-            entries[key] = channels.isEmpty && entry.busyUntil <= loop.now ? nil : entry
+            entries[key] = entry.channels.isEmpty && entry.busyUntil <= loop.now ? nil : entry
         }
         if !entries.isEmpty { timer?.schedule(after: Self.period) }
         guard !dismissed.isEmpty else { return }
