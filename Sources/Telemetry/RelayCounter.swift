@@ -8,6 +8,8 @@ public enum RelayCounter: Int, CaseIterable, Sendable {
     case socketPairs = 248
     case steered = 441
     case notSteered = 442
+    /// Not a count: when the worker last answered a ping, in nanoseconds.
+    case heartbeat = 443
 }
 
 extension Counters {

@@ -151,7 +151,9 @@ final class ControlClient: MessageDelegate {
         case .siblingRetires(let id):
             if id == worker.setup.worker { worker.retirement.part() } else { worker.siblings.part(id) }
         case .admitTunnels(let admits): worker.admitTunnels(admits)
-        case .ping(let number): supervisor.send(.pong(number))
+        case .ping(let number):
+            worker.telemetry.heartbeats.beat(now: loop.now)
+            supervisor.send(.pong(number))
         case .leases, .portLoan, .login, .users: break
         case .shed(let count): worker.tunnels.shed(Int(count))
         case .reportPage(let request, let status, let bytes, let last):

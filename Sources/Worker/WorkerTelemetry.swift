@@ -19,6 +19,7 @@ final class WorkerTelemetry {
     private let sink: TurnSink
     private let loop: Loop
     let counters: Counters
+    let heartbeats: Heartbeats
     private let region: CounterRegion
     /// The traffic of endpoints; nil in memory that a supervisor without it made.
     private let traffic: NamedTraffic?
@@ -52,6 +53,7 @@ final class WorkerTelemetry {
         self.usage = UsageCounter(loop, opening: try SharedRegion(adopting: usage))
         guard Int(setup.slab) < region.slabCount else { throw WorkerSetupError.noSlab }
         counters = Counters(slab: region.slab(Int(setup.slab)))
+        heartbeats = Heartbeats(region, own: counters.slab, now: loop.now)
         sink = TurnSink(loop)
         log = Logger(
             settings: LogSettings(

@@ -5,14 +5,20 @@ import os
 import select
 import signal
 import ssl
+import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from clusters import status
-from peer import http1
+from peer import http1, http2
 from peer.http1 import wait_until
-from programs import SLOW, metric
+from programs import BIN, SLOW, metric
 from support.certificates import SecureConnection, certificates, client_context, port_tls  # noqa: F401
-from support.reload import changed
+from support.own_faults import frozen
+from support.ports import free_port
+from support.proxy_protocol import binary, four
+from support.releases import VERSION_0_3_0, built
+from support.reload import command
 
 pytestmark = pytest.mark.parametrize("transport", ["mux"])
 RELAYED = "piko_requests_relayed_total"
@@ -34,9 +40,14 @@ def start(new_node, real_agent, service, certificates):  # noqa: F811
     context = client_context(certificates)
     with contextlib.ExitStack() as stack:
 
-        def make(*flags, workers=4, **options):
+        def make(*flags, workers=4, is_shared=False, **options):
+            if is_shared:
+                port = free_port()
+                flags, options["ports"] = [*flags, "--upstream.host", "localhost"], (port, port, 0)
             node = new_node(workers=workers, arguments=[*port_tls(certificates, "proxy"), *flags], **options)
-            real_agent(node.upstream, "http", "web", service(serve).port, "--grace-period", "1s")
+            upstream = f"https://localhost:{port}" if is_shared else node.upstream
+            trust = ["--connect.tls.root-cas", certificates / "authority.pem"] if is_shared else []
+            node.agent = real_agent(upstream, "http", "web", service(serve).port, "--grace-period", "1s", *trust)
             return node, lambda name=HOST: stack.enter_context(SecureConnection(node.proxy, context, name, 20 * SLOW))
 
         yield make
@@ -70,10 +81,80 @@ def test_clients_spread_out_when_their_endpoint_gets_busy(start):
     before = metric(node, STEERED)
     assert all(connect().request(host=HOST).status == 200 for _ in range(8))
     assert metric(node, STEERED) == before
+    assert all(worker["connections"] > 0 for worker in status(node, "workers")["workers"])
 
 
-def test_steered_clients_count_towards_their_address(start):
-    node, connect = start("--proxy.limits.max-connections-per-ip", "6")
+def test_http2_clients_are_steered_until_their_endpoint_gets_busy(start, certificates):  # noqa: F811
+    node, connect = start()
+    context = client_context(certificates)
+    context.set_alpn_protocols(["h2"])
+    with contextlib.ExitStack() as stack:
+        clients = [stack.enter_context(http2.Peer(node.proxy, tls=context, name=HOST)) for _ in range(8)]
+        assert all(client.request(http2.head(HOST)).body.startswith(b"127.0.0.1") for client in clients)
+        steered = metric(node, STEERED)
+        assert metric(node, RELAYED) == 0 and steered >= 4
+
+        def dismissed():
+            with connect() as heavy:
+                heavy.request(target="/large", host=HOST)
+            for client in clients:
+                if not client.seen(http2.GOAWAY):
+                    client.ping()
+            return sum(bool(client.seen(http2.GOAWAY)) for client in clients)
+
+        wait_until(lambda: dismissed() == steered - 1, 60 * SLOW, "GOAWAY for all steered clients but one")
+
+
+@pytest.mark.parametrize("is_shared", [False, True])
+def test_a_steered_client_keeps_its_announced_address(start, certificates, is_shared):  # noqa: F811
+    flags = ["--trusted-proxies", "127.0.0.8", "--proxy.proxy-protocol", "--proxy.access.deny", "192.0.2.66"]
+    node, _ = start(*flags, *(["--upstream.proxy-protocol"] if is_shared else []), is_shared=is_shared)
+    context = client_context(certificates)
+    with contextlib.ExitStack() as stack:
+
+        def seen_as(address):
+            client = stack.enter_context(http1.Connection(node.proxy, 20 * SLOW, source="127.0.0.8"))
+            client.send(binary(four(address)))
+            client.socket = context.wrap_socket(client.socket, server_hostname=HOST)
+            return client.request(host=HOST).body.decode().split(",")[0]
+
+        for number in range(1, 9):
+            assert seen_as(f"192.0.2.{number}") == f"192.0.2.{number}"
+            with pytest.raises((ConnectionError, ssl.SSLError)):
+                seen_as("192.0.2.66")
+        assert metric(node, RELAYED) == 0 and metric(node, STEERED) >= 4
+
+
+def test_closed_clients_make_room(start):
+    node, connect = start()
+
+    def steered():
+        connect().close()
+        return metric(node, STEERED)
+
+    wait_until(lambda: steered() > 16, 10 * SLOW, "more steered clients than an endpoint keeps")
+
+
+def test_a_frozen_worker_gets_no_clients(start):
+    node, connect = start(workers=2)
+    for _ in range(6):
+        connect()
+    holder = max(status(node, "workers")["workers"], key=lambda worker: worker["connections"])["pid"]
+    before = metric(node, STEERED)
+    # A running agent would soon connect to the other worker.
+    with frozen([node.agent.pid, holder]):
+        # The age at which a heartbeat is too old.
+        time.sleep(3)
+        wait_until(lambda: any(worker["state"] == "stalled" for worker in status(node, "workers")["workers"]), 8, "a stalled worker")
+        clients = [connect() for _ in range(4)]
+    assert all(client.request(host=HOST).status == 200 for client in clients)
+    assert metric(node, STEERED) == before
+    wait_until(lambda: connect() and metric(node, STEERED) > before, 5 * SLOW, "a steered client")
+
+
+@pytest.mark.parametrize("is_shared", [False, True])
+def test_steered_clients_count_towards_their_address(start, is_shared):
+    node, connect = start("--proxy.limits.max-connections-per-ip", "6", is_shared=is_shared)
     clients = [connect() for _ in range(6)]
     assert all(client.request(host=HOST).status == 200 for client in clients) and metric(node, STEERED) > 0
 
@@ -87,17 +168,22 @@ def test_steered_clients_count_towards_their_address(start):
         wait_until(is_admitted, 5 * SLOW, "room for another connection")
 
 
-def test_clients_come_during_an_upgrade(start):
-    node, connect = start()
-    old = set(node.workers())
-    changed(node, "upgrade")
+@pytest.mark.parametrize("release", [None, pytest.param(VERSION_0_3_0, marks=pytest.mark.soak)])
+def test_clients_come_during_an_upgrade(start, release):
+    first = built(release) if release else BIN
+    node, connect = start(command=lambda _, *words: [first / "piko", *words])
 
     def is_over():
         with connect() as client:
             assert client.request(host=HOST).status == 200
-        return not old & set(node.workers())
+        return upgrade.done() and not old & set(node.workers())
 
-    wait_until(is_over, 30 * SLOW, "the old workers' end")
+    for build in [BIN, first, BIN] if release else [BIN]:
+        old = set(node.workers())
+        with ThreadPoolExecutor() as pool:
+            upgrade = pool.submit(command, node, "upgrade", "--binary", build / "piko")
+            wait_until(is_over, 30 * SLOW, "the old workers' end")
+        assert upgrade.result()[0] == 0
     before = metric(node, STEERED)
     wait_until(lambda: is_over() and metric(node, STEERED) > before, 5 * SLOW, "a steered client")
 

@@ -38,7 +38,11 @@ final class Steering {
         guard let endpoint = ServerNames(port).likelyEndpoint(of: name), let sibling = port.agents.onlyWorker(of: endpoint),
             port.siblings.takesHellos(sibling), port.routes.known(endpoint)?.isServedHere != true
         else { return nil }
-        if budget.take(for: sibling, workers: port.routes.workerCount, now: port.context.loop.now) { return (sibling, .offered) }
+        let now = port.context.loop.now
+        // A client that goes to a frozen worker is lost with it.
+        if port.telemetry.heartbeats.isRunning(sibling, now: now), budget.take(for: sibling, workers: port.routes.workerCount, now: now) {
+            return (sibling, .offered)
+        }
         port.telemetry.count(RelayCounter.notSteered)
         return nil
     }

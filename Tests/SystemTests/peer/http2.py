@@ -67,12 +67,12 @@ class Stream:
 class Peer:
     """A client, or with `accepted` the server's end of a connection."""
 
-    def __init__(self, address=None, greeting=PREFACE + settings(), accepted=None, tls=None, timeout=20):
+    def __init__(self, address=None, greeting=PREFACE + settings(), accepted=None, tls=None, timeout=20, name="localhost"):
         self.socket = accepted or socket.create_connection(address, timeout)
         self.socket.settimeout(timeout)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if tls:
-            self.socket = tls.wrap_socket(self.socket, server_hostname="localhost")
+            self.socket = tls.wrap_socket(self.socket, server_hostname=name)
         self.reader = self.socket.makefile("rb")
         self.decoder = hpack.Decoder(max_header_list_size=1 << 22)
         self.streams = defaultdict(Stream)
