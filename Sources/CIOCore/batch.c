@@ -141,11 +141,18 @@ void cio_batch_address(cio_batch *batch, struct cio_path path, bool is_ipv6) {
     }
 }
 
+/* Most batches for a service have one datagram, which is cheaper without a message header. */
+static int send_some(int descriptor, struct mmsghdr *messages, uint32_t count) {
+    const struct msghdr *first = &messages->msg_hdr;
+    if (count > 1 || first->msg_name != NULL) return sendmmsg(descriptor, messages, count, MSG_DONTWAIT | MSG_NOSIGNAL);
+    return send(descriptor, first->msg_iov->iov_base, first->msg_iov->iov_len, MSG_DONTWAIT | MSG_NOSIGNAL) < 0 ? -1 : 1;
+}
+
 uint32_t cio_batch_send(cio_batch *batch, int descriptor) {
     uint32_t lost = 0;
     bool is_retry = false;
     for (uint32_t next = 0; next < batch->queued;) {
-        int sent = sendmmsg(descriptor, batch->out + next, batch->queued - next, MSG_DONTWAIT | MSG_NOSIGNAL);
+        int sent = send_some(descriptor, batch->out + next, batch->queued - next);
         /* A connected socket reports the ICMP error of an earlier datagram in place of sending this one. */
         is_retry = sent <= 0 && errno != EAGAIN && !is_retry;
         if (is_retry) continue;

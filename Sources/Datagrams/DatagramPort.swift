@@ -34,7 +34,7 @@ package final class DatagramPort {
         self.context = context
         isIPv6 = DatagramBatch.isIPv6(socket.raw)
         self.socket = socket
-        source = try BatchReader(context.loop, watching: self.socket.raw) { [self] in receive() }
+        source = try BatchReader(context.loop, watching: self.socket.raw, pause: BatchReader.portPause) { [self] in receive() }
     }
 
     package var limits: FlowLimits {

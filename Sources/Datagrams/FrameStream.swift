@@ -15,6 +15,7 @@ package final class FrameStream: ChannelDelegate {
     private var reader = FrameReader()
     private var received: UInt64 = 0
     private var acknowledged: UInt64 = 0
+    private var acknowledgedAt: UInt64 = 0
     /// The frame that the peer has to begin with, until it has come.
     private var expected: (kind: Frame.Kind, then: (FrameStream, UInt64) -> Void)?
     private var hasSentEnd = false
@@ -63,12 +64,12 @@ package final class FrameStream: ChannelDelegate {
     func send(_ frames: Span<UInt8>) {
         window.noteSent(frames.count, at: context.now)
         channel.write(frames)
-        acknowledge()
+        if context.now - acknowledgedAt >= SendWindow.sampleInterval { acknowledge() }
     }
 
     private func acknowledge() {
         guard received != acknowledged, channel.isWritable else { return }
-        acknowledged = received
+        (acknowledged, acknowledgedAt) = (received, context.now)
         acknowledger.cancel()
         say(.acknowledge, received)
     }
@@ -108,6 +109,7 @@ package final class FrameStream: ChannelDelegate {
         guard isValid else { return abort() }
         if received - acknowledged >= Self.acknowledgeBytes { acknowledge() }
         if received != acknowledged, !acknowledger.isScheduled { acknowledger.schedule(after: Self.acknowledgeTime) }
+        lane?.delivered()
         lane?.flush()
     }
 

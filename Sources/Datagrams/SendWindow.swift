@@ -18,6 +18,7 @@ struct SendWindow {
 
     /// Nothing is sent while an acknowledgement is this much later than the path explains.
     static let delayMax = 180 * millisecond
+    static let sampleInterval = 5 * millisecond
     private static let delayTarget = 100 * millisecond
     private static let sizes = 32_768...8_388_608
     private static let usualSize = 262_144
@@ -25,7 +26,7 @@ struct SendWindow {
     private var sent: UInt64 = 0
     private var acknowledged: UInt64 = 0
     private var size = usualSize
-    /// At most one for every 5 ms, so `delayMax` bounds their number.
+    /// At most one for every `sampleInterval`, so `delayMax` bounds their number.
     private var samples: [Sample] = []
     private var roundTrip: UInt64
     /// The shortest of the last few round trips without a queue. It lets `roundTrip` grow when the path changes.
@@ -44,7 +45,7 @@ struct SendWindow {
     func room(at now: UInt64) -> Int { delay(at: now) >= Self.delayMax ? 0 : max(0, size - inFlight) }
 
     mutating func noteSent(_ count: Int, at now: UInt64) {
-        if samples.last.map({ now >= $0.time + 5 * millisecond }) ?? true {
+        if samples.last.map({ now >= $0.time + Self.sampleInterval }) ?? true {
             samples.append(Sample(offset: sent, ahead: inFlight, time: now))
         }
         sent += UInt64(count)

@@ -17,6 +17,8 @@ package final class ServiceFlows {
 
         override func receive(_ datagram: Span<UInt8>, flow: UInt64) { service.send(datagram, flow: flow, of: self) }
 
+        override func delivered() { service.watched?.reader.readEarly() }
+
         override func close(flow: UInt64) {
             if let slot = service.table.slot(of: flow ^ secret), service.sockets[slot]?.lane === self { service.end(slot) }
         }
@@ -174,7 +176,10 @@ package final class ServiceFlows {
     private func group() throws(SystemError) -> DatagramGroup {
         if let watched { return watched.group }
         let group = try DatagramGroup()
-        watched = (group, try BatchReader(context.loop, watching: group.descriptor.raw) { [self] in receive(from: group) })
+        let reader = try BatchReader(context.loop, watching: group.descriptor.raw, pause: BatchReader.servicePause) { [self] in
+            receive(from: group)
+        }
+        watched = (group, reader)
         return group
     }
 
