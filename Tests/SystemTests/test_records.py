@@ -65,7 +65,7 @@ def test_a_node_catches_up_before_it_is_ready(start):
     assert ready(b)["records"] == 2
     assert push(b, SECRET, record("eve")) == STORED
     agree([a, b], 3, timeout=2)
-    wait_until((a.state / "peers").exists, 5 * SLOW, a.tail)
+    assert (a.state / "peers").exists()
     a.kill()
     assert push(b, SECRET, record("ada", is_ended=True)) == STORED
     # It has no address to join, and a new port.

@@ -6,6 +6,8 @@ import PikoReactor
 /// The file `peers` in `server.state_dir`: an address on each line, latest first.
 final class KnownPeers {
     private(set) var addresses: [String] = []
+    /// The latest nodes that called. A new node calls before it is ready, which may be before this node has pulled from it.
+    private(set) var callers: [String] = []
     private let folder: StateFolder
 
     private static let addressesMax = 8
@@ -22,7 +24,11 @@ final class KnownPeers {
 
     func forget() {
         if !folder.path().isEmpty { FileContents.remove(path) }
-        addresses = []
+        (addresses, callers) = ([], [])
+    }
+
+    func noteCall(from node: String) {
+        if !callers.contains(node) { callers = [node] + callers.prefix(Self.addressesMax - 1) }
     }
 
     /// Writes only when an address is new. After a failure, the next call tries again.

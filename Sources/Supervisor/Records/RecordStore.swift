@@ -34,6 +34,7 @@ final class RecordStore: ReplicaHost {
     /// Never runs inside itself: changes that it makes follow in another call.
     var changed: ([RecordKey]) -> Void = { _ in }
     var pulled: () -> Void = {}
+    var called: () -> Void = {}
     /// Whether the disk had no records when this program started.
     private(set) var startedEmpty = true
     private(set) var writes: (complete: UInt64, incomplete: UInt64, refused: UInt64) = (0, 0, 0)
@@ -56,7 +57,9 @@ final class RecordStore: ReplicaHost {
         self.calls = calls
         keyring = RecordsKeyring(in: folder, calls: calls)
         knownPeers = KnownPeers(in: folder)
-        calls.serve(Self.service) { [unowned self] request, _, reply in
+        calls.serve(Self.service) { [unowned self] request, caller, reply in
+            knownPeers.noteCall(from: caller)
+            called()
             log.refresh()
             replica.answer(request, reply: reply)
         }

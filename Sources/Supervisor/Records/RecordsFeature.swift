@@ -42,6 +42,7 @@ final class RecordsFeature: NodeFeature {
         parts.calls.cluster = cluster
         parts.calls.secrets = { [unowned self] in store.keyring.secrets(lifecycle.setup.config) }
         store.pulled = { [unowned self] in follow() }
+        store.called = { [unowned self] in rememberPeers() }
     }
 
     private var hasClusterKey: Bool { !lifecycle.setup.config.cluster.gossip.secretKeys.isEmpty }
@@ -71,7 +72,10 @@ final class RecordsFeature: NodeFeature {
         if case .membersChanged = event, started != nil { follower.schedule(after: .zero) }
     }
 
-    func recordsChanged(_ keys: [RecordKey]) { announceSoon() }
+    func recordsChanged(_ keys: [RecordKey]) {
+        rememberPeers()
+        announceSoon()
+    }
 
     private func refresh() {
         store.keyring.refresh()
@@ -112,6 +116,7 @@ final class RecordsFeature: NodeFeature {
         store.standing = standing
         if standing.progress != .catchingUp { store.holdsReadiness = false }
         if standing.progress == .catchingUp || !store.replica.isSettled { follower.schedule(after: Replica.tickInterval) }
+        rememberPeers()
         announceSoon()
     }
 
@@ -137,8 +142,13 @@ final class RecordsFeature: NodeFeature {
         guard let cluster = cluster() else { return }
         nextAnnouncement = parts.loop.now + Self.announceInterval
         cluster.digests.publish(store.peers.isEmpty ? 0 : store.map.digest, in: cluster)
-        guard !store.map.isEmpty || store.key != nil else { return }
-        knownPeers.remember(store.replica.peers.filter(\.wasPulled).compactMap { cluster.known[$0.name]?.address.text })
+    }
+
+    /// Never deferred: after a crash or a restore, a node that knew of no peers would serve stale records.
+    private func rememberPeers() {
+        guard started != nil, let cluster = cluster(), !store.map.isEmpty || store.key != nil else { return }
+        let proven = store.replica.peers.filter { $0.wasPulled || knownPeers.callers.contains($0.name) }
+        knownPeers.remember(proven.compactMap { cluster.known[$0.name]?.address.text })
     }
 
     // MARK: Commands and reports
