@@ -290,6 +290,7 @@ def test_mistakes_say_what_to_do(site, laptop, canned, tmp_path):
     for words, status, advice in [
         (["server", "check", "--domain", "localhost"], 1, "--acme.accept-terms"),
         (["server", "check", "--domain", "https://localhost"], 1, "without https://"),
+        (["server", "check", "--domain", ".".join(["a" * 58] * 4), "--acme.accept-terms"], 1, "choose a shorter"),
         (["server", "check", "--domain", "localhost", *own_certificate(), "--cluster.join", "127.0.0.1"], 1, "secret_key_files"),
         (["server", "--domain", "localhost", *own_certificate(), "--proxy.bind-addr", "127.0.0.1:0"], 1, "needs a fixed port"),
         (["server", "--domain", "localhost", *own_certificate(), "--server.state-dir", "/dev/null/x"], 1, "--server.state-dir"),

@@ -48,7 +48,11 @@ public struct DomainDefaults {
         try applyCluster(to: &config)
         applyAccess(to: &config)
         let clientHost = "\(ServerDomain.clientLabel).\(config.server.domain)"
-        if config.acme.isEnabled, !config.acme.names.contains(clientHost) { config.acme.names.append(clientHost) }
+        guard config.acme.isEnabled, !config.acme.names.contains(clientHost) else { return }
+        guard ACMEConfig.certificateName(clientHost) != nil else {
+            throw ConfigError("server.domain: no certificate can have the name \(clientHost); choose a shorter or plainer domain")
+        }
+        config.acme.names.append(clientHost)
     }
 
     private func applyPorts(to config: inout ServerConfig) {

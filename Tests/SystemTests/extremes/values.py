@@ -90,7 +90,7 @@ class Case:
 
     def __repr__(self):
         text = repr(self.value)
-        return f"{self.key.path}: {text if len(text) < 100 else f'{text[:70]}… ({len(self.value)})'}"
+        return f"{self.key.path}: {text if len(text) < 100 else f'{text[:70]}… ({len(text)})'}"
 
 
 def bound(refusal, end):
