@@ -55,7 +55,7 @@ func optimisedLibrary(_ name: String, _ dependencies: [String], path: String? = 
 let releaseLinking = Context.environment["PIKO_STATIC"] == "1" ? "-static-executable" : "-static-stdlib"
 
 /// Keeps the agent small, because it also runs on small devices.
-let agentLinking: [String] = ["-Xlinker", "--version-script=\(Context.packageDirectory)/Sources/agent-symbols.map"]
+let agentLinking: [String] = ["-Xlinker", "--icf=safe", "-Xlinker", "--version-script=\(Context.packageDirectory)/Sources/agent-symbols.map"]
 
 /// A program: its target is imported by its tests with `@testable`.
 func program(_ name: String, _ dependencies: [String], linking: [String] = []) -> Target {

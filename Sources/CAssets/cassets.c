@@ -1,4 +1,4 @@
-/* The files of the admin page and the inspector. They lie beside this file in page/, where editors and browsers can read them. */
+/* The files of the admin page. They lie beside this file in page/, where editors and browsers can read them. */
 #include "cassets.h"
 
 /* #embed is of C23; this compiler has it in every language. */
@@ -43,27 +43,6 @@ static const uint8_t icon_svg[] = {
 static const uint8_t openapi_json[] = {
 #embed "page/openapi.json"
 };
-static const uint8_t inspector_html[] = {
-#embed "page/inspector/index.html"
-};
-static const uint8_t inspector_css[] = {
-#embed "page/inspector/style.css"
-};
-static const uint8_t inspector_app_js[] = {
-#embed "page/inspector/app.js"
-};
-static const uint8_t inspector_list_js[] = {
-#embed "page/inspector/list.js"
-};
-static const uint8_t inspector_detail_js[] = {
-#embed "page/inspector/detail.js"
-};
-static const uint8_t inspector_decode_js[] = {
-#embed "page/inspector/decode.js"
-};
-static const uint8_t inspector_convert_js[] = {
-#embed "page/inspector/convert.js"
-};
 
 static const struct {
     const uint8_t *bytes;
@@ -82,13 +61,6 @@ static const struct {
     [CASSETS_STYLE_CSS] = {style_css, sizeof style_css},
     [CASSETS_ICON_SVG] = {icon_svg, sizeof icon_svg},
     [CASSETS_OPENAPI_JSON] = {openapi_json, sizeof openapi_json},
-    [CASSETS_INSPECTOR_HTML] = {inspector_html, sizeof inspector_html},
-    [CASSETS_INSPECTOR_CSS] = {inspector_css, sizeof inspector_css},
-    [CASSETS_INSPECTOR_APP_JS] = {inspector_app_js, sizeof inspector_app_js},
-    [CASSETS_INSPECTOR_LIST_JS] = {inspector_list_js, sizeof inspector_list_js},
-    [CASSETS_INSPECTOR_DETAIL_JS] = {inspector_detail_js, sizeof inspector_detail_js},
-    [CASSETS_INSPECTOR_DECODE_JS] = {inspector_decode_js, sizeof inspector_decode_js},
-    [CASSETS_INSPECTOR_CONVERT_JS] = {inspector_convert_js, sizeof inspector_convert_js},
 };
 
 size_t cassets_length(int file)

@@ -71,7 +71,7 @@ final class InspectorAPI {
             guard request.method == "GET", let file = Self.files[request.path] else {
                 throw APIError(404, "no such route; try GET /api/requests/http")
             }
-            return .file((0..<cassets_length(file.number)).map { cassets_byte(file.number, $0) }, type: file.type)
+            return .file((0..<cassets_inspector_length(file.number)).map { cassets_inspector_byte(file.number, $0) }, type: file.type)
         }
     }
 

@@ -39,4 +39,8 @@ size_t cassets_length(int file);
 /* A byte of a file; 0 when there is none at this place. */
 uint8_t cassets_byte(int file, size_t place);
 
+/* The same for the inspector's files and its icon. */
+size_t cassets_inspector_length(int file);
+uint8_t cassets_inspector_byte(int file, size_t place);
+
 #endif
