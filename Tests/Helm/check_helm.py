@@ -276,6 +276,21 @@ def check_refused(chart):
     return len(cases)
 
 
+def check_notes(chart):
+    """The notes offer no plain HTTP for a TLS port, and no Service name in place of the certificate's public name."""
+    public = {"server": {"publicUrl": "https://*.piko.example.com"}}
+    tls = {"tls": {"proxy": {"secretName": "tls"}, "nodes": {"serverName": "node.piko.example.com"}}}
+    for values, clients, has_example in [
+            ({}, "http://piko-proxy.piko:8000", True),
+            (public, "http://piko-proxy.piko:8000, and from outside https://*.piko.example.com", True),
+            (tls, "https://piko-proxy.piko:8000", False),
+            (tls | public, "https://*.piko.example.com", False),
+            ({"tls": {"upstream": {"secretName": "tls"}}}, "http://piko-proxy.piko:8000", False)]:
+        notes = chart.render(with_image(values), name="piko", namespace="piko")["piko/templates/NOTES.txt"]
+        if f"\n\nClients:  {clients}\nAgents:" not in notes or ("http://localhost:8000" in notes) != has_example:
+            report(f"NOTES.txt {values}", notes)
+
+
 def check_agent_chart(write):
     """Each document of agent-values.yaml is rendered, or refused with what it `says`."""
     texts = []
@@ -336,6 +351,7 @@ def main():
         together = Path(scratch) / "plain.yaml"
         together.write_text("---\n".join(plain[name] for name in sorted(plain) if name != "kustomization.yaml"))
         print(f"operations/kubernetes: {len(objects)} objects")
+        check_notes(chart)
         for line in key_stays.check(CHART):
             report("gossip-secret.yaml", line)
         print(f"refused.yaml: {check_refused(chart)} cases")

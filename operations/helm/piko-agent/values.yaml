@@ -3,7 +3,7 @@
 # -- How many pods run. Each one serves everything.
 replicaCount: 2
 
-# -- Replaces the name of the objects, which is the release's name by default.
+# -- Replaces the name of the objects, which is RELEASE-piko-agent by default.
 fullnameOverride: ""
 
 image:
