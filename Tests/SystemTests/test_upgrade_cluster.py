@@ -180,6 +180,7 @@ def drain_and_replace(site, node):
 @pytest.mark.parametrize("upgrade", [upgrade_in_place, drain_and_replace])
 @pytest.mark.parametrize("commit", [EARLIER[1], VERSION_0_3_0])
 def test_a_cluster_upgrades_without_losing_requests_or_usage(tmp_path, clusters, peers, real_agent, service, monkeypatch, upgrade, commit):
+    """With `direct`, a retiring worker of 0.1.0 can strand a request, which gets 504 after 30 s (docs/upgrading.md)."""
     earlier = built(commit)
     site = Site(tmp_path, clusters, peers, real_agent, service, monkeypatch)
     site.restart(earlier)

@@ -125,6 +125,18 @@ import Testing
             name: "the agent is full", events: [.arrived, .noStream(mayOpen: true)], facts: facts { $0.tunnels = 1 },
             wanted: .waitForStream),
         Row(
+            name: "data connections stay busy",
+            events: [.arrived, .noStream(mayOpen: true), .timeOver], facts: facts { $0.dataConnections = 1 }, wanted: .refuse(.timedOut)),
+        Row(
+            name: "data connections stay busy for another node", hop: .proven,
+            events: [.arrived, .noStream(mayOpen: true), .timeOver], facts: facts { $0.dataConnections = 1 }, wanted: .refuse(.backToNode)),
+        Row(
+            name: "data connections stay busy for another node, relayed", relaying: .once, hop: .proven,
+            events: [.arrived, .noStream(mayOpen: true), .timeOver], facts: facts { $0.dataConnections = 1 }, wanted: .refuse(.backToSibling)),
+        Row(
+            name: "the agent stays full for another node", hop: .proven,
+            events: [.arrived, .noStream(mayOpen: true), .timeOver], facts: facts { $0.tunnels = 1 }, wanted: .refuse(.timedOut)),
+        Row(
             name: "the agent's session is about to end", events: [.arrived, .noStream(mayOpen: false)],
             facts: facts {
                 $0.tunnels = 1

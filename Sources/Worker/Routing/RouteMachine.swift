@@ -170,6 +170,8 @@ struct RouteMachine: Sendable {
     static let moveTime = Duration.seconds(5)
     /// How long a request waits before it looks again, when what it knew turned out to be out of date.
     static let declinedTime = Duration.milliseconds(200)
+    /// How long a request from another node waits for a busy data connection at a worker without a session.
+    static let busyTime = Duration.seconds(1)
     /// A request that was declined so often waits for an agent.
     static let declinesMax = 2
 
@@ -185,6 +187,8 @@ struct RouteMachine: Sendable {
     private var stoppedAt: Instant?
     /// When the patience with an agent that went away ends.
     private var patience: Instant?
+    /// When a request that waits for a stream goes back to its sender; nil: it waits until the routing timeout.
+    private(set) var returnsAt: Instant?
     private var areNodesExhausted = false
     /// Whether an agent could not reach its service: who asks next is told so, and waits for nobody.
     private(set) var wasUnreached = false
@@ -258,6 +262,8 @@ struct RouteMachine: Sendable {
         case .questionRefused, .siblingUnreachable: return withoutAgent(facts)
         case .noStream(let mayOpen):
             ownAttempts -= 1
+            // The busy connections may carry endless responses, and the sender can try the node that has the session.
+            returnsAt = hop != .none && facts.tunnels == 0 ? returnsAt ?? facts.now + Self.busyTime : nil
             if mayOpen { return .waitForStream }
             stoppedAt = facts.now
         case .streamMayOpen, .broke, .nodeDeclined, .agentMayBeBack: isAnswered = false
@@ -275,6 +281,7 @@ struct RouteMachine: Sendable {
             if wasUnreached, facts.agent == nil { return .refuse(.unreached) }
         case .nodeUnreachable: break
         case .timeOver:
+            if state == .waitingForStream, returnsAt != nil { return withoutAgent(facts) }
             guard state == .waitingForAgent else { return .refuse(.timedOut) }
             patience = facts.now
             return withoutAgent(facts)

@@ -114,7 +114,7 @@ final class Router {
         case .sendToNode: sendToNode(client, endpoint, needs)
         case .waitForStream:
             wait(for: .stream, at: endpoint)
-            client.limitRouting()
+            if let deadline = route.machine.returnsAt { client.limitRouting(until: deadline) } else { client.limitRouting() }
         case .waitForAgent(let lostAt, let until):
             endpoint.noteLoss(at: lostAt)
             waitForAgent(client, endpoint, until: until)

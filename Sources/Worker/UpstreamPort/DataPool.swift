@@ -86,6 +86,7 @@ final class DataPool {
     private var nextGroup = 0
     private var connections: [DataUpstream] = []
     private var retirement: CallbackTimer?
+    private var wakeUp: CallbackTimer?
     private var isClosed = false
 
     /// How long the pool stays registered without a connection.
@@ -214,8 +215,15 @@ final class DataPool {
             groups[index].count -= 1
             if groups[index].count == 0 { groups.remove(at: index).limit = nil }
         }
+        if !endpoint.waiting.isEmpty { serveWaitingSoon() }
         table.connectionEnded()
         if connections.isEmpty, !isClosed { retirement?.schedule(after: Self.emptyTime) }
+    }
+
+    /// Requests may have waited for a connection that is now gone. The caller is still ending its exchange, so they go on later.
+    private func serveWaitingSoon() {
+        if wakeUp == nil { wakeUp = CallbackTimer(table.loop) { [unowned self] in endpoint.serveWaiting() } }
+        wakeUp?.schedule(after: .zero)
     }
 
     private func retireIfEmpty() {
