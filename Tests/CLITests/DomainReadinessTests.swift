@@ -24,4 +24,18 @@ import Testing
         #expect(shown == ["no address; add one", "a.test has no certificate: NXDOMAIN"])
         #expect(missing == (recordAppears < 10 ? [] : shown))
     }
+
+    @Test(arguments: [
+        (["a.test": "valid"], "a.test has its DNS records"),
+        (["a.test": "valid", "*.a.test": "valid", "*.b.a.test": "failed"], "a.test has its DNS records"),
+        (["a.test": "valid", "*.a.test": "failed"], "The server works, but its wildcard"),
+        (["a.test": "valid", "*.a.test": "ordering"], "The server works, but its wildcard"),
+        (["a.test": "failed", "*.a.test": "failed"], "Users can't reach"),
+    ])
+    func theSummaryCoversTheWildcard(states: [String: String], start: String) {
+        let rows = states.map { JSONValue(fields: ["name": .string($0.key), "state": .string($0.value)]) }
+        let missing = [DomainReadiness.lack(of: "a.test", in: JSONValue(fields: ["certificates": .array(rows)]))].compactMap(\.self)
+        #expect(SetupCommand.summary(of: "a.test", missing: missing).hasPrefix(start))
+        #expect(SetupCommand.summary(of: "a.test", missing: ["*.a.test has no address"] + missing).hasPrefix("Users can't reach"))
+    }
 }

@@ -12,6 +12,7 @@ internal import PikoJSON
 /// The checks that `piko server setup` waits for.
 enum DomainReadiness {
     private static let timeMax = Duration.seconds(45)
+    private static let noCertificate = "has no certificate"
 
     /// One check for each record. The server may be behind NAT, so any address counts.
     static func records(of domain: String) -> [Diagnosis.Check] {
@@ -53,13 +54,19 @@ enum DomainReadiness {
         }
     }
 
-    /// Nil if the domain has a certificate. One from a file is not in the list.
+    /// Whether users can already reach the server, because `missing` has only the wildcard certificate.
+    static func isOnlyWildcard(_ missing: [String], of domain: String) -> Bool {
+        missing.allSatisfy { $0.hasPrefix("*.\(domain) \(noCertificate)") }
+    }
+
+    /// Nil if the domain has its certificate, and its wildcard if the server orders one. One from a file is not in the list.
     static func lack(of domain: String, in list: JSONValue?) -> String? {
         guard let list else { return "the server does not answer; read its log" }
-        guard let row = list.items("certificates").first(where: { $0.text("name") == domain }),
-            ["failed", "ordering"].contains(row.text("state"))
-        else { return nil }
-        let error = row.text("last_error")
-        return "\(domain) has no certificate" + (error.isEmpty ? " yet" : ": \(VisibleText.escaping(error))")
+        let pending = list.items("certificates").filter { ["failed", "ordering"].contains($0.text("state")) }
+        for name in [domain, "*.\(domain)"] {
+            guard let error = pending.first(where: { $0.text("name") == name })?.text("last_error") else { continue }
+            return "\(name) \(noCertificate)" + (error.isEmpty ? " yet" : ": \(VisibleText.escaping(error))")
+        }
+        return nil
     }
 }

@@ -68,8 +68,8 @@ struct PackagedService {
         guard Self.installedConfig().map(Self.isUntouched) == true || Self.isOwnFile else {
             throw CommandFailure(
                 """
-                piko: \(Self.configPath) has your own settings, which setup would drop. Edit server.domain in it, and restart \(Self.unit). \
-                docs/debian.md shows how to permit ports 80 and 443.
+                piko: \(Self.configPath) has your own settings, which setup would drop. Write your flags into it as keys, such as \
+                server.domain, and restart \(Self.unit). docs/debian.md shows how to permit ports 80 and 443.
                 """)
         }
         self.group = group

@@ -21,8 +21,23 @@ enum SetupCommand {
         _ = Output.print(try packaged.configure(invocation))
         var service = config
         service.server.controlSocket = ControlSocketPath.system
-        let (domain, missing) = (config.server.domain, DomainReadiness.wait(for: service))
+        return summary(of: config.server.domain, missing: DomainReadiness.wait(for: service))
+    }
+
+    /// The outcome, and what to do next.
+    static func summary(of domain: String, missing: [String]) -> String {
         if missing.isEmpty { return "\(domain) has its DNS records and a certificate. Invite a user:\n  piko server invite NAME\n" }
+        if DomainReadiness.isOnlyWildcard(missing, of: domain) {
+            return """
+                The server works, but its wildcard certificate is missing:
+                  \(missing.joined(separator: "\n  "))
+                Without it, each endpoint's name appears in public certificate logs. Try again, check the result, and invite a user:
+                  piko server certificates --retry
+                  piko server certificates
+                  piko server invite NAME
+
+                """
+        }
         return """
             Users can't reach the server yet:
               \(missing.joined(separator: "\n  "))
