@@ -88,7 +88,8 @@ enum FleetCommand {
         let page = try client.devices(onPages: [InventoryPages.page(of: name)])
         let found = page.values.filter { $0.isCalled(name) && $0.matches(config, now: now) }
         guard found.count == 1 else {
-            let advice = found.isEmpty ? "no such device; see piko fleet list" : "several tenants have this device; add --tenant-id"
+            let advice =
+                found.isEmpty ? "no such device; see piko fleet list" : "several tenants have it; add --tenant-id or --without-tenant"
             throw CommandFailure("\(VisibleText.escaping(name)): \(advice)")
         }
         return found[0]

@@ -44,7 +44,7 @@ struct FleetDevice {
     func isCalled(_ name: String) -> Bool { name == key || name == facts.text("name") }
 
     func matches(_ config: FleetToolConfig, now: UInt64) -> Bool {
-        if !config.tenant.isEmpty, facts.text("tenant") != config.tenant { return false }
+        if config.isWithoutTenant || !config.tenant.isEmpty, facts.text("tenant") != config.tenant { return false }
         if !config.devices.isEmpty, !config.devices.contains(where: isCalled) { return false }
         if !config.state.isEmpty, config.state != status { return false }
         if config.expiresWithin > .zero {

@@ -34,6 +34,7 @@ struct FleetToolConfig: Configuration {
     var status = StatusConfig()
     var controlSocket = ""
     var tenant = ""
+    var isWithoutTenant = false
     var labels: [String] = []
     var devices: [String] = []
     var state = ""
@@ -51,6 +52,7 @@ struct FleetToolConfig: Configuration {
                 "server.control_socket", \.controlSocket, placeholder: "PATH",
                 "Use this control socket instead of the admin port. It needs no token. It reaches other nodes only if they share settings."),
             Setting("tenant_id", \.tenant, "Only the devices of this tenant."),
+            Setting("without_tenant", \.isWithoutTenant, "Only your own devices, which belong to no tenant."),
         ]
 
     static let selecting: [Setting<FleetToolConfig>] = [
@@ -87,5 +89,8 @@ struct FleetToolConfig: Configuration {
         return Int(text.dropLast()).flatMap { (1...100).contains($0) ? (total * $0 + 99) / 100 : nil }
     }
 
-    func validate() throws(ConfigError) { try status.validate() }
+    func validate() throws(ConfigError) {
+        try status.validate()
+        if isWithoutTenant, !tenant.isEmpty { throw ConfigError("without_tenant: can't be combined with tenant_id") }
+    }
 }

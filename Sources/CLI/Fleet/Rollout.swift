@@ -137,7 +137,7 @@ struct Rollout {
         }
         // Any tenant's device can give itself any label.
         if !config.labels.isEmpty, Set(selected.map { $0.facts.text("tenant") }).count > 1 {
-            throw CommandFailure("devices of several tenants have these labels; add --tenant-id")
+            throw CommandFailure("devices of several tenants have these labels; add --tenant-id or --without-tenant")
         }
         // A device that was forgotten meanwhile is not waited for.
         results = results.filter { $0.value.result != "offline" }
