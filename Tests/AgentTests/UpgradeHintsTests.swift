@@ -20,6 +20,8 @@ import Testing
         (429, "too many tunnels", "piko.limits", "piko.limits"), (429, "too many streams", "piko.limits", "close connections"),
         (401, "missing authorization", "connect.token_file", "connect.token_file"), (401, "expired token", "new token", "new token"),
         (401, "endpoint not permitted", "piko.endpoints", "piko.endpoints"),
+        (503, "user suspended", "resume", "resume"), (503, "tenant suspended", "resume", "resume"),
+        (403, "user suspended", "resume", "resume"), (403, "tenant suspended", "resume", "resume"),
         // The wrong scheme: ours, and Go's.
         (400, "this port speaks HTTPS: use https://...", "https:// URL", "https:// URL"),
         (400, "Client sent an HTTP request to an HTTPS server.", "https:// URL", "https:// URL"),

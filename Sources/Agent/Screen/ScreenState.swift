@@ -95,7 +95,12 @@ struct ScreenState {
         return [Fact("Link", link.url(at: listener.addresses.first ?? "https://HOST"), .strong), access]
     }
 
-    /// The address, or a command that reaches the endpoint. Without a public URL, the command assumes the default proxy port.
+    /// The default proxy port, for a server that names no public URL. Nil on port 443, where a host name selects the clients' entrance.
+    static func assumedClientURL(of server: ServerURL) -> String? {
+        server.port == 443 ? nil : ServerURL(host: server.host, port: 8000, isSecure: server.isSecure).settingText
+    }
+
+    /// The address, or a command that reaches the endpoint.
     private func address(of listener: ListenerWatch) -> Fact {
         if let url: String = listener.addresses.first { return Fact("Address", url, .strong) }
         if let host = listener.uncertifiedHosts.first?.host { return Fact("Address", "not ready (\(host))", .warning) }
@@ -106,7 +111,7 @@ struct ScreenState {
             return Fact(
                 "Try", "piko connect \(listener.endpoint) 9000\(udp)" + (profile == "default" ? "" : " --profile \(profile)"), .strong)
         }
-        let url: String = listener.clientURL ?? ServerURL(host: server.host, port: 8000, isSecure: server.isSecure).settingText
+        guard let url = listener.clientURL ?? Self.assumedClientURL(of: server) else { return Fact("Endpoint", listener.endpoint) }
         let tenant: String = connect.token.tenantID
         let command: String =
             listener.isHTTP

@@ -69,6 +69,7 @@ package enum UpgradeHints {
             proxy: "the server did not find the endpoint in the request's path: check the path of connect.url"),
         Row(400...400, ["invalid endpoint id"], "the server does not accept this endpoint name"),
         Row(400...400, "\(noUpgrades), or this port speaks TLS: try https://"),
+        Row(403...503, ["user suspended", "tenant suspended"], "ask the server's operator to resume your access"),
         Row(
             404...404,
             upstream: """
