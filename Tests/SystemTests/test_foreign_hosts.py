@@ -38,7 +38,7 @@ def test_a_foreign_host_needs_a_route_or_a_claim(site: Site, program: Any, servi
     wait_until(lambda: status("shop.example.com") == 404, DEADLINE)
 
     named = ("x-piko-endpoint", "shop")
-    for host in "shop.example.com", "SHOP.example.com.:443", "shop.notlocalhost", "shop.localhost.example.com":
+    for host in "shop.example.com", "SHOP.example.com.:443", "shop.notlocalhost", "shop.localhost.example.com", "shop.gone.localhost":
         for headers in [], [named], [("x-piko-endpoint", "")], [("x-piko-forward", "true")]:
             assert status(host, *headers) == 404, (host, headers)
     assert [status(host) for host in ("shop.localhost", "Shop.LOCALHOST.:443", "routed.example.com")] == [200] * 3

@@ -25,17 +25,17 @@ struct UsualHosts {
     /// Whether only a route or a claim may lead from the host to an endpoint. `host` has no port and no final dot. A name without a
     /// dot can't be anybody's site. Allocates nothing for the server's own names.
     func isForeign(_ host: Span<UInt8>, _ tenants: TenantTable) -> Bool {
-        for domain in domains where Self.ends(host, with: domain) {
-            if host.count == domain.count || host[host.count - domain.count - 1] == UInt8(ascii: ".") { return false }
-        }
-        for name in names where host.count == name.count && Self.ends(host, with: name) { return false }
+        if Self.includes(domains, host) || Self.includes(names, host) { return false }
         for index in host.indices where host[index] == UInt8(ascii: ".") {
-            return !tenants.hasDomain(host.extracting(droppingFirst: index + 1))
+            // Only one label may precede a domain: a deeper name may have been a removed tenant's.
+            let parent = host.extracting(droppingFirst: index + 1)
+            return !Self.includes(domains, parent) && !tenants.hasDomain(parent)
         }
         return false
     }
 
-    private static func ends(_ host: Span<UInt8>, with end: [UInt8]) -> Bool {
-        ASCII.equalIgnoringCase(host.extracting(last: end.count), end.span)
+    private static func includes(_ names: [[UInt8]], _ host: Span<UInt8>) -> Bool {
+        for name in names where ASCII.equalIgnoringCase(host, name.span) { return true }
+        return false
     }
 }
