@@ -8,6 +8,7 @@ from peer.http1 import wait_until
 from programs import SLOW
 
 PATIENCE = 60 * SLOW
+SHOWN_PER_CHECK = 10
 
 
 class Check(enum.Enum):
@@ -65,7 +66,14 @@ class Findings(list):
         return {check for check, _ in self}
 
     def report(self):
-        return "\n".join(f"{check.name} ({check.value}): {text}" for check, text in self[:20])
+        """The first findings of each check, so that a flood of one kind hides no other."""
+        lines = []
+        for check in dict.fromkeys(check for check, _ in self):
+            texts = [text for other, text in self if other == check]
+            if len(texts) > SHOWN_PER_CHECK:
+                texts[SHOWN_PER_CHECK:] = [f"and {len(texts) - SHOWN_PER_CHECK} more"]
+            lines += [f"{check.name} ({check.value}): {text}" for text in texts]
+        return "\n".join(lines)
 
 
 def check_of(error, otherwise):

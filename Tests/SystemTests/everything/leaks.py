@@ -73,15 +73,18 @@ class Leaks:
                 return f"{command_of(pid)} (pid {pid}) is left over from {program.name}"
 
     def extra_descriptors(self):
-        names, sockets = self.processes(), tcp_sockets()
-        flows = flow_sockets()
-        held = {pid: [one for one in descriptors(pid).values() if one not in flows] for pid in names}
+        names = self.processes()
+        # On a busy machine, reading the tables takes seconds, and agents replace their idle connections meanwhile.
+        # The tables describe only the sockets that were open throughout, which includes every leaked one.
+        before = {pid: descriptors(pid).items() for pid in names}
+        sockets, flows = tcp_sockets(), flow_sockets()
+        held = {pid: [one for _, one in before[pid] & descriptors(pid).items() if one not in flows] for pid in names}
         connections = {pid: [sockets[one] for one in own if one in sockets and sockets[one][2] != LISTENING] for pid, own in held.items()}
-        ends = {one[:2] for own in connections.values() for one in own}
+        ends = {sockets[one][:2] for own in before.values() for _, one in own if one in sockets and sockets[one][2] != LISTENING}
         for pid, name in names.items():
-            others = len(held[pid]) - len(connections[pid])
-            if others > self.baseline("descriptors", name, others) + SPARE_DESCRIPTORS:
-                return f"{name} holds {sorted(held[pid])}"
+            others = sorted(one for one in held[pid] if sockets.get(one) not in connections[pid])
+            if len(others) > (first := self.baseline("descriptors", name, len(others))) + SPARE_DESCRIPTORS:
+                return f"{name} holds {len(others)} descriptors beside its connections, and began with {first}: {others}"
             if stray := [one for one in connections[pid] if one[2] != ESTABLISHED or (one[1], one[0]) not in ends]:
                 return f"{name} holds connections that lead to no node or agent: {stray[:5]}"
         listeners = sum(len(agent.listeners()) for agent in self.site.agents.values())
