@@ -7,8 +7,17 @@ import threading
 class Background:
     def __init__(self):
         self.loop = asyncio.new_event_loop()
+        self.tasks = set()
+        self.loop.set_task_factory(self._kept_task)
         self.thread = threading.Thread(target=self._run, name="peers", daemon=True)
         self.thread.start()
+
+    def _kept_task(self, loop, coroutine, **options):
+        """asyncio holds tasks weakly, so the garbage collector would end one that serves a half-closed connection."""
+        task = asyncio.Task(coroutine, loop=loop, **options)
+        self.tasks.add(task)
+        task.add_done_callback(self.tasks.discard)
+        return task
 
     def _run(self):
         asyncio.set_event_loop(self.loop)
