@@ -12,7 +12,7 @@ import pytest
 
 from peer import http1
 from peer.http1 import wait_until
-from programs import BIN, SLOW, is_alive
+from programs import BIN, SLOW, Pid, is_alive, kill
 
 
 class ConfiguredAgent:
@@ -34,7 +34,14 @@ class ConfiguredAgent:
         os.rename(fresh, self.path)
 
     def signal(self, number):
-        os.kill(self.pid, number)
+        assert is_alive(self.pid), f"the agent has ended\n{self.program.tail()}"
+        kill(self.pid, number)
+
+    def successor(self, number):
+        """Remembers a process that the agent has just started, and returns its pid."""
+        self.pids.append(Pid(number))
+        self.program.adopt(self.pids[-1:])
+        return self.pids[-1]
 
     def reload(self, text=None, msg="^reloaded$"):
         """The log line with the outcome."""
@@ -57,9 +64,7 @@ class ConfiguredAgent:
         found = wait_until(lambda: self.program.logged("^handing over$|^upgrade failed", after=mark), 60 * SLOW,
                            lambda: f"an outcome of the upgrade\n{self.program.tail()}")[0]
         assert found["msg"] == "handing over", found
-        self.pid = found["pid"]
-        self.pids.append(self.pid)
-        self.program.family.add(self.pid)
+        self.pid = self.successor(found["pid"])
         self.wait_line("^took over$", after=mark)
         return old
 
@@ -72,7 +77,7 @@ class ConfiguredAgent:
     def finish(self):
         for pid in reversed(self.pids):
             if pid != self.program.pid and is_alive(pid):
-                os.kill(pid, signal.SIGTERM)
+                kill(pid, signal.SIGTERM)
                 self.wait_gone(pid)
 
 

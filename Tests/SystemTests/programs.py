@@ -55,6 +55,29 @@ def scaled(soak, normal):
 LOAD_PAUSE = scaled(0, 0.01)
 
 
+def start_time(pid):
+    """In clock ticks; None if the process has ended."""
+    try:
+        fields = Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()
+    except (FileNotFoundError, ProcessLookupError):
+        return None
+    return None if fields[0] == "Z" else int(fields[19])
+
+
+class Pid(int):
+    """A pid that is safe to remember. Its start time tells the process from a later one with the same number."""
+
+    def __init__(self, number):
+        self.started = number.started if isinstance(number, Pid) else start_time(number)
+
+
+def kill(pid, number):
+    """Like os.kill, but a `Pid` whose process has ended gets no signal, and that is no error."""
+    if is_alive(pid):
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(pid, number)
+
+
 def children_of(pid):
     """From the kernel's list for each thread (CONFIG_PROC_CHILDREN), which is much cheaper than a scan of all processes."""
     found = []
@@ -71,7 +94,7 @@ def descendants(pid):
     children = children_of(pid)
     while (again := children_of(pid)) != children:
         children = again
-    living = [child for child in children if is_alive(child)]
+    living = [child for child in map(Pid, children) if child.started is not None] if children and is_alive(pid) else []
     return living + [below for child in living for below in descendants(child)]
 
 
@@ -83,10 +106,8 @@ def command_of(pid):
 
 
 def is_alive(pid):
-    try:
-        return Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()[0] != "Z"
-    except (FileNotFoundError, ProcessLookupError):
-        return False
+    started = start_time(pid)
+    return started is not None and (not isinstance(pid, Pid) or started == pid.started)
 
 
 def resident_bytes(pid):
@@ -142,7 +163,7 @@ class Program:
         self.process = subprocess.Popen(DIES_WITH_US * is_plain + self.arguments, stdin=stdin or subprocess.DEVNULL, stdout=self.stdout_file,
                                         stderr=subprocess.PIPE, pass_fds=inherits, env={**ENVIRONMENT, **(environment or {})},
                                         preexec_fn=None if is_plain else prepare)
-        self.pid = self.process.pid
+        self.pid = Pid(self.process.pid)
         self.reader = threading.Thread(target=self._read, daemon=True)
         self.reader.start()
         Program.living.append(self)
@@ -210,8 +231,13 @@ class Program:
 
     def children(self):
         found = descendants(self.pid)
-        self.family.update(found)
+        self.adopt(found)
         return found
+
+    def adopt(self, pids):
+        """These processes must end with the program. Each replaces an earlier one that had its number."""
+        self.family.difference_update(pids)
+        self.family.update([Pid(pid) for pid in pids])
 
     def send_signal(self, number):
         self.children()
@@ -254,7 +280,7 @@ class Program:
             left = [pid for pid in left if is_alive(pid)]
         commands = [f"{pid}: {command_of(pid)}" for pid in left]
         for pid in left:
-            os.kill(pid, signal.SIGKILL)
+            kill(pid, signal.SIGKILL)
         self.reader.join(5)
         self.stdout_file.seek(0)
         assert not left, f"processes outlived {self.name}: {commands}\n{self.tail()}"

@@ -189,9 +189,7 @@ def test_reload_during_an_upgrade_reaches_the_new_process(python_server, peers, 
     assert "under way" in agent.wait_line("no effect", after=mark)["reason"]
     server.refusals.clear()
     peers.call(server.tunnel(f"{endpoint}-late"), 30 * SLOW)
-    agent.pid = agent.wait_line("^handing over$", after=mark)["pid"]
-    agent.pids.append(agent.pid)
-    agent.family.add(agent.pid)
+    agent.pid = agent.successor(agent.wait_line("^handing over$", after=mark)["pid"])
     assert agent.wait_line("^reloaded$", after=mark)["listeners_added"] == 1
     wait_until(lambda: first.session.ended, 20 * SLOW, "the end of the old tunnel")
     agent.wait_gone(agent.program.pid)
@@ -205,7 +203,7 @@ def test_sigterm_during_an_upgrade_ends_both(python_server, peers, agent_file, s
     server.refusals = [(503, "No", b"{}")] * 1000
     agent.signal(signal.SIGUSR2)
     child = agent.wait_line("new process started")["pid"]
-    agent.family.add(child)
+    agent.adopt([child])
     agent.signal(signal.SIGTERM)
     agent.wait_gone(agent.pid)
     wait_until(lambda: not is_alive(child), 20 * SLOW, "the end of the new process")
@@ -299,9 +297,7 @@ def test_crash_of_the_old_process_frees_its_place(python_server, peers, agent_fi
     first = peers.call(server.tunnel(endpoint))
     server.refusals = [(503, "No", b"{}")] * 4
     agent.signal(signal.SIGUSR2)
-    child = agent.wait_line("new process started")["pid"]
-    agent.family.add(child)
-    agent.pids.append(child)
+    child = agent.successor(agent.wait_line("new process started")["pid"])
     os.kill(agent.pid, signal.SIGKILL)
     agent.program.process.wait(10)
     agent.pid = child

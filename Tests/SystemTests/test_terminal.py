@@ -11,7 +11,7 @@ import termios
 import pytest
 
 from peer.http1 import wait_until
-from programs import BIN, ENVIRONMENT, SLOW, is_alive
+from programs import BIN, ENVIRONMENT, SLOW, Pid, is_alive, kill
 
 FLAGS = {
     "server": "server --server.workers 1 --proxy.bind-addr 127.0.0.1:0 --upstream.bind-addr 127.0.0.1:0 --admin.bind-addr 127.0.0.1:0 "
@@ -65,14 +65,13 @@ def terminal(tmp_path):
         # The program takes the place of the shell that says its number.
         made.type(f"{before} bash -c 'echo $$ >{tmp_path}/pid; exec {BIN}/piko {line} 2>{made.log}' {after}")
         made.wait_log(READY[program])
-        started.append(int((tmp_path / "pid").read_text()))
+        started.append(Pid(int((tmp_path / "pid").read_text())))
         return started[-1]
     made.start = start
     yield made
     made.close()
     for pid in started:
-        if is_alive(pid):
-            os.kill(pid, signal.SIGKILL)
+        kill(pid, signal.SIGKILL)
 
 
 @pytest.mark.parametrize("where", ["&", ""], ids=["background", "foreground"])

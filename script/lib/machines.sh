@@ -23,7 +23,7 @@ eventually() {
 install_packages mmdebstrap debian-archive-keyring systemd-container iproute2 pebble curl
 
 work=$(mktemp -d)
-children=() booted=() groups=()
+booted=() groups=()
 plain=(/usr/bin/env -i PATH=/usr/sbin:/usr/bin:/sbin:/bin HOME=/root LC_ALL=C.UTF-8 DEBIAN_FRONTEND=noninteractive)
 # inside PID COMMAND…: runs a command on a machine in $booted.
 inside() { nsenter --target "$1" --mount --uts --ipc --net --pid --cgroup -- "${plain[@]}" "${@:2}"; }
@@ -34,7 +34,8 @@ finish() {
         for pid in "${booted[@]}"; do inside "$pid" journalctl --no-pager -n 15 -o cat -u piko-server -u ssh | cut -c1-300 || true; done
         tail -n 3 "$work"/*.log | cut -c1-300 || true
     fi
-    kill "${children[@]}" 2>/dev/null || true
+    # The number of a child that has ended may belong to another process by now.
+    for pid in $(jobs -pr); do kill "$pid" 2>/dev/null || true; done
     wait
     for group in "${groups[@]}"; do find "$group" -depth -type d -exec rmdir {} + || true; done
     rm -rf --one-file-system "$work"
@@ -45,7 +46,6 @@ trap 'exit 1' INT TERM
 # background NAME COMMAND…: runs a program until the end, with its output in NAME.log.
 background() {
     "${@:2}" >"$work/$1.log" 2>&1 </dev/null &
-    children+=("$!")
 }
 
 # prepare_debian [FOLDER]: builds the packages, and bootstraps Debian unless the folder has it.

@@ -2,14 +2,13 @@
 
 import functools
 import json
-import os
 import signal
 import ssl
 from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
 
 from peer.http1 import request
-from programs import BIN, Node, Program, is_alive
+from programs import BIN, Node, Program, kill
 
 from .agents import Agent
 from .checks import PATIENCE, Check, eventually, require
@@ -172,8 +171,8 @@ class Site:
         """Kills whatever still runs, and writes the logs."""
         for number, program in enumerate(self.programs):
             if program in Program.living:
-                for pid in filter(is_alive, program.family - set(program.children())):
-                    os.kill(pid, signal.SIGKILL)  # an agent's successor, which is nobody's child
+                for pid in program.family - set(program.children()):
+                    kill(pid, signal.SIGKILL)  # an agent's successor, which is nobody's child
                 program.kill()
             (self.folder / f"{program.name}.{number}.log").write_text(program.log + "\n")
         self.services.stop()

@@ -12,21 +12,21 @@ from typing import Any
 
 from clusters import endpoints, status
 from peer.http1 import wait_until
-from programs import SLOW, certificate_folder
+from programs import SLOW, Pid, certificate_folder, kill
 
 DAY = 86_400
 
 
 @contextlib.contextmanager
 def frozen(pids: list[int]) -> Iterator[None]:
+    pids = [Pid(pid) for pid in pids]
     for pid in pids:
         os.kill(pid, signal.SIGSTOP)
     try:
         yield
     finally:
         for pid in pids:
-            with contextlib.suppress(ProcessLookupError):
-                os.kill(pid, signal.SIGCONT)
+            kill(pid, signal.SIGCONT)
 
 
 def issue(path: Path, start: int, end: int) -> None:
