@@ -2,7 +2,6 @@
 
 import contextlib
 import json
-import os
 import resource
 import signal
 import socket
@@ -19,6 +18,7 @@ from clusters import Balancer
 from peer.http1 import request, wait_until
 from peer.secure import SecureAddress
 from programs import BIN, Program
+from support.confinement import is_sanitized
 from support.domain import new_site, piko, succeeds  # noqa: F401
 from support.joined import DEADLINE, DOMAIN, JoinedCluster, joined  # noqa: F401
 from support.load import Load
@@ -308,13 +308,14 @@ def test_a_refused_join_changes_nothing(joined):  # noqa: F811
     refused("already has a node's state", "--server.state-dir", first.state)
     refused("cannot open the gossip port", "--address", first.host)
     refused("make room", preexec_fn=small_disk)
-    refused(
-        "s ahead", before=("faketime", "--exclude-monotonic", "-f", "+1h"), env={**os.environ, "ASAN_OPTIONS": "verify_asan_link_order=0"}
-    )
+    # A sanitized program hangs under faketime.
+    clocks = [] if is_sanitized() else ["+1h"]
+    for clock in clocks:
+        refused("s ahead", before=("faketime", "--exclude-monotonic", "-f", clock))
     refused("The token is used now", "--token", first.invite_node()[-1], "--proxy.tls.cert", "/nonexistent")
     new.start("join", address, "--token", token, "--address", new.host, *new.flags)
     refused("has been used")
-    assert b"\npiko_cluster_joins_refused_total 3\n" in first.ask_admin("/metrics").body
+    assert f"\npiko_cluster_joins_refused_total {2 + len(clocks)}\n".encode() in first.ask_admin("/metrics").body
     refused("does not know this token", "--token", first.invite_node()[-1], at=f"{new.host}:{cluster.gossip_port}")
 
     new.server.kill()

@@ -19,6 +19,7 @@ from peer import http1
 from peer.http1 import request, wait_until
 from programs import BIN, SLOW, command_of, resident_bytes
 from support.certificates import SecureConnection, certificates, client_context, port_tls, secure_request  # noqa: F401
+from support.confinement import is_sanitized
 from support.reload import changed, wait_for_generations
 
 pytestmark = pytest.mark.skipif(shutil.which("openssl") is None, reason="needs the openssl command")
@@ -364,6 +365,8 @@ def test_handshakes_that_stall_and_floods_hold_nobody_up(new_node, certificates,
 
 def test_idle_connections_take_little(new_node, certificates):
     """An idle connection holds no buffers of records."""
+    if is_sanitized():
+        pytest.skip("a sanitizer keeps freed memory")
     # Hundreds of handshakes may take a busy machine longer than a client usually has for its first head.
     node = new_node(workers=1, arguments=[*port_tls(certificates, "proxy"), "--proxy.http.read-header-timeout", "60s"])
     context = client_context(certificates)
