@@ -42,12 +42,8 @@ static const struct {
     [CASSETS_INSPECTOR_CONVERT_JS] = {inspector_convert_js, sizeof inspector_convert_js},
 };
 
-size_t cassets_inspector_length(int file)
-{
-    return file >= 0 && file < CASSETS_COUNT ? files[file].length : 0;
-}
+size_t cassets_inspector_length(int file) { return file >= 0 && file < CASSETS_COUNT ? files[file].length : 0; }
 
-uint8_t cassets_inspector_byte(int file, size_t place)
-{
+uint8_t cassets_inspector_byte(int file, size_t place) {
     return place < cassets_inspector_length(file) ? files[file].bytes[place] : 0;
 }
