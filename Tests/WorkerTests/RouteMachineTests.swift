@@ -132,7 +132,8 @@ import Testing
             events: [.arrived, .noStream(mayOpen: true), .timeOver], facts: facts { $0.dataConnections = 1 }, wanted: .refuse(.backToNode)),
         Row(
             name: "data connections stay busy for another node, relayed", relaying: .once, hop: .proven,
-            events: [.arrived, .noStream(mayOpen: true), .timeOver], facts: facts { $0.dataConnections = 1 }, wanted: .refuse(.backToSibling)),
+            events: [.arrived, .noStream(mayOpen: true), .timeOver], facts: facts { $0.dataConnections = 1 },
+            wanted: .refuse(.backToSibling)),
         Row(
             name: "the agent stays full for another node", hop: .proven,
             events: [.arrived, .noStream(mayOpen: true), .timeOver], facts: facts { $0.tunnels = 1 }, wanted: .refuse(.timedOut)),
