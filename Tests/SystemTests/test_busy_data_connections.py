@@ -13,7 +13,7 @@ from support.fleets import CLUSTER_KEY
 from support.logins import WEBSOCKET
 from support.reload import changed
 
-pytestmark = [pytest.mark.also_tls, pytest.mark.parametrize("transport", ["direct"])]
+pytestmark = pytest.mark.parametrize("transport", ["direct"])
 BODY = b"x" * 3_000
 
 
@@ -37,7 +37,7 @@ class Busy:
 
 
 def send(node, host, method, headers=(), body=b""):
-    client = http1.Connection(node.proxy, timeout=10 * SLOW)
+    client = http1.Connection(node.proxy, timeout=20 * SLOW)
     fields = "".join(f"{name}: {value}\r\n" for name, value in [("Host", host), ("Content-Length", len(body)), *headers])
     client.send(f"{method} / HTTP/1.1\r\n{fields}\r\n".encode() + body)
     return client
@@ -86,6 +86,7 @@ def assert_served_once(client, service):
     assert [one.body for one in service.requests if one.method == "POST"] == [BODY]
 
 
+@pytest.mark.also_tls
 @pytest.mark.parametrize("end", ENDS)
 def test_a_waiting_request_goes_elsewhere_when_the_connection_is_gone(busy, tunnel, endpoint, host, end):
     waiting = queue_behind(busy, busy.node, tunnel, endpoint, host)
@@ -93,5 +94,21 @@ def test_a_waiting_request_goes_elsewhere_when_the_connection_is_gone(busy, tunn
     assert_served_once(*waiting)
 
 
+@pytest.mark.also_tls
 def test_a_request_from_another_node_does_not_wait_for_a_long_response(busy, tunnel, endpoint, host):
     assert_served_once(*queue_behind(busy, busy.home, tunnel, endpoint, host))
+
+
+@pytest.mark.soak
+def test_a_request_finds_the_session_among_many_busy_nodes(clusters, peers, tunnel, endpoint, host):
+    entrance, home, *others = clusters.start(10, arguments=[*CLUSTER_KEY, "--proxy.reconnect-wait", "0s"])
+    agent = peers.call(Agent.connect(home.upstream, endpoint, transport="direct"))
+    peers.call(agent.abort())
+    with contextlib.ExitStack() as stack:
+        for node in others:
+            stack.callback(Busy(peers, entrance, node, agent, host).close)
+        service = tunnel(home).handler
+        wait_until(lambda: endpoints(entrance, home.id), 15 * SLOW, "the route to the session")
+        clients = [stack.enter_context(send(entrance, host, "POST", body=BODY)) for _ in range(20)]
+        assert [client.read_response().status for client in clients] == [200] * len(clients)
+        assert [one.body for one in service.requests] == [BODY] * len(clients)

@@ -42,10 +42,14 @@ struct Route {
 
 /// A request's way over other nodes.
 struct NodeRoute {
-    static let triedMax = 5
+    private static let failedMax = 5
+    /// Behind a load balancer, every node may have busy data connections, and only one has the session.
+    private static let triedMax = 32
 
     /// Nodes that were unreachable or had no agent.
     var tried: [String] = []
+    /// How many of them answered that they can't take it.
+    var declines = 0
     /// The node to which it awaits a connection, and the node that has it now.
     var waiting: PeerNode?
     var current: PeerNode?
@@ -55,4 +59,6 @@ struct NodeRoute {
     var wantsFresh = false
     /// Whether a node that has the endpoint was unreachable.
     var isUnreachable = false
+
+    var mayTryAnother: Bool { tried.count - declines < Self.failedMax && tried.count < Self.triedMax }
 }

@@ -250,7 +250,7 @@ final class Router {
     // MARK: Nodes
 
     private func sendToNode(_ client: any RouterClient, _ endpoint: Endpoint, _ needs: RouteNeeds) {
-        guard route.nodes.tried.count < NodeRoute.triedMax, let node = port.nodes.choose(endpoint.remote, avoiding: route.nodes.tried)
+        guard route.nodes.mayTryAnother, let node = port.nodes.choose(endpoint.remote, avoiding: route.nodes.tried)
         else { return advance(.nodesExhausted) }
         route.nodes.waiting = node
         port.nodes.connect(self, to: node, isRepeatable: needs.isRepeatable, isFresh: route.nodes.wantsFresh)
@@ -286,7 +286,7 @@ final class Router {
             return advance(.broke)
         }
         route.nodes.tried.append(node.id)
-        if isBroken { route.nodes.isUnreachable = true }
+        if isBroken { route.nodes.isUnreachable = true } else { route.nodes.declines += 1 }
         advance(.nodeDeclined)
     }
 
