@@ -349,6 +349,13 @@ def test_the_commands_for_tenants_work_from_another_machine(site, api, tmp_path)
     assert (refused.returncode, refused.stderr) == (1, "piko: the admin key is unknown, expired or revoked\n")
 
 
+def test_the_commands_suggest_next_steps_that_work(site, api):
+    api("PUT", "tenants/hinted", {})
+    assert f" --connect.url {site.url} --connect.tenant-id hinted\n" in piko("tenants", "token", "hinted", *site.control).stderr
+    pod = {"KUBERNETES_SERVICE_HOST": "127.0.0.1", "POD_NAME": "piko-0"}
+    assert f"run: kubectl port-forward piko-0 {api.address[1]}\n" in piko("server", "page", *site.control, environment=pod).stderr
+
+
 def test_calls_that_wait_for_the_supervisor_are_limited(new_node):
     node = new_node(workers=1)
     with contextlib.ExitStack() as stack:

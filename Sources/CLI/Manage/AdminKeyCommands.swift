@@ -50,17 +50,25 @@ enum AdminKeyCommands {
         let answer = try command.client.call(.post, "admin-keys/page", request)
         let address = AdminAddress(answer)
         let link = "\(address.url)/ui/#key=\(answer.text("key"))"
-        // The third word is the address by which this ssh session reached the machine.
-        let reached = ProgramEnvironment.variables["SSH_CONNECTION"]?.split(separator: " ").dropFirst(2).first.map(String.init)
-        let machine = reached ?? (answer.text("domain").isEmpty ? "SERVER" : answer.text("domain"))
-        let forwarding = "\(address.port):\(address.host):\(address.port)"
         let advice = address.host == "localhost" ? "" : "Then use localhost as the link's host.\n"
         return command.print(
             secret: link, of: answer.updating(fields: ["url": .string(link)]),
             """
-            On another machine, first run: ssh -N -L \(address.host.hasPrefix("[") ? "'\(forwarding)'" : forwarding) \(machine)
+            On another machine, first run: \(forwardingCommand(to: address, domain: answer.text("domain")))
             \(advice)This link may make changes \(ManageCommand.validity(answer)). Keep it private:
             """)
+    }
+
+    private static func forwardingCommand(to address: AdminAddress, domain: String) -> String {
+        let environment = ProgramEnvironment.variables
+        if environment["KUBERNETES_SERVICE_HOST"] != nil {
+            return "kubectl port-forward \(environment["POD_NAME"] ?? "POD") \(address.port)\nAdd the pod's namespace with -n."
+        }
+        // The third word is the address by which this ssh session reached the machine.
+        let reached = environment["SSH_CONNECTION"]?.split(separator: " ").dropFirst(2).first.map(String.init)
+        let machine = reached ?? (domain.isEmpty ? "SERVER" : domain)
+        let forwarding = "\(address.port):\(address.host):\(address.port)"
+        return "ssh -N -L \(address.host.hasPrefix("[") ? "'\(forwarding)'" : forwarding) \(machine)"
     }
 }
 

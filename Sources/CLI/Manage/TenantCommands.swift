@@ -115,10 +115,12 @@ enum TenantCommands {
         ])
         let answer = try command.client.call(.post, path + "/tokens", request)
         let words = prefix == nil ? "web 3000 --connect.token-file FILE" : "'{device}' 3000 --enrol.token-file FILE --state-dir device"
+        let url = answer["connect_url"]?.string ?? "URL"
         let use =
             isClient
             ? "Send it as \"x-piko-authorization: Bearer TOKEN\". Outside the tenant's domains, add \"x-piko-tenant-id: \(name)\"."
-            : "The customer saves it as FILE, and runs:\n  piko-agent agent http \(words) --connect.url URL --connect.tenant-id \(name)"
+            : "The customer saves it as FILE, and runs:\n  piko-agent agent http \(words) --connect.url \(url) --connect.tenant-id \(name)"
+                + (answer["connect_url"] == nil ? "\nURL is the address of the server's upstream port, such as https://HOST:8001." : "")
         return command.print(
             secret: answer.text("token"), of: answer,
             "This token is valid \(ManageCommand.validity(answer)), and its jti is \(answer.text("jti")).\n\(use)")

@@ -26,7 +26,7 @@ struct TenantRoutes: APIResource {
             APIRoute("DELETE", "tenants/*", action: "tenant.remove", remove),
             APIRoute("POST", "tenants/*/tokens", action: "tenant.token") { request in
                 let token = try TenantToken(try request.fields(TenantToken.fields), now: StateFolder.now)
-                request.reply(try token.issue(for: try changeable(request).config(), fleetKeys: lifecycle.setup.config.fleet.keys))
+                request.reply(try token.issue(for: try changeable(request).config(), at: lifecycle.setup.config))
             },
             APIRoute(get: "tenants/*/usage") { request in
                 guard inFile(request.name) != nil || !stored(request.name).isEmpty else { throw Self.unknown(request) }

@@ -44,10 +44,11 @@ struct TenantToken {
         claims.id = Hex.encode(Random.bytes(8))
     }
 
-    func issue(for tenant: TenantConfig, fleetKeys: [String]) throws(APIError) -> APIAnswer {
+    func issue(for tenant: TenantConfig, at server: ServerConfig) throws(APIError) -> APIAnswer {
         let body = JSONValue(fields: [
-            "token": .string(try sign(for: tenant, fleetKeys: fleetKeys)), "jti": .string(claims.id), "tenant": .string(tenant.id),
+            "token": .string(try sign(for: tenant, fleetKeys: server.fleet.keys)), "jti": .string(claims.id), "tenant": .string(tenant.id),
             "role": .string(role.rawValue), "expires": .time(claims.expiry),
+            "connect_url": server.server.domain.isEmpty ? nil : .string(InviteTerms(server, folder: "").url),
         ])
         return APIAnswer(body, status: 201, detail: "\(role.rawValue) jti \(claims.id)")
     }
