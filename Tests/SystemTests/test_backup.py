@@ -17,6 +17,7 @@ from support.domain import piko, succeeds
 from support.joined import DOMAIN, joined  # noqa: F401
 from support.load import Load
 from support.ports import free_port
+from support.terminal import Terminal
 from support.tokens import bearer, token
 
 KEY = "a key for tokens, which is long enough"
@@ -183,6 +184,23 @@ def test_a_lost_cluster_grows_again_from_the_backup_of_a_joined_node(joined, tmp
     assert admits(third, "ada", ada)
     fourth = cluster.join()
     assert admits(fourth, "ada", ada) and admits(fourth, "bob", third.invite("bob")) and fourth.get("tool").status == 403
+
+
+def test_a_backup_goes_through_a_pipe_but_not_to_a_terminal(joined, tmp_path):
+    cluster = joined(1)
+    (node,) = cluster.nodes
+    ada = node.invite("ada")
+    node.invite_node()
+    (node.state / "large").write_bytes(bytes(range(256)) * 1_024)
+    words = ["server", "backup", "-", *node.control]
+    terminal = Terminal(*words)
+    terminal.wait("^piko: a terminal would show the keys")
+    assert terminal.process.wait(20 * SLOW) == 1
+    with open("/dev/full", "wb") as full:
+        assert subprocess.run([BIN / "piko", *words], stdout=full, timeout=60 * SLOW).returncode == 1
+    (tmp_path / "piped").write_bytes(subprocess.check_output([BIN / "piko", *words], timeout=60 * SLOW))
+    node.server.kill()
+    assert admits(restored(cluster, tmp_path / "piped"), "ada", ada)
 
 
 def test_tenant_files_with_their_keys_and_variables_survive_two_restores(machine, tmp_path):

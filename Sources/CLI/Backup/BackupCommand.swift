@@ -1,5 +1,6 @@
 // `piko server backup`.
 
+import Glibc
 import PikoBase
 import PikoConfig
 import PikoHelpers
@@ -19,11 +20,15 @@ enum BackupCommand {
             Run it on any node, as root or as the server's user. Only root can include ssh users. The file holds all keys of the \
             cluster, so keep it private. It replaces an earlier backup of the same cluster, but no other file.
             """,
-        command: .serverBackup, arguments: [ArgumentSpec(name: "FILE", help: "The file to write.")], flags: ServerCommands.controlFlags,
+        command: .serverBackup, arguments: [ArgumentSpec(name: "FILE", help: "The file to write, or - for standard output.")],
+        flags: ServerCommands.controlFlags,
         examples: [ExampleSpec("piko server backup piko.backup", "Back up the server on this machine:")])
 
     static func run(_ invocation: Invocation) throws(CommandFailure) -> String {
         let path = invocation.arguments[0]
+        if path == "-", ProgramEnvironment.isTerminal(1) {
+            throw CommandFailure("piko: a terminal would show the keys and damage the backup; redirect it, and run kubectl exec without -t")
+        }
         // The server's user can write the stored settings, so root must not open the files that they name.
         var config = ServerConfig()
         config.server.controlSocket = try ConfigurationFile.reporting { () throws(ConfigError) in
@@ -50,6 +55,7 @@ enum BackupCommand {
         }
         let size = try write(archive, to: path)
         for warning in warnings { Output.complain("Warning: \(VisibleText.escaping(warning))\n") }
+        if path == "-" { return "" }
         return "Wrote \(path) (\((size + 1_023) / 1_024) KiB). It holds the server's keys, so keep it private.\n"
     }
 
@@ -58,7 +64,7 @@ enum BackupCommand {
     }
 
     private static func write(_ archive: BackupArchive, to path: String) throws(CommandFailure) -> Int {
-        if !FileAccess.isMissing(path) {
+        if path != "-", !FileAccess.isMissing(path) {
             guard let old = try? FileContents.readFile(path, bytesMax: BackupArchive.bytesMax),
                 old.isEmpty || old.starts(with: BackupArchive.mark)
             else { throw CommandFailure("piko: \(path) exists and is not a backup; choose another name") }
@@ -68,6 +74,15 @@ enum BackupCommand {
         }
         let bytes = archive.bytes
         guard bytes.count <= BackupArchive.bytesMax else { throw CommandFailure("piko: the backup would be larger than 1 GiB") }
+        if path == "-" {
+            // Descriptor 1 itself would get control characters as escapes.
+            let output = fcntl(1, F_DUPFD_CLOEXEC, 3)
+            defer { close(output) }
+            guard InheritedOutput.write(descriptor: output, bytes: bytes.span) else {
+                throw CommandFailure("piko: cannot write the whole backup to standard output; discard what arrived")
+            }
+            return bytes.count
+        }
         do throws(SystemError) {
             // The server's user may have put a link at the path.
             try FileContents.replace(path, with: bytes, followsLink: false)
