@@ -252,6 +252,11 @@ public final class AgentRegion {
         if isSent { _ = unsafe words[Word.sent].wrappingAdd(1, ordering: .relaxed) }
     }
 
+    /// The agent has had so many more turns.
+    public func addTurns(_ count: UInt64, to place: AgentPlace) {
+        if isOwn(place) { _ = unsafe words(place.slot)[Word.turns].wrappingAdd(count, ordering: .relaxed) }
+    }
+
     /// Whether another worker sent a request for the agent; it is taken by that. One that got lost on its way makes the agent the next
     /// one's, which does no harm.
     public func takeSent(_ place: AgentPlace) -> Bool {

@@ -69,7 +69,6 @@ final class AgentTable {
         _ endpoint: Endpoint, tried: [AgentPlace], isLocal: Bool, affinity: Affinity, isLinked: (UInt32) -> Bool
     ) -> ChosenAgent? {
         let agents = agents(of: endpoint)
-        running.only = agents.count == 1 ? agents[0] : nil
         guard agents.count > 1 else { return nil }
         // A mark doesn't say which request it is for, so a sticky client's agent is chosen again.
         if isLocal, let place = agents.first(where: { isHere($0, endpoint) && region.takeSent($0) }), affinity == .none,
@@ -79,7 +78,7 @@ final class AgentTable {
         }
         var refused: UInt64?
         func candidate(_ place: AgentPlace) -> AgentLoad? {
-            guard refused != place.agent, !tried.contains(place), var load = region.load(place),
+            guard refused != place.agent, !tried.contains(place), var load = running.load(place),
                 load.traits.isDisjoint(with: [.pending, .unhealthy]),
                 isHere(place, endpoint) || !isLocal && load.worker != worker && isLinked(load.worker)
             else { return nil }
@@ -106,7 +105,7 @@ final class AgentTable {
                 continue
             }
             let isHere = isHere(place, endpoint)
-            region.chosen(place, turns: choice.turns, isSent: !isHere)
+            running.chosen(place, turns: choice.turns, isSent: !isHere)
             return ChosenAgent(place: place, worker: isHere ? nil : load.worker, traits: load.traits)
         }
     }
@@ -142,7 +141,7 @@ final class AgentTable {
     /// Whether the agent's session ended because the agent had stopped answering.
     func endedSilent(_ number: UInt64, _ endpoint: Endpoint) -> Bool { region.endedSilent(endpoint.agentKey, agent: number) }
 
-    func load(_ place: AgentPlace) -> AgentLoad? { region.load(place) }
+    func load(_ place: AgentPlace) -> AgentLoad? { running.load(place) }
 
     // MARK: What agents serve
 
