@@ -63,6 +63,14 @@ def take_log(program: Program, requests: int) -> None:
     os.truncate(program.log_path, 0)
 
 
+def with_faster_haproxy(values: dict[str, list[Figures]]) -> dict[str, list[Figures]]:
+    """Limits refer to "haproxy", which is the faster version."""
+    versions = [figures for name, figures in values.items() if name.startswith("haproxy")]
+    if not versions:
+        return values
+    return {**values, "haproxy": min(versions, key=lambda version: statistics.median(one["cpu_us"] for one in version))}
+
+
 class Production:
     name = "production"
     columns = ["rate", "server_us", "agent_us", "cpu_us", "p99", "descriptors", "server_mb", "agent_mb", "agent_connections", "packets"]
@@ -179,13 +187,10 @@ class Production:
                     if not self.warm(bench, system, clients):
                         report.say(f"{system.name}: its connections were still growing after {WARM_SECONDS_MAX} s")
                 values: dict[str, list[Figures]] = {system.name: [] for system in systems}
-                for _ in range(rounds):
+                while len(values[systems[0].name]) < rounds or report.needs_more_rounds(self.name, variant, with_faster_haproxy(values)):
                     for system in systems:
                         values[system.name].append(self.measure(bench, system, clients, self.options.seconds))
-                # Limits refer to "haproxy", which is the faster version.
-                if versions := [figures for name, figures in values.items() if name.startswith("haproxy")]:
-                    values["haproxy"] = min(versions, key=lambda version: statistics.median(one["cpu_us"] for one in version))
-                report.add(self, variant, values, {})
+                report.add(self, variant, with_faster_haproxy(values), {})
         finally:
             for system in reversed(systems):
                 system.end()

@@ -8,6 +8,8 @@ import json
 import statistics
 import time
 
+from . import limits
+
 # Figure -> (heading, decimals).
 HEADINGS = {
     "rate": ("per s", 0), "gb_s": ("GB/s", 2), "server_us": ("server µs", 1), "agent_us": ("agent µs", 1), "cpu_us": ("both µs", 1),
@@ -34,8 +36,12 @@ def spread(values):
 
 
 class Report:
-    def __init__(self, machine, command, say):
+    def __init__(self, machine, command, say, thresholds=()):
         self.machine, self.command, self.say, self.results = machine, command, say, []
+        self.thresholds = [limits.for_processor(threshold, machine["processor"]) for threshold in thresholds]
+
+    def needs_more_rounds(self, scenario: str, variant: str, values: dict[str, list[dict[str, float]]]) -> bool:
+        return any(limits.is_close(one, values) for one in self.thresholds if (one["scenario"], one["variant"]) == (scenario, variant))
 
     def add(self, scenario, variant, values, failures):
         """`values`: system -> the figures of each round. `failures`: system -> why there are none."""

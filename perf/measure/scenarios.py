@@ -6,6 +6,7 @@ reported as failed there; the others go on.
 """
 
 from argparse import Namespace
+from itertools import count
 
 from . import footprint, loads, production
 from .processes import Failure
@@ -35,7 +36,9 @@ class Scenario:
         try:
             for variant in self.variants:
                 values, failures = {system.name: [] for system in systems}, {}
-                for round in range(rounds + 1):
+                for round in count():
+                    if round > rounds and not report.needs_more_rounds(self.name, variant.name, values):
+                        break
                     for system in systems:
                         if system.name in failures:
                             continue

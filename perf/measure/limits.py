@@ -1,0 +1,25 @@
+"""The limits of a baseline: which apply to this machine, and when enough rounds have been measured to judge one."""
+
+import math
+from typing import Any
+
+Threshold = dict[str, Any]
+ROUNDS_MAX = 25
+# For the sign test: about 5 % of chance results lean this far to one side.
+DEVIATIONS = 1.7
+
+
+def for_processor(threshold: Threshold, processor: str) -> Threshold:
+    """Applies `at_most_on`, whose keys are parts of processor names."""
+    for name, limit in threshold.get("at_most_on", {}).items():
+        if name in processor:
+            return {**threshold, "at_most": limit}
+    return threshold
+
+
+def is_close(threshold: Threshold, values: dict[str, list[dict[str, float]]]) -> bool:
+    """Whether chance could decide on which side of the limit the median falls. `values`: each system's figures, by round."""
+    figure, limit = threshold["figure"], threshold["at_most" if "at_most" in threshold else "at_least"]
+    pairs = zip(values.get(threshold["of"], []), values.get(threshold.get("against", ""), []), strict=False)
+    signs = [1 if ours[figure] > limit * theirs[figure] else -1 for ours, theirs in pairs]
+    return len(signs) < ROUNDS_MAX and abs(sum(signs)) < DEVIATIONS * math.sqrt(len(signs))
