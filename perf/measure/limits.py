@@ -13,7 +13,7 @@ def for_processor(threshold: Threshold, processor: str) -> Threshold:
     """Applies `at_most_on`, whose keys are parts of processor names."""
     for name, limit in threshold.get("at_most_on", {}).items():
         if name in processor:
-            return {**threshold, "at_most": limit}
+            return {**threshold, "at_most": limit, "processor": name}
     return threshold
 
 

@@ -116,6 +116,7 @@ class Report:
             passed = passed and holds
             against = f" / {threshold['against']}" if "against" in threshold else ""
             name = f"{threshold['scenario']}, {threshold['variant']}: {HEADINGS[threshold['figure']][0]} of {threshold['of']}{against}"
+            name += f" (limit for {threshold['processor']})" if "processor" in threshold else ""
             sign = "<=" if is_most else ">="
             rows.append([name, f"{value:,.2f}", f"{sign} {limit:,g}", f"{sign} {goal:,g}" if goal is not None else "",
                          "MISSED" if not holds else "holds" if reached else "holds, short of the goal"])
