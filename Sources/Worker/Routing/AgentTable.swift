@@ -71,7 +71,7 @@ final class AgentTable {
         let agents = agents(of: endpoint)
         guard agents.count > 1 else { return nil }
         // A mark doesn't say which request it is for, so a sticky client's agent is chosen again.
-        if isLocal, let place = agents.first(where: { isHere($0, endpoint) && region.takeSent($0) }), affinity == .none,
+        if isLocal, let place = agents.first(where: { hasSession($0, endpoint) && region.takeSent($0) }), affinity == .none,
             let load = region.load(place)
         {
             return ChosenAgent(place: place, worker: nil, traits: load.traits)
@@ -132,8 +132,10 @@ final class AgentTable {
 
     /// Whether this worker has the agent's session, or an idle data connection of it.
     private func isHere(_ place: AgentPlace, _ endpoint: Endpoint) -> Bool {
-        endpoint.tunnels.contains { $0.place == place } || endpoint.data?.hasIdle(of: place.agent) ?? false
+        hasSession(place, endpoint) || endpoint.data?.hasIdle(of: place.agent) ?? false
     }
+
+    private func hasSession(_ place: AgentPlace, _ endpoint: Endpoint) -> Bool { endpoint.tunnels.contains { $0.place == place } }
 
     /// The place of an agent's number.
     func place(of number: UInt64, _ endpoint: Endpoint) -> AgentPlace? { agents(of: endpoint).first { $0.agent == number } }
