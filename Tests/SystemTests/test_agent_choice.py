@@ -121,6 +121,22 @@ def test_equal_agents_get_equal_shares(new_node, replicas, endpoint, workers, wa
     assert_shared(three, REQUESTS)
 
 
+@pytest.mark.soak
+def test_no_agent_stays_busy_after_a_load(new_node, certificates, service, peers, program, endpoint):  # noqa: F811
+    node = new_node(workers=8, arguments=port_tls(certificates, "proxy", "upstream"))
+    for index in range(12):
+        replica = Replica(service, peers, f"r{index}", delay=0.01)
+        program("agent", "http", endpoint, f"127.0.0.1:{replica.port}", "--access-log.disable", "--connect.url",
+                f"https://localhost:{node.upstream[1]}", "--connect.tls.root-cas", certificates / "authority.pem").wait_log("connected")
+
+    def visit(_):
+        with SecureConnection(node.proxy, client_context(certificates)) as client:
+            return all(client.request(host="x", headers=[("x-piko-endpoint", endpoint)]).status == 200 for _ in range(150))
+    with ThreadPoolExecutor(48) as pool:
+        assert all(pool.map(visit, range(48)))
+    wait_until(lambda: [one["running"] for one in status(node, "upstream/tunnels")["tunnels"]] == [0] * 12, what="idle agents")
+
+
 def test_through_a_node_without_agents(clusters, replicas, endpoint):
     first = clusters.node()
     second = clusters.node(join=[first])
