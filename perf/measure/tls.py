@@ -38,6 +38,7 @@ class Bench:
     """Makes the systems of this file; `bench` is that of systems.py."""
 
     def __init__(self, bench):
+        self.both_builds = bench.both_builds
         self.bench, self.tools, self.service_port = bench, bench.tools, bench.service_port
         make_certificates(bench.folder)
 
