@@ -80,6 +80,8 @@ class Rig:
         wait_until(lambda: self.document(second, "/status/cluster/nodes/one")["endpoints"].keys() >= {"web", "gone", "raw"}, what="gossip of endpoints")
         self.forward = self.program(Program([BIN / "piko", "forward", "127.0.0.1:0", "raw", "--connect.url", url(second.proxy)], name="forward"))
         self.traffic()
+        # A node counts a connection when both of its sides have ended, which is after the client's close.
+        wait_until(lambda: any("piko_endpoint_connections_total{" in text for text in self.scrapes().values()), what="a counted connection")
 
     def agent(self, node, index):
         path = self.folder / f"agent-{index}.yaml"
