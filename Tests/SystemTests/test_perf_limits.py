@@ -1,4 +1,4 @@
-"""How `perf/run --check` picks a limit, and when it has enough rounds."""
+"""When `perf/run --check` has enough rounds."""
 
 import runpy
 from pathlib import Path
@@ -6,12 +6,7 @@ from pathlib import Path
 import pytest
 
 LIMITS = runpy.run_path(str(Path(__file__).parents[2] / "perf/measure/limits.py"))
-THRESHOLD = {"figure": "cpu", "of": "piko", "against": "peer", "at_most": 0.8, "at_most_on": {"Xeon": 0.9}}
-
-
-@pytest.mark.parametrize(("processor", "limit"), [("Intel(R) Xeon(R) Processor", 0.9), ("AMD EPYC", 0.8)])
-def test_a_processor_may_have_its_own_limit(processor, limit):
-    assert LIMITS["for_processor"](THRESHOLD, processor)["at_most"] == limit
+THRESHOLD = {"figure": "cpu", "of": "piko", "against": "peer", "at_most": 0.8}
 
 
 @pytest.mark.parametrize(("most", "others", "is_close"), [(2, 0, True), (3, 0, False), (4, 1, True), (6, 1, False), (13, 12, False)])

@@ -1,4 +1,4 @@
-"""The limits of a baseline: which apply to this machine, and when enough rounds have been measured to judge one."""
+"""Decides when enough rounds have been measured to judge a limit."""
 
 import math
 from typing import Any
@@ -7,14 +7,6 @@ Threshold = dict[str, Any]
 ROUNDS_MAX = 25
 # For the sign test: about 5 % of chance results lean this far to one side.
 DEVIATIONS = 1.7
-
-
-def for_processor(threshold: Threshold, processor: str) -> Threshold:
-    """Applies `at_most_on`, whose keys are parts of processor names."""
-    for name, limit in threshold.get("at_most_on", {}).items():
-        if name in processor:
-            return {**threshold, "at_most": limit, "processor": name}
-    return threshold
 
 
 def is_close(threshold: Threshold, values: dict[str, list[dict[str, float]]]) -> bool:

@@ -38,7 +38,7 @@ def spread(values):
 class Report:
     def __init__(self, machine, command, say, thresholds=()):
         self.machine, self.command, self.say, self.results = machine, command, say, []
-        self.thresholds = [limits.for_processor(threshold, machine["processor"]) for threshold in thresholds]
+        self.thresholds = thresholds
 
     def needs_more_rounds(self, scenario: str, variant: str, values: dict[str, list[dict[str, float]]]) -> bool:
         return any(limits.is_close(one, values) for one in self.thresholds if (one["scenario"], one["variant"]) == (scenario, variant))
@@ -116,7 +116,6 @@ class Report:
             passed = passed and holds
             against = f" / {threshold['against']}" if "against" in threshold else ""
             name = f"{threshold['scenario']}, {threshold['variant']}: {HEADINGS[threshold['figure']][0]} of {threshold['of']}{against}"
-            name += f" (limit for {threshold['processor']})" if "processor" in threshold else ""
             sign = "<=" if is_most else ">="
             rows.append([name, f"{value:,.2f}", f"{sign} {limit:,g}", f"{sign} {goal:,g}" if goal is not None else "",
                          "MISSED" if not holds else "holds" if reached else "holds, short of the goal"])
