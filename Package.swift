@@ -57,6 +57,10 @@ let releaseLinking = Context.environment["PIKO_STATIC"] == "1" ? "-static-execut
 /// Keeps the agent small, because it also runs on small devices.
 let agentLinking: [String] = ["-Xlinker", "--icf=safe", "-Xlinker", "--version-script=\(Context.packageDirectory)/Sources/agent-symbols.map"]
 
+/// Sends the most frequent calls to Swift's runtime to `swift_runtime.c`, in the programs that carry requests.
+let runtimeCalls = ["retain", "release", "retain_n", "release_n", "bridgeObjectRetain", "bridgeObjectRelease", "beginAccess", "endAccess"]
+let runtimeLinking = runtimeCalls.flatMap { ["-Xlinker", "--wrap=swift_\($0)", "-Xlinker", "--undefined=swift_\($0)"] }
+
 /// A program: its target is imported by its tests with `@testable`.
 func program(_ name: String, _ dependencies: [String], linking: [String] = []) -> Target {
     .executableTarget(
@@ -135,10 +139,10 @@ let package = Package(
         // Layer 4: the library for applications, and the programs.
         library("Piko", ["Tunnels", "Transport", "Reactor", "Config", "Telemetry", "Memory", "Base"]),
         program("Supervisor", ["NodeState", "Owners", "Records", "HelperJobs", "Reactor", "Gossip", "Authentication", "Crypto", "Control", "Config", "Telemetry", "Memory", "Base"]),
-        program("Worker", ["Datagrams", "HelperJobs", "CAssets", "Transport", "Reactor", "Wire", "Control", "Authentication", "Crypto", "Config", "Telemetry", "Memory", "Base"]),
+        program("Worker", ["Datagrams", "HelperJobs", "CAssets", "Transport", "Reactor", "Wire", "Control", "Authentication", "Crypto", "Config", "Telemetry", "Memory", "Base"], linking: runtimeLinking),
         library("Agent", ["Datagrams", "Fleet", "CAssets", "Tunnels", "Transport", "Authentication", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"]),
-        program("AgentEntry", ["Agent"], linking: agentLinking),
-        program("Kubernetes", ["Agent", "Tunnels", "Transport", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"], linking: agentLinking),
+        program("AgentEntry", ["Agent"], linking: agentLinking + runtimeLinking),
+        program("Kubernetes", ["Agent", "Tunnels", "Transport", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"], linking: agentLinking + runtimeLinking),
         program("CLI", ["NodeState", "Owners", "Records", "Fleet", "Helpers", "Transport", "Authentication", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"]),
         program("DemoService", ["Reactor", "Wire", "Memory", "Base"]),
 
