@@ -40,12 +40,18 @@ static void slab_link_first(struct chunk_pool *pool, struct slab *slab) {
     pool->first = slab;
 }
 
-static void slab_link_last(struct chunk_pool *pool, struct slab *slab) {
+/* Behind the slabs in use. It is still in the processor's cache, so it goes before the other empty ones. */
+static void slab_link_empty(struct chunk_pool *pool, struct slab *slab) {
     slab->next = NULL;
     slab->previous = pool->last;
-    if (pool->last != NULL) pool->last->next = slab;
+    for (uint32_t step = 0; step < SLABS_EMPTY_KEPT && slab->previous != NULL && slab->previous->used == 0; step++) {
+        slab->next = slab->previous;
+        slab->previous = slab->next->previous;
+    }
+    if (slab->previous != NULL) slab->previous->next = slab;
     else pool->first = slab;
-    pool->last = slab;
+    if (slab->next != NULL) slab->next->previous = slab;
+    else pool->last = slab;
 }
 
 static struct slab *slab_create(struct chunk_pool *pool) {
@@ -121,7 +127,7 @@ void chunk_give(struct chunk_pool *pool, struct chunk *chunk) {
         slab_destroy(pool, slab);
     } else {
         slab_unlink(pool, slab);
-        slab_link_last(pool, slab);
+        slab_link_empty(pool, slab);
     }
 }
 

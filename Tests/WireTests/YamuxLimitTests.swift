@@ -81,7 +81,7 @@ import Testing
         harness.open()
         harness.feed(yamuxFrame(1, yamuxACK, 2, 0))
         _ = harness.pass(.milliseconds(74_999))
-        #expect(harness.session.nextDeadline == harness.now + .milliseconds(1))
+        #expect(harness.session.nextDeadline() == harness.now + .milliseconds(1))
         #expect(harness.tick(after: .milliseconds(1)).error == .openTimeout)
         #expect(bytes(of: harness.session.output).suffix(12) == yamuxFrame(3, 0, 0, 2)[...])
     }
@@ -109,15 +109,15 @@ import Testing
 
     @Test func silentPeerIsFound() {
         let harness = YamuxHarness(.server)
-        #expect(harness.session.nextDeadline == Instant(nanoseconds: 0))
+        #expect(harness.session.nextDeadline() == Instant(nanoseconds: 0))
         _ = harness.tick()
-        #expect(harness.session.nextDeadline == harness.now + .seconds(30))
+        #expect(harness.session.nextDeadline() == harness.now + .seconds(30))
         #expect(harness.tick(after: .seconds(30)).error == nil)
         #expect(harness.takeOutput() == yamuxFrame(2, yamuxSYN, 0, 1))
-        #expect(harness.session.nextDeadline == harness.now + .seconds(1))
+        #expect(harness.session.nextDeadline() == harness.now + .seconds(1))
         #expect(harness.tick(after: .seconds(1)).error == nil)
         #expect(harness.silences == [harness.now])
-        #expect(harness.session.nextDeadline == harness.now + .seconds(9))
+        #expect(harness.session.nextDeadline() == harness.now + .seconds(9))
         #expect(harness.tick(after: .milliseconds(8_999)).error == nil)
         #expect(harness.tick(after: .milliseconds(1)).error == .keepAliveTimeout)
     }

@@ -273,7 +273,7 @@ private let badRows: [YamuxRow] = [
         #expect(harness.session.failure == .unknownType)
         #expect(harness.session.open(now: harness.now) == nil)
         #expect(harness.tick().error == .unknownType)
-        #expect(harness.session.nextDeadline == .never)
+        #expect(harness.session.nextDeadline() == .never)
         harness.session.reset(id)
         harness.session.goAway(.normal)
         #expect(harness.takeOutput() == [])

@@ -305,7 +305,7 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
             usedKeptConnection = true
             return proceed(with: dedicated)
         }
-        let logsIn = withHeadBytes { ConnectionLogin.isAttempted(head, $0) }
+        let logsIn = head.contains(.authorization) && withHeadBytes { ConnectionLogin.isAttempted(head, $0) }
         guard service.http2.suits(head, mayNegotiate: context.settings.isServiceSecure && service.pool.count == 0 && !logsIn) else {
             return sendOverHTTP1()
         }

@@ -29,10 +29,18 @@ struct BodyFlow: ~Copyable {
         }
     }
 
+    /// Keeps the large decoder out of the exchanges that don't need one.
+    private final class Chunks {
+        var decoder: ChunkedDecoder
+
+        init(isTolerant: Bool) { decoder = ChunkedDecoder(isTolerant: isTolerant) }
+    }
+
     var rest = Rest.done
     /// Whether its data goes out in chunks of ours.
     var sendsChunks = false
-    private var decoder: ChunkedDecoder
+    /// Set for a chunked body.
+    private let chunks: Chunks?
     /// While a pump carries the rest, what its source's pumps had taken before; nil: no pump does.
     private var pumpedBefore: UInt64?
     private var tap: ExchangeTap?
@@ -45,7 +53,7 @@ struct BodyFlow: ~Copyable {
     /// `isTolerant`: chunks of services, which are not judged as strictly as those of clients.
     init(_ framing: BodyFraming = .none, isTolerant: Bool = false, sendsChunks: Bool = true) {
         rest = Rest(framing)
-        decoder = ChunkedDecoder(isTolerant: isTolerant)
+        chunks = if case .chunked = framing { Chunks(isTolerant: isTolerant) } else { nil }
         self.sendsChunks = sendsChunks
     }
 
@@ -55,12 +63,12 @@ struct BodyFlow: ~Copyable {
         self.side = side
     }
 
-    mutating func drop(trailers filter: TrailerFilter) { decoder.filter = filter }
+    mutating func drop(trailers filter: TrailerFilter) { chunks?.decoder.filter = filter }
 
     /// Starts the same body again.
     mutating func rewind(_ framing: BodyFraming) {
         (rest, pumpedBefore) = (Rest(framing), nil)
-        decoder.reset()
+        chunks?.decoder.reset()
     }
 
     var isDone: Bool { if case .done = rest { true } else { false } }
@@ -70,6 +78,9 @@ struct BodyFlow: ~Copyable {
 
     // MARK: Through here
 
+    /// Whether the head should stay in the scratch, so that `carry` writes it together with the `count` bytes that came behind it.
+    func joinsHead(_ count: Int) -> Bool { left != nil && count > 0 && count <= Self.gatherLimit }
+
     /// Passes on what of `bytes` belongs to the body: how many of them, and how much data was in them.
     mutating func carry(
         _ bytes: Span<UInt8>, to target: Channel, scratch: inout ByteBuffer
@@ -77,7 +88,13 @@ struct BodyFlow: ~Copyable {
         switch rest {
         case .length(let left):
             let used = Int(min(left, UInt64(bytes.count)))
-            target.write(bytes.extracting(0..<used))
+            if scratch.isEmpty {
+                target.write(bytes.extracting(0..<used))
+            } else {
+                scratch.append(bytes.extracting(0..<used))
+                target.write(scratch.span)
+                scratch.removeAll()
+            }
             tap?.take(bytes.extracting(0..<used), of: side)
             take(UInt64(used), of: left)
             return (used, used)
@@ -105,13 +122,14 @@ struct BodyFlow: ~Copyable {
             take(used, of: left)
             return Int(used)
         case .chunked:
+            guard let chunks else { preconditionFailure("a chunked body has a decoder") }
             var offset = 0
             while true {
-                switch try decoder.next(bytes, at: &offset) {
+                switch try chunks.decoder.next(bytes, at: &offset) {
                 case .needMore: return offset
                 case .data(let range): tap?.take(bytes.extracting(range), of: side)
                 case .end:
-                    tap?.end(trailers: decoder.trailers.span, of: side)
+                    tap?.end(trailers: chunks.decoder.trailers.span, of: side)
                     rest = .done
                     return offset
                 }
@@ -143,11 +161,12 @@ struct BodyFlow: ~Copyable {
     private mutating func rechunk(
         _ bytes: Span<UInt8>, to target: Channel, scratch: inout ByteBuffer
     ) throws(HTTPError) -> (used: Int, data: Int) {
+        guard let chunks else { preconditionFailure("a chunked body has a decoder") }
         var offset = 0
         var data = 0
         defer { scratch.removeAll() }
         while true {
-            switch try decoder.next(bytes, at: &offset) {
+            switch try chunks.decoder.next(bytes, at: &offset) {
             case .needMore:
                 if !scratch.isEmpty { target.write(scratch.span) }
                 return (offset, data)
@@ -161,8 +180,8 @@ struct BodyFlow: ~Copyable {
                     target.write(bytes.extracting(range))
                 }
             case .end:
-                tap?.end(trailers: decoder.trailers.span, of: side)
-                if sendsChunks { ChunkedEncoder.writeEnd(trailers: decoder.trailers.span, into: &scratch) }
+                tap?.end(trailers: chunks.decoder.trailers.span, of: side)
+                if sendsChunks { ChunkedEncoder.writeEnd(trailers: chunks.decoder.trailers.span, into: &scratch) }
                 if !scratch.isEmpty { target.write(scratch.span) }
                 rest = .done
                 return (offset, data)

@@ -70,8 +70,8 @@ struct Exchange: ~Copyable {
     var keepsBody: Bool { retention == .kept }
     var holdsBody: Bool { retention == .held }
 
-    func responseTimeout(_ settings: HTTPSettings) -> Duration { ownTimeout ?? settings.responseTimeout }
+    func responseTimeout(_ context: HTTPContext) -> Duration { ownTimeout ?? context.settings.responseTimeout }
 
     /// How long the response's head may take.
-    func headTimeout(_ settings: HTTPSettings) -> Duration { isGivenUp ? settings.routingTimeout : responseTimeout(settings) }
+    func headTimeout(_ context: HTTPContext) -> Duration { isGivenUp ? context.settings.routingTimeout : responseTimeout(context) }
 }

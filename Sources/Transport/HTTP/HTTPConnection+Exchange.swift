@@ -45,7 +45,7 @@ extension HTTPConnection {
         guard state == .exchanging else { return }
         upstream.channel.resumeReading()
         if !exchange.request.isDone, !exchange.holdsBody { resumeClient() }
-        let timeout = exchange.responseTimeout(context.settings)
+        let timeout = exchange.responseTimeout(context)
         if isDoubtful {
             setTimer(after: timeout == .zero ? HTTPUpstream.doubtTime : min(HTTPUpstream.doubtTime, timeout))
         } else {
@@ -73,7 +73,7 @@ extension HTTPConnection {
 
     private func writeRequestHead(to upstream: HTTPUpstream) {
         var rewrite = RequestRewrite()
-        let settings = context.settings
+        let (settings, head) = (context.settings, head)
         rewrite.keepsAuthorization = settings.keepsAuthorization
         rewrite.keepsEndpoint = settings.keepsEndpoint
         (rewrite.keepsReplay, rewrite.routed, rewrite.edits) = (isReplay, routed, exchange.edits)
@@ -289,7 +289,7 @@ extension HTTPConnection {
             } else if upstream.head.status > 400, takeError(head, upstream) {
                 return bytes.count
             } else {
-                try beginResponse(head, upstream)
+                try beginResponse(head, upstream, bytesBehind: bytes.count - used)
             }
         }
         guard exchange.stage == .body else { return used }
@@ -344,8 +344,9 @@ extension HTTPConnection {
         return rewrite
     }
 
-    private func beginResponse(_ bytes: Span<UInt8>, _ upstream: HTTPUpstream) throws(HTTPError) {
-        let framing = try BodyFraming.response(upstream.head, to: head.method)
+    private func beginResponse(_ bytes: Span<UInt8>, _ upstream: HTTPUpstream, bytesBehind: Int) throws(HTTPError) {
+        let response = upstream.head
+        let framing = try BodyFraming.response(response, to: head.method)
         var sendsChunks = false
         var outgoing = framing
         switch framing {
@@ -363,20 +364,20 @@ extension HTTPConnection {
         }
         exchange.response = BodyFlow(framing, isTolerant: true, sendsChunks: sendsChunks)
         exchange.response.attach(exchange.tap, as: .response)
-        if !upstream.head.isGRPC { exchange.callDeadline = nil }
+        if !response.isGRPC { exchange.callDeadline = nil }
         exchange.isFramedByClose = framing == .untilClose
         exchange.stage = exchange.response.isDone ? .complete : .body
         decideOnConnection()
         forgetBody()
-        summary.status = upstream.head.status
-        summary.cause = summary.status < 400 ? nil : UpstreamVerdict.cause(upstream.head, bytes, exchange.passage)
-        willRespond(status: upstream.head.status, head: upstream.head, bytes: bytes)
-        var rewrite = responseRewrite(upstream.head, bytes)
+        summary.status = response.status
+        summary.cause = summary.status < 400 ? nil : UpstreamVerdict.cause(response, bytes, exchange.passage)
+        willRespond(status: response.status, head: response, bytes: bytes)
+        var rewrite = responseRewrite(response, bytes)
         rewrite.keepsCause = summary.cause != nil
         rewrite.framing = outgoing
         rewrite.connection = connectionMode
-        HeadWriter.writeResponse(upstream.head, bytes, rewrite: rewrite, into: &context.scratch)
-        context.flush(to: channel)
+        HeadWriter.writeResponse(response, bytes, rewrite: rewrite, into: &context.scratch)
+        if exchange.stage != .body || !exchange.response.joinsHead(bytesBehind) { context.flush(to: channel) }
         scheduleProgress()
     }
 
@@ -636,9 +637,9 @@ extension HTTPConnection {
     /// Until the response's head is due, or a body that still comes is to be judged, which is sooner.
     private func awaitHead() {
         if let deadline = exchange.callDeadline { return awaitCall(deadline) }
-        let settings = context.settings
-        let judged = exchange.request.isDone || settings.readTimeout == .zero ? nil : context.loop.now + settings.readTimeout
-        let due = exchange.responseTimeout(settings) == .zero ? nil : lastProgress + exchange.headTimeout(settings)
+        let readTimeout = context.settings.readTimeout
+        let judged = exchange.request.isDone || readTimeout == .zero ? nil : context.loop.now + readTimeout
+        let due = exchange.responseTimeout(context) == .zero ? nil : lastProgress + exchange.headTimeout(context)
         switch (judged, due) {
         case (let judged?, let due?): setTimer(at: min(judged, due))
         case (let only?, nil), (nil, let only?): setTimer(at: only)
@@ -647,10 +648,8 @@ extension HTTPConnection {
     }
 
     private var progressStep: Duration {
-        let settings = context.settings
-        if settings.readTimeout == .zero { return settings.writeTimeout }
-        if settings.writeTimeout == .zero { return settings.readTimeout }
-        return min(settings.readTimeout, settings.writeTimeout)
+        let (read, write) = (context.settings.readTimeout, context.settings.writeTimeout)
+        return read == .zero || write == .zero ? max(read, write) : min(read, write)
     }
 
     /// The deadline of a request with gRPC's content type; nil if it is no real call and keeps the usual limits. A sibling or node
@@ -693,7 +692,7 @@ extension HTTPConnection {
                 upstreamLost()
                 return
             }
-            if exchange.responseTimeout(settings) == .zero || now < lastProgress + exchange.headTimeout(settings) {
+            if exchange.responseTimeout(context) == .zero || now < lastProgress + exchange.headTimeout(context) {
                 awaitHead()
                 return
             }

@@ -98,7 +98,7 @@ open class HTTPConnection: ChannelDelegate {
     public final var stateName: String { state == .dead ? "stream" : "\(state)" }
     /// The client's address as text.
     public final var clientText: String { String(decoding: clientHost, as: UTF8.self) }
-    final var input = ByteBuffer()
+    @usableFromInline final var input = ByteBuffer()
     final var inputOffset = 0
     #if !DEBUG
         @safe @exclusivity(unchecked)
@@ -240,7 +240,7 @@ open class HTTPConnection: ChannelDelegate {
     public final var isDead: Bool { state == .dead }
 
     /// Calls `body` with the bytes of the served request's head, to which `head`'s ranges refer.
-    public final func withHeadBytes<Result, Failure: Error>(
+    @inlinable public final func withHeadBytes<Result, Failure: Error>(
         _ body: (Span<UInt8>) throws(Failure) -> Result
     ) throws(Failure) -> Result {
         try input.withSpan(0..<head.length, body)
@@ -453,6 +453,8 @@ open class HTTPConnection: ChannelDelegate {
             }
             inputOffset = head.length
             beginRequest()
+            requestArrived()
+            if let departure { departure.requestBegan() } else if inputEnded { clientEndedSide() }
         }
     }
 
@@ -474,6 +476,7 @@ open class HTTPConnection: ChannelDelegate {
     }
 
     private func beginRequest() {
+        let head = head
         if responseEdits.changesFields { responseEdits = ResponseRewrite() }
         summary = ExchangeSummary()
         summary.started = context.loop.now
@@ -489,8 +492,6 @@ open class HTTPConnection: ChannelDelegate {
             isReadPaused = true
             channel.pauseReading()
         }
-        requestArrived()
-        if let departure { departure.requestBegan() } else if inputEnded { clientEndedSide() }
     }
 
     /// The exchange is over and both its messages are whole: the next request may come.

@@ -93,7 +93,7 @@ public enum Passage: Equatable, Sendable {
 /// Shared by the HTTP connections of one loop.
 public final class HTTPContext {
     /// Roughly the size of a subclass of `HTTPConnection`, for prefetching.
-    static let connectionBytes = 1_536
+    static let connectionBytes = 1_280
 
     public let loop: Loop
     #if !DEBUG

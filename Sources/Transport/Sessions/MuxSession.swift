@@ -451,7 +451,7 @@ public final class MuxSession: ChannelDelegate {
 
     private func schedule() {
         guard !isOver else { return }
-        let deadline = yamux.nextDeadline
+        let deadline = yamux.nextDeadline()
         guard deadline != timerDeadline else { return }
         timerDeadline = deadline
         timer?.schedule(at: deadline)

@@ -17,6 +17,8 @@
 // Departures from the reference implementation, all of them towards the tolerant side: any frame of the peer's accepts a
 // stream, not only one with ACK; data after the peer's FIN is discarded (that side may swap the two when it closes while it
 // writes); anything received counts as a sign of life, not only the ping's answer; progress prolongs a half-closed stream.
+//
+// The questions that every request asks are `mutating`, although they change nothing. Swift would otherwise copy the session for each.
 
 public import PikoBase
 public import PikoMemory
@@ -173,13 +175,13 @@ public struct YamuxSession: ~Copyable {
     }
 
     /// How much data may be sent on the stream now; 0 when it is gone or our half has ended.
-    public func sendWindow(_ id: YamuxStreamID) -> Int {
+    public mutating func sendWindow(_ id: YamuxStreamID) -> Int {
         guard let slot = streams.slot(of: id), streams[slot].state.maySend else { return 0 }
         return Int(streams[slot].sendWindow)
     }
 
     /// Whether the stream's receive window holds a part of `limits.growth` that other streams may soon need.
-    public func holdsScarceWindow(_ id: YamuxStreamID) -> Bool {
+    public mutating func holdsScarceWindow(_ id: YamuxStreamID) -> Bool {
         guard let slot = streams.slot(of: id), streams[slot].grown > 0, let budget = limits.growth else { return false }
         return budget.isLow
     }
@@ -267,7 +269,7 @@ public struct YamuxSession: ~Copyable {
     // MARK: Time
 
     /// When `tick` must run next. It is enough to look after each `tick`: other calls do not move it forward.
-    public var nextDeadline: Instant {
+    public mutating func nextDeadline() -> Instant {
         if failure != nil { return .never }
         guard let pingAt else { return Instant(nanoseconds: 0) }
         var next = answerDeadline ?? min(pingAt, watchAt ?? .never)

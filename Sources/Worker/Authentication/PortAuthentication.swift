@@ -161,7 +161,7 @@ extension PortAuthentication {
         _ head: borrowing Head, _ bytes: Span<UInt8>, endpoint: [UInt8]?, _ all: Authentications
     ) throws(HTTPError) -> TokenPermission? {
         do throws(AuthenticationError) {
-            guard let permission = try permission(head, bytes, now: SystemClock.unixSeconds) else { return nil }
+            guard isEnabled, let permission = try permission(head, bytes, now: SystemClock.unixSeconds) else { return nil }
             let permits = endpoint.map { permission.endpoints.permits($0) } ?? permission.endpoints.isUnlimited
             guard permits else { throw .notPermitted }
             try all.refuseRevoked(permission)
