@@ -87,6 +87,7 @@ def describe(options):
     commit = first_line(["git", "-C", str(ROOT), "describe", "--always", "--dirty"])
     return {
         "processor": model, "processors": os.cpu_count(), "memory_gb": round(memory / 1e6, 1), "system": system, "kernel": platform.release(),
+        "congestion_control": Path("/proc/sys/net/ipv4/tcp_congestion_control").read_text().strip(),
         "load_average": os.getloadavg()[0], "commit": commit, "swift": first_line(["swift", "--version"]),
         "haproxy": first_line([find_program("haproxy"), "-v"]), "nginx": first_line([find_program("nginx"), "-v"]),
         "wrk": first_line([find_program("wrk"), "-v"]), "threads": options.threads, "rounds": options.rounds, "seconds": options.seconds,
