@@ -12,6 +12,7 @@ from pathlib import Path
 sys.path.append(str(Path(__file__).resolve().parents[2] / "Image"))
 import controller_parts  # noqa: E402
 import gateway_api  # noqa: E402
+import guide_part  # noqa: E402
 import server_parts  # noqa: E402
 from cluster import Cluster, Failure  # noqa: E402
 from enclosure import ROOT, run_enclosed, write_images  # noqa: E402
@@ -20,7 +21,7 @@ from report import bad, finish, say, step  # noqa: E402
 EARLIER = "21491d6e01c735d135744802f19a265aefe32035"
 SERVER_PROGRAMS = ["piko", "piko-supervisor", "piko-worker"]
 PARTS = {part.__name__: part for part in (
-    server_parts.installs, server_parts.updates, server_parts.manifests, server_parts.ports, gateway_api.gateways,
+    server_parts.installs, server_parts.updates, server_parts.manifests, server_parts.ports, guide_part.guide, gateway_api.gateways,
     controller_parts.services, controller_parts.ingress, controller_parts.balance,
     controller_parts.namespaces, controller_parts.many, controller_parts.faults)}
 
