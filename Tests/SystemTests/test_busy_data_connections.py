@@ -5,7 +5,7 @@ import contextlib
 import pytest
 
 from clusters import endpoints, wait_all_active
-from peer import direct, http1
+from peer import direct, http1, http2
 from peer.agent import Agent
 from peer.http1 import wait_until
 from programs import SLOW, metric
@@ -100,6 +100,7 @@ def test_a_request_from_another_node_does_not_wait_for_a_long_response(busy, tun
 
 
 @pytest.mark.soak
+@pytest.mark.also_tls
 def test_a_request_finds_the_session_among_many_busy_nodes(clusters, peers, tunnel, endpoint, host):
     entrance, home, *others = clusters.start(10, arguments=[*CLUSTER_KEY, "--proxy.reconnect-wait", "0s"])
     agent = peers.call(Agent.connect(home.upstream, endpoint, transport="direct"))
@@ -110,5 +111,10 @@ def test_a_request_finds_the_session_among_many_busy_nodes(clusters, peers, tunn
         service = tunnel(home).handler
         wait_until(lambda: endpoints(entrance, home.id), 15 * SLOW, "the route to the session")
         clients = [stack.enter_context(send(entrance, host, "POST", body=BODY)) for _ in range(20)]
+        multiplexed = stack.enter_context(http2.connect(entrance.proxy, 20 * SLOW))
+        # Without a length, a body goes on in chunks, which each new try decodes again.
+        lengths = [[], [("content-length", str(len(BODY)))]] * 10
+        streams = [multiplexed.begin(http2.head(host, "/", "POST", fields), BODY) for fields in lengths]
         assert [client.read_response().status for client in clients] == [200] * len(clients)
-        assert [one.body for one in service.requests] == [BODY] * len(clients)
+        assert [multiplexed.outcome(number).status for number in streams] == [200] * len(streams)
+        assert [one.body for one in service.requests] == [BODY] * (len(clients) + len(streams))

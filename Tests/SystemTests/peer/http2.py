@@ -8,6 +8,8 @@ from dataclasses import dataclass, field
 import hpack
 from hyperframe.frame import Frame
 
+from .secure import context_of, like
+
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 DATA, HEADERS, PRIORITY, RESET, SETTINGS, PUSH, PING, GOAWAY, WINDOW, CONTINUATION = range(10)
 END_STREAM, ACK, END_HEADERS, PADDED, PRIORITISED = 1, 1, 4, 8, 32
@@ -144,3 +146,10 @@ class Peer:
 
     def request(self, fields, body=None):
         return self.outcome(self.begin(fields, body))
+
+
+def connect(address, timeout):
+    """A client, with TLS if the address has it. It takes its own TLS settings, so that other clients keep HTTP/1.1."""
+    if tls := context_of(like(address, address)):
+        tls.set_alpn_protocols(["h2"])
+    return Peer(address, tls=tls, timeout=timeout, name=address[0])
