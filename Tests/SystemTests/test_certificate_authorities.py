@@ -110,11 +110,13 @@ def test_a_retry_finds_the_open_port_and_new_names_use_it(setup):
 
 ASK_EACH_ADDRESS = """
 import subprocess, sys
-from support.acme_ca import ask_dns
+from peer.http1 import wait_until
+from support.acme_ca import serves_zone, ask_dns
 subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
-with subprocess.Popen(sys.argv[1:], stderr=subprocess.PIPE, text=True) as server:
+with subprocess.Popen(sys.argv[1:]) as server:
     try:
-        assert any("server ready" in line for line in server.stderr)
+        # The first query arrives as soon as the port is bound, while the name server is still starting.
+        wait_until(lambda: serves_zone(("127.0.0.1", 5353), "_acme-challenge.a.test"), 60, every=0.001)
         for host in "127.0.0.1", "127.0.0.2":  # a connected socket drops answers from any other address
             assert ask_dns((host, 5353), "_acme-challenge.a.test") == (0, [])
     finally:

@@ -6,7 +6,6 @@ import os
 import re
 import signal
 import ssl
-import struct
 import subprocess
 import time
 
@@ -18,7 +17,7 @@ from clusters import status, wait_all_active
 from peer.http1 import request, wait_until
 from programs import BIN, SLOW, command_of, metric
 from support.acme import DOMAIN, failure, issued, listed, setup  # noqa: F401
-from support.acme_ca import DAY, Authority, Refusal, ask_dns, encode, key_pem, pem
+from support.acme_ca import DAY, Authority, Refusal, ask_dns, encode, key_pem, pem, serves_zone
 from support.ports import free_port
 from support.reload import changed, command, configure
 
@@ -109,14 +108,9 @@ def test_a_wildcard_from_our_own_name_server(setup):
         assert "CapEff:\t0000000000000000" in facts.read()
     os.kill(helper, signal.SIGKILL)
     node.wait_log("the name server has ended")
-
-    def answers():
-        try:
-            return ask_dns(address, f"_acme-challenge.{DOMAIN}", 2, True)[1]
-        except (OSError, struct.error):
-            return False
-
-    wait_until(answers, 30 * SLOW, node.tail, 0.1)
+    wait_until(lambda: helper not in node.children(), 30 * SLOW)
+    wait_until(lambda: serves_zone(address, f"_acme-challenge.{DOMAIN}"), 30 * SLOW, node.tail, 0.001)
+    assert ask_dns(address, f"_acme-challenge.{DOMAIN}", 2, True)[1]
 
 
 def test_a_wildcard_from_a_hook(setup, tmp_path):

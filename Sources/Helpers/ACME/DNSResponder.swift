@@ -20,15 +20,18 @@ final class DNSResponder: ListenerDelegate {
     fileprivate static let queryBytesMax = 4_096
 
     static func run(_ supervisor: HelperLine) throws(SystemError) -> Int32 {
+        // Queries wait in the sockets until the zones are here. They would otherwise be refused.
+        var next = supervisor.next()
         let responder = DNSResponder()
         let socket = try DatagramSocket(supervisor.loop, adopting: OwnedDescriptor(4), bytesMax: queryBytesMax)
         socket.delegate = DNSDatagrams(responder)
         let listener = try Listener(supervisor.loop, adopting: OwnedDescriptor(5), delegate: responder)
         if ProgramEnvironment.variables[ACMEHelper.unfilteredVariable] == nil { _ = try Confinement.filterSystemCalls() }
-        while let message = supervisor.next() {
+        while let message = next {
             let records = ChallengeRecords(message)
             responder.zones = ChallengeZones(records.values, server: records.server)
             supervisor.send(.object([]))
+            next = supervisor.next()
         }
         socket.close()
         listener.close()

@@ -66,6 +66,15 @@ def ask_dns(address, name, kind=TXT, tcp=False):
     return answer[3] & 15, records
 
 
+def serves_zone(address, name):
+    """False while the port is closed. Once it is open, a refusal fails the test."""
+    try:
+        assert ask_dns(address, name)[0] == 0, f"the name server refuses {name}"
+    except ConnectionRefusedError:
+        return False
+    return True
+
+
 class Refusal(Exception):
     def __init__(self, kind, detail, status=400, headers=None):
         self.document = {"type": f"urn:ietf:params:acme:error:{kind}", "detail": detail}

@@ -105,8 +105,8 @@ final class CertificateKeeper {
         let isOtherKind = config.acme.storage.isEmpty != (cache?.storage is ReplicatedStorage)
         let isNew = isOtherKind || root != cache?.storage.root || config.acme.directory != cache?.storage.directory
         if isNew { open(root) }
-        solver.dns.listen(at: config.acme.dnsAddress, isFiltered: config.server.isFiltered)
         solver.configure(zones: names.zones, server: Wildcard.base(of: names.main))
+        solver.dns.listen(at: config.acme.dnsAddress, isFiltered: config.server.isFiltered)
         guard let cache else { return }
         cache.schedule.rules = names
         feed.send(isNew ? allItems : [.init(kind: .main, name: names.main)])
