@@ -14,6 +14,12 @@ import Testing
         }
     }
 
+    @Test func countsBecomeAtomicBeforeAThreadStarts() throws {
+        let file = try #require(Tree.c.first { $0.path == "Sources/CIOCore/process.c" })
+        let before = file.lines.prefix { !$0.contains("pthread_create(") }.suffix(5)
+        #expect(before.contains("    swift_runtime_expect_threads();"))
+    }
+
     /// The resolver's threads run only C.
     @Test func theCoreStartsThreadsInTwoPlaces() {
         let starters = Tree.c.filter { $0.lines.contains { $0.contains("pthread_create(") } }
