@@ -378,6 +378,20 @@ class Node(Program):
     def workers(self):
         return [pid for pid in self.children() if "piko-worker" in command_of(pid)]
 
+    def wait_replaced(self, victims, workers):
+        """Waits until the victims are gone and there are so many workers. A killed worker stays in the list for a moment."""
+        def replaced():
+            found = self.workers()
+            return len(found) == workers and not set(found) & set(victims)
+        wait_until(replaced, 20 * SLOW, lambda: f"{workers} workers without {victims}: {self.tail()}")
+
+    def kill_workers(self):
+        """Kills every worker, and waits until all are replaced."""
+        victims = self.workers()
+        for victim in victims:
+            os.kill(victim, signal.SIGKILL)
+        self.wait_replaced(victims, len(victims))
+
     def processes(self):
         return [self.pid] + self.workers()
 

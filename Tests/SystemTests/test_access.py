@@ -252,8 +252,6 @@ def test_limit_connections_of_an_address(new_node, tunnel, host, port, transport
 
 def test_limit_connections_of_an_address_over_moves_crashes_and_reloads(new_node, tunnel, host):
     """Connections move to the worker that has their tunnel, and to new generations; those of a worker that dies are over."""
-    import os
-    import signal
     config = "proxy:\n  limits:\n    max_connections_per_ip: 4\n"
     node = new_node(config=config, workers=3)
     recording(tunnel, node)
@@ -267,12 +265,10 @@ def test_limit_connections_of_an_address_over_moves_crashes_and_reloads(new_node
         assert client.request(host=host).status == 200
     wait_until(lambda: len(node.workers()) == 3, 20 * SLOW)
     assert refused(node.proxy, "127.0.0.5")
-    for worker in node.workers():
-        os.kill(worker, signal.SIGKILL)
+    node.kill_workers()
     for client in clients:
         assert client.ends(10 * SLOW)
         client.close()
-    wait_until(lambda: len(node.workers()) == 3, 20 * SLOW)
     for _ in range(4):
         assert not refused(node.proxy, "127.0.0.5", b"GET / HTTP/1.1\r\nHost: nobody.example.com\r\nConnection: close\r\n\r\n")
 

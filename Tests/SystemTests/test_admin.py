@@ -151,7 +151,7 @@ def test_counters_outlive_a_worker(new_node, tunnel, host):
     wait_until(lambda: total() == 20, what="20 requests counted")
     for pid in node.workers():
         os.kill(pid, signal.SIGKILL)
-        wait_until(lambda: pid not in node.workers() and len(node.workers()) == 2, what="a new worker")
+        node.wait_replaced([pid], 2)
         wait_until(lambda: total() == 20, 10, lambda: f"still 20: {total()}")
     wait_until(lambda: metrics(node).get("piko_upstreams_connected_upstreams") == 0, what="the gauge follows")
 

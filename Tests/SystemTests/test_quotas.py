@@ -354,7 +354,7 @@ def test_quotas_after_a_worker_was_killed(new_node, peers, endpoint):
     assert len(clients) == 6
     victim = node.workers()[0]
     os.kill(victim, signal.SIGKILL)
-    wait_until(lambda: victim not in node.workers() and len(node.workers()) == 2, 10 * SLOW, "two workers again")
+    node.wait_replaced([victim], 2)
     wait_until(lambda: metric(node, "piko_workers_ready") == 2, 10 * SLOW, "both serve")
     alive = [client for client in clients if echoes(client)]
     left = sum(not agent.session.ended for agent in mine)
@@ -365,9 +365,7 @@ def test_quotas_after_a_worker_was_killed(new_node, peers, endpoint):
     assert len(alive) + len(more) == 6 and all(echoes(client) for client in more)
     for client in [*alive, *more]:
         client.close()
-    for pid in node.workers():
-        os.kill(pid, signal.SIGKILL)
-    wait_until(lambda: len(node.workers()) == 2 and node.workers()[0] != victim, 10 * SLOW, "two workers again")
+    node.kill_workers()
     for agent in mine:
         peers.call(agent.abort())
 

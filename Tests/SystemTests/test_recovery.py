@@ -57,7 +57,7 @@ def test_one_worker_of_four_under_load(new_node, real_agent, service, endpoint):
     victim = node.workers()[1]
     killed, killed_since_boot = time.monotonic(), time.clock_gettime(time.CLOCK_BOOTTIME)
     os.kill(victim, signal.SIGKILL)
-    wait_until(lambda: victim not in node.workers() and len(node.workers()) == 4, 20 * SLOW, "four workers again")
+    node.wait_replaced([victim], 4)
     # The kernel's time, because this thread competes with the load and sees the new worker late.
     assert max(map(started_at, node.workers())) - killed_since_boot < 1.0 * max(1, SLOW) + 0.5
     wait_until(lambda: len(endpoints(node)) == 8 and min(endpoints(node).values()) == 1, 20 * SLOW, lambda: f"all agents back: {endpoints(node)}")
@@ -83,9 +83,7 @@ def test_every_worker_in_turn(new_node, real_agent, service, endpoint, host):
     real_agent(node.upstream, "http", endpoint, service().port)
     before = node.descriptor_counts()
     for _ in range(scaled(20, 4)):
-        for victim in node.workers():
-            os.kill(victim, signal.SIGKILL)
-        wait_until(lambda: len(node.workers()) == 2, 10 * SLOW, "two workers")
+        node.kill_workers()
 
         def answered():
             try:

@@ -407,4 +407,4 @@ def test_workers_that_end_in_the_middle_of_an_upgrade(new_node):
             os.kill(victim, signal.SIGKILL)
         upgrade.join(60 * SLOW)
         assert not upgrade.is_alive()
-        wait_until(lambda: victim not in node.workers() and len(node.workers()) == 2, 20 * SLOW, what="both workers again")
+        node.wait_replaced([victim], 2)

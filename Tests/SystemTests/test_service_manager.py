@@ -88,5 +88,5 @@ def test_a_worker_that_hangs_is_replaced(new_node, real_agent, service, endpoint
     os.kill(hung, signal.SIGSTOP)
     line = node.wait_log("worker does not answer", timeout=40)
     assert line["pid"] == hung and line["process_state"] == "T"
-    wait_until(lambda: len(node.workers()) == 2 and hung not in node.workers(), 20 * SLOW, what="another worker")
+    node.wait_replaced([hung], 2)
     wait_until(lambda: request(node.proxy, host=host).status == 200, 20 * SLOW, what="an answer")

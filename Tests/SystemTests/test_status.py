@@ -1,9 +1,7 @@
 """What a node tells of itself: its numbers, tunnels, traffic and loops, and that what was counted outlives workers and programs."""
 
 import json
-import os
 import re
-import signal
 import subprocess
 
 import pytest
@@ -80,10 +78,7 @@ def test_what_is_counted_outlives_its_process(new_node, real_agent, service, pro
         moved = asked(node, "/status/upstream/tunnels")["tunnels"][0]
         assert [moved[name] for name in ("agent_addr", "agent", "since")] == [tunnel[name] for name in ("agent_addr", "agent", "since")]
         check()
-    victims = node.workers()
-    for victim in victims:
-        os.kill(victim, signal.SIGKILL)
-    wait_until(lambda: len(node.workers()) == 2 and not set(victims) & set(node.workers()), 20 * SLOW, "new workers")
+    node.kill_workers()
     wait_until(lambda: request(node.admin, target="/ready", host="admin").status == 200, 20 * SLOW, "ready")
     after = check()
     assert after["process_cpu_seconds_total"] >= before["process_cpu_seconds_total"]

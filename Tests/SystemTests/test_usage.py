@@ -1,8 +1,6 @@
 """The totals of tenants: they equal what clients sent and got, over reloads, upgrades, restarts and killed workers."""
 
 import json
-import os
-import signal
 import subprocess
 from pathlib import Path
 
@@ -63,10 +61,9 @@ def test_running_transfers_are_counted(new_node, tunnel, peers, endpoint, agent,
         client.send("z" * 50_000)
         assert client.read_exactly(50_000) == b"z" * 50_000
     wait_until(lambda: (of_acme(node)["bytes_in"], of_acme(node)["bytes_out"]) == (150_000, 150_000), 20 * SLOW, lambda: of_acme(node), 0.5)
-    for pid in node.workers():
-        os.kill(pid, signal.SIGKILL)
+    node.kill_workers()
     assert client.ends(within=10 * SLOW)
-    wait_until(lambda: len(node.workers()) == 1 and of_acme(node)["bytes_out"] == 150_000, 20 * SLOW, lambda: of_acme(node))
+    wait_until(lambda: of_acme(node)["bytes_out"] == 150_000, 20 * SLOW, lambda: of_acme(node))
 
 
 @pytest.mark.parametrize("transport", ["direct"])
