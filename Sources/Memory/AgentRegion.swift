@@ -243,13 +243,14 @@ public final class AgentRegion {
 
     // MARK: What it serves
 
-    /// It is the agent's turn: before another worker has counted the request, others are chosen. `isSent`: the request goes to the agent's
-    /// worker, which finds out by `takeSent` whom it is for.
-    public func chosen(_ place: AgentPlace, turns: UInt64, isSent: Bool = false) {
-        guard isOwn(place) else { return }
-        let words = unsafe words(place.slot)
-        unsafe words[Word.turns].store(turns, ordering: .relaxed)
-        if isSent { _ = unsafe words[Word.sent].wrappingAdd(1, ordering: .relaxed) }
+    /// It is the agent's turn: before another worker has counted the request, others are chosen.
+    public func chosen(_ place: AgentPlace, turns: UInt64) {
+        if isOwn(place) { unsafe words(place.slot)[Word.turns].store(turns, ordering: .relaxed) }
+    }
+
+    /// So many requests go to the agent's worker, which finds out by `takeSent` whom they are for.
+    public func addSent(_ count: UInt64, to place: AgentPlace) {
+        if isOwn(place) { _ = unsafe words(place.slot)[Word.sent].wrappingAdd(count, ordering: .relaxed) }
     }
 
     /// The agent has had so many more turns.

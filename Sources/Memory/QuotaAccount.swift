@@ -39,6 +39,9 @@ public struct QuotaHold: Sendable {
 public final class QuotaAccount {
     private let region: QuotaRegion
     private let slab: Int
+    private var reserve = QuotaReserve()
+    /// Asks for a call of `settle` after that time. Without it, the account keeps no reserve.
+    public var settleLater: ((Duration) -> Void)?
 
     init(_ region: QuotaRegion, slab: Int) {
         self.region = region
@@ -76,6 +79,30 @@ public final class QuotaAccount {
         hold = QuotaHold()
     }
 
+    // MARK: The reserve
+
+    /// Gives back what was drawn for busy subjects and not used.
+    public func settle() {
+        for entry in reserve.removeAll() {
+            if entry.time > 0 { refund(entry.time, entry.slot, entry.key) }
+            if entry.streams > 0 { closeStreams(entry.slot, entry.streams) }
+        }
+    }
+
+    private func growReserve(_ body: (inout QuotaReserve) -> Void) {
+        guard let settleLater else { return }
+        let wasEmpty = reserve.isEmpty
+        body(&reserve)
+        if wasEmpty, !reserve.isEmpty { settleLater(.nanoseconds(QuotaReserve.period)) }
+    }
+
+    private func chargeInAdvance(_ slot: Int, _ key: UInt64, cost: UInt64, ahead: UInt64, now: UInt64) {
+        growReserve { reserve in
+            let advance = reserve.charged(slot, key, cost: cost, ahead: ahead, now: now)
+            if advance > 0 { region.arrival(slot) { word in _ = word.wrappingAdd(advance, ordering: .sequentiallyConsistent) } }
+        }
+    }
+
     // MARK: Bytes
 
     /// The furthest that a subject's transfers can be ahead of its rate.
@@ -87,6 +114,7 @@ public final class QuotaAccount {
         guard rate > 0, let slot = region.slot(for: subject.key, slab: slab, now: now) else { return 0 }
         let cost = bytes.multipliedReportingOverflow(by: 1_000_000_000)
         let time = cost.overflow ? Self.aheadMax : cost.partialValue / UInt64(rate)
+        if bytes > 0, reserve.takeTime(time, slot, subject.key) { return 0 }
         let next = region.arrival(slot) { word in
             var arrival = word.load(ordering: .relaxed)
             while true {
@@ -99,6 +127,7 @@ public final class QuotaAccount {
                 arrival = found
             }
         }
+        if bytes > 0 { chargeInAdvance(slot, subject.key, cost: time, ahead: next - now, now: now) }
         return next - now > 1_000_000_000 ? next - now - 1_000_000_000 : 0
     }
 
@@ -121,11 +150,11 @@ public final class QuotaAccount {
     private func draw(_ quota: Quota, _ slot: Int, _ now: UInt64) throws(QuotaRefusal) -> QuotaHold.Part? {
         var part = QuotaHold.Part(slot: slot, key: quota.subject.key)
         if let limit = quota.limits.streams {
-            guard try openStream(slot, part.key, UInt64(limit)) else { return nil }
+            guard try openStream(slot, part.key, limit, now) else { return nil }
             part.hasStream = true
         }
         guard let limit = quota.limits.requestRate, let rate = RequestRate(perSecond: limit) else { return part }
-        guard charge(rate, slot, now) else {
+        guard charge(rate, slot, part.key, now) else {
             giveBack(part, false)
             throw .requests
         }
@@ -136,52 +165,64 @@ public final class QuotaAccount {
     }
 
     /// Counts a stream; false: the slot is another subject's now.
-    private func openStream(_ slot: Int, _ key: UInt64, _ limit: UInt64) throws(QuotaRefusal) -> Bool {
+    private func openStream(_ slot: Int, _ key: UInt64, _ limit: UInt32, _ now: UInt64) throws(QuotaRefusal) -> Bool {
+        if reserve.takeStream(slot, key, limit: limit) { return true }
         for _ in 0..<Self.triesMax {
+            // A flood of refused requests only reads.
+            if region.openStreams(slot) >= limit, region.key(slot) == key { throw .streams }
             region.setOpen(slot, slab, region.open(slot, slab) &+ 1)
             guard region.key(slot) == key else {
-                closeStream(slot)
+                closeStreams(slot, 1)
                 return false
             }
-            if region.openStreams(slot) <= limit { return true }
-            closeStream(slot)
-            // Others may have tried at the same time, and stepped back as well.
-            if region.openStreams(slot) >= limit { throw .streams }
+            let open = region.openStreams(slot)
+            if open <= limit {
+                growReserve { $0.opened(slot, key, open: open, limit: limit, now: now) }
+                return true
+            }
+            // Others may have tried at the same time, and step back as well.
+            closeStreams(slot, 1)
         }
         throw .streams
     }
 
-    private func closeStream(_ slot: Int) {
+    private func closeStreams(_ slot: Int, _ closed: UInt32) {
         let count = region.open(slot, slab)
-        if count > 0 { region.setOpen(slot, slab, count - 1) }
+        if count > 0 { region.setOpen(slot, slab, count - min(count, closed)) }
     }
 
     /// Charges one request; false: it comes too early.
-    private func charge(_ rate: RequestRate, _ slot: Int, _ now: UInt64) -> Bool {
-        region.arrival(slot) { word in
+    private func charge(_ rate: RequestRate, _ slot: Int, _ key: UInt64, _ now: UInt64) -> Bool {
+        if reserve.takeTime(rate.interval, slot, key) { return true }
+        let next = region.arrival(slot) { word -> UInt64? in
             var arrival = word.load(ordering: .relaxed)
             while let next = rate.next(after: arrival, now: now) {
                 let (isDone, found) = word.compareExchange(expected: arrival, desired: next, ordering: .sequentiallyConsistent)
-                if isDone { return true }
+                if isDone { return next }
                 arrival = found
             }
-            return false
+            return nil
         }
+        guard let next else { return false }
+        chargeInAdvance(slot, key, cost: rate.interval, ahead: next - now, now: now)
+        return true
     }
 
     private func giveBack(_ part: QuotaHold.Part, _ withRate: Bool) {
         // While the stream is counted, the slot stays the subject's.
-        if withRate, part.interval > 0, region.key(part.slot) == part.key {
-            region.arrival(part.slot) { word in
-                var arrival = word.load(ordering: .relaxed)
-                while arrival >= part.interval {
-                    let (isDone, found) = word.compareExchange(
-                        expected: arrival, desired: arrival - part.interval, ordering: .sequentiallyConsistent)
-                    if isDone { return }
-                    arrival = found
-                }
+        if withRate, part.interval > 0, !reserve.keepTime(part.interval, part.slot, part.key) { refund(part.interval, part.slot, part.key) }
+        if part.hasStream, !reserve.keepStream(part.slot, part.key) { closeStreams(part.slot, 1) }
+    }
+
+    private func refund(_ time: UInt64, _ slot: Int, _ key: UInt64) {
+        guard region.key(slot) == key else { return }
+        region.arrival(slot) { word in
+            var arrival = word.load(ordering: .relaxed)
+            while arrival >= time {
+                let (isDone, found) = word.compareExchange(expected: arrival, desired: arrival - time, ordering: .sequentiallyConsistent)
+                if isDone { return }
+                arrival = found
             }
         }
-        if part.hasStream { closeStream(part.slot) }
     }
 }

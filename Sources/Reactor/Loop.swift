@@ -186,6 +186,9 @@ public final class Loop {
         tasks.append(task)
     }
 
+    /// Whether the tasks of this turn are running, so that a new one would wait for the next turn.
+    public var isAfterTurn: Bool { !tasksRunning.isEmpty }
+
     /// Lends an empty buffer, so that connections need not keep one each. A nested call gets a new one.
     @inline(__always)
     public func withScratch(_ body: (inout ByteBuffer) -> Void) {

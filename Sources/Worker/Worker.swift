@@ -90,6 +90,8 @@ final class Worker {
         (data.fell, tunnels.fell, connections.fell) = (fell, fell, fell)
         nodes.lost = { [unowned self] in connections.failRequests(at: $0, isFinal: $1) }
         openPorts(config, quotas, agents, supervisor)
+        let settling = CallbackTimer(loop) { [unowned quotas] in quotas.settle() }
+        quotas.settleLater = { settling.schedule(after: $0) }
         let timer = CallbackTimer(loop) { [unowned self] in publish() }
         publishTimer = timer
         timer.schedule(after: Self.publishInterval)

@@ -70,7 +70,8 @@ extension AgentRegion {
     @Test func saysForWhomARequestWasSent() {
         let region = region()
         let places = (0..<2).map { region.add(endpoint, agent: number($0), worker: 1)! }
-        region.chosen(places[1], turns: 7, isSent: true)
+        region.chosen(places[1], turns: 7)
+        region.addSent(1, to: places[1])
         #expect(region.load(places[1])?.running == 1, "on its way")
         #expect(!region.takeSent(places[0]) && region.takeSent(places[1]) && !region.takeSent(places[1]))
         region.chosen(places[1], turns: 8)

@@ -6,6 +6,7 @@ import json
 import os
 import select
 import signal
+import subprocess
 import time
 
 import pytest
@@ -368,6 +369,16 @@ def test_quotas_after_a_worker_was_killed(new_node, peers, endpoint):
     node.kill_workers()
     for agent in mine:
         peers.call(agent.abort())
+
+
+def test_a_busy_quota_gets_its_reserve_back(new_node, real_agent, service, endpoint, host):
+    node = new_node(workers=2, arguments=PROXY)
+    real_agent(node.upstream, "http", endpoint, service().port)
+    (name, value), = limited("joe", max_streams=1000)
+    command = ["h2load", "-n1000", "-c4", "-m20", "-H", f"{name}: {value}", "-H", f":authority: {host}", f"http://127.0.0.1:{node.proxy[1]}/"]
+    assert "1000 2xx" in subprocess.run(command, capture_output=True, text=True, timeout=60 * SLOW).stdout
+    alone = limited("joe", max_streams=1)
+    wait_until(lambda: request(node.proxy, headers=alone, host=host).status == 200, 10 * SLOW, "no stream counts any more")
 
 
 def test_quotas_leave_tokens_without_limits_alone(new_node, tunnel, endpoint, host):

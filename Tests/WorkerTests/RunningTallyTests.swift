@@ -58,12 +58,27 @@ struct RunningTallyTests {
         #expect(region.load(place)?.turns == 1_001)
     }
 
-    @Test func aRelayedRequestIsMarkedAtOnce() throws {
+    @Test func relayedRequestsAreMarkedAtTheEndOfTheTurn() {
         let place = agents(1)[0]
-        try serve(place, at: one)
-        one.chosen(place, turns: 2, isSent: true)
+        let before = region.load(place)
+        for turns: UInt64 in 1...3 { one.chosen(place, turns: turns, isSent: true) }
+        #expect(region.load(place) == before && one.load(place)?.running == 3)
+        loop.runTurn(until: loop.now)
+        #expect((0..<5).count { _ in region.takeSent(place) } == 3)
+        #expect(region.load(place)?.turns == 3)
+    }
+
+    @Test func aRequestThatATaskRelaysIsMarkedInTheSameTurn() {
+        final class Relay: AfterTurn {
+            var body = {}
+            override func run() { body() }
+        }
+        let (place, relay) = (agents(1)[0], Relay())
+        relay.body = { one.chosen(place, turns: 1, isSent: true) }
+        loop.afterTurn(relay)
+        loop.runTurn(until: loop.now)
         #expect(region.takeSent(place))
         loop.runTurn(until: loop.now)
-        #expect(region.load(place)?.turns == 2)
+        #expect(!region.takeSent(place))
     }
 }

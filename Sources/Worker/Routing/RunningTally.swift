@@ -9,6 +9,7 @@ final class RunningTally: AfterTurn {
         let place: AgentPlace
         var running = 0
         var turns: UInt64 = 0
+        var sent = 0
     }
 
     /// One more agent makes the tally write early. That keeps the search short.
@@ -28,7 +29,7 @@ final class RunningTally: AfterTurn {
     func load(_ place: AgentPlace) -> AgentLoad? {
         guard var load = region.load(place) else { return nil }
         guard let change = changes.first(where: { $0.place == place }) else { return load }
-        load.running = UInt64(clamping: Int(clamping: load.running) &+ change.running)
+        load.running = UInt64(clamping: Int(clamping: load.running) &+ change.running &+ change.sent)
         load.turns &+= change.turns
         return load
     }
@@ -39,10 +40,12 @@ final class RunningTally: AfterTurn {
     func chosen(_ place: AgentPlace, turns: UInt64, isSent: Bool) {
         guard let known = load(place)?.turns else { return }
         let index = index(of: place)
+        // The request leaves at the start of the next turn, and must not overtake its mark.
+        if isSent, loop.isAfterTurn { region.addSent(1, to: place) } else if isSent { changes[index].sent += 1 }
         // An agent that is far behind skips turns. If every worker added those, they would count many times.
-        if isSent || turns > known &+ 1 {
+        if turns > known &+ 1 {
             changes[index].turns = 0
-            region.chosen(place, turns: max(turns, known &+ 1), isSent: isSent)
+            region.chosen(place, turns: turns)
         } else {
             changes[index].turns += 1
         }
@@ -53,6 +56,7 @@ final class RunningTally: AfterTurn {
             if change.running > 0 { region.begin(change.place, slab: slab, count: UInt64(change.running)) }
             if change.running < 0 { region.end(change.place, slab: slab, count: UInt64(-change.running)) }
             if change.turns > 0 { region.addTurns(change.turns, to: change.place) }
+            if change.sent > 0 { region.addSent(UInt64(change.sent), to: change.place) }
         }
         changes.removeAll(keepingCapacity: true)
     }
