@@ -21,7 +21,8 @@ public struct QuotaHold: Sendable {
     struct Part {
         var slot: Int
         var key: UInt64
-        var hasStream = false
+        /// The limit under which its stream was counted; 0: it has none.
+        var streamLimit: UInt32 = 0
         /// What its rate was charged, in nanoseconds; 0: nothing.
         var interval: UInt64 = 0
     }
@@ -151,7 +152,7 @@ public final class QuotaAccount {
         var part = QuotaHold.Part(slot: slot, key: quota.subject.key)
         if let limit = quota.limits.streams {
             guard try openStream(slot, part.key, limit, now) else { return nil }
-            part.hasStream = true
+            part.streamLimit = limit
         }
         guard let limit = quota.limits.requestRate, let rate = RequestRate(perSecond: limit) else { return part }
         guard charge(rate, slot, part.key, now) else {
@@ -211,7 +212,7 @@ public final class QuotaAccount {
     private func giveBack(_ part: QuotaHold.Part, _ withRate: Bool) {
         // While the stream is counted, the slot stays the subject's.
         if withRate, part.interval > 0, !reserve.keepTime(part.interval, part.slot, part.key) { refund(part.interval, part.slot, part.key) }
-        if part.hasStream, !reserve.keepStream(part.slot, part.key) { closeStreams(part.slot, 1) }
+        if part.streamLimit > 0, !reserve.keepStream(part.slot, part.key, limit: part.streamLimit) { closeStreams(part.slot, 1) }
     }
 
     private func refund(_ time: UInt64, _ slot: Int, _ key: UInt64) {

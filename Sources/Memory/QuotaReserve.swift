@@ -35,7 +35,7 @@ struct QuotaReserve {
 
     /// A stream was counted in the region, which makes `open` in all.
     mutating func opened(_ slot: Int, _ key: UInt64, open: UInt64, limit: UInt32, now: UInt64) {
-        guard let index = noteWrite(slot, key, now) else { return }
+        guard let index = noteWrite(slot, key, now), entries[index].streamLimit == 0 || entries[index].streamLimit == limit else { return }
         let hasRoom = open <= limit / 2 && open + Self.freeStreamsMin <= limit
         entries[index].streamLimit = hasRoom ? limit : 0
         if hasRoom { grant(index) }
@@ -79,8 +79,9 @@ struct QuotaReserve {
         return true
     }
 
-    mutating func keepStream(_ slot: Int, _ key: UInt64) -> Bool {
-        guard let index = granted(slot, key), entries[index].streams < entries[index].streamLimit / 8 else { return false }
+    /// A subject's tokens may have different limits. Streams of one that can't take them back would pile up.
+    mutating func keepStream(_ slot: Int, _ key: UInt64, limit: UInt32) -> Bool {
+        guard let index = granted(slot, key), entries[index].streamLimit == limit, entries[index].streams < limit / 8 else { return false }
         entries[index].streams += 1
         return true
     }

@@ -83,6 +83,14 @@ struct QuotaReserveTests {
         #expect(workers.serve(8, quota(streams: 5), every: 1) == 0)
     }
 
+    @Test(arguments: [2, 20, 300, 20_000] as [UInt32]) func streamsOfDifferentLimitsDoNotPileUp(other: UInt32) throws {
+        for _ in 0..<200 {
+            let holds = try [other, 10_000].map { try #require(workers.draw(quota(streams: $0), at: 0)) }
+            for var hold in holds { workers[0].giveBack(&hold) }
+        }
+        #expect(workers.region.openStreams(of: quota().subject) == 1)
+    }
+
     @Test func everySubjectGetsItsReserveBack() {
         let quotas = (1...150).map { quota($0, streams: 1_000, rate: 1_000) }
         let start = workers.now
