@@ -11,9 +11,10 @@ from typing import Any
 import pytest
 
 from peer.agent import echo
-from peer.http1 import request, wait_until
-from programs import SLOW
+from peer.http1 import Connection, request, wait_until
+from programs import SLOW, command_of, secure
 from support.domain import DEADLINE, piko, succeeds
+from support.own_faults import frozen
 from support.ports import free_port
 from support.tcp_ports import connect, echoes, is_served
 from support.tokens import SECRET
@@ -108,6 +109,23 @@ def test_grants_and_suspensions_need_no_new_token(nodes: list[Member], program: 
     assert "user suspended" in own.wait_log("connect failed", after=mark)["err"]
     assert third.change("bob", suspended=False) == 200
     own.wait_log("^connected", after=mark)
+
+
+@pytest.mark.parametrize("offer", ["host=joe.example.com", "kind=tcp,port=any"])
+def test_a_worker_that_is_behind_cannot_get_a_withdrawn_claim(team: Team, offer: str) -> None:
+    config = team.folder / "ports.yaml"
+    config.write_text(json.dumps({"proxy": {"ports": [{"bind_addr": f"127.0.0.1:{free_port()}", "route": "agents"}]}}))
+    node = team.add("--config.path", config)
+    token = node.invite("joe", "--host", "joe.example.com", "--port", "any").split("~", maxsplit=1)[0]
+    head = f"GET /piko/v1/upstream/joe HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {token}\r\nx-piko-offer: {offer}\r\n"
+    upgrade = "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n"
+    with Connection(secure(("localhost", node.port)), DEADLINE) as agent:
+        wait_until(lambda: node.admits(token, "joe"), DEADLINE)
+        with frozen([pid for pid in node.server.children() if "piko-worker" in command_of(pid)]):
+            agent.send(f"{head}{upgrade}\r\n")
+            assert node.change("joe", hosts=[], ports=[]) == 200
+        answer = agent.read_response()
+    assert answer.status == 403 and b"cannot claim" in answer.body and not node.claims()
 
 
 def test_overlaps_are_refused_in_both_directions(nodes: list[Member], program: Any, tmp_path: Path) -> None:

@@ -249,7 +249,11 @@ final class LeaseKeeper: NodeFeature {
         var book = store.book
         while true {
             do throws(ClaimRefusal) {
-                return .success(try book.decide(line.offer, of: line.endpoint, rules: policy, blocker: reason, now: now))
+                let leases = try book.decide(line.offer, of: line.endpoint, rules: policy, blocker: reason, now: now)
+                // The worker may have checked the token just before the user's record changed.
+                let access = owners.book.users[line.offer.holder]?.access
+                guard let lost = leases.first(where: { access?.hasLost($0.name) == true }) else { return .success(leases) }
+                return .failure(ClaimRefusal(.token, lost.name))
             } catch {
                 var rivals = error.reason == .noFreePort ? book.records.values.filter(\.name.isPort) : []
                 if error.reason == .taken, let lease = error.name.flatMap({ book[$0] }) { rivals = [lease] }
