@@ -112,7 +112,8 @@ def test_grants_and_suspensions_need_no_new_token(nodes: list[Member], program: 
 
 
 @pytest.mark.parametrize("offer", ["host=joe.example.com", "kind=tcp,port=any"])
-def test_a_worker_that_is_behind_cannot_get_a_withdrawn_claim(team: Team, offer: str) -> None:
+@pytest.mark.parametrize("is_revoked", [False, True])
+def test_a_worker_that_is_behind_cannot_get_a_withdrawn_claim(team: Team, offer: str, is_revoked: bool) -> None:
     config = team.folder / "ports.yaml"
     config.write_text(json.dumps({"proxy": {"ports": [{"bind_addr": f"127.0.0.1:{free_port()}", "route": "agents"}]}}))
     node = team.add("--config.path", config)
@@ -123,7 +124,10 @@ def test_a_worker_that_is_behind_cannot_get_a_withdrawn_claim(team: Team, offer:
         wait_until(lambda: node.admits(token, "joe"), DEADLINE)
         with frozen([pid for pid in node.server.children() if "piko-worker" in command_of(pid)]):
             agent.send(f"{head}{upgrade}\r\n")
-            assert node.change("joe", hosts=[], ports=[]) == 200
+            if is_revoked:
+                assert node.ask(command="api", method="DELETE", target="/api/v1/users/joe")["status"] == 200
+            else:
+                assert node.change("joe", hosts=[], ports=[]) == 200
         answer = agent.read_response()
     assert answer.status == 403 and b"cannot claim" in answer.body and not node.claims()
 

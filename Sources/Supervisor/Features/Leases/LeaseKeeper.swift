@@ -251,8 +251,8 @@ final class LeaseKeeper: NodeFeature {
             do throws(ClaimRefusal) {
                 let leases = try book.decide(line.offer, of: line.endpoint, rules: policy, blocker: reason, now: now)
                 // The worker may have checked the token just before the user's record changed.
-                let access = owners.book.users[line.offer.holder]?.access
-                guard let lost = leases.first(where: { access?.hasLost($0.name) == true }) else { return .success(leases) }
+                let (access, hasEnded) = (owners.book.users[line.offer.holder]?.access, owners.book.ended.contains(line.offer.holder))
+                guard let lost = leases.first(where: { hasEnded || access?.hasLost($0.name) == true }) else { return .success(leases) }
                 return .failure(ClaimRefusal(.token, lost.name))
             } catch {
                 var rivals = error.reason == .noFreePort ? book.records.values.filter(\.name.isPort) : []
