@@ -358,7 +358,7 @@ public final class AgentRegion {
 
     /// Takes off what the process with the slab had running, and frees the slots of the sessions that it had as `worker`. It must be gone.
     public func clear(slab: Int, worker: UInt32) {
-        for slot in 0..<slotCount {
+        for slot in region.touchedRows(from: slotStart, rowWords: Self.slotWords, count: slotCount).joined() {
             let journal = unsafe journal(slab, slot)
             let noted = unsafe journal.pointee.load(ordering: .relaxed)
             let words = unsafe words(slot)

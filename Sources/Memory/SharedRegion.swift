@@ -11,6 +11,8 @@ import Synchronization
 public final class SharedRegion {
     /// The region's size.
     public let byteCount: Int
+    /// Finds the next run of touched bytes, at or after an offset. nil: the rest is zero.
+    package var nextTouched: (_ offset: Int) -> Range<Int>? = { $0..<Int.max }
     private let base: UnsafeMutableRawPointer
     private let release: (UnsafeMutableRawPointer, Int) -> Void
 
@@ -50,6 +52,17 @@ public final class SharedRegion {
     func words(from first: Int, count: Int) -> UnsafeMutablePointer<Atomic<UInt64>> {
         precondition(first >= 0 && count >= 0 && first <= wordCount - count, "words outside of the region")
         return unsafe base.advanced(by: first * 8).assumingMemoryBound(to: Atomic<UInt64>.self)
+    }
+
+    /// The rows of a table that may hold more than zeros. Reading the others would make the kernel allocate their pages.
+    func touchedRows(from first: Int, rowWords: Int, count: Int) -> [Range<Int>] {
+        let (start, rowBytes) = (first * 8, rowWords * 8)
+        var (runs, row) = ([Range<Int>](), 0)
+        while row < count, let bytes = nextTouched(start + row * rowBytes) {
+            row = (bytes.upperBound - 1 - start) / rowBytes + 1
+            runs.append(((bytes.lowerBound - start) / rowBytes..<row).clamped(to: 0..<count))
+        }
+        return runs
     }
 
     /// The same as words of 32 bits.

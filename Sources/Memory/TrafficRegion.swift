@@ -206,7 +206,7 @@ public final class TrafficRegion {
     /// All endpoints that were counted, sorted by name; all others come first, when there are any.
     public func read() -> [TrafficEntry] {
         var entries: [TrafficEntry] = []
-        for slot in 0..<slotCount {
+        for slot in region.touchedRows(from: first + Self.headerWords, rowWords: Self.slotWords, count: slotCount).joined() {
             let key = key(slot)
             guard key != 0, key != Self.claimed else { continue }
             let entry = TrafficEntry(name: name(slot), values: values(slot))

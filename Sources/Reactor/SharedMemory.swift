@@ -46,7 +46,18 @@ public final class SharedMemory {
 extension SharedMemory {
     /// The memory as a region, which keeps it mapped.
     public var region: SharedRegion {
-        unsafe SharedRegion(unsafeBase: base, byteCount: size) { _, _ in withExtendedLifetime(self) {} }
+        let region = unsafe SharedRegion(unsafeBase: base, byteCount: size) { _, _ in withExtendedLifetime(self) {} }
+        region.nextTouched = nextTouched
+        return region
+    }
+
+    /// If the kernel can't tell, all bytes count as touched.
+    private func nextTouched(_ offset: Int) -> Range<Int>? {
+        let (seekData, seekHole): (Int32, Int32) = (3, 4)
+        let start = Int(lseek(file.raw, off_t(offset), seekData))
+        guard start >= offset else { return start < 0 && errno == ENXIO ? nil : offset..<Int.max }
+        let end = Int(lseek(file.raw, off_t(start), seekHole))
+        return start..<(end > start ? end : Int.max)
     }
 }
 
