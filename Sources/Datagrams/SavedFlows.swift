@@ -20,7 +20,7 @@ struct SavedFlows {
             words += [path.peer.high, path.peer.low, path.local.high, path.local.low, small]
             words += [flow.started, flow.lastUsed, flow.bytesIn, flow.bytesOut]
         }
-        return (0..<8 * words.count).map { UInt8(truncatingIfNeeded: words[$0 / 8] >> (56 - $0 % 8 * 8)) }
+        return words.flatMap { word in stride(from: 56, through: 0, by: -8).map { UInt8(truncatingIfNeeded: word >> $0) } }
     }
 }
 

@@ -27,9 +27,9 @@ enum IgnoredFields {
             found.append(Complaint("TLSIgnored", message, isNotice: true))
         }
         // A path with *, ? or a backslash gets InvalidPath instead.
-        let patterns = spec.items("rules").flatMap { $0["http"]?.items("paths") ?? [] }
+        let paths = spec.items("rules").flatMap { $0["http"]?.items("paths") ?? [] }
             .filter { $0["pathType"]?.string == "ImplementationSpecific" }.compactMap { $0["path"]?.string }
-            .filter { $0.utf8.contains(where: "([{|^$".utf8.contains) && !$0.utf8.contains(where: "*?\\".utf8.contains) }
+        let patterns = paths.filter { $0.utf8.contains(where: "([{|^$".utf8.contains) && !$0.utf8.contains(where: "*?\\".utf8.contains) }
         if !patterns.isEmpty {
             found.append(.ignored("PatternIgnored", "paths are not regular expressions (\(list(patterns))); use Prefix or Exact"))
         }
