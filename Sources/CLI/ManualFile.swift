@@ -9,9 +9,9 @@ struct ManualFile {
     var summary: String
     /// The command that reads it.
     var command: String
-    var keys: [SettingKey]
+    var keys: @Sendable () -> [SettingKey]
     /// Keys that hold lists of maps.
-    var lists: [(path: String, help: String, keys: [SettingKey])]
+    var lists: @Sendable () -> [(path: String, help: String, keys: [SettingKey])]
     var example: String
     /// How such a file is tried.
     var trial: ExampleSpec
@@ -23,8 +23,8 @@ struct ManualFile {
         self.name = name
         self.summary = summary
         self.command = command
-        keys = Value.keys
-        lists = Value.schema.lists.map { ($0.path, $0.help, $0.elementKeys) }
+        keys = { Value.keys }
+        lists = { Value.schema.lists.map { ($0.path, $0.help, $0.elementKeys) } }
         self.example = example
     }
 
@@ -85,8 +85,8 @@ struct ManualFile {
         for (kind, help) in Self.kinds { page.item(kind, "", help) }
         page.section("KEYS")
         page.lead("Keys are listed by group.")
-        for key in keys { write(key, path: key.path, hasFlag: true, &page) }
-        for list in lists {
+        for key in keys() { write(key, path: key.path, hasFlag: true, &page) }
+        for list in lists() {
             page.section(list.path.uppercased())
             page.lead("\(list.path) is a list of maps. \(list.help) Its elements have no flags.")
             for key in list.keys { write(key, path: "\(list.path)[].\(key.path)", hasFlag: false, &page) }

@@ -158,9 +158,8 @@ enum ManualPage {
 
     /// The flags that all commands below a group have.
     static func commonFlags(of group: CommandSpec) -> [FlagSpec] {
-        let commands = tree([], group).map(\.1).filter { $0.command != nil }
-        guard let first = commands.first else { return [] }
-        return first.flags.filter { flag in commands.allSatisfy { $0.flags.contains(flag) } }
+        let lists = tree([], group).map(\.1).filter { $0.command != nil }.map(\.flags)
+        return (lists.first ?? []).filter { flag in lists.allSatisfy { $0.contains(flag) } }
     }
 
     private static func contains(_ flags: [FlagSpec], _ others: [FlagSpec]) -> Bool { others.allSatisfy(flags.contains) }

@@ -28,9 +28,9 @@ public enum ProgramEnvironment {
     public static var variables: [String: String] {
         var variables: [String: String] = [:]
         for string in strings {
-            guard let equals = string.firstIndex(of: "="), equals != string.startIndex else { continue }
+            guard let equals = string.utf8.firstIndex(of: UInt8(ascii: "=")), equals != string.startIndex else { continue }
             let name = String(string[..<equals])
-            if variables[name] == nil { variables[name] = String(string[string.index(after: equals)...]) }
+            if variables[name] == nil { variables[name] = String(string[string.utf8.index(after: equals)...]) }
         }
         return variables
     }

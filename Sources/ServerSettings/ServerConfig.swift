@@ -143,11 +143,12 @@ public struct ServerConfig: Configuration {
     public init() {}
 
     public static let schema = Schema<ServerConfig>(
-        Setting.group("proxy", \.proxy, Proxy.settings)
-            + Setting.group("proxy", \.proxy.visitors, VisitorConfig.settings)
-            + Setting.group("proxy", \.proxy.entrance, Entrance.settings)
-            + SharedPort.settings
-            + [
+        parts: [
+            Setting.group("proxy", \.proxy, Proxy.settings),
+            Setting.group("proxy", \.proxy.visitors, VisitorConfig.settings),
+            Setting.group("proxy", \.proxy.entrance, Entrance.settings),
+            SharedPort.settings,
+            [
                 Setting(
                     "upstream.bind_addr", \.upstream.bindAddress,
                     "The address to listen on for agents. Omit the host to listen on all IPv4 and IPv6 addresses."),
@@ -160,35 +161,36 @@ public struct ServerConfig: Configuration {
                 Setting(
                     "upstream.limits.max_streams", \.upstream.streamsMax, check: Rule.within(1...1_048_576),
                     "The maximum number of concurrent streams per tunnel. Extra requests wait for 30s, or proxy.timeout if it is set."),
-            ]
-            + [
+            ],
+            [
                 Setting(
                     "upstream.tenants_dir", \.upstream.tenantsFolder, placeholder: "FOLDER", isGuard: true,
                     """
                     A folder with one NAME.yaml file per tenant, using the keys of upstream.tenants. Changes take effect within \
                     seconds, without a reload. An invalid file affects only its own tenant.
-                    """).restriction
-            ]
-            + Setting.group("upstream.tenant_defaults.limits", \.upstream.tenantLimits, TenantConfig.Limits.settings)
-            + [
+                    """
+                ).restriction
+            ],
+            Setting.group("upstream.tenant_defaults.limits", \.upstream.tenantLimits, TenantConfig.Limits.settings),
+            [
                 Setting(
                     "upstream.access_log.disable", \.upstream.isAccessLogDisabled,
                     "Don't log when agents connect and disconnect.")
-            ]
-            + Setting.group("upstream.auth", \.upstream.auth, AuthConfig.settings(hasEndpoints: true, hasTunnels: true))
-            + Setting.group("upstream.rebalance", \.upstream.rebalance, Rebalance.settings)
-            + Setting.group("upstream.direct", \.upstream.direct, Direct.settings)
-            + Setting.group("upstream.tls", \.upstream.tls, PortTLS.settings)
-            + [
+            ],
+            Setting.group("upstream.auth", \.upstream.auth, AuthConfig.settings(hasEndpoints: true, hasTunnels: true)),
+            Setting.group("upstream.rebalance", \.upstream.rebalance, Rebalance.settings),
+            Setting.group("upstream.direct", \.upstream.direct, Direct.settings),
+            Setting.group("upstream.tls", \.upstream.tls, PortTLS.settings),
+            [
                 Setting(
                     "upstream.congestion_control", \.upstream.congestionControl, placeholder: "NAME", check: Rule.congestionControl,
                     """
                     The TCP congestion control for data sent to agents. bbr is much faster on links that lose packets. Defaults to \
                     the system's setting.
                     """)
-            ]
-            + Setting.group("upstream", \.upstream.entrance, Entrance.settings)
-            + [
+            ],
+            Setting.group("upstream", \.upstream.entrance, Entrance.settings),
+            [
                 Setting(
                     "admin.bind_addr", \.admin.bindAddress,
                     """
@@ -196,17 +198,17 @@ public struct ServerConfig: Configuration {
                     IPv4 and IPv6 addresses.
                     """),
                 Setting("admin.advertise_addr", \.admin.advertiseAddress, AdvertiseAddress.help("admin.bind_addr")),
-            ]
-            + Setting.group("admin.auth", \.admin.auth, AuthConfig.settings(hasEndpoints: false, hasTunnels: false))
-            + Setting.group("admin.tls", \.admin.tls, PortTLS.settings)
-            + Setting.group("admin", \.admin.entrance, Entrance.settings)
-            + [TrustedProxies.setting] + Setting.group("", \.rules, RulesConfig.settings)
-            + Setting.group("acme", \.acme, ACMEConfig.settings)
-            + Setting.group("cluster", \.cluster, Cluster.settings)
-            + Setting.group("fleet", \.fleet, FleetConfig.settings)
-            + Setting.group("stream", \.stream, StreamConfig.settings)
-            + Setting.group("log", \.log, LogConfig.settings)
-            + [
+            ],
+            Setting.group("admin.auth", \.admin.auth, AuthConfig.settings(hasEndpoints: false, hasTunnels: false)),
+            Setting.group("admin.tls", \.admin.tls, PortTLS.settings),
+            Setting.group("admin", \.admin.entrance, Entrance.settings),
+            [TrustedProxies.setting] + Setting.group("", \.rules, RulesConfig.settings),
+            Setting.group("acme", \.acme, ACMEConfig.settings),
+            Setting.group("cluster", \.cluster, Cluster.settings),
+            Setting.group("fleet", \.fleet, FleetConfig.settings),
+            Setting.group("stream", \.stream, StreamConfig.settings),
+            Setting.group("log", \.log, LogConfig.settings),
+            [
                 Setting(
                     "grace_period", \.gracePeriod, check: Rule.positive,
                     "How long requests and tunnels may continue after SIGTERM before they are closed."),
@@ -216,9 +218,10 @@ public struct ServerConfig: Configuration {
                     Keep serving for this long after SIGTERM, so that a load balancer can move traffic away. Meanwhile /ready \
                     returns 503 and responses carry "Connection: close". grace_period starts afterwards.
                     """),
-            ]
-            + Setting.group("reload", \.reload, Reload.settings)
-            + Setting.group("server", \.server, Process.settings),
+            ],
+            Setting.group("reload", \.reload, Reload.settings),
+            Setting.group("server", \.server, Process.settings),
+        ],
         lists: [
             SettingList(
                 "upstream.tenants", \.upstream.tenants, new: { TenantConfig() }, TenantConfig.settings,
@@ -313,7 +316,8 @@ public struct ServerConfig: Configuration {
         ]
         for (index, (path, address)) in ports.enumerated() where !(sharesPort && path == "upstream.bind_addr") {
             for (earlier, taken) in ports[..<index] where address.overlaps(taken) {
-                throw ConfigError("\(path): \(address.settingText) is taken by \(earlier); each needs a port of its own\(SharedPort.hint(path))")
+                throw ConfigError(
+                    "\(path): \(address.settingText) is taken by \(earlier); each needs a port of its own\(SharedPort.hint(path))")
             }
         }
         try SharedPort.validate(self)
@@ -338,7 +342,9 @@ public struct ServerConfig: Configuration {
         try TenantConfig.validate(upstream.tenants, "upstream.tenants")
         try HostOwners.validate(self)
         try RulesConfig.validate(self)
-        if upstream.tenantLimits.hasZero { throw ConfigError("upstream.tenant_defaults.limits: a limit of 0 would stop all tenants; remove it") }
+        if upstream.tenantLimits.hasZero {
+            throw ConfigError("upstream.tenant_defaults.limits: a limit of 0 would stop all tenants; remove it")
+        }
         try trustedProxies.validate()
         try fleet.validate(stateFolder: server.stateFolder)
         for (path, entrance) in PortSettings.table(self).map({ ("\($0.kind)", $0.entrance) }) {
@@ -350,7 +356,9 @@ public struct ServerConfig: Configuration {
             throw ConfigError("\(key): is longer than 65,536 bytes")
         }
         if all.count > 8_000 || all.reduce(0, { $0 + $1.0.utf8.count + $1.1.utf8.count + 6 }) > 120_000 {
-            throw ConfigError("the configuration is too large: the limit is 8,000 values and 120,000 bytes, including key files but not tenants or routes")
+            throw ConfigError(
+                "the configuration is too large: the limit is 8,000 values and 120,000 bytes, including key files but not tenants or routes"
+            )
         }
         if upstream.direct.idleMax > upstream.direct.connectionsMax {
             throw ConfigError("upstream.direct.max_idle: is more than upstream.direct.max_connections")
@@ -487,7 +495,6 @@ extension ServerConfig.HTTP {
             """),
     ]
 }
-
 
 /// Where a node's control socket is when no path is configured.
 public enum ControlSocketPath {

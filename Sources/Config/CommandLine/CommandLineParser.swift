@@ -155,6 +155,8 @@ private struct Words {
     /// The words that selected `command`.
     var path: [String]
     var command: CommandSpec
+    /// `command.flags`, once they were needed.
+    private var keptFlags: [FlagSpec]?
     var rest: ArraySlice<String>
     var arguments: [String] = []
     var flags: [FlagValue] = []
@@ -176,7 +178,7 @@ private struct Words {
     mutating func take(_ word: String) throws(CommandLineError) {
         if arguments.isEmpty, let subcommand = command.subcommands.first(where: { $0.name == word }) {
             // A flag that came before the subcommand's name must be one of the subcommand's.
-            command = subcommand
+            (command, keptFlags) = (subcommand, nil)
             path.append(word)
             return
         }
@@ -206,7 +208,7 @@ private struct Words {
         let body = word.dropFirst(2)
         let name = String(body.prefix { $0 != "=" })
         let attached = body.utf8.count > name.utf8.count ? String(body.dropFirst(name.count + 1)) : nil
-        guard let flag = knownFlags.first(where: { $0.name == name }) else {
+        guard let flag = ownFlag(name) ?? knownFlags.first(where: { $0.name == name }) else {
             let hint = NearestName.hint(for: name, among: knownFlags.map(\.name), prefix: "--")
             throw failure("unknown flag \"--\(name)\"\(hint)")
         }
@@ -226,6 +228,11 @@ private struct Words {
         }
     }
 
+    private mutating func ownFlag(_ name: String) -> FlagSpec? {
+        if keptFlags == nil { keptFlags = command.flags }
+        return keptFlags?.first { $0.name == name }
+    }
+
     /// The flags of the command and, while a subcommand can still follow, of those below it.
     private var knownFlags: [FlagSpec] {
         var flags = command.flags
@@ -239,13 +246,13 @@ private struct Words {
 
     mutating func expandPaths(_ home: HomeFolder) {
         for (index, flag) in flags.enumerated() {
-            if let spec = command.flags.first(where: { $0.name == flag.name }) { flags[index].value = home.expanding(flag.value, of: spec) }
+            if let spec = ownFlag(flag.name) { flags[index].value = home.expanding(flag.value, of: spec) }
         }
         // Only an address can start with "unix:", and its position depends on whether the endpoint is omitted.
         arguments = arguments.map { home.expanding($0, name: "", placeholder: ServiceAddress.placeholder) }
     }
 
-    func invocation() throws(CommandLineError) -> Invocation {
+    mutating func invocation() throws(CommandLineError) -> Invocation {
         guard let action = command.command else {
             let names = command.subcommands.map(\.name)
             throw failure("\(path.joined(separator: " ")) needs a command: \(names.joined(separator: ", "))")
@@ -264,7 +271,7 @@ private struct Words {
             let hint = NearestName.hint(for: argument, among: spec.values)
             throw failure("\(spec.name): \"\(argument)\" is none of \(spec.values.joined(separator: ", "))\(hint)")
         }
-        for flag in flags where !command.flags.contains(where: { $0.name == flag.name }) {
+        for flag in flags where ownFlag(flag.name) == nil {
             throw failure("\(path.joined(separator: " ")) has no flag \"--\(flag.name)\"")
         }
         // An empty one is most likely a variable that is not set, and would mean everybody.

@@ -180,6 +180,13 @@ public struct ExampleSpec: Equatable, Sendable {
     }
 }
 
+/// Flags that are made when they are read. A program's start then builds only the schema that its command needs.
+private struct DeferredFlags: Equatable, Sendable {
+    let make: @Sendable () -> [FlagSpec]
+
+    static func == (left: Self, right: Self) -> Bool { left.make() == right.make() }
+}
+
 /// A command and those below it.
 public struct CommandSpec: Equatable, Sendable {
     /// The word that selects it.
@@ -191,7 +198,12 @@ public struct CommandSpec: Equatable, Sendable {
     /// What it does when no subcommand is named; nil when a subcommand must be named.
     public var command: Command?
     public var arguments: [ArgumentSpec]
-    public var flags: [FlagSpec]
+    /// Made at each reading, so keep the result.
+    public var flags: [FlagSpec] {
+        get { deferredFlags.make() }
+        set { deferredFlags = DeferredFlags { newValue } }
+    }
+    private var deferredFlags: DeferredFlags
     /// The flags that `--help` shows; the others need `--help-all`. Empty: `--help` shows all.
     public var commonFlags: [String]
     /// Flags of which at least one must be given; empty: none has to.
@@ -207,14 +219,15 @@ public struct CommandSpec: Equatable, Sendable {
 
     public init(
         name: String, summary: String, details: String, command: Command? = nil, arguments: [ArgumentSpec] = [],
-        flags: [FlagSpec] = [], commonFlags: [String] = [], needsOneOf: [String] = [], examples: [ExampleSpec] = [], subcommands: [CommandSpec] = []
+        flags: @autoclosure @escaping @Sendable () -> [FlagSpec] = [], commonFlags: [String] = [], needsOneOf: [String] = [],
+        examples: [ExampleSpec] = [], subcommands: [CommandSpec] = []
     ) {
         self.name = name
         self.summary = summary
         self.details = details
         self.command = command
         self.arguments = arguments
-        self.flags = flags
+        deferredFlags = DeferredFlags(make: flags)
         self.commonFlags = commonFlags
         self.needsOneOf = needsOneOf
         self.examples = examples

@@ -9,6 +9,7 @@ struct HelpGroup {
 extension CommandSpec {
     /// The flags as help shows them. A command that names no common flags has one group.
     var helpGroups: [HelpGroup] {
+        let flags = flags
         guard !commonFlags.isEmpty else { return [HelpGroup(title: "Flags", flags: flags)] }
         let common = commonFlags.compactMap { name in flags.first { $0.name == name } }
         var groups = [HelpGroup(title: "Common flags", flags: common)]

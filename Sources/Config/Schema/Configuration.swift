@@ -16,6 +16,11 @@ public struct Schema<Root>: Sendable {
         self.lists = lists
         self.ignored = ignored
     }
+
+    /// For many parts, where each `+` would copy all keys before it.
+    package init(parts: [[Setting<Root>]], lists: [SettingList<Root>], ignored: [String]) {
+        self.init(parts.flatMap { $0 }, lists: lists, ignored: ignored)
+    }
 }
 
 /// The configuration of one program: a value that is made once and not changed.
@@ -148,7 +153,7 @@ extension Configuration {
         for setting in schema.settings {
             for text in setting.texts(self) { pairs.append((setting.path, text)) }
         }
-        for list in schema.lists {
+        for list in schema.lists where list.count(self) > 0 {
             var fresh = Self()
             list.append(&fresh)
             let defaults = list.settings(0).map { $0.texts(fresh) }
@@ -189,7 +194,7 @@ extension Configuration {
     public init(flattened pairs: [(String, String)]) throws(ConfigError) {
         self.init()
         let schema = Self.schema
-        var settings: [String: Setting<Self>] = [:]
+        var settings = [String: Setting<Self>](minimumCapacity: schema.settings.count)
         for setting in schema.settings {
             setting.clear(&self)
             settings[setting.path] = setting

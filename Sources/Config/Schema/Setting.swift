@@ -69,7 +69,7 @@ public struct Setting<Root>: Sendable {
         self.path = path
         self.flag = flag ?? flagName(path)
         self.isGuard = isGuard
-        isWord = Value.self is any SettingWord.Type
+        isWord = Value.isWord
         amend = { _ in nil }
         isFlagChosen = flag != nil
         form = Value.self == Bool.self ? .truth : .scalar(mayBeQuoted: Value.mayBeQuoted)
@@ -219,7 +219,7 @@ package struct Amendment: Sendable {
 
 /// A flag's name for a key's path.
 private func flagName(_ path: String) -> String {
-    String(path.map { $0 == "_" ? "-" : $0 })
+    String(decoding: path.utf8.map { $0 == UInt8(ascii: "_") ? UInt8(ascii: "-") : $0 }, as: UTF8.self)
 }
 
 /// A key that holds a list of maps ("listeners"): in files and in the text form only, never a flag.
@@ -227,26 +227,28 @@ public struct SettingList<Root>: Sendable {
     public let path: String
     public let help: String
     /// The path, help and form of each key of an element, for documentation.
-    public let elementKeys: [SettingKey]
+    public var elementKeys: [SettingKey] { makeKeys() }
+    private let makeKeys: @Sendable () -> [SettingKey]
     package let count: @Sendable (Root) -> Int
     let append: @Sendable (inout Root) -> Void
     let removeAll: @Sendable (inout Root) -> Void
     /// The keys of the element at an index: "listeners.0.timeout".
     package let settings: @Sendable (Int) -> [Setting<Root>]
 
+    /// `settings` is read for each element, and never for an empty list.
     @_semantics("optimize.sil.specialize.generic.never") @inline(never)
     package init<Element: Sendable>(
         _ path: String, _ property: Property<Root, [Element]>, new: @escaping @Sendable () -> Element,
-        _ settings: [Setting<Element>], _ help: String
+        _ settings: @autoclosure @escaping @Sendable () -> [Setting<Element>], _ help: String
     ) {
         self.path = path
         self.help = help
-        elementKeys = settings.map { SettingKey($0, default: $0.texts(new())) }
+        makeKeys = { settings().map { SettingKey($0, default: $0.texts(new())) } }
         count = { $0[keyPath: property].count }
         append = { $0[keyPath: property].append(new()) }
         removeAll = { $0[keyPath: property].removeAll() }
         self.settings = { index in
-            settings.map { setting in
+            settings().map { setting in
                 Setting<Root>(lifting: setting, path: "\(path).\(index)", read: { $0[keyPath: property][index] }) {
                     (root: inout Root, body: (inout Element) throws(SettingError) -> Void) throws(SettingError) in
                     try body(&root[keyPath: property][index])

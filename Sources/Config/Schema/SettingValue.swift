@@ -11,6 +11,8 @@ public protocol SettingValue: Equatable, Sendable {
     static var placeholder: String { get }
     /// Whether the value may be quoted in YAML. Numbers and truth values may not: in YAML a quoted one is a text.
     static var mayBeQuoted: Bool { get }
+    /// Whether the value is one of a few words.
+    static var isWord: Bool { get }
     /// Reads the value.
     init(settingText text: String) throws(SettingError)
     /// The value as it is written in a file.
@@ -19,6 +21,7 @@ public protocol SettingValue: Equatable, Sendable {
 
 extension SettingValue {
     public static var mayBeQuoted: Bool { true }
+    public static var isWord: Bool { false }
 }
 
 extension String: SettingValue {
@@ -99,6 +102,7 @@ extension Duration: SettingValue {
 package protocol SettingWord: SettingValue, CaseIterable, RawRepresentable<String> {}
 
 extension SettingWord {
+    public static var isWord: Bool { true }
     public static var placeholder: String { allCases.map(\.rawValue).joined(separator: "|") }
 
     public init(settingText text: String) throws(SettingError) {

@@ -62,7 +62,8 @@ final class GenerationSetup {
 
 extension ServerConfig {
     /// Where the state is kept that survives a restart; empty: nowhere.
-    var stateFolder: String { server.stateFolder(environment: ProgramEnvironment.variables) }
+    var stateFolder: String { server.stateFolder(environment: Self.environment) }
+    private static let environment = ProgramEnvironment.variables
 
     /// The settings that are not the default. A program that lacks a key understands the others, as long as the key is not used.
     var differing: [(String, String)] {
