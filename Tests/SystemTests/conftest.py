@@ -101,9 +101,13 @@ def pytest_configure():
     programs.LIBC.mallopt(mmap_threshold, 16 << 20)
 
 
-def pytest_collection_finish():
+@pytest.hookimpl(hookwrapper=True)
+def pytest_collection():
     """Spares the garbage collector the thousands of collected tests, which live to the end anyway."""
+    gc.disable()
+    yield
     gc.freeze()
+    gc.enable()
 
 
 @pytest.hookimpl(hookwrapper=True)

@@ -62,9 +62,10 @@ func parseHead(_ bytes: [UInt8], kind: HeadKind, limits: HeadLimits = HeadLimits
 func parseHead(_ text: String, kind: HeadKind = .request, limits: HeadLimits = HeadLimits()) -> HeadOutcome {
     let bytes = latin1(text)
     let whole = parseHead(bytes, kind: kind, limits: limits, arrival: [bytes.count])
+    let expected = whole.description
     for arrival in arrivals(bytes.count) {
         let outcome = parseHead(bytes, kind: kind, limits: limits, arrival: arrival)
-        #expect(outcome == whole, "arrival \(arrival) of \(text.debugDescription)")
+        #expect(outcome.description == expected, "arrival \(arrival) of \(text.debugDescription)")
     }
     return whole
 }

@@ -103,8 +103,11 @@ final class YamuxHarness {
             log.append(.opened(id.number))
         case .data(let id, let range):
             let piece = [UInt8](copying: bytes.span.extracting(range))
-            if case .data(id.number, let before) = log.last {
-                log[log.count - 1] = .data(id.number, before + piece)
+            if case .data(id.number, var joined) = log.last {
+                // Without the log's reference, the array grows in place.
+                log.removeLast()
+                joined += piece
+                log.append(.data(id.number, joined))
             } else {
                 log.append(.data(id.number, piece))
             }

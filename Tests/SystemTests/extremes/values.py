@@ -147,8 +147,8 @@ def cases(key):
     if key.placeholder not in ("BLOCK", "PORTS", "ADDRESS", "ADDR", "URL", "CERT:KEY"):
         found += [Case(key, item(text)) for text in TEXTS]
     found.append(largest(key, lambda size: item(first(LONG)(size)), [65536, 8192, 1024, 255, 253, 240, 128, 63, 15]))
-    if key.is_list and first(NUMBERED):
-        found.append(largest(key, lambda count: [first(NUMBERED)(number) for number in range(count)], [1900, 1000, 250, 30, 6]))
+    if key.is_list and (numbered := first(NUMBERED)):
+        found.append(largest(key, lambda count: [numbered(number) for number in range(count)], [1900, 1000, 250, 30, 6]))
     return found
 
 
