@@ -1,8 +1,8 @@
 // Reading a table in shared memory finds every row, and allocates no page that nobody wrote.
 
 import Glibc
-import PikoBase
 import PikoReactor
+import PikoTestKit
 import Testing
 
 @testable import PikoMemory
@@ -22,7 +22,8 @@ import Testing
         let words = (1..<seed).map { _ in Int.random(in: 0..<65_000, using: &random) }
         for word in words { other.base.storeBytes(of: 1, toByteOffset: word * 8, as: UInt64.self) }
         let found = Array(memory.region.touchedRows(from: first, rowWords: rowWords, count: count).joined())
-        let written = words.filter { $0 >= first }.map { ($0 - first) / rowWords }.filter { $0 < count }
+        let table = first..<first + count * rowWords
+        let written = words.filter(table.contains).map { ($0 - first) / rowWords }
         #expect(Set(written).isSubset(of: found))
         #expect(found == Set(found).intersection(0..<count).sorted())
     }
