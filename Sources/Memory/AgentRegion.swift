@@ -163,7 +163,7 @@ public final class AgentRegion {
                 unsafe words[Word.key].compareExchange(expected: 0, desired: Self.claimed, ordering: .acquiringAndReleasing).exchanged
             else { continue }
             unsafe words[Word.agent].store(agent, ordering: .relaxed)
-            unsafe words[Word.worker].store(UInt64(traits.union(.pending).rawValue) << 32 | UInt64(worker), ordering: .relaxed)
+            unsafe words[Word.worker].store(UInt64(traits.union(.pending).rawValue) << 32 | UInt64(worker), ordering: .releasing)
             for word in Word.running...Word.sent { unsafe words[word].store(0, ordering: .relaxed) }
             _ = unsafe region.words(from: reachStart + home, count: 1)[0].max(UInt64(step + 1), ordering: .relaxed)
             unsafe words[Word.key].store(key, ordering: .releasing)
@@ -208,15 +208,25 @@ public final class AgentRegion {
     }
 
     /// Whether the agent was silent when its slot was freed. False if the slot has been claimed again.
-    public func endedSilent(_ key: UInt64, agent: UInt64) -> Bool {
+    public func endedSilent(_ key: UInt64, agent: UInt64) -> Bool { traits(key, agent: agent, isFreed: true)?.contains(.silent) ?? false }
+
+    /// The agent's traits, even while its session moves or after it has ended. Nil once its slot has been claimed again.
+    public func lastTraits(_ key: UInt64, agent: UInt64) -> AgentTraits? {
+        traits(key, agent: agent, isFreed: false) ?? traits(key, agent: agent, isFreed: true)
+    }
+
+    private func traits(_ key: UInt64, agent: UInt64, isFreed: Bool) -> AgentTraits? {
         let home = home(key)
         for step in 0..<reach(home) {
             let words = unsafe words((home + step) % slotCount)
-            guard unsafe words[Word.key].load(ordering: .acquiring) == 0, unsafe words[Word.agent].load(ordering: .relaxed) == agent
+            guard unsafe words[Word.agent].load(ordering: .acquiring) == agent,
+                unsafe words[Word.key].load(ordering: .acquiring) == (isFreed ? 0 : key)
             else { continue }
-            return AgentTraits(rawValue: UInt32(unsafe words[Word.worker].load(ordering: .relaxed) >> 32)).contains(.silent)
+            let traits = AgentTraits(rawValue: UInt32(unsafe words[Word.worker].load(ordering: .acquiring) >> 32))
+            // Another worker may have claimed the slot meanwhile.
+            if unsafe words[Word.agent].load(ordering: .relaxed) == agent { return traits }
         }
-        return false
+        return nil
     }
 
     private func reach(_ home: Int) -> Int {

@@ -67,7 +67,7 @@ final class Worker {
             loop, config, telemetry: telemetry, tls: tls, nodes: nodes, quotas: quotas, key: setup.directKey, supervisor: supervisor)
         data = DataTable(
             loop, config.upstream.direct, telemetry: telemetry, routes: routes, siblings: siblings, succession: succession,
-            entrances: entrances, supervisor: supervisor)
+            agents: agents, entrances: entrances, supervisor: supervisor)
         tunnels = TunnelTable(
             loop, YamuxLimits(config), telemetry: telemetry, admission: admission, routes: routes, agents: agents, data: data, siblings: siblings,
             entrances: entrances, authentications: authentications, supervisor: supervisor)

@@ -44,6 +44,20 @@ extension AgentRegion {
         #expect(region.load(next) == AgentLoad(worker: 7))
     }
 
+    @Test func traitsAreFoundWhileASessionMovesAndUntilItsSlotIsReused() {
+        let region = region()
+        let old = region.claim(endpoint, agent: number(1), worker: 1, .tcp)!
+        let new = region.claim(endpoint, agent: number(1), worker: 2, [.tcp, .unhealthy])!
+        region.open(new)
+        region.free(old)
+        #expect(region.lastTraits(endpoint, agent: number(1)) == [.tcp, .unhealthy])
+        region.free(new)
+        #expect(region.lastTraits(endpoint, agent: number(1))?.contains(.tcp) == true)
+        for index in 2...3 { _ = region.add(endpoint, agent: number(index), worker: 1) }
+        #expect(region.lastTraits(endpoint, agent: number(1)) == nil)
+        #expect(region.lastTraits(endpoint, agent: number(2)) == [])
+    }
+
     @Test func isBounded() {
         let region = region(slots: 4)
         for index in 0..<4 { #expect(region.add(endpoint, agent: number(index), worker: 1) != nil) }

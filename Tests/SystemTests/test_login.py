@@ -10,11 +10,12 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from clusters import endpoints
+from clusters import Balancer, endpoints
 from peer import agent as agents
 from peer import http1, http2
 from peer.http1 import Connection, request, wait_until
 from programs import BIN, SLOW, metric
+from support.load import Load
 from support.login_site import APP, DENIED, FAILED, HOST, REQUIRED, UNAVAILABLE, logged_in, provider, site  # noqa: F401
 from support.logins import ADA, CLUSTER_KEY, KEY, LOGIN_HOST, OK, OTHER_KEY, PAGE, STAFF, WEBSOCKET, Browser, settings, verdict
 from support.reload import changed, configure
@@ -323,6 +324,36 @@ def test_an_agent_enforces_its_own_rules(clusters, real_agent, service, provider
     wait_until(lambda: verdict(request(nodes[0].proxy, host=HOST)) == OK, 20 * SLOW)
     assert {verdict(request(node.proxy, host=HOST)) for node in nodes * 4} <= {OK, REQUIRED}
     assert len(guarded.requests) == 6
+
+
+@pytest.mark.parametrize("tls", [False, True])
+def test_an_agent_learns_its_visitors_while_workers_are_replaced(new_node, real_agent, service, tls):
+    """A plain session moves to another worker, and a TLS session is replaced. Data connections serve meanwhile."""
+    class Hurried(Load):
+        pause = 0
+
+    node = new_node(workers=4, tls=tls)
+    real_agent(node.upstream, "http", "app", service().port, "--allow-ip", "127.0.0.1")
+    with Hurried(node.proxy, HOST, clients=8) as load:
+        for change in ("new workers", "upgrade") * 2:
+            changed(node, change)
+            load.more(100)
+
+
+@pytest.mark.also_tls
+def test_an_agent_learns_its_visitors_behind_a_balancer(clusters, real_agent, service, peers):
+    nodes = clusters.start(2, arguments=CLUSTER_KEY)
+    balancer = Balancer(peers, [node.upstream for node in nodes])
+    try:
+        real_agent(balancer.address, "http", "app", service().port, "--allow-ip", "127.0.0.1")
+        wait_until(lambda: all(request(node.proxy, host=HOST).status != 502 for node in nodes), 15 * SLOW)
+        with Load(nodes[0].proxy, HOST) as first, Load(nodes[1].proxy, HOST) as second:
+            wait_until(lambda: all(metric(node, "piko_direct_connections") or metric(node, "piko_direct_refused_total") for node in nodes),
+                       30 * SLOW, every=0.2)
+            first.more()
+            second.more()
+    finally:
+        balancer.close()
 
 
 def test_an_agent_does_not_serve_without_the_servers_help(node, python_server, real_agent, service, endpoint):

@@ -140,6 +140,9 @@ final class AgentTable {
     /// The place of an agent's number.
     func place(of number: UInt64, _ endpoint: Endpoint) -> AgentPlace? { agents(of: endpoint).first { $0.agent == number } }
 
+    /// Reads the shared table, because the cached places go stale when a session moves.
+    func lastTraits(of number: UInt64, _ endpoint: Endpoint) -> AgentTraits? { region.lastTraits(endpoint.agentKey, agent: number) }
+
     /// Whether the agent's session ended because the agent had stopped answering.
     func endedSilent(_ number: UInt64, _ endpoint: Endpoint) -> Bool { region.endedSilent(endpoint.agentKey, agent: number) }
 

@@ -14,6 +14,8 @@ struct ServingAgent {
     let number: UInt64
     /// Revoking this token ends the request, even after the agent's session has gone.
     let token: TokenMarks
+    /// What the agent announced. Another worker can free `place` at any moment, so guards read this copy. Its health may be outdated.
+    let traits: AgentTraits
 }
 
 /// A connection to an agent.
@@ -80,7 +82,7 @@ struct CarrierChoice {
         connection.open(for: client.bytes.span, asks: needs.isTCP && mayDecline)
         return Carrier(
             kind: needs.isTCP ? .stream(connection.takeChannel()) : .exchange(connection), way: .data(pool.id),
-            agent: ServingAgent(place: place, number: number, token: connection.token), mayDecline: mayDecline)
+            agent: ServingAgent(place: place, number: number, token: connection.token, traits: connection.traits), mayDecline: mayDecline)
     }
 
     /// The sessions take turns.
@@ -96,7 +98,8 @@ struct CarrierChoice {
                 : tunnel.upstream(fresh: !needs.isRepeatable || needs.isRetry, for: client).map { .exchange($0) }
             guard let kind else { continue }
             if needs.isTCP ? endpoint.isDirect : tunnel.agent != nil { port.telemetry.dataShortage() }
-            let agent = ServingAgent(place: tunnel.place, number: tunnel.place?.agent ?? tunnel.number, token: tunnel.token.marks)
+            let agent = ServingAgent(
+                place: tunnel.place, number: tunnel.place?.agent ?? tunnel.number, token: tunnel.token.marks, traits: tunnel.traits)
             return Carrier(kind: kind, way: .session(tunnel.id), agent: agent, mayDecline: mayDecline)
         }
         return nil

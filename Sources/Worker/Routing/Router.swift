@@ -194,7 +194,7 @@ final class Router {
             if origin.isRelayed, let sibling = origin.sibling { port.data.giveSpare(of: endpoint, to: sibling) }
         case .stream(let channel):
             // In a stream, the client could write our statement about the visitor itself (`Visit.prepareForAgent`).
-            if carrier.agent.place.flatMap(port.agents.load)?.traits.checksVisitors == true {
+            if carrier.agent.traits.checksVisitors {
                 channel.abort()
                 return tryAnother(502)
             }

@@ -30,12 +30,12 @@ struct DataCredentials {
     private static var now: UInt64 { SystemClock.unixNanoseconds / 1_000_000_000 }
 
     /// Appends a credential for an agent's data connections of the endpoint. `limit`: when the agent's token ends.
-    func write(agent: [UInt8], endpoint: [UInt8], tenant: [UInt8], limit: UInt64?, token: TokenMarks, into buffer: inout ByteBuffer) {
+    func write(agent: [UInt8], _ traits: AgentTraits, endpoint: Endpoint, limit: UInt64?, token: TokenMarks, into buffer: inout ByteBuffer) {
+        // Such an agent believes only its session's node about visitors, so other nodes must refuse its data connections.
+        let key = keys[traits.checksVisitors ? keys.count - 1 : 0]
         let expiry = min(Self.now + Self.life, limit ?? .max)
-        DirectCredential(expiry: expiry, agent: agent, endpoint: endpoint, tenant: tenant, limit: limit, token: token).write(into: &buffer)
-        { bytes in
-            keys[0].code(for: bytes)
-        }
+        DirectCredential(expiry: expiry, agent: agent, endpoint: endpoint.ownBytes, tenant: endpoint.tenant, limit: limit, token: token)
+            .write(into: &buffer) { bytes in key.code(for: bytes) }
     }
 
     private func isValid(_ code: Span<UInt8>, _ bytes: Span<UInt8>) -> Bool {

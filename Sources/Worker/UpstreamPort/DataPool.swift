@@ -24,6 +24,7 @@ final class DataUpstream: HTTPUpstream {
     private let owner: DataPool
     fileprivate let group: DataGroup
     fileprivate var place = -1
+    var traits: AgentTraits { owner.traits(of: group) ?? [] }
 
     fileprivate init(_ channel: Channel, of group: DataGroup, isUsed: Bool, owner: DataPool) {
         agent = group.agent
@@ -67,6 +68,8 @@ private final class DataGroup {
     var hasExpired = false
     /// What is known of that token.
     var token: TokenMarks
+    /// Kept here, because data connections outlast their session's place in the shared table.
+    var traits: AgentTraits?
 
     init(agent: [UInt8], _ token: TokenMarks, idle: UpstreamPool) {
         self.agent = agent
@@ -149,6 +152,7 @@ final class DataPool {
     /// Takes over a data connection whose upgrade is done, or which a sibling gave. `limit`: when the agent's token ends.
     func add(_ channel: Channel, agent: [UInt8], isUsed: Bool, limit: UInt64? = nil, token: TokenMarks) {
         let group = self.group(of: agent, token)
+        group.traits = traits(of: group)
         if let limit, limit > group.expiry ?? 0 { extend(group, to: limit, token: token) }
         let connection = DataUpstream(channel, of: group, isUsed: isUsed, owner: self)
         connection.place = connections.count
@@ -161,6 +165,8 @@ final class DataPool {
             giveIfRetiring()
         }
     }
+
+    fileprivate func traits(of group: DataGroup) -> AgentTraits? { group.traits ?? table.agents.lastTraits(of: group.number, endpoint) }
 
     /// The agent's session has another token. Other workers learn of it from the next data connection that they get.
     func renewed(_ agent: [UInt8], limit: UInt64?, token: TokenMarks) {

@@ -17,6 +17,7 @@ final class DataTable {
     private(set) var limits: ServerConfig.Direct
     let telemetry: WorkerTelemetry
     let succession: Succession
+    let agents: AgentTable
     private let routes: RouteTable
     private let siblings: SiblingTable
     private let entrances: Entrances
@@ -31,7 +32,7 @@ final class DataTable {
 
     init(
         _ loop: Loop, _ limits: ServerConfig.Direct, telemetry: WorkerTelemetry, routes: RouteTable, siblings: SiblingTable,
-        succession: Succession, entrances: Entrances, supervisor: SupervisorLink
+        succession: Succession, agents: AgentTable, entrances: Entrances, supervisor: SupervisorLink
     ) {
         self.loop = loop
         self.limits = limits
@@ -39,6 +40,7 @@ final class DataTable {
         self.routes = routes
         self.siblings = siblings
         self.succession = succession
+        self.agents = agents
         self.entrances = entrances
         self.supervisor = supervisor
     }

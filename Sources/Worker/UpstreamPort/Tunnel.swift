@@ -54,6 +54,8 @@ final class Tunnel: MuxSessionDelegate {
     let id: UInt64
     /// Where it is counted what its agent serves; nil: nowhere, since there are too many.
     private(set) var place: AgentPlace?
+    /// The agent's traits when the session came to this worker.
+    private(set) var traits: AgentTraits = []
     var endpoint: Endpoint
     /// The identifier of the agent's data connections beside this session; nil: it opens none.
     let agent: [UInt8]?
@@ -117,8 +119,7 @@ final class Tunnel: MuxSessionDelegate {
 
     /// Takes a place among the endpoint's agents. Another worker, from which the session comes, has said what the agent can do.
     func claimPlace(_ agents: AgentTable, _ offered: AgentTraits? = nil) {
-        let before = offered == nil ? agents.place(of: number, endpoint).flatMap(agents.load) : nil
-        var traits = offered ?? before?.traits.subtracting([.pending, .silent]) ?? []
+        traits = offered ?? agents.lastTraits(of: number, endpoint)?.subtracting([.pending, .silent]) ?? []
         if agent != nil { traits.insert(.direct) }
         place = agents.claim(endpoint, number: number, traits)
         endpoint.agents = nil

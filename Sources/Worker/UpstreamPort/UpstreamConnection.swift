@@ -249,8 +249,8 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
         _ agent: [UInt8], _ endpoint: Endpoint, limit: UInt64?, token: TokenMarks, into answer: inout ByteBuffer
     ) {
         answer.append("x-piko-credential: ")
-        port.credentials.write(
-            agent: agent, endpoint: endpoint.ownBytes, tenant: endpoint.tenant, limit: limit, token: token, into: &answer)
+        let traits = port.data.agents.lastTraits(of: DataUpstream.number(of: agent), endpoint) ?? []
+        port.credentials.write(agent: agent, traits, endpoint: endpoint, limit: limit, token: token, into: &answer)
         answer.append("\r\n")
     }
 

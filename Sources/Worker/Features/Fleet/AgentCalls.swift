@@ -97,7 +97,7 @@ final class AgentCalls {
             endpoint.data?.renewed(agent, limit: tunnel.expiry, token: tunnel.token.marks)
             var text = ByteBuffer()
             port.credentials.write(
-                agent: agent, endpoint: endpoint.ownBytes, tenant: endpoint.tenant, limit: tunnel.expiry, token: tunnel.token.marks,
+                agent: agent, tunnel.traits, endpoint: endpoint, limit: tunnel.expiry, token: tunnel.token.marks,
                 into: &text)
             return JSONValue.string(String(decoding: [UInt8](copying: text.span), as: UTF8.self))
         }

@@ -72,18 +72,14 @@ final class Visit {
     /// Only Piko's own HTTP listeners offer gRPC. Other agents would pass the field on to the service.
     private static func hidingField(forAgentOf client: ProxyConnection) -> [UInt8] {
         let names = hiddenNames(client)
-        guard !names.isEmpty, let place = client.router.route.servedBy?.place,
-            client.port.agents.load(place)?.traits.contains(.carriesGRPC) == true
-        else { return [] }
+        guard !names.isEmpty, client.router.route.servedBy?.traits.contains(.carriesGRPC) == true else { return [] }
         return HiddenFields.field(names)
     }
 
     /// Tells an agent with rules of its own who the visitor is: `visitor KEY ADDRESS SUBJECT EMAIL DOMAIN -`. Without it, the agent refuses.
     private static func statement(_ client: ProxyConnection) -> [UInt8] {
         let port = client.port
-        guard let place = client.router.route.servedBy?.place, port.agents.load(place)?.traits.checksVisitors == true,
-            let endpoint = client.request.target.endpoint
-        else { return [] }
+        guard client.router.route.servedBy?.traits.checksVisitors == true, let endpoint = client.request.target.endpoint else { return [] }
         // Without a cluster key, anybody at a node's address could name any client.
         guard client.request.origin.hop == .none || client.request.origin.isNode && port.hopProof.isKeyed else { return [] }
         let (address, visitor) = (client.request.visit?.address ?? client.clientAddress.ip, client.request.visit?.visitor)
