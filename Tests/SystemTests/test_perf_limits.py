@@ -18,7 +18,7 @@ def test_passing_and_failing_need_the_same_evidence(most, others, is_close):
 
 
 @pytest.mark.parametrize("rounds", range(1, 11))
-def test_at_most_a_tenth_of_all_outcomes_settle_a_limit(rounds):
+def test_at_most_a_tenth_of_the_outcomes_of_one_length_settle_a_limit(rounds):
     outcomes = list(product([{"cpu": 7}, {"cpu": 9}], repeat=rounds))
     settled = [ours for ours in outcomes if not LIMITS["is_close"](THRESHOLD, {"piko": ours, "peer": [{"cpu": 10}] * rounds})]
     assert len(settled) <= len(outcomes) / 10

@@ -5,7 +5,7 @@ from typing import Any
 
 Threshold = dict[str, Any]
 ROUNDS_MAX = 25
-# The significance level of the one-sided sign test. The test is exact, since the normal approximation fails for a few rounds.
+# The level of each one-sided sign test, not of a whole run. The test is exact, since the normal approximation fails for a few rounds.
 SIGNIFICANCE = 0.05
 
 
