@@ -10,7 +10,7 @@ LIMITS = runpy.run_path(str(Path(__file__).parents[2] / "perf/measure/limits.py"
 THRESHOLD = {"figure": "cpu", "of": "piko", "against": "peer", "at_most": 0.8}
 
 
-@pytest.mark.parametrize(("most", "others", "is_close"), [(3, 0, True), (5, 0, False), (6, 1, True), (7, 1, False), (13, 12, False)])
+@pytest.mark.parametrize(("most", "others", "is_close"), [(3, 0, True), (5, 0, False), (6, 1, True), (7, 1, False), (13, 12, False), (600, 600, False)])
 def test_passing_and_failing_need_the_same_evidence(most, others, is_close):
     for figures in ([7] * most + [9] * others, [9] * most + [7] * others):
         values = {"piko": [{"cpu": figure} for figure in figures], "peer": [{"cpu": 10}] * len(figures)}

@@ -15,5 +15,5 @@ def is_close(threshold: Threshold, values: dict[str, list[dict[str, float]]]) ->
     pairs = zip(values.get(threshold["of"], []), values.get(threshold.get("against", ""), []), strict=False)
     above = [ours[figure] > limit * theirs[figure] for ours, theirs in pairs]
     rounds, minority = len(above), min(above.count(True), above.count(False))
-    chance = sum(math.comb(rounds, count) for count in range(minority + 1)) * 0.5**rounds
+    chance = sum(math.comb(rounds, count) for count in range(minority + 1)) / (1 << rounds)
     return 0 < rounds < ROUNDS_MAX and chance > SIGNIFICANCE
