@@ -1,17 +1,34 @@
 // swift-tools-version: 6.2
 // The package: one C core, small Swift libraries in layers, five programs and a demo service. No dependencies
-// beyond the toolchain and OpenSSL (io_uring is used through the bare system calls). Which module may import which is written in
-// ARCHITECTURE.md and checked by Tests/TidyTests.
+// beyond the toolchain, OpenSSL and liburing. Which module may import which is written in ARCHITECTURE.md and checked by Tests/TidyTests.
+import Foundation
 import PackageDescription
 
-/// Flags for every Swift target: strict, and a warning is an error.
-let swiftSettings: [SwiftSetting] = [
+/// CI sets PIKO_STRICT=1. Everywhere else, a new warning of a newer compiler or header must not stop the build.
+let warningsAreErrors = Context.environment["PIKO_STRICT"] == "1"
+
+/// Whether liburing 2.3 or later is installed. Its header has no version before 2.4, so this looks for a function that came with 2.3.
+func isLiburingInstalled() -> Bool {
+    ["/usr/local/include/liburing.h", "/usr/include/liburing.h"].lazy
+        .compactMap { try? String(contentsOfFile: $0, encoding: .utf8) }
+        .first?.contains("io_uring_enter2") ?? false
+}
+
+/// PIKO_LIBURING=1 or 0 overrides the search, for cross-builds. Without liburing, the programs use epoll.
+let usesLiburing = Context.environment["PIKO_LIBURING"].map { $0 == "1" } ?? isLiburingInstalled()
+
+let cSettings: [CSetting] =
+    [.enableWarning("all"), .enableWarning("extra"), .enableWarning("conversion")]
+    + (warningsAreErrors ? [.treatAllWarnings(as: .error)] : [])
+
+/// Tests may touch memory through unsafe constructs without marking each of them.
+let testSettings: [SwiftSetting] =
+    [.enableUpcomingFeature("MemberImportVisibility"), .enableUpcomingFeature("ExistentialAny"), .enableExperimentalFeature("Lifetimes")]
+    + (warningsAreErrors ? [.treatAllWarnings(as: .error)] : [])
+
+let swiftSettings: [SwiftSetting] = testSettings + [
     .strictMemorySafety(),
-    .treatAllWarnings(as: .error),
     .enableUpcomingFeature("InternalImportsByDefault"),
-    .enableUpcomingFeature("MemberImportVisibility"),
-    .enableUpcomingFeature("ExistentialAny"),
-    .enableExperimentalFeature("Lifetimes"),
     // Keeps the regular expression engine out of the programs. `Text` has the searches that would link it.
     .unsafeFlags(["-Xfrontend", "-disable-implicit-string-processing-module-import"]),
     // Otherwise LLVM optimises each specialised function once for every file that uses it.
@@ -23,14 +40,6 @@ func settings(_ folder: String) -> [SwiftSetting] {
     let cold = ["NodeState", "Config", "ServerSettings", "Control", "Fleet", "HelperJobs", "Helpers", "Owners", "CLI", "Supervisor", "Kubernetes"]
     return swiftSettings + (cold.contains(folder) ? [.unsafeFlags(["-Osize"], .when(configuration: .release))] : [])
 }
-
-/// Tests are as strict, but may touch memory through unsafe constructs without marking each of them.
-let testSettings: [SwiftSetting] = [
-    .treatAllWarnings(as: .error),
-    .enableUpcomingFeature("MemberImportVisibility"),
-    .enableUpcomingFeature("ExistentialAny"),
-    .enableExperimentalFeature("Lifetimes"),
-]
 
 /// The module of a folder. SwiftPM wants target names to be unique across an application and its dependencies, so ours start with Piko.
 func module(_ folder: String) -> String { folder == "Piko" ? folder : "Piko" + folder }
@@ -56,10 +65,6 @@ let releaseLinking = Context.environment["PIKO_STATIC"] == "1" ? "-static-execut
 
 /// Keeps the agent small, because it also runs on small devices.
 let agentLinking: [String] = ["-Xlinker", "--icf=safe", "-Xlinker", "--version-script=\(Context.packageDirectory)/Sources/agent-symbols.map"]
-
-/// Sends the most frequent calls to Swift's runtime to `swift_runtime.c`, in the programs that carry requests.
-let runtimeCalls = ["retain", "release", "retain_n", "release_n", "bridgeObjectRetain", "bridgeObjectRelease", "beginAccess", "endAccess"]
-let runtimeLinking = runtimeCalls.flatMap { ["-Xlinker", "--wrap=swift_\($0)", "-Xlinker", "--undefined=swift_\($0)"] }
 
 /// A program: its target is imported by its tests with `@testable`.
 func program(_ name: String, _ dependencies: [String], linking: [String] = []) -> Target {
@@ -88,96 +93,133 @@ let package = Package(
         // Layer 0: the kernel's mechanisms, in C.
         .target(
             name: "PikoCIOCore", path: "Sources/CIOCore",
-            cSettings: [
-                .define("_GNU_SOURCE"),
-                .enableWarning("all"), .enableWarning("extra"), .enableWarning("conversion"),
-                .treatAllWarnings(as: .error),
-            ]),
+            cSettings: cSettings + [.define("_GNU_SOURCE")] + (usesLiburing ? [.define("CIO_LIBURING")] : []),
+            linkerSettings: usesLiburing ? [.linkedLibrary(":liburing.a")] : []),
 
         // Layer 0: what we use of OpenSSL, in C.
         .target(
             name: "PikoCTLS", path: "Sources/CTLS",
-            cSettings: [
-                .enableWarning("all"), .enableWarning("extra"), .enableWarning("conversion"),
-                .treatAllWarnings(as: .error),
-            ],
+            cSettings: cSettings,
             linkerSettings: [.linkedLibrary("ssl"), .linkedLibrary("crypto")]),
 
         // Layer 0: the files of the admin port's page, which the compiler takes into the program.
         .target(
             name: "PikoCAssets", path: "Sources/CAssets", exclude: ["page"],
-            cSettings: [.enableWarning("all"), .enableWarning("extra"), .enableWarning("conversion"), .treatAllWarnings(as: .error)]),
+            cSettings: cSettings),
 
         // Layer 1: vocabulary.
         library("Text", []),
         library("Base", ["Text"]),
-        library("Memory", ["Base"]),
-        library("JSON", ["Memory", "Base"]),
+        library("Memory", ["Base", "Text"]),
+        library("JSON", ["Base", "Memory", "Text"]),
 
         // Layer 2: pure. Bytes, events and the time go in, values come out.
-        library("Wire", ["Base", "Memory"]),
+        library("Wire", ["Base", "Memory", "Text"]),
         library("Fleet", ["JSON"]),
-        library("Control", ["Fleet", "Base", "Memory"]),
-        library("Config", ["Base"]),
-        library("ServerSettings", ["Config", "JSON", "Memory", "Base"]),
-        library("NodeState", ["ServerSettings", "Config", "Reactor", "Crypto", "JSON", "Memory", "Base"]),
-        library("HelperJobs", ["ServerSettings", "Config", "JSON", "Base"]),
-        library("Telemetry", ["JSON", "Base", "Memory"]),
-        optimisedLibrary("Records", ["Crypto", "JSON", "Base"]),
-        optimisedLibrary("Gossip", ["Crypto", "Base"]),
+        library("Control", ["Base", "Fleet", "JSON", "Memory", "Text"]),
+        library("Config", ["Base", "Text"]),
+        library("ServerSettings", ["Base", "Config", "JSON", "Memory", "Text"]),
+        library("NodeState", ["Config", "Crypto", "JSON", "Memory", "Reactor", "ServerSettings", "Text"]),
+        library("HelperJobs", ["Base", "Config", "JSON", "ServerSettings", "Text"]),
+        library("Telemetry", ["Base", "JSON", "Memory", "Text"]),
+        optimisedLibrary("Records", ["Base", "Crypto", "JSON", "Text"]),
+        optimisedLibrary("Gossip", ["Base", "Crypto", "Text"]),
 
         // Layer 3: the edge to the kernel, and the byte channels above it.
-        library("Reactor", ["CIOCore", "Base", "Memory"]),
-        library("Crypto", ["CTLS", "Base"]),
-        library("Authentication", ["Crypto", "JSON", "Memory", "Base"]),
-        library("Transport", ["Reactor", "Wire", "Crypto", "Telemetry", "Base", "Memory"]),
-        library("Datagrams", ["Reactor", "Telemetry", "Memory", "Base"]),
-        library("Tunnels", ["Transport", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"]),
-        library("Owners", ["Records", "Gossip", "ServerSettings", "Authentication", "Reactor"]),
-        library("Helpers", ["HelperJobs", "Tunnels", "Authentication"]),
+        library("Reactor", ["Base", "CIOCore", "Memory"]),
+        library("Crypto", ["Base", "CTLS", "Text"]),
+        library("Authentication", ["Base", "Crypto", "JSON", "Memory", "Text"]),
+        library("Transport", ["Base", "Crypto", "Memory", "Reactor", "Telemetry", "Wire"]),
+        library("Datagrams", ["Base", "Memory", "Reactor", "Telemetry"]),
+        library("Tunnels", ["Base", "Config", "Crypto", "JSON", "Memory", "Reactor", "Telemetry", "Text", "Transport", "Wire"]),
+        library("Owners", ["Authentication", "Base", "Config", "Crypto", "Gossip", "JSON", "Reactor", "Records", "ServerSettings", "Text"]),
+        library(
+            "Helpers",
+            [
+                "Authentication", "Base", "Config", "Crypto", "HelperJobs", "JSON", "Memory", "Reactor", "ServerSettings", "Telemetry",
+                "Text", "Transport", "Tunnels", "Wire",
+            ]),
 
         // Layer 4: the library for applications, and the programs.
-        library("Piko", ["Tunnels", "Transport", "Reactor", "Config", "Telemetry", "Memory", "Base"]),
-        program("Supervisor", ["NodeState", "Owners", "Records", "HelperJobs", "Reactor", "Gossip", "Authentication", "Crypto", "Control", "Config", "Telemetry", "Memory", "Base"]),
-        program("Worker", ["Datagrams", "HelperJobs", "CAssets", "Transport", "Reactor", "Wire", "Control", "Authentication", "Crypto", "Config", "Telemetry", "Memory", "Base"], linking: runtimeLinking),
-        library("Agent", ["Datagrams", "Fleet", "CAssets", "Tunnels", "Transport", "Authentication", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"]),
-        program("AgentEntry", ["Agent"], linking: agentLinking + runtimeLinking),
-        program("Kubernetes", ["Agent", "Tunnels", "Transport", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"], linking: agentLinking + runtimeLinking),
-        program("CLI", ["NodeState", "Owners", "Records", "Fleet", "Helpers", "Transport", "Authentication", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"]),
-        program("DemoService", ["Reactor", "Wire", "Memory", "Base"]),
+        library("Piko", ["Base", "Config", "Memory", "Reactor", "Telemetry", "Text", "Transport", "Tunnels"]),
+        program(
+            "Supervisor",
+            [
+                "Authentication", "Base", "Config", "Control", "Crypto", "Fleet", "Gossip", "HelperJobs", "JSON", "Memory", "NodeState",
+                "Owners", "Reactor", "Records", "ServerSettings", "Telemetry", "Text",
+            ]),
+        program(
+            "Worker",
+            [
+                "Authentication", "Base", "CAssets", "Config", "Control", "Crypto", "Datagrams", "Fleet", "HelperJobs", "JSON", "Memory",
+                "Reactor", "ServerSettings", "Telemetry", "Text", "Transport", "Wire",
+            ]),
+        library(
+            "Agent",
+            [
+                "Authentication", "Base", "CAssets", "Config", "Crypto", "Datagrams", "Fleet", "JSON", "Memory", "Reactor", "Telemetry",
+                "Text", "Transport", "Tunnels", "Wire",
+            ]),
+        program("AgentEntry", ["Agent"], linking: agentLinking),
+        program(
+            "Kubernetes",
+            ["Agent", "Base", "Config", "Crypto", "JSON", "Memory", "Reactor", "Telemetry", "Text", "Transport", "Tunnels", "Wire"],
+            linking: agentLinking),
+        program(
+            "CLI",
+            [
+                "Authentication", "Base", "Config", "Crypto", "Fleet", "HelperJobs", "Helpers", "JSON", "Memory", "NodeState", "Owners",
+                "Reactor", "Records", "ServerSettings", "Telemetry", "Text", "Transport", "Tunnels", "Wire",
+            ]),
+        program("DemoService", ["Base", "Memory", "Reactor", "Wire"]),
 
         // Layer 5: tests.
-        optimisedLibrary("TestKit", ["Reactor", "Wire", "Control", "Memory", "Base"]),
+        optimisedLibrary("TestKit", ["Base", "Memory", "Reactor"]),
         tests("TextTests", ["Text"]),
         tests("BaseTests", ["Base"]),
-        tests("MemoryTests", ["Memory", "Base"]),
-        tests("WireTests", ["Wire", "TestKit", "Memory", "Base"]),
-        tests("CryptoTests", ["Crypto", "Base"]),
-        tests("AuthenticationTests", ["Authentication", "Crypto", "Telemetry", "Memory", "Base"], exclude: ["compare_pyjwt"]),
-        .executableTarget(name: "PikoTokenVerdicts", dependencies: modules(["Authentication", "Crypto", "Telemetry", "Memory", "Base"]), path: "Tests/TokenVerdicts", swiftSettings: testSettings),
-        tests("GossipTests", ["Gossip", "Base"]),
+        tests("MemoryTests", ["Base", "Memory"]),
+        tests("WireTests", ["Base", "Memory", "TestKit", "Wire"]),
+        tests("CryptoTests", ["Crypto", "Text"]),
+        tests("AuthenticationTests", ["Authentication", "Base", "Crypto", "JSON", "Memory"], exclude: ["compare_pyjwt"]),
+        .executableTarget(name: "PikoTokenVerdicts", dependencies: modules(["Authentication", "JSON", "Telemetry"]), path: "Tests/TokenVerdicts", swiftSettings: testSettings),
+        tests("GossipTests", ["Base", "Gossip"]),
         tests("RecordsTests", ["Records", "TestKit"]),
-        optimisedLibrary("ClusterSimulator", ["Records", "Gossip", "Base"], path: "Tests/ClusterSimulator"),
+        optimisedLibrary("ClusterSimulator", ["Base", "Gossip", "Records"], path: "Tests/ClusterSimulator"),
         .executableTarget(
-            name: "PikoSimulate", dependencies: modules(["ClusterSimulator", "Gossip", "Base"]), path: "Tests/Simulate", swiftSettings: testSettings),
-        tests("SimulationTests", ["ClusterSimulator"]),
-        tests("ControlTests", ["Control", "Memory", "Base"]),
-        tests("ConfigTests", ["CLI", "ServerSettings", "Config", "Base"], exclude: ["compare_pyyaml"]),
-        tests("CLITests", ["CLI", "Config", "Telemetry", "Memory", "Base"]),
+            name: "PikoSimulate", dependencies: modules(["Base", "ClusterSimulator", "Gossip"]), path: "Tests/Simulate", swiftSettings: testSettings),
+        tests("SimulationTests", ["Base", "ClusterSimulator", "Gossip"]),
+        tests("ControlTests", ["Base", "Control", "Fleet", "JSON", "Memory"]),
+        tests("ConfigTests", ["Base", "CLI", "Config", "ServerSettings"], exclude: ["compare_pyyaml"]),
+        tests(
+            "CLITests",
+            [
+                "CLI", "Config", "Crypto", "HelperJobs", "Helpers", "JSON", "Memory", "NodeState", "Reactor", "ServerSettings", "Telemetry",
+                "Text",
+            ]),
         .executableTarget(name: "PikoYAMLDump", dependencies: modules(["Config"]), path: "Tests/YAMLDump", swiftSettings: testSettings),
-        tests("TelemetryTests", ["Telemetry", "Memory", "Base"]),
-        tests("ReactorTests", ["Reactor", "CIOCore", "TestKit", "Memory", "Base"]),
-        tests("DatagramsTests", ["Datagrams", "TestKit"]),
-        tests("TransportTests", ["Transport", "Reactor", "Wire", "Crypto", "TestKit", "Memory", "Base"]),
-        tests("SupervisorTests", ["Supervisor", "Gossip", "Authentication", "Control", "Config", "Telemetry", "Reactor", "TestKit", "Memory", "Base"]),
+        tests("TelemetryTests", ["Base", "JSON", "Memory", "Telemetry"]),
+        tests("ReactorTests", ["Base", "Memory", "Reactor", "TestKit"]),
+        tests("DatagramsTests", ["Base", "Datagrams", "Memory", "Reactor", "Telemetry", "TestKit"]),
+        tests("TransportTests", ["Base", "Crypto", "Memory", "Reactor", "TestKit", "Transport", "Wire"]),
+        tests(
+            "SupervisorTests",
+            [
+                "Authentication", "Base", "Config", "Control", "Gossip", "HelperJobs", "JSON", "Memory", "NodeState", "Owners", "Reactor",
+                "Records", "ServerSettings", "Supervisor", "Telemetry", "TestKit",
+            ]),
         tests(
             "WorkerTests",
-            ["Worker", "Transport", "Reactor", "Wire", "Control", "Authentication", "Crypto", "Config", "Telemetry", "TestKit", "Memory", "Base"]),
-        tests("AgentTests", ["Agent", "Tunnels", "Transport", "Reactor", "Wire", "Config", "Telemetry", "TestKit", "Memory", "Base"]),
-        tests("KubernetesTests", ["Kubernetes", "Agent", "Wire", "ServerSettings", "Config", "Telemetry", "Base"]),
+            [
+                "Authentication", "Base", "Config", "Control", "Crypto", "JSON", "Memory", "Reactor", "ServerSettings", "Telemetry",
+                "TestKit", "Transport", "Wire", "Worker",
+            ]),
+        tests(
+            "AgentTests",
+            ["Agent", "Authentication", "Base", "Config", "Memory", "Reactor", "Telemetry", "TestKit", "Transport", "Tunnels", "Wire"]),
+        tests("KubernetesTests", ["Agent", "Base", "Config", "Kubernetes", "ServerSettings", "Telemetry", "Wire"]),
         .systemLibrary(name: "PikoCMalloc", path: "Tests/CMalloc"),
         .executableTarget(name: "PikoLibraryDriver", dependencies: ["Piko", "PikoCMalloc"], path: "Tests/LibraryDriver", swiftSettings: testSettings),
-        tests("DemoServiceTests", ["DemoService", "Reactor", "Memory", "Base"]),
+        tests("DemoServiceTests", ["DemoService", "Memory"]),
         tests("TidyTests", []),
     ],
     swiftLanguageModes: [.v6],

@@ -5,7 +5,6 @@
  * no memory allocation, no locks.
  */
 #include "internal.h"
-#include "swift_runtime.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -251,7 +250,6 @@ int cio_guest_thread_start(void *(*run)(void *), void *argument) {
     sigfillset(&blocked);
     for (size_t index = 0; index < sizeof faults / sizeof *faults; index++) sigdelset(&blocked, faults[index]);
     pthread_sigmask(SIG_SETMASK, &blocked, &before);
-    swift_runtime_expect_threads();
     pthread_t thread;
     int error = pthread_create(&thread, NULL, run, argument);
     pthread_sigmask(SIG_SETMASK, &before, NULL);
