@@ -13,6 +13,7 @@ EARLIER = ["1215afe8f9bfbd86050cc6d6479b12387685bae7", "21491d6e01c735d135744802
 # Both of those report 0.1.0. This one has the formats of the second.
 VERSION_0_2_0 = "82c78f47060cc8859f3156ed6781d629ecb0382e"
 VERSION_0_3_0 = "b27b4958c1c8773036ba343eb53aa96a164664b0"
+VERSION_0_4_0 = "942bf17a2baa9102205fa5f86a1360dc12645599"
 
 
 @pytest.fixture(scope="session", params=[*EARLIER, VERSION_0_2_0])
