@@ -124,7 +124,7 @@ public final class TrafficRegion {
     // MARK: Counting
 
     /// Where the endpoint is counted; `now` in seconds, on any clock that all processes share.
-    public func place(of name: Span<UInt8>, now: UInt64) -> TrafficPlace {
+    public func place(of name: Span<UInt8>, now: UInt64, evictsIdle: Bool = true) -> TrafficPlace {
         guard name.count <= Self.nameBytesMax, !name.isEmpty, !Self.isOthers(name) else { return others(now) }
         if let known = knownPlace(of: name, now: now) { return known }
         let key = Self.key(name)
@@ -132,7 +132,7 @@ public final class TrafficRegion {
         for step in 0..<min(slotCount, Self.windowMax) {
             let slot = (start &+ step) % slotCount
             let found = self.key(slot)
-            guard found == 0 || found != Self.claimed && used(slot) &+ Self.keptSeconds < now else { continue }
+            guard found == 0 || evictsIdle && found != Self.claimed && used(slot) &+ Self.keptSeconds < now else { continue }
             let words = unsafe words(slot)
             guard unsafe words[Word.key].compareExchange(expected: found, desired: Self.claimed, ordering: .acquiringAndReleasing).exchanged
             else { continue }
@@ -145,6 +145,14 @@ public final class TrafficRegion {
             return TrafficPlace(slot: slot, key: key, since: now)
         }
         return others(now)
+    }
+
+    /// Frees the slots of a name for which nobody counts any more.
+    public func release(_ name: Span<UInt8>) {
+        for _ in 0..<Self.windowMax {
+            guard let place = knownPlace(of: name, now: 0) else { return }
+            unsafe words(place.slot)[Word.key].store(0, ordering: .releasing)
+        }
     }
 
     /// Slots in which an endpoint may be.

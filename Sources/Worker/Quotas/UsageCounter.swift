@@ -38,7 +38,7 @@ final class UsageCounter {
             region.touch(known, now: seconds)
             return known
         }
-        let found = region.place(of: TenantUsage.key(endpoint.tenant).span, now: seconds)
+        let found = region.place(of: TenantUsage.key(endpoint.tenant).span, now: seconds, evictsIdle: false)
         endpoint.usage = found
         return found
     }
