@@ -21,7 +21,7 @@ package final class DatagramPort {
     package weak var owner: (any DatagramPortOwner)?
     private let socket: OwnedDescriptor
     private let isIPv6: Bool
-    private var source: BatchReader?
+    private var source: ReadinessSource?
     #if !DEBUG
     @safe @exclusivity(unchecked)
     #endif
@@ -34,7 +34,7 @@ package final class DatagramPort {
         self.context = context
         isIPv6 = DatagramBatch.isIPv6(socket.raw)
         self.socket = socket
-        source = try BatchReader(context.loop, watching: self.socket.raw, pause: BatchReader.portPause) { [self] in receive() }
+        source = try ReadinessSource(context.loop, readable: self.socket.raw) { [self] in receive() }
     }
 
     package var limits: FlowLimits {
@@ -58,14 +58,11 @@ package final class DatagramPort {
     // MARK: Datagrams
 
     /// One batch in each turn, so that a flood leaves time for the loop's other work.
-    private func receive() -> Int {
+    private func receive() {
         let (batch, now, lanes) = (context.batch, context.now, lanes)
         let count = batch.receive(from: socket.raw) ?? 0
         context.count(.received, count)
-        guard let keys else {
-            context.count(.noAgent, count)
-            return count
-        }
+        guard let keys else { return context.count(.noAgent, count) }
         for index in 0..<count {
             let path = batch.path(index)
             let id = keys.flow(of: path)
@@ -82,7 +79,6 @@ package final class DatagramPort {
             }
         }
         for lane in lanes where !lane.isQueueEmpty { if lane.stream == nil { lane.open() } else { lane.flush() } }
-        return count
     }
 
     func reply(_ datagram: Span<UInt8>, flow id: UInt64, from lane: PortLane) {

@@ -109,7 +109,6 @@ package final class FrameStream: ChannelDelegate {
         guard isValid else { return abort() }
         if received - acknowledged >= Self.acknowledgeBytes { acknowledge() }
         if received != acknowledged, !acknowledger.isScheduled { acknowledger.schedule(after: Self.acknowledgeTime) }
-        lane?.delivered()
         lane?.flush()
     }
 

@@ -25,8 +25,6 @@ class Lane {
     init(_ context: DatagramContext, secret: UInt64) { (self.context, self.secret) = (context, secret) }
 
     func receive(_ datagram: Span<UInt8>, flow: UInt64) {}
-    /// The datagrams of one read from the stream have been sent on.
-    func delivered() {}
     func close(flow: UInt64) {}
     /// The peer asks for another stream in place of this one.
     func replace(_ old: FrameStream) {}

@@ -17,8 +17,6 @@ package final class ServiceFlows {
 
         override func receive(_ datagram: Span<UInt8>, flow: UInt64) { service.send(datagram, flow: flow, of: self) }
 
-        override func delivered() { service.watched?.reader.readEarly() }
-
         override func close(flow: UInt64) {
             if let slot = service.table.slot(of: flow ^ secret), service.sockets[slot]?.lane === self { service.end(slot) }
         }
@@ -49,7 +47,7 @@ package final class ServiceFlows {
     private var quarantine = PortQuarantine()
     private var lanes: [UInt64: ServiceLane] = [:]
     private var filled: [ServiceLane] = []
-    private var watched: (group: DatagramGroup, reader: BatchReader)? { willSet { watched?.reader.close() } }
+    private var watched: (group: DatagramGroup, reader: ReadinessSource)? { willSet { watched?.reader.close() } }
     private var addresses: [SocketAddress] = []
     private var problem: String? { didSet { if problem != oldValue { problemChanged(problem) } } }
     private lazy var ticker = CallbackTimer(context.loop) { [unowned self] in tick() }
@@ -101,7 +99,7 @@ package final class ServiceFlows {
         context.batch.send(datagram, on: socket.descriptor.raw)
     }
 
-    private func receive(from group: DatagramGroup) -> Int {
+    private func receive(from group: DatagramGroup) {
         var total = 0
         let (batch, now) = (context.batch, context.now)
         batch.forEachReadable(in: group) { slot in
@@ -121,7 +119,6 @@ package final class ServiceFlows {
         }
         while let lane = filled.popLast() { lane.flush() }
         context.count(.received, total)
-        return total
     }
 
     /// A flow that has had an answer keeps its socket, because the service may only be restarting. Others try the next address.
@@ -176,9 +173,7 @@ package final class ServiceFlows {
     private func group() throws(SystemError) -> DatagramGroup {
         if let watched { return watched.group }
         let group = try DatagramGroup()
-        let reader = try BatchReader(context.loop, watching: group.descriptor.raw, pause: BatchReader.servicePause) { [self] in
-            receive(from: group)
-        }
+        let reader = try ReadinessSource(context.loop, readable: group.descriptor.raw) { [self] in receive(from: group) }
         watched = (group, reader)
         return group
     }

@@ -8,8 +8,6 @@ public final class ReadinessSource {
     private let loop: Loop
     private var handler: (() -> Void)?
     private var handle: cio_handle = 0
-    /// The handler may set this. It is then not called again until this is cleared.
-    public var isPaused = false { didSet { if oldValue { arm() } } }
 
     /// Starts to watch. The descriptor must stay open until `close`. The handler must read what made it readable, or it is
     /// called again in the next turn.
@@ -34,8 +32,6 @@ public final class ReadinessSource {
 
     func handle(_ event: UnsafePointer<cio_event>) {
         handler?()
-        arm()
+        if handle != 0 { unsafe cio_poll_arm(loop.core, handle, UInt32(POLLIN)) }
     }
-
-    private func arm() { if handle != 0, !isPaused { unsafe cio_poll_arm(loop.core, handle, UInt32(POLLIN)) } }
 }
