@@ -95,6 +95,9 @@ def check_references(place, objects):
     for name, service in services.items():
         if not service["spec"]["selector"].items() <= labels:
             report(place, f"service {name} selects something else")
+        protocols = {port.get("protocol", "TCP") for port in service["spec"]["ports"]}
+        if len(protocols) > 1 and name != stateful["spec"]["serviceName"]:
+            report(place, f"service {name} mixes TCP and UDP")
         for port in service["spec"]["ports"]:
             # A number is one of server.ports, which check_server_file compares.
             if isinstance(port["targetPort"], str) and ports.get(port["targetPort"], (0, ""))[1] != port.get("protocol", "TCP"):
@@ -241,7 +244,8 @@ def check_values():
                 report("values.schema.json", f"{path}{key} is not in both")
         for key, value in values.items():
             below = schema.get("properties", {}).get(key, {})
-            if isinstance(value, dict) and below.get("additionalProperties") is False:
+            # The keys of service.udp have no defaults of their own.
+            if isinstance(value, dict) and below.get("additionalProperties") is False and path + key != "service.udp":
                 walk(value, below, f"{path}{key}.")
     walk(yaml.safe_load((CHART / "values.yaml").read_text()), json.loads((CHART / "values.schema.json").read_text()), "")
     if yaml.safe_load((CHART / "values.yaml").read_text())["image"]["repository"]:

@@ -218,8 +218,12 @@ metadata:
     app.kubernetes.io/version: "0.4.0"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: proxy
+  annotations:
+    example.com/address: tcp
 spec:
-  type: ClusterIP
+  type: LoadBalancer
+  loadBalancerSourceRanges:
+    - 203.0.113.0/24
   selector:
     app.kubernetes.io/name: piko
     app.kubernetes.io/instance: piko
@@ -242,6 +246,30 @@ spec:
     - name: agents-20002
       port: 20002
       targetPort: 20002
+---
+# Source: piko/templates/services.yaml
+apiVersion: v1
+kind: Service
+metadata:
+  name: piko-udp
+  namespace: piko
+  labels:
+    helm.sh/chart: piko-0.4.0
+    app.kubernetes.io/name: piko
+    app.kubernetes.io/instance: piko
+    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/component: udp
+  annotations:
+    example.com/pool: udp
+spec:
+  type: LoadBalancer
+  loadBalancerSourceRanges:
+    - 203.0.113.0/24
+  selector:
+    app.kubernetes.io/name: piko
+    app.kubernetes.io/instance: piko
+  ports:
     - name: dns
       port: 53
       targetPort: 5353

@@ -55,7 +55,7 @@ server:
   publicUrl: ""
   # -- The host name at which agents connect. If set, the proxy port serves agents too, and upstreamPort stays closed.
   agentHost: ""
-  # -- More ports for clients (docs/ports.md), which the proxy Service publishes. Each has a name, a port, and an endpointId or a route
+  # -- More ports for clients (docs/ports.md), for the proxy or the UDP Service. Each has a name, a port, and an endpointId or a route
   # (sni, redirect or agents). Optional: protocol (TCP or UDP), servicePort, lastPort for a range of agents' ports,
   # and config for other keys of proxy.ports.
   ports: []
@@ -190,6 +190,9 @@ service:
     loadBalancerClass: ""
     loadBalancerSourceRanges: []
     externalTrafficPolicy: ""
+  # -- The Service for the UDP ports of server.ports. It has the settings of service.proxy, except those that you replace here:
+  # type, annotations, loadBalancerClass, loadBalancerSourceRanges and externalTrafficPolicy.
+  udp: {}
   admin:
     # -- The admin port shows everything, so its Service is reachable from the cluster only.
     port: 8002

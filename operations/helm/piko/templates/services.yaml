@@ -31,8 +31,21 @@ spec:
       port: {{ .Values.server.gossipPort }}
       protocol: UDP
       targetPort: gossip-udp
-{{- range $port := list "proxy" "upstream" }}
-{{- $service := index $.Values.service $port }}
+{{- /* UDP has its own Service: Helm merges a Service's ports by number alone, and many load balancers refuse mixed protocols. */}}
+{{- $morePorts := dict "proxy" list "upstream" list "udp" list }}
+{{- range .Values.server.ports }}
+{{- $name := ternary "udp" "proxy" (eq (toString .protocol) "UDP") }}
+{{- $_ := set $morePorts $name (append (get $morePorts $name) .) }}
+{{- end }}
+{{- $udp := deepCopy .Values.service.proxy }}
+{{- range $key, $value := .Values.service.udp }}
+{{- $_ := set $udp $key $value }}
+{{- end }}
+{{- $services := dict "proxy" .Values.service.proxy "upstream" .Values.service.upstream }}
+{{- if $morePorts.udp }}
+{{- $_ := set $services "udp" $udp }}
+{{- end }}
+{{- range $port, $service := $services }}
 ---
 apiVersion: v1
 kind: Service
@@ -61,14 +74,15 @@ spec:
   selector:
     {{- include "piko.selectorLabels" $ | nindent 4 }}
   ports:
+    {{- if ne $port "udp" }}
     - name: {{ $port }}
       port: {{ $service.port }}
       targetPort: {{ ternary $port "proxy" (empty $.Values.server.agentHost) }}
       {{- if $service.nodePort }}
       nodePort: {{ $service.nodePort }}
       {{- end }}
-    {{- if eq $port "proxy" }}
-    {{- range $more := $.Values.server.ports }}
+    {{- end }}
+    {{- range $more := get $morePorts $port }}
     {{- range untilStep (int $more.port) (int (add1 (default $more.port $more.lastPort))) 1 }}
     - name: {{ $more.name }}{{ if $more.lastPort }}-{{ . }}{{ end }}
       port: {{ default . $more.servicePort }}
@@ -76,7 +90,6 @@ spec:
       {{- with $more.protocol }}
       protocol: {{ . }}
       {{- end }}
-    {{- end }}
     {{- end }}
     {{- end }}
 {{- end }}
