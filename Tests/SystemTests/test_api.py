@@ -3,6 +3,7 @@
 
 import contextlib
 import csv
+import functools
 import io
 import json
 import os
@@ -242,7 +243,7 @@ def test_put_is_idempotent_and_conditions_prevent_lost_updates(api, path):
     assert api("PATCH", path, {"suspended": True}, condition)["note"] == "a"
     for method in ("PUT", "PATCH", "DELETE"):
         api(method, path, headers=condition, status=412)
-    replaced = api("PUT", path)
+    replaced = api("PUT", path, {})
     assert (replaced["state"], replaced["note"]) == ("suspended", "")
 
 
@@ -257,6 +258,31 @@ def test_an_outdated_request_gets_no_credential(api, path, credentials):
     api("PUT", path, status=201)
     api("POST", f"{path}/{credentials}", {}, condition, status=412)
     api("DELETE", path)
+
+
+@pytest.mark.parametrize("path, settings", [("users/full", {"reach": ["a"]}), ("tenants/full", {"access": {"allow": ["192.0.2.0/24"]}})])
+def test_an_empty_body_erases_nothing(api, path, settings):
+    api("PUT", path, status=201)
+    api("PUT", path, status=200)
+    revision = api("PUT", path, settings)["revision"]
+    api("PUT", path, status=400)
+    assert api("PATCH", path)["revision"] == revision
+    assert api("PATCH", path, dict.fromkeys(settings))["revision"] != revision
+
+
+def test_generated_clients_can_leave_out_every_list_of_a_change(api):
+    """They send [] for a list that may not be null."""
+    document = api("GET", "openapi.json")
+
+    def check(schema):
+        if "$ref" in schema:
+            schema = functools.reduce(dict.get, schema["$ref"].split("/")[1:], document)
+        assert schema.get("type") != "array" and "default" not in schema, schema
+        for member in schema.get("properties", {}).values():
+            check(member)
+
+    for path, method in ("/users/{name}", "patch"), ("/tenants/{name}", "patch"), ("/users/{name}/invites", "post"):
+        check(document["paths"][path][method]["requestBody"]["content"]["application/json"]["schema"])
 
 
 def test_settings_can_be_written_back_without_their_secrets(api):
@@ -367,6 +393,22 @@ def test_calls_that_wait_for_the_supervisor_are_limited(new_node):
         select.select([client.socket for client in clients], [], [], DEADLINE)
         node.send_signal(signal.SIGCONT)
         assert sorted(client.read_response().status for client in clients) == [200] * 64 + [429]
+
+
+def test_unfinished_bodies_count_and_give_way(new_node):
+    node = new_node(workers=1)
+    head = b"PUT /api/v1/tenants/a HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer piko_admin_x\r\nContent-Length: 2\r\n\r\n"
+    with contextlib.ExitStack() as stack:
+        clients = [stack.enter_context(Connection(node.admin, DEADLINE)) for _ in range(100)]
+        for client in clients:
+            client.send(head + b"{")
+
+        def answered():
+            return [client for client in clients if select.select([client.socket], [], [], 0)[0]]
+
+        wait_until(lambda: len(answered()) == 100 - 64, DEADLINE)
+        assert {client.read_response().status for client in answered()} == {429}
+        Api(node.admin)("GET", "access")
 
 
 @pytest.mark.soak

@@ -62,6 +62,12 @@ struct APIRequest {
         return APIFields(json: json)
     }
 
+    /// A script whose file is missing sends no body. That must not reset anything.
+    func requireBody() throws(APIError) {
+        guard call.body.isEmpty else { return }
+        throw APIError(400, "the body is empty, and would erase the settings of \(name); send {} if you mean that")
+    }
+
     /// Applies If-Match and If-None-Match to a change. `revision` is nil if the object does not exist.
     func checkConditions(revision: String?) throws(APIError) {
         func names(_ list: String) -> Bool {
@@ -89,6 +95,7 @@ struct APIFields {
 
     func list(_ name: String, countMax: Int = 64) throws(APIError) -> [String]? {
         guard let value = json[name] else { return nil }
+        if value == .null { return [] }
         guard let items = value.array, items.count <= countMax else {
             throw APIError(field: name, "must be a list of at most \(countMax) strings")
         }

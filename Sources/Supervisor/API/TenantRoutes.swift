@@ -150,6 +150,7 @@ struct TenantRoutes: APIResource {
         let names = Set((old.settings.json.allMembers + tenant.settings.json.allMembers).map(\.name))
         var changed =
             names.filter { old.settings.json[$0] != tenant.settings.json[$0] }.sorted() + (old.note == tenant.note ? [] : ["note"])
+        if !isNew, !changed.isEmpty { try request.requireBody() }
         if let isSuspended = try APIFields(json: try request.json()).flag("suspended") {
             tenant.isSuspended = isSuspended
             changes.append(isSuspended ? .restrict(tenant.suspensionKey, [1]) : .delete(tenant.suspensionKey))

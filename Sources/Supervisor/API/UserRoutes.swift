@@ -45,6 +45,9 @@ struct UserRoutes: APIResource {
         let (change, lifetime) = (try Self.change(APIFields(json: defaults.updating(fields.json.allMembers))), try fields.lifetime())
         let existing = owners.user(named: request.name)
         try request.checkConditions(revision: existing.map(Self.revision))
+        if let existing, Self.stored(existing).allMembers.contains(where: { defaults[$0.name] ?? $0.value != $0.value }) {
+            try request.requireBody()
+        }
         if existing != nil { return try owners.change(request.name, change) { answer(request, fields, after: $0) } }
         try owners.invite(request.name, change, lasting: .seconds(lifetime ?? 0)) { answer(request, fields, invite: $0, after: $1) }
     }

@@ -70,15 +70,23 @@ final class AdminConnection: HTTPConnection, TrackedConnection {
             return respondError(status: error.status, error.reason)
         }
         guard call.key != nil else { return send(call) }
+        guard port.questions.beginBody(self) else { return refuseCall() }
         limitRouting(until: context.loop.now + Self.forwardTime)
         HeldBody.hold(
             self, bytesMax: APICall.bodyBytesMax, reserve: { _ in true }, see: { call.body += [UInt8](copying: $0) },
             done: { [unowned self] error in
+                port.questions.endBody(self)
                 if let error { respondError(status: error.status, error.reason) } else { send(call) }
             })
     }
 
+    func refuseCall() {
+        _ = HeldBody.cancel(self)
+        if isRouting { respondError(status: 429, "too many API requests at once; try again") }
+    }
+
     override func routingTimedOut() {
+        port.questions.endBody(self)
         if HeldBody.cancel(self) { respondError(status: 408, "the body took too long") }
     }
 
@@ -86,7 +94,7 @@ final class AdminConnection: HTTPConnection, TrackedConnection {
         route = .api
         report.removeAll()
         statusRequest = port.questions.call(self, call)
-        if statusRequest == nil { return respondError(status: 429, "too many API requests at once; try again") }
+        if statusRequest == nil { return refuseCall() }
         waitFor(Self.forwardTime)
     }
 
@@ -311,6 +319,7 @@ final class AdminConnection: HTTPConnection, TrackedConnection {
     }
 
     override func connectionClosed() {
+        port.questions.endBody(self)
         endWaiting()
         port.connections.untrack(self)
     }

@@ -23,6 +23,8 @@ final class AdminQuestions {
     private var next: UInt64 = 1
     /// API calls that the supervisor has not answered, even if their clients have left. They carry bodies, so their number is limited.
     private var sentCalls: Set<UInt64> = []
+    /// Calls whose bodies are still arriving, the oldest first. They count towards the same limit.
+    private var unfinishedCalls: [AdminConnection] = []
 
     private static let callsMax = 64
     /// Connections to admin ports have numbers of their own, beside those of connections to proxy ports.
@@ -55,7 +57,25 @@ final class AdminQuestions {
 
     /// Returns nil if too many calls are open.
     func call(_ connection: AdminConnection, _ call: APICall) -> UInt64? {
-        sentCalls.count < Self.callsMax ? ask(connection) { FeatureRequest.api(request: $0, call).packets[0] } : nil
+        makeRoomForCall() ? ask(connection) { FeatureRequest.api(request: $0, call).packets[0] } : nil
+    }
+
+    /// Returns false if too many calls are open.
+    func beginBody(_ connection: AdminConnection) -> Bool {
+        guard makeRoomForCall() else { return false }
+        unfinishedCalls.append(connection)
+        return true
+    }
+
+    func endBody(_ connection: AdminConnection) { unfinishedCalls.removeAll { $0 === connection } }
+
+    /// Nobody has checked the key of an unfinished call. The oldest one gives way, so that strangers can't lock admins out.
+    private func makeRoomForCall() -> Bool {
+        let unsent = asking.values.count { !$0.isSent && $0.message == .apiCall }
+        if sentCalls.count + unsent + unfinishedCalls.count < Self.callsMax { return true }
+        if unfinishedCalls.isEmpty { return false }
+        unfinishedCalls.removeFirst().refuseCall()
+        return true
     }
 
     private func sendWaiting() {
