@@ -37,7 +37,7 @@ let swiftSettings: [SwiftSetting] = testSettings + [
 
 /// Modules that do little for each request are compiled for size, which also takes less time.
 func settings(_ folder: String) -> [SwiftSetting] {
-    let cold = ["NodeState", "Config", "ServerSettings", "Control", "Fleet", "HelperJobs", "Helpers", "Owners", "CLI", "Supervisor", "Kubernetes"]
+    let cold = ["Documents", "NodeState", "Config", "ServerSettings", "Control", "Fleet", "HelperJobs", "Helpers", "Owners", "CLI", "Supervisor", "Kubernetes"]
     return swiftSettings + (cold.contains(folder) ? [.unsafeFlags(["-Osize"], .when(configuration: .release))] : [])
 }
 
@@ -121,6 +121,7 @@ let package = Package(
         library("ServerSettings", ["Base", "Config", "JSON", "Memory", "Text"]),
         library("NodeState", ["Config", "Crypto", "JSON", "Memory", "Reactor", "ServerSettings", "Text"]),
         library("HelperJobs", ["Base", "Config", "JSON", "ServerSettings", "Text"]),
+        library("Documents", ["Base", "Config", "HelperJobs", "JSON", "ServerSettings", "Telemetry", "Text"]),
         library("Telemetry", ["Base", "JSON", "Memory", "Text"]),
         optimisedLibrary("Records", ["Base", "Crypto", "JSON", "Text"]),
         optimisedLibrary("Gossip", ["Base", "Crypto", "Text"]),
@@ -132,7 +133,7 @@ let package = Package(
         library("Transport", ["Base", "Crypto", "Memory", "Reactor", "Telemetry", "Wire"]),
         library("Datagrams", ["Base", "Memory", "Reactor", "Telemetry"]),
         library("Tunnels", ["Base", "Config", "Crypto", "JSON", "Memory", "Reactor", "Telemetry", "Text", "Transport", "Wire"]),
-        library("Owners", ["Authentication", "Base", "Config", "Crypto", "Gossip", "JSON", "Reactor", "Records", "ServerSettings", "Text"]),
+        library("Owners", ["Authentication", "Base", "Config", "Crypto", "Documents", "Gossip", "JSON", "Reactor", "Records", "ServerSettings", "Text"]),
         library(
             "Helpers",
             [
@@ -145,7 +146,7 @@ let package = Package(
         program(
             "Supervisor",
             [
-                "Authentication", "Base", "Config", "Control", "Crypto", "Fleet", "Gossip", "HelperJobs", "JSON", "Memory", "NodeState",
+                "Authentication", "Base", "Config", "Control", "Crypto", "Documents", "Fleet", "Gossip", "HelperJobs", "JSON", "Memory", "NodeState",
                 "Owners", "Reactor", "Records", "ServerSettings", "Telemetry", "Text",
             ]),
         program(
@@ -168,7 +169,7 @@ let package = Package(
         program(
             "CLI",
             [
-                "Authentication", "Base", "Config", "Crypto", "Fleet", "HelperJobs", "Helpers", "JSON", "Memory", "NodeState", "Owners",
+                "Authentication", "Base", "Config", "Crypto", "Documents", "Fleet", "HelperJobs", "Helpers", "JSON", "Memory", "NodeState", "Owners",
                 "Reactor", "Records", "ServerSettings", "Telemetry", "Text", "Transport", "Tunnels", "Wire",
             ]),
         program("DemoService", ["Base", "Memory", "Reactor", "Wire"]),
@@ -193,7 +194,7 @@ let package = Package(
         tests(
             "CLITests",
             [
-                "CLI", "Config", "Crypto", "HelperJobs", "Helpers", "JSON", "Memory", "NodeState", "Reactor", "ServerSettings", "Telemetry",
+                "CLI", "Config", "Crypto", "Documents", "HelperJobs", "Helpers", "JSON", "Memory", "NodeState", "Reactor", "ServerSettings", "Telemetry",
                 "Text",
             ]),
         .executableTarget(name: "PikoYAMLDump", dependencies: modules(["Config"]), path: "Tests/YAMLDump", swiftSettings: testSettings),
@@ -204,7 +205,7 @@ let package = Package(
         tests(
             "SupervisorTests",
             [
-                "Authentication", "Base", "Config", "Control", "Gossip", "HelperJobs", "JSON", "Memory", "NodeState", "Owners", "Reactor",
+                "Authentication", "Base", "Config", "Control", "Documents", "Gossip", "HelperJobs", "JSON", "Memory", "NodeState", "Owners", "Reactor",
                 "Records", "ServerSettings", "Supervisor", "Telemetry", "TestKit",
             ]),
         tests(

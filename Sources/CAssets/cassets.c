@@ -40,9 +40,6 @@ static const uint8_t style_css[] = {
 static const uint8_t icon_svg[] = {
 #embed "page/icon.svg"
 };
-static const uint8_t openapi_json[] = {
-#embed "page/openapi.json"
-};
 
 static const struct {
     const uint8_t *bytes;
@@ -60,7 +57,6 @@ static const struct {
     [CASSETS_PEOPLE_JS] = {people_js, sizeof people_js},
     [CASSETS_STYLE_CSS] = {style_css, sizeof style_css},
     [CASSETS_ICON_SVG] = {icon_svg, sizeof icon_svg},
-    [CASSETS_OPENAPI_JSON] = {openapi_json, sizeof openapi_json},
 };
 
 size_t cassets_length(int file)

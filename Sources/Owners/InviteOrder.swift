@@ -4,6 +4,7 @@ import PikoAuthentication
 public import PikoBase
 public import PikoConfig
 import PikoCrypto
+public import PikoDocuments
 import PikoReactor
 public import PikoServerSettings
 import PikoText
@@ -32,9 +33,9 @@ public struct InviteOrder {
     }
 
     /// Without `old`, the invite only proves its user. It still names the endpoints, because `piko login` reads them.
-    public func signed(_ terms: InviteTerms, old: OldTerms?) throws(OwnerError) -> InviteToken {
+    public func signed(_ terms: InviteTerms, old: OldTerms?) throws(Refusal) -> InviteToken {
         guard !terms.agents.keyFile.isEmpty else {
-            throw OwnerError(.conflict, "invites need upstream.auth.hmac_secret_key_file; use piko token create instead")
+            throw Refusal(.conflict, "invites need upstream.auth.hmac_secret_key_file; use piko token create instead")
         }
         var client = NewToken()
         (client.subject, client.id, client.expiry) = (name, id, expiry)
@@ -49,7 +50,7 @@ public struct InviteOrder {
             client: try sign(client, terms.clients, old == nil ? .client : nil))
     }
 
-    private func sign(_ claims: NewToken, _ signing: InviteTerms.Signing, _ key: InviteKey?) throws(OwnerError) -> String {
+    private func sign(_ claims: NewToken, _ signing: InviteTerms.Signing, _ key: InviteKey?) throws(Refusal) -> String {
         guard !signing.keyFile.isEmpty else { return "" }
         var token = claims
         (token.issuer, token.audience, token.keyIdentifier) = (signing.issuer, signing.audience, key == nil ? "" : InviteKey.identifier)
@@ -57,7 +58,7 @@ public struct InviteOrder {
             let secret = Array(try SecretFile.read(signing.keyFile, "the server's key", FileContents.readFile).utf8)
             return token.signed(with: try SigningKey(secret: key?.secret(from: secret) ?? secret))
         } catch {
-            throw OwnerError(.unavailable, (error as? ConfigError)?.message ?? "\(signing.keyFile): is not a usable key")
+            throw Refusal(.conflict, (error as? ConfigError)?.message ?? "\(signing.keyFile): is not a usable key")
         }
     }
 }

@@ -2,6 +2,7 @@
 
 public import PikoAuthentication
 import PikoBase
+import PikoDocuments
 import PikoJSON
 public import PikoRecords
 public import PikoServerSettings

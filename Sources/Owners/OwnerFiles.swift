@@ -2,6 +2,7 @@
 
 import PikoBase
 public import PikoConfig
+public import PikoDocuments
 import PikoGossip
 public import PikoReactor
 import PikoRecords
@@ -52,13 +53,13 @@ public struct OwnerFiles {
     }
 
     /// Notes an old invite where version 0.3.0 can revoke it. Call it within `locking`.
-    public func record(_ order: InviteOrder) throws(OwnerError) {
+    public func record(_ order: InviteOrder) throws(Refusal) {
         do throws(SystemError) {
             try FileAccess.makeFolders(files.invites)
             let ids = try invites(of: order.name).ids + [order.id]
             try FileContents.replace(invitesPath(of: order.name), with: Array(ids.map { $0 + "\n" }.joined().utf8))
         } catch {
-            throw OwnerError(.unavailable, "cannot record the invite: \(error)")
+            throw Refusal(.conflict, "cannot record the invite: \(error)")
         }
     }
 

@@ -3,6 +3,7 @@
 public import PikoAuthentication
 public import PikoBase
 import PikoConfig
+package import PikoDocuments
 
 /// An owner with a name, grants and limits.
 public struct User: Equatable, Sendable {
@@ -51,6 +52,25 @@ public struct User: Equatable, Sendable {
     /// When the last invite ends.
     public var expiry: UInt64? { invites.contains { $0.expiry == nil } ? nil : invites.compactMap(\.expiry).max() }
 
+    /// Everything that an operator can set.
+    package var settings: UserChange {
+        var settings = UserChange()
+        settings.hosts = hosts
+        settings.ports = ports
+        settings.reach = reach
+        settings.endpointsMax = endpointsMax
+        settings.note = note
+        settings.isSuspended = isSuspended
+        return settings
+    }
+
+    /// The change that resets a user's settings. A suspension stays.
+    package static var defaults: UserChange {
+        var settings = User(id: 0, name: "", created: 0).settings
+        settings.isSuspended = nil
+        return settings
+    }
+
     /// What workers need to know, apart from conflicts with other owners. It fits into one control message.
     public var access: UserAccess {
         var access = UserAccess(id: id, name: name)
@@ -75,8 +95,9 @@ public struct User: Equatable, Sendable {
     /// A name has no dash, so that NAME-* covers nobody else.
     public static func isValid(name: String) -> Bool { (1...32).contains(name.utf8.count) && name.utf8.allSatisfy(isInName) }
 
-    /// What is wrong with a new user's name, or nil.
-    public static func problem(ofName name: String) -> String? {
+    /// What is wrong with a user's name, or nil. The API of version 0.4.0 could add a user called "list".
+    public static func problem(ofName name: String, isNew: Bool = false) -> String? {
+        if isNew, name == "list" { return "is reserved; list the users with piko users list" }
         guard isValid(name: name) else { return "is not a valid name; use 1 to 32 lower-case letters and digits" }
         return reserved.contains(name) ? "is reserved; choose another name" : nil
     }

@@ -1,21 +1,12 @@
-// What an operator changes about a user, and the records that say so. Pure.
+// The records that a change of a user writes. Pure.
 
 import PikoBase
 import PikoConfig
-public import PikoRecords
+public import PikoDocuments
+package import PikoRecords
 import PikoText
 
-/// Why a change was refused. Nothing has changed.
-public struct OwnerError: Error, Equatable, Sendable {
-    public enum Kind: Sendable { case invalid, unknown, conflict, unavailable }
-
-    public let kind: Kind
-    /// Empty if no single field is at fault.
-    public let field: String
-    public let message: String
-
-    public init(_ kind: Kind, field: String = "", _ message: String) { (self.kind, self.field, self.message) = (kind, field, message) }
-}
+public typealias OwnerError = Refusal
 
 /// A list of things that a user may do. The raw value is its field.
 public enum Grant: String, CaseIterable, Sendable {
@@ -39,49 +30,30 @@ public enum Grant: String, CaseIterable, Sendable {
         switch self {
         case .hosts: ClaimRule.hostPattern(text)
         case .ports: ClaimRule.ports(text)
+        case .reach where text.contains("/"): "is a tenant's endpoint, which needs a token from piko tenants token --client"
         case .reach: normalised(text) == nil ? "is not an endpoint's name or a prefix (for example ada-db, pump-*)" : nil
         }
     }
 }
 
-/// Nil keeps a value.
-public struct UserChange: Equatable, Sendable {
-    public var hosts: [String]?
-    public var ports: [String]?
-    public var reach: [String]?
-    public var endpointsMax: Int?
-    public var note: String?
-    public var isSuspended: Bool?
-    /// Whether the lists are added to the user's. Otherwise they replace them.
-    public var adds = false
-
-    public static let endpointLimits = 1...65_536
-    public static let noteBytesMax = 1_024
-
-    public init() {}
-
+extension UserChange {
     /// Whether an invite of version 0.3.0 can say all of it.
-    public func fitsOldInvite(of user: User) -> Bool {
+    package func fitsOldInvite(of user: User) -> Bool {
         (reach ?? []).isEmpty && isSuspended != true && !user.isSuspended && (adds || user.invites.isEmpty || self == UserChange())
     }
 
     /// Each grant is a record of its own. Whatever takes something away wins over a concurrent write.
-    public func records(for user: User) throws(OwnerError) -> [RecordChange] {
+    package func records(for user: User) throws(Refusal) -> [RecordChange] {
+        _ = try UserChange(checking: json)
         var changes: [RecordChange] = []
         for case (let grant, let items?) in [(Grant.hosts, hosts), (.ports, ports), (.reach, reach)] {
             changes += try records(grant, items, user)
         }
         if let endpointsMax, endpointsMax != user.chosenEndpointsMax {
-            guard Self.endpointLimits.contains(endpointsMax) else {
-                throw OwnerError(.invalid, field: "max_endpoints", "must be between 1 and \(Self.endpointLimits.upperBound)")
-            }
             let (key, value) = (UserFact.endpointsMax.key(of: user.id), Array("\(endpointsMax)".utf8))
             changes.append(endpointsMax < user.endpointsMax ? .restrict(key, value) : .set(key, value))
         }
         if let note, note != user.note {
-            guard note.utf8.count <= Self.noteBytesMax, note.utf8.allSatisfy({ $0 >= 0x20 && $0 != 0x7f }) else {
-                throw OwnerError(.invalid, field: "note", "must be one line of at most \(Self.noteBytesMax) bytes")
-            }
             changes.append(.set(UserFact.note.key(of: user.id), Array(note.utf8)))
         }
         // A repeated suspension counts too: another node may have resumed the user meanwhile.
@@ -92,15 +64,15 @@ public struct UserChange: Equatable, Sendable {
         return changes
     }
 
-    private func records(_ grant: Grant, _ items: [String], _ user: User) throws(OwnerError) -> [RecordChange] {
-        for item in items {
-            guard let problem = grant.problem(of: item) else { continue }
-            throw OwnerError(.invalid, field: grant.rawValue, "\"\(VisibleText.escaping(String(item.prefix(100))))\" \(problem)")
-        }
+    private func records(_ grant: Grant, _ items: [String], _ user: User) throws(Refusal) -> [RecordChange] {
         let before = Set(user.grants[grant] ?? [])
+        for item in items where !before.contains(item) {
+            guard let problem = grant.problem(of: item) else { continue }
+            throw Refusal(field: grant.rawValue, "\"\(VisibleText.escaping(String(item.prefix(100))))\" \(problem)")
+        }
         let after = Set(items.compactMap(grant.normalised)).union(adds ? before : [])
         guard after.count <= Grant.countMax else {
-            throw OwnerError(.invalid, field: grant.rawValue, "has more than \(Grant.countMax) items; use wildcards or ranges")
+            throw Refusal(field: grant.rawValue, "has more than \(Grant.countMax) items; use wildcards or ranges")
         }
         func key(_ item: String) -> RecordKey { UserFact.grant(grant, item).key(of: user.id) }
         var changes: [RecordChange] = after.subtracting(before).sorted().map { .set(key($0), OwnerRecords.yes) }

@@ -56,6 +56,7 @@ final class Node {
         parts, lifecycle: lifecycle, table: ownerTable, files: ownerFiles, presence: presence, leases: leases)
     private lazy var editor: SettingsEditor = .init(parts, lifecycle: lifecycle) { [unowned self] in reloader }
     private lazy var sharedSettings: SharedSettings = .init(parts, editor: editor) { [unowned self] in releaseTraffic() }
+    private lazy var fleet = FleetFeature(parts, registry: registry, oldNodes: oldNodes, counters: counters, cluster: currentCluster)
     /// They get each event in this order, and stop in reverse.
     private lazy var features: [any NodeFeature] = [
         RecordsFeature(parts, lifecycle: lifecycle, cluster: currentCluster) { [unowned self] in
@@ -63,7 +64,7 @@ final class Node {
             readiness.announce()
         },
         ownerTable, leases, ownerFiles, presence, owners,
-        FleetFeature(parts, registry: registry, oldNodes: oldNodes, counters: counters, cluster: currentCluster),
+        fleet,
         CertificateFeature(parts, lifecycle: lifecycle, registry: registry, leases: leases, counters: counters, memory: memory),
         sharedSettings, adminRelay,
         NodeInviter(parts, lifecycle: lifecycle, editor: editor, shared: sharedSettings, cluster: currentCluster),
@@ -73,13 +74,7 @@ final class Node {
         LoginService(parts, lifecycle: lifecycle, counters: counters, helper: keySets.helper),
         BackupSource(parts, lifecycle: lifecycle),
         tenants,
-        APIRouter(parts, lifecycle: lifecycle) { [unowned self] in
-            let usage = ClusterUsage(parts, memory.usage, cluster: currentCluster)
-            return features.compactMap { $0 as? any APIResource } + [
-                UserRoutes(owners: owners), RevocationRoutes(owners: owners), ClaimRoutes(leases: leases, records: parts.records),
-                TenantRoutes(records: parts.records, lifecycle: lifecycle, registry: registry, store: tenants, owners: owners, usage: usage),
-            ]
-        },
+        commands,
     ]
     private(set) lazy var tenants = TenantStore(
         parts, lifecycle: lifecycle, keySets: keySets, configurator: configurator, oldNodes: oldNodes, usage: usage)
@@ -102,9 +97,23 @@ final class Node {
         features: features, cluster: currentCluster)
     private lazy var disconnects = DisconnectService(
         log: log, lifecycle: lifecycle, processes: processes, inquiries: inquiries, cluster: currentCluster)
-    private(set) lazy var commands = ControlCommands(
-        lifecycle: lifecycle, readiness: readiness, status: status, reloader: reloader, upgrader: upgrader, disconnects: disconnects,
-        selfChecker: SelfChecker(parts), features: features)
+    private(set) lazy var commands: APIRouter = APIRouter(parts, lifecycle: lifecycle) { [unowned self] in operationSources }
+
+    private var operationSources: [any OperationSource] {
+        let usage = ClusterUsage(parts, memory.usage, cluster: currentCluster)
+        let tenants = TenantOperations(
+            records: parts.records, lifecycle: lifecycle, registry: registry, store: self.tenants, owners: owners, usage: usage)
+        let sources: [any OperationSource] = [
+            UserOperations(store: owners),
+            tenants,
+            RevocationOperations(store: owners, hasTenant: tenants.exists, findAgent: fleet.findAgent),
+            NodeOperations(
+                lifecycle: lifecycle, readiness: readiness, reloader: reloader, upgrader: upgrader, disconnects: disconnects,
+                selfChecker: SelfChecker(parts)),
+            status,
+        ]
+        return sources + features.compactMap { $0 as? any OperationSource }
+    }
 
     /// How often the loop's counters are copied to where they are read.
     private static let publishEvery = Duration.seconds(5)
@@ -239,8 +248,8 @@ final class Node {
             return
         }
         switch signal {
-        case ChangeSignal.reload: reloader.reload { _ in }
-        case ChangeSignal.upgrade: upgrader.start(to: nil) { _ in }
+        case ChangeSignal.reload: commands.signalled("reload")
+        case ChangeSignal.upgrade: commands.signalled("upgrade")
         default: terminate()
         }
     }
@@ -445,7 +454,7 @@ extension Node: WorkerPoolOwner {
         case .lookup(let endpoint): registry.answer(link, lookup: endpoint)
         case .dial(let request, let id): dials.dial(link, request, id)
         case .dialAdmin(let request, let id): dials.dialAdmin(link, request, id, otherwise: adminRelay)
-        case .reportRequest(let request, let path): status.report(link, request, path)
+        case .reportRequest(let request, let path): commands.report(path, to: process, request: request)
         case .statusRequest(let request, let kind): status.answer(link, request, kind)
         case .inquiryPage(let request, let bytes, let last): inquiries.page(from: process.worker, request, bytes, isLast: last)
         case .drained:

@@ -1,6 +1,7 @@
 // Any device can give itself any label, so the operator must be able to select each owner's devices.
 
 import PikoConfig
+import PikoDocuments
 import PikoJSON
 import Testing
 
@@ -14,7 +15,7 @@ import Testing
         let facts = [
             JSONValue(fields: ["name": .string("pump")]), JSONValue(fields: ["name": .string("pump"), "tenant": .string("acme")]),
         ]
-        #expect(facts.map { FleetDevice($0, node: "a") }.filter { $0.matches(config, now: 0) }.map(\.key) == keys)
+        #expect(facts.map { DeviceView($0, node: "a") }.filter { $0.matches(config, now: 0) }.map(\.key) == keys)
     }
 
     @Test func refusesTwoOwners() {

@@ -3,6 +3,7 @@
 import PikoAuthentication
 import PikoBase
 import PikoConfig
+import PikoDocuments
 import PikoRecords
 import PikoServerSettings
 import Testing
@@ -86,7 +87,7 @@ private struct Side {
         for (field, edit) in edits {
             var change = UserChange()
             edit(&change)
-            #expect(#expect(throws: OwnerError.self) { try change.records(for: User(id: 1, name: "ada", created: 0)) }?.field == field)
+            #expect(#expect(throws: Refusal.self) { try change.records(for: User(id: 1, name: "ada", created: 0)) }?.field == field)
         }
     }
 

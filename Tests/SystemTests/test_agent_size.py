@@ -13,7 +13,7 @@ pytestmark = pytest.mark.skipif(not RELEASE, reason="PIKO_RELEASE_BIN names no r
 
 def test_it_has_neither_the_servers_settings_nor_regular_expressions():
     symbols = subprocess.check_output(["nm", "--no-sort", Path(RELEASE, "piko-agent")], text=True)
-    modules = ["PikoTunnels", "PikoServerSettings", "_StringProcessing", "_RegexParser", "openapi_json"]
+    modules = ["PikoTunnels", "PikoServerSettings", "_StringProcessing", "_RegexParser", "PikoDocuments", "people_js"]
     assert [module for module in modules if module in symbols] == ["PikoTunnels"]
 
 

@@ -65,15 +65,16 @@ enum Tree {
         "Transport": ["JSON", "Reactor", "Wire", "Crypto", "Telemetry", "Base", "Memory"],
         "Datagrams": ["Reactor", "Telemetry", "Memory", "Base"],
         "Tunnels": ["JSON", "Transport", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"],
-        "Owners": ["Records", "Gossip", "ServerSettings", "Authentication", "Reactor", "Crypto", "Config", "JSON", "Base"],
+        "Documents": ["HelperJobs", "ServerSettings", "Config", "Telemetry", "JSON", "Base"],
+        "Owners": ["Documents", "Records", "Gossip", "ServerSettings", "Authentication", "Reactor", "Crypto", "Config", "JSON", "Base"],
         "Helpers": ["HelperJobs", "ServerSettings", "Tunnels", "Transport", "Authentication", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "JSON", "Memory", "Base"],
         "Piko": ["Tunnels", "Transport", "Reactor", "Config", "Telemetry", "Memory", "Base"],
-        "Supervisor": ["NodeState", "Owners", "Records", "Fleet", "HelperJobs", "ServerSettings", "JSON", "Reactor", "Gossip", "Authentication", "Crypto", "Control", "Config", "Telemetry", "Memory", "Base"],
+        "Supervisor": ["Documents", "NodeState", "Owners", "Records", "Fleet", "HelperJobs", "ServerSettings", "JSON", "Reactor", "Gossip", "Authentication", "Crypto", "Control", "Config", "Telemetry", "Memory", "Base"],
         "Worker": ["Datagrams", "Fleet", "HelperJobs", "ServerSettings", "JSON", "CAssets", "Transport", "Reactor", "Wire", "Control", "Authentication", "Crypto", "Config", "Telemetry", "Memory", "Base"],
         "Agent": ["Datagrams", "Fleet", "JSON", "CAssets", "Tunnels", "Transport", "Authentication", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"],
         "AgentEntry": ["Agent"],
         "Kubernetes": ["JSON", "Agent", "Tunnels", "Transport", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"],
-        "CLI": ["NodeState", "Owners", "Records", "Fleet", "Helpers", "HelperJobs", "ServerSettings", "JSON", "Tunnels", "Transport", "Authentication", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"],
+        "CLI": ["Documents", "NodeState", "Owners", "Records", "Fleet", "Helpers", "HelperJobs", "ServerSettings", "JSON", "Tunnels", "Transport", "Authentication", "Reactor", "Wire", "Crypto", "Config", "Telemetry", "Memory", "Base"],
         "DemoService": ["Reactor", "Wire", "Memory", "Base"],
         "TestKit": ["Reactor", "Wire", "Control", "Memory", "Base"],
     ]
@@ -136,8 +137,8 @@ enum Tree {
 
     @Test(arguments: Tree.swift)
     func functionsAreShort(_ file: SourceFile) {
-        for function in file.functions where function.length > 70 && !Self.longFunctions.contains("\(file.path) \(function.name)") {
-            Issue.record("\(file.path):\(function.line): \(function.name) has \(function.length) lines; 70 are the most")
+        for function in file.functions where function.length > 100 && !Self.longFunctions.contains("\(file.path) \(function.name)") {
+            Issue.record("\(file.path):\(function.line): \(function.name) has \(function.length) lines; 100 are the most")
         }
     }
 

@@ -25,13 +25,12 @@
 #define CASSETS_INSPECTOR_DECODE_JS 11
 #define CASSETS_INSPECTOR_CONVERT_JS 12
 #define CASSETS_LISTS_JS 13
-#define CASSETS_OPENAPI_JSON 14
+#define CASSETS_PEOPLE_JS 14
 #define CASSETS_CLIENT_JS 15
 #define CASSETS_VIEWS_JS 16
 #define CASSETS_DIALOG_JS 17
 #define CASSETS_ENDPOINTS_JS 18
-#define CASSETS_PEOPLE_JS 19
-#define CASSETS_COUNT 20
+#define CASSETS_COUNT 19
 
 /* The length of a file; 0 when there is none of this number. */
 size_t cassets_length(int file);

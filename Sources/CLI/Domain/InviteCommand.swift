@@ -2,6 +2,7 @@
 
 internal import PikoBase
 internal import PikoConfig
+internal import PikoDocuments
 internal import PikoHelpers
 internal import PikoJSON
 internal import PikoOwners
@@ -23,16 +24,16 @@ struct InviteCommand {
     /// Returns the exit status. The line for the user goes to standard output, and explanations to standard error.
     static func run(_ invocation: Invocation) throws(CommandFailure) -> Int32 {
         let name = invocation.arguments[0]
-        let isList = name == "list" && !invocation.flags.contains { $0.name == "revoke" }
-        if let problem = isList ? "is reserved; list the users with piko users list" : User.problem(ofName: name) {
-            Output.complain("piko: NAME: \"\(VisibleText.escaping(name))\" \(problem)\n")
+        let revokes = invocation.flags.contains { $0.name == "revoke" }
+        if let problem = User.problem(ofName: name, isNew: !revokes) {
+            Output.complain("piko: name: \(problem)\n")
             return 2
         }
         var command = try InviteCommand(name, try ConfigurationFile.load(InviteConfig.self, invocation, environment: [:]))
         command.setsLimit = invocation.flags.contains { $0.name == "max-endpoints" }
         let (text, answer) = try command.config.revokes ? command.revoke() : command.invite()
         guard Output.print(text) else { return 1 }
-        return command.report(answer ?? .null) ? 0 : 1
+        return command.report(answer ?? LocalInviteAnswer()) ? 0 : 1
     }
 
     private init(_ name: String, _ config: InviteConfig) throws(CommandFailure) {
@@ -69,13 +70,14 @@ struct InviteCommand {
     private var stored: InviteFiles { InviteFiles(name: name, files: OwnerFiles(folder: files.folder), terms: terms) }
 
     /// Nil if the server of this state folder is stopped, has an older version, or has no control socket.
-    private func ask(_ fields: KeyValuePairs<String, JSONValue?>) throws(CommandFailure) -> JSONValue? {
+    private func ask(_ given: LocalInviteRequest) throws(CommandFailure) -> LocalInviteAnswer? {
         if terms.controlSocket.isEmpty { return nil }
-        let folder = ProgramEnvironment.realPath(files.folder) ?? files.folder
-        let request = JSONValue(fields: fields).updating(fields: ["name": .string(name), "folder": .string(folder)])
+        var request = given
+        request.name = name
+        request.folder = ProgramEnvironment.realPath(files.folder) ?? files.folder
         do {
-            let answer = try ControlCommand.answerIfServed("invite", request.allMembers, at: terms.controlSocket)
-            return answer.flatMap { $0.allMembers.isEmpty ? nil : $0 }
+            let answer = try ControlCommand.answerIfServed("invite", request.json.allMembers, at: terms.controlSocket)
+            return answer.flatMap { $0.allMembers.isEmpty ? nil : LocalInviteAnswer($0) }
         } catch {
             // A server that hangs finds the revocation in its list later.
             let isListed = config.revokes && (try? stored.revoke())?.isEmpty == false
@@ -84,32 +86,33 @@ struct InviteCommand {
         }
     }
 
-    private func refusal(_ answer: JSONValue?) -> CommandFailure? {
-        answer?["refusal"]?.string.map { CommandFailure("piko: \(VisibleText.escaping($0))") }
+    private func refusal(_ answer: LocalInviteAnswer?) -> CommandFailure? {
+        answer?.refusal.map { CommandFailure("piko: \(VisibleText.escaping($0))") }
     }
 
     /// Names the nodes that have the change. Returns whether all live nodes do.
-    private func report(_ answer: JSONValue) -> Bool {
-        func nodes(_ key: String) -> String? { answer.items(key).isEmpty ? nil : answer[key]?.allStrings.joined(separator: ", ") }
-        let isAlone = ["confirmed", "too_old", "unreachable"].flatMap(answer.items).count < 2 && answer["failure"] == nil
+    private func report(_ answer: LocalInviteAnswer) -> Bool {
+        func nodes(_ names: [String]?) -> String? { names == [] ? nil : names?.joined(separator: ", ") }
+        let isAlone = [answer.confirmed, answer.tooOld, answer.unreachable].flatMap { $0 ?? [] }.count < 2 && answer.failure == nil
+        for warning in answer.warnings ?? [] { Output.complain("warning: \(VisibleText.escaping(warning))\n") }
         let lines = [
-            isAlone ? nil : nodes("confirmed").map { "Stored on \($0)." },
-            nodes("unreachable").map { "These nodes are unreachable, and get the change when they return: \($0)." },
-            answer["suspended"] == .bool(true) ? "Warning: \(name) is suspended; see piko users --help." : nil,
-            answer["failure"]?.string.map { "piko: \($0)" },
-            config.revokes ? nodes("too_old").map { "Copy \(terms.revocationFile) to the nodes with an older version: \($0)." } : nil,
+            isAlone ? nil : nodes(answer.confirmed).map { "Stored on \($0)." },
+            nodes(answer.unreachable).map { "These nodes are unreachable, and get the change when they return: \($0)." },
+            answer.isSuspended == true ? "Warning: \(name) is suspended; see piko users --help." : nil,
+            answer.failure.map { "piko: \($0)" },
+            config.revokes ? nodes(answer.tooOld).map { "Copy \(terms.revocationFile) to the nodes with an older version: \($0)." } : nil,
         ]
         for case let line? in lines { Output.complain(VisibleText.escaping(line) + "\n") }
-        return answer["failure"] == nil
+        return answer.failure == nil
     }
 
     // MARK: Inviting
 
-    private func invite() throws(CommandFailure) -> (String, JSONValue?) {
+    private func invite() throws(CommandFailure) -> (String, LocalInviteAnswer?) {
         let ssh = config.sshKeyFile.isEmpty ? nil : try SSHAccess(keyFile: config.sshKeyFile, for: name)
         let order = InviteOrder(for: name, lasting: config.expires, isForSSH: ssh != nil)
         let (token, answer) = try issue(order)
-        if answer == nil || answer?["old"] == .bool(true) {
+        if answer == nil || answer?.isOldKind == true {
             let reason = answer == nil ? "the server is stopped, older, or without a control socket" : "the cluster cannot store users now"
             Output.complain("Note: \(reason). So this is an invite of the old kind, which carries its own permissions.\n")
         }
@@ -132,19 +135,28 @@ struct InviteCommand {
         return (command + "\n", answer)
     }
 
-    private func issue(_ order: InviteOrder) throws(CommandFailure) -> (InviteToken, JSONValue?) {
+    private func issue(_ order: InviteOrder) throws(CommandFailure) -> (InviteToken, LocalInviteAnswer?) {
         try stored.checkRecord()
-        let answer = try ask([
-            "id": .string(order.id), "expiry": order.expiry.map(JSONValue.init(unsigned:)), "hosts": JSONValue(strings: config.hosts),
-            "ports": JSONValue(strings: config.ports), "reach": JSONValue(strings: config.reach),
-            "max_endpoints": setsLimit ? .count(config.endpointsMax) : nil,
-        ])
+        var request = LocalInviteRequest()
+        request.id = order.id
+        request.expiry = order.expiry
+        request.change.hosts = config.hosts.isEmpty ? nil : config.hosts
+        request.change.ports = config.ports.isEmpty ? nil : config.ports
+        request.change.reach = config.reach.isEmpty ? nil : config.reach
+        request.change.endpointsMax = setsLimit ? config.endpointsMax : nil
+        do throws(Refusal) {
+            // The server may be stopped.
+            _ = try request.change.records(for: User(id: 0, name: name, created: 0))
+        } catch {
+            throw CommandFailure("piko: \(error.message)")
+        }
+        let answer = try ask(request)
         if let refusal = refusal(answer) { throw refusal }
         guard let answer else {
             guard config.reach.isEmpty else { throw CommandFailure("piko: --reach: needs a running server of this version; start it") }
             return (try stored.invite(order, (ClaimScope(hosts: config.hosts, ports: config.ports), config.endpointsMax)), nil)
         }
-        guard let token = InviteToken(text: answer.text("token")), SSHRules.needsNoQuoting(token.agent + token.client) else {
+        guard let token = InviteToken(text: answer.token ?? ""), SSHRules.needsNoQuoting(token.agent + token.client) else {
             throw CommandFailure("piko: the server's answer has no token; check that piko and the server have the same version")
         }
         return (token, answer)
@@ -152,10 +164,12 @@ struct InviteCommand {
 
     // MARK: Revoking
 
-    private func revoke() throws(CommandFailure) -> (String, JSONValue?) {
-        let answer = try ask(["revoke": .bool(true)])
-        if let refusal = refusal(answer), answer?["unknown"] != .bool(true) { throw refusal }
-        let ids = answer == nil ? try stored.revoke() : answer?["ids"]?.allStrings ?? []
+    private func revoke() throws(CommandFailure) -> (String, LocalInviteAnswer?) {
+        var request = LocalInviteRequest()
+        request.revokes = true
+        let answer = try ask(request)
+        if let refusal = refusal(answer), answer?.isUnknown != true { throw refusal }
+        let ids = answer == nil ? try stored.revoke() : answer?.endedInvites ?? []
         try stored.checkRecord()
         // The user may have ended earlier, at another node or without root.
         let ended = ids + stored.files.locking { stored.files.book.revoked.filter { $0.part == .id }.map(\.value) }

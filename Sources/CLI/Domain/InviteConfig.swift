@@ -1,9 +1,9 @@
 // What `piko server invite` is told.
 
+import PikoAuthentication
 import PikoConfig
-import PikoOwners
 
-/// The settings of one invite.
+/// The settings of one invite. Its grants get their checks as a `UserChange`.
 struct InviteConfig: Configuration {
     var revokes = false
     var sshKeyFile = ""
@@ -12,7 +12,7 @@ struct InviteConfig: Configuration {
     var hosts: [String] = []
     var ports: [String] = []
     var reach: [String] = []
-    var endpointsMax = 10
+    var endpointsMax = Int(UserAccess.usualEndpointsMax)
     var stateFolder = ""
 
     init() {}
@@ -24,16 +24,16 @@ struct InviteConfig: Configuration {
             "Invite the owner of this public SSH key, who then needs only ssh -R. Needs root and the Debian packages."),
         Setting("expires", \.expires, check: Rule.notNegative, "How long the invite is valid. 0 means that it never expires."),
         Setting(
-            "host", list: \.hosts, placeholder: "HOST", check: ClaimRule.hostPattern,
+            "host", list: \.hosts, placeholder: "HOST",
             "A host outside the server's domain that the user may claim. *.example.com permits every host below example.com."),
         Setting(
-            "port", list: \.ports, placeholder: "PORTS", check: ClaimRule.ports,
+            "port", list: \.ports, placeholder: "PORTS",
             "A public TCP port that the user may claim: a number, a range such as 20000-20009, or any."),
         Setting(
-            "reach", list: \.reach, placeholder: "ENDPOINT", check: { Grant.reach.problem(of: $0) },
+            "reach", list: \.reach, placeholder: "ENDPOINT",
             "Someone else's private endpoint that the user may connect to. pump-* covers every name with that prefix."),
         Setting(
-            "max_endpoints", \.endpointsMax, check: Rule.within(UserChange.endpointLimits),
+            "max_endpoints", \.endpointsMax,
             "How many endpoints the user may serve at once on each node. The limit for tunnels is four times this number."),
         Setting("server.state_dir", \.stateFolder, placeholder: "FOLDER", "The server's state folder, if it is not the default one."),
     ])

@@ -5,6 +5,7 @@
 
 internal import PikoBase
 internal import PikoConfig
+internal import PikoDocuments
 internal import PikoHelpers
 internal import PikoOwners
 internal import PikoReactor
@@ -25,7 +26,7 @@ struct InviteFiles {
             else {
                 throw CommandFailure("piko: \(name) is in use by a route, a rule, a fleet, a claim or forward_auth; choose another name")
             }
-            do throws(OwnerError) {
+            do throws(Refusal) {
                 let token = try order.signed(terms, old: old)
                 try files.record(order)
                 return token

@@ -4,6 +4,7 @@ internal import Glibc
 internal import PikoAuthentication
 internal import PikoBase
 internal import PikoConfig
+internal import PikoDocuments
 internal import PikoFleet
 internal import PikoHelpers
 internal import PikoJSON
@@ -24,13 +25,13 @@ final class FleetClient {
     init(_ config: FleetToolConfig) { self.config = config }
 
     /// The devices by key. `pages`: only those pages are needed.
-    func devices(onPages pages: Set<Int>? = nil) throws(CommandFailure) -> [String: FleetDevice] {
+    func devices(onPages pages: Set<Int>? = nil) throws(CommandFailure) -> [String: DeviceView] {
         Dictionary(uniqueKeysWithValues: try list(onPages: pages).map { ($0.key, $0) })
     }
 
     /// The same in the order of arrival. That is also their order in memory, which makes a large fleet much faster to go through.
-    func list(onPages pages: Set<Int>? = nil) throws(CommandFailure) -> [FleetDevice] {
-        var devices: [FleetDevice] = []
+    func list(onPages pages: Set<Int>? = nil) throws(CommandFailure) -> [DeviceView] {
+        var devices: [DeviceView] = []
         var places: [String: Int] = [:]
         var failure: CommandFailure?
         (nodes, missing) = ([], [])
@@ -46,7 +47,7 @@ final class FleetClient {
                     // The other pages and nodes have about as many.
                     if devices.isEmpty { places.reserveCapacity(min(found.count * (wanted.count + 1) * asked.count, 1 << 17)) }
                     for facts in found {
-                        let device = FleetDevice(facts, node: node)
+                        let device = DeviceView(facts, node: node)
                         if let place = places[device.key] {
                             devices[place].merge(device)
                         } else {
@@ -73,7 +74,7 @@ final class FleetClient {
         var results: [String: JSONValue] = [:]
         for node in nodes {
             for facts in (try? get("order-\(id)", from: node))?["devices"]?.array ?? [] {
-                let key = FleetDevice(facts, node: node).key
+                let key = DeviceView(facts, node: node).key
                 if results[key].map({ $0.text("state") == "running" }) ?? true { results[key] = facts["order"] }
             }
         }
@@ -110,7 +111,7 @@ final class FleetClient {
     }
 
     /// An older server answers with the page, which names no nodes.
-    private func nodesOfSocket() throws(CommandFailure) -> [(name: String, isReachable: Bool)] {
+    func nodesOfSocket() throws(CommandFailure) -> [(name: String, isReachable: Bool)] {
         let answer = try askSocket(["list_nodes": .bool(true), "page": .string("0")])
         guard let live = answer["live"]?.allStrings else { return [("local", true)] }
         if !config.status.forward.isEmpty { return [(config.status.forward, true)] }

@@ -3,6 +3,7 @@
 internal import PikoAuthentication
 internal import PikoBase
 internal import PikoConfig
+internal import PikoDocuments
 internal import PikoFleet
 internal import PikoHelpers
 internal import PikoJSON
@@ -16,13 +17,34 @@ enum FleetCommand {
         if invocation.command == .fleetKey { return Output.print(try enrolmentToken(invocation)) ? 0 : 1 }
         var config = try ConfigurationFile.load(FleetToolConfig.self, invocation, environment: ProgramEnvironment.variables)
         if config.status.token.isEmpty { config.status.token = ProgramEnvironment.variables["PIKO_TOKEN"] ?? "" }
-        if config.controlSocket.isEmpty { config.status.url = LocalAdminPort.url(config.status, invocation) }
+        if config.controlSocket.isEmpty {
+            config.status.url = LocalAdminPort.url(config.status, invocation)
+            config.controlSocket = localSocket(config.status, invocation) ?? ""
+        }
         do throws(CommandFailure) {
             let (text, isGood) = try answer(invocation, config)
             return Output.print(text) && isGood ? 0 : 1
         } catch {
             throw CommandFailure("piko: \(error.message)")
         }
+    }
+
+    /// The socket of the server on this machine, if the command names no server and the admin port would ask for a token.
+    private static func localSocket(_ config: StatusConfig, _ invocation: Invocation) -> String? {
+        guard invocation.configPath == nil, config.token.isEmpty, !invocation.flags.contains(where: { $0.name == "server.url" }),
+            let server = try? ControlCommand.target(of: Invocation(command: .manage, flags: [])), let local = ControlCommand.info(server)
+        else { return nil }
+        if let node = try? ClusterNodes.get("/status/node", from: "local", config) {
+            // The port may be an SSH tunnel to another server.
+            let onlyReads = [.fleetList, .fleetShow].contains(invocation.command)
+            if onlyReads || node["node_id"] != local.answer["node_id"] { return nil }
+        }
+        var socket = FleetToolConfig()
+        socket.controlSocket = local.path
+        if local.answer.number("nodes") > 1, (try? FleetClient(socket).nodesOfSocket())?.first?.name == "local" {
+            Output.complain("warning: these nodes share no settings, so without a token only this node's devices are reached\n")
+        }
+        return local.path
     }
 
     private static var now: UInt64 { SystemClock.unixNanoseconds / 1_000_000_000 }
@@ -82,7 +104,7 @@ enum FleetCommand {
 
     /// The device that the command's argument names.
     private static func find(_ invocation: Invocation, _ client: FleetClient, _ config: FleetToolConfig) throws(CommandFailure)
-        -> FleetDevice
+        -> DeviceView
     {
         let name = invocation.arguments[0]
         let page = try client.devices(onPages: [InventoryPages.page(of: name)])
@@ -95,7 +117,7 @@ enum FleetCommand {
         return found[0]
     }
 
-    private static func diagnose(_ device: FleetDevice, _ client: FleetClient, _ format: OutputFormat) throws(CommandFailure) -> (
+    private static func diagnose(_ device: DeviceView, _ client: FleetClient, _ format: OutputFormat) throws(CommandFailure) -> (
         String, Bool
     ) {
         guard device.isEnrolled else { throw CommandFailure("only enrolled devices take orders; run piko agent diagnose on that machine") }

@@ -1,6 +1,7 @@
 // What the `piko fleet` commands are told.
 
 import PikoConfig
+import PikoDocuments
 
 /// The enrolment token that `piko fleet key` makes.
 struct EnrolmentConfig: Configuration {
@@ -22,8 +23,7 @@ struct EnrolmentConfig: Configuration {
     ])
 
     @Sendable private static func wordProblem(_ text: String) -> String? {
-        let isPlain = text.utf8.allSatisfy { (48...57).contains($0) || (97...122).contains($0) || $0 == UInt8(ascii: "-") }
-        return isPlain && (1...24).contains(text.utf8.count) && !text.hasPrefix("-") ? nil : "must be 1 to 24 of a-z, 0-9 and inner hyphens"
+        TokenRequest.isPrefix(text) ? nil : TokenRequest.prefixRule
     }
 
     func validate() throws(ConfigError) {}

@@ -5,6 +5,7 @@ internal import Glibc
 internal import PikoAuthentication
 internal import PikoBase
 internal import PikoConfig
+internal import PikoDocuments
 internal import PikoFleet
 internal import PikoHelpers
 internal import PikoJSON
@@ -24,7 +25,7 @@ struct OrderDelivery {
     private static let repeatAfter = Duration.seconds(3)
 
     /// Returns each device's outcome. `progress` gets the number of devices that have finished.
-    func run(_ devices: [FleetDevice], progress: (Int) -> Void = { _ in }) throws(CommandFailure) -> [String: Outcome] {
+    func run(_ devices: [DeviceView], progress: (Int) -> Void = { _ in }) throws(CommandFailure) -> [String: Outcome] {
         let id = String(Random.number(), radix: 16)
         var order = FleetOrder(action)
         order.id = id
@@ -116,8 +117,8 @@ struct Rollout {
     private func count(_ result: String) -> Int { results.values.count { $0.result == result } }
 
     /// For a moment after an upgrade, a node has yet to hear from its devices. They must not be skipped as offline.
-    private func selectedDevices() throws(CommandFailure) -> [FleetDevice] {
-        func read() throws(CommandFailure) -> [FleetDevice] {
+    private func selectedDevices() throws(CommandFailure) -> [DeviceView] {
+        func read() throws(CommandFailure) -> [DeviceView] {
             try client.devices().values.filter { $0.isEnrolled && $0.matches(config, now: 0) }
         }
         let devices = try read()
@@ -130,24 +131,24 @@ struct Rollout {
     }
 
     /// Sorts the selected devices, and returns those that need the file and can take it.
-    private mutating func survey() throws(CommandFailure) -> [FleetDevice] {
+    private mutating func survey() throws(CommandFailure) -> [DeviceView] {
         let selected = try selectedDevices()
         if let name = config.devices.first(where: { name in !selected.contains { $0.isCalled(name) } }) {
             throw CommandFailure("no enrolled device matches \"\(name)\"; see piko fleet list")
         }
         // Any tenant's device can give itself any label.
-        if !config.labels.isEmpty, Set(selected.map { $0.facts.text("tenant") }).count > 1 {
+        if !config.labels.isEmpty, Set(selected.map { $0.tenant }).count > 1 {
             throw CommandFailure("devices of several tenants have these labels; add --tenant-id or --without-tenant")
         }
         // A device that was forgotten meanwhile is not waited for.
         results = results.filter { $0.value.result != "offline" }
-        var ready: [FleetDevice] = []
+        var ready: [DeviceView] = []
         for device in selected.sorted(by: { $0.key < $1.key }) where results[device.key] == nil {
-            if device.facts.text("config") == digest {
+            if device.config == digest {
                 results[device.key] = ("unchanged", "")
             } else if !device.takesOrders {
                 results[device.key] = ("offline", "")
-            } else if device.facts["allows"]?.allStrings.contains("listeners") != true {
+            } else if device.allows?.contains("listeners") != true {
                 results[device.key] = ("not allowed", "the device's control.allow does not include listeners")
             } else {
                 results[device.key] = ("not started", "")
@@ -158,7 +159,7 @@ struct Rollout {
     }
 
     /// Returns false if a step failed.
-    private mutating func roll(_ ready: [FleetDevice]) throws(CommandFailure) -> Bool {
+    private mutating func roll(_ ready: [DeviceView]) throws(CommandFailure) -> Bool {
         let steps = config.steps.isEmpty ? ["5%", "100%"] : config.steps
         // Devices that have the file count towards each step, so that running the command again changes nothing more.
         let had = count("unchanged") + count("applied")

@@ -3,6 +3,7 @@
 import Glibc
 import PikoBase
 import PikoConfig
+import PikoDocuments
 import PikoHelpers
 import PikoJSON
 import PikoReactor
@@ -46,7 +47,10 @@ struct APIClient {
 
     /// The body of a successful answer. `path` is below /api/v1/.
     func call(_ method: Method, _ path: String, _ body: JSONValue? = nil) throws(CommandFailure) -> JSONValue {
-        let answer = try send(method, path, body)
+        try Self.body(of: try send(method, path, body))
+    }
+
+    private static func body(of answer: (status: Int, body: JSONValue)) throws(CommandFailure) -> JSONValue {
         guard (200..<300).contains(answer.status) else {
             throw CommandFailure("piko: " + VisibleText.escaping(answer.body["error"]?.string ?? "status \(answer.status)"))
         }
@@ -56,7 +60,7 @@ struct APIClient {
     /// Nil if there is no such object.
     func find(_ path: String) throws(CommandFailure) -> JSONValue? {
         let answer = try send(.get, path, nil)
-        return answer.status == 404 ? nil : answer.body
+        return answer.status == Refusal.Kind.unknown.rawValue ? nil : try Self.body(of: answer)
     }
 
     var isLocal: Bool { if case .socket = way { true } else { false } }
@@ -80,7 +84,7 @@ struct APIClient {
         let deadline = SystemClock.now + Questioner.timeMax
         while true {
             let answer = try sendOnce(method, "/api/v1/" + path, body)
-            guard answer.status == 503, SystemClock.now < deadline else { return answer }
+            guard answer.status == Refusal.Kind.tryAgain.rawValue, SystemClock.now < deadline else { return answer }
             usleep(200_000)
         }
     }
@@ -93,6 +97,7 @@ struct APIClient {
                 let answer = try ControlCommand.answer("api", config, request.allMembers)
                 return (Int(answer.number("status")), answer["body"] ?? .null)
             } catch {
+                // Servers before version 0.4.0 give only these words.
                 guard error.message.hasSuffix("unknown command \"api\"") else { throw error }
                 throw CommandFailure("piko: the running server is too old for this command; run piko server upgrade")
             }

@@ -1,6 +1,7 @@
 // `piko server admin-key` and `piko server page`: credentials for the API.
 
 import PikoConfig
+import PikoDocuments
 import PikoHelpers
 import PikoJSON
 import PikoReactor
@@ -36,26 +37,28 @@ enum AdminKeyCommands {
             return try command.printList(
                 "admin-keys", columns: ["name", "id", "created", "expires"], ifEmpty: "No keys. Make one with: piko server admin-key NAME")
         }
-        let answer = try command.client.call(.post, path, JSONValue(fields: ["expires_in": try command.lifetime() ?? .integer(0)]))
+        let answer = try command.client.call(.post, path, try command.lifetime(usual: .zero).json)
+        let made = NewAdminKey(answer)
         return command.print(
-            secret: answer.text("key"), of: answer,
+            secret: made.key, of: answer,
             """
-            This key is valid \(ManageCommand.validity(answer)), and is shown only once. Send it as "Authorization: Bearer KEY".
-            The API is described at \(AdminAddress(answer).url)/api/v1/openapi.json
+            This key is valid \(ManageCommand.validity(made.expires)), and is shown only once. Send it as "Authorization: Bearer KEY".
+            The API is described at \(AdminAddress(made).url)/api/v1/openapi.json
             """)
     }
 
     private static func link(_ command: ManageCommand) throws(CommandFailure) -> Int32 {
-        let request = JSONValue(fields: ["expires_in": try command.lifetime() ?? .integer(8 * 3_600)])
+        let request = try command.lifetime(usual: .seconds(8 * 3_600)).json
         let answer = try command.client.call(.post, "admin-keys/page", request)
-        let address = AdminAddress(answer)
-        let link = "\(address.url)/ui/#key=\(answer.text("key"))"
+        let made = NewAdminKey(answer)
+        let address = AdminAddress(made)
+        let link = "\(address.url)/ui/#key=\(made.key)"
         let advice = address.host == "localhost" ? "" : "Then use localhost as the link's host.\n"
         return command.print(
             secret: link, of: answer.updating(fields: ["url": .string(link)]),
             """
-            On another machine, first run: \(forwardingCommand(to: address, domain: answer.text("domain")))
-            \(advice)This link may make changes \(ManageCommand.validity(answer)). Keep it private:
+            On another machine, first run: \(forwardingCommand(to: address, domain: made.domain))
+            \(advice)This link may make changes \(ManageCommand.validity(made.expires)). Keep it private:
             """)
     }
 
@@ -78,11 +81,11 @@ private struct AdminAddress {
     let port: String
     let url: String
 
-    init(_ answer: JSONValue) {
-        let address = answer.text("admin_addr")
+    init(_ key: NewAdminKey) {
+        let address = key.adminAddress ?? ""
         port = String(address.split(separator: ":").last ?? "")
         let bound = String(address.dropLast(port.count + 1))
         host = ["0.0.0.0", "[::]", "127.0.0.1", "[::1]"].contains(bound) ? "localhost" : bound
-        url = "\(answer["admin_tls"] == .bool(true) ? "https" : "http")://\(host):\(port)"
+        url = "\(key.adminHasTLS ? "https" : "http")://\(host):\(port)"
     }
 }

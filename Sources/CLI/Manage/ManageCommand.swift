@@ -2,6 +2,7 @@
 
 import PikoBase
 import PikoConfig
+import PikoDocuments
 import PikoHelpers
 import PikoJSON
 import PikoReactor
@@ -23,6 +24,15 @@ struct ManageCommand {
 
     static func expires(_ what: String, _ usual: String) -> FlagSpec {
         FlagSpec(name: "expires", placeholder: "DURATION", defaultText: usual, help: "How long the \(what) is valid. 0 means for ever.")
+    }
+
+    /// The flags that a request's fields declare.
+    static func flags(of request: (some RequestDocument).Type) -> [FlagSpec] { request.fields.compactMap(flag) }
+
+    private static func flag(of field: Field) -> FlagSpec? {
+        guard let words = field.flag?.split(separator: " ").map(String.init) else { return nil }
+        return FlagSpec(
+            name: words[0], placeholder: words[1], isTruth: field.type == Bool.self, isList: field.type == [String].self, help: field.help)
     }
 
     static func spec(
@@ -72,11 +82,29 @@ struct ManageCommand {
         return values.isEmpty ? nil : JSONValue(strings: values.flatMap { $0.split { $0 == "," || $0 == " " } }.map(String.init))
     }
 
-    /// `--expires` as the API's `expires_in`.
-    func lifetime() throws(CommandFailure) -> JSONValue? {
-        guard let time: Duration = try value("expires") else { return nil }
+    /// The request that its fields' flags give. It gets the checks that the server would make.
+    func request<Request: RequestDocument>(_ type: Request.Type) throws(CommandFailure) -> Request {
+        var members: [JSONMember] = []
+        for field in type.fields {
+            guard let flag = Self.flag(of: field), var given = flag.isList ? list(flag.name) : text(flag.name) else { continue }
+            if field.type == Int.self, let number: Int = try value(flag.name) { given = number.json }
+            if flag.isTruth, let truth: Bool = try value(flag.name) { given = truth.json }
+            members.append(JSONMember(field.name, given))
+        }
+        do throws(Refusal) {
+            return try Request(checking: .object(members))
+        } catch {
+            throw CommandFailure("piko: \(error.message)")
+        }
+    }
+
+    /// `--expires`. Without it and without `usual`, the server chooses.
+    func lifetime(usual: Duration? = nil) throws(CommandFailure) -> Lifetime {
+        var lifetime = Lifetime()
+        guard let time: Duration = try value("expires") ?? usual else { return lifetime }
         if time < .zero { throw CommandFailure("piko: --expires: must not be negative") }
-        return .integer(time == .zero ? 0 : max(1, time.components.seconds))
+        lifetime.seconds = time == .zero ? 0 : max(1, Int(clamping: time.components.seconds))
+        return lifetime
     }
 
     // MARK: Output
@@ -97,8 +125,8 @@ struct ManageCommand {
     /// Prints one object, or for a terminal the sentence.
     func print(_ answer: JSONValue, saying sentence: String? = nil) -> Int32 {
         guard format == .table else { return finish(StatusCommand.text(of: answer, format), answer) }
-        let nodes = answer["nodes"]?["confirmed"]?.allStrings ?? []
-        let shown = answer.allMembers.filter { !["nodes", "revision"].contains($0.name) && $0.value != .null }
+        let nodes = Receipt(answer).nodes?.confirmed ?? []
+        let shown = answer.allMembers.filter { !["nodes", "warnings", "revision"].contains($0.name) && $0.value != .null }
         let text = sentence.map { $0 + "\n" } ?? StatusCommand.text(of: .object(shown), .yaml)
         return finish(text + (nodes.count > 1 ? "These nodes have the change: \(nodes.joined(separator: ", ")).\n" : ""), answer)
     }
@@ -110,14 +138,16 @@ struct ManageCommand {
         return finish(secret + "\n", answer)
     }
 
-    static func validity(_ answer: JSONValue) -> String { answer["expires"]?.string.map { "until \($0)" } ?? "without an end" }
+    static func validity(_ expiry: DateTime?) -> String { expiry.map { "until \($0.text)" } ?? "without an end" }
 
     private func finish(_ text: String, _ answer: JSONValue = .null) -> Int32 {
         guard Output.print(text) else { return 1 }
-        for node in answer["nodes"]?["unreachable"]?.allStrings ?? [] {
+        let receipt = Receipt(answer)
+        for warning in receipt.warnings ?? [] { Output.complain("warning: \(VisibleText.escaping(warning))\n") }
+        for node in receipt.nodes?.unreachable ?? [] {
             Output.complain("warning: node \(VisibleText.escaping(node)) is unreachable; it gets the change when it returns\n")
         }
-        guard let failure = answer["nodes"]?["failure"]?.string else { return 0 }
+        guard let failure = receipt.nodes?.failure else { return 0 }
         Output.complain("piko: \(VisibleText.escaping(failure))\n")
         return 1
     }

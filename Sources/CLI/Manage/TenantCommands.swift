@@ -1,6 +1,7 @@
 // `piko tenants`: customers with their own keys, names and limits.
 
 import PikoConfig
+import PikoDocuments
 import PikoHelpers
 import PikoJSON
 import PikoReactor
@@ -83,10 +84,13 @@ enum TenantCommands {
         case "put": return try put(command, path)
         case "token": return try token(command, path)
         case "revoke":
-            // With a mistyped name, the revocation would succeed and end nothing.
+            // A server of version 0.4.0 accepts a mistyped name.
             _ = try client.call(.get, path)
-            let entry = JSONValue(fields: ["jti": command.text("jti"), "sub": command.text("sub"), "tenant": .string(name)])
-            return command.print(try client.call(.post, "revocations", entry), saying: "Revoked.")
+            var entry = RevocationRequest()
+            entry.id = try command.value("jti")
+            entry.subject = try command.value("sub")
+            entry.tenant = name
+            return command.print(try client.call(.post, "revocations", entry.json), saying: "Revoked.")
         case "usage": return command.print(try client.call(.get, path + "/usage"))
         case "suspend", "resume": return try UserCommands.suspend(command, path)
         case "remove": return command.print(try client.call(.delete, path), saying: "Removed \(name).")
@@ -108,22 +112,27 @@ enum TenantCommands {
     }
 
     private static func token(_ command: ManageCommand, _ path: String) throws(CommandFailure) -> Int32 {
-        let (isClient, prefix, name) = (try command.value("client") ?? false, command.text("fleet"), command.name)
-        let request = JSONValue(fields: [
-            "role": .string(isClient ? "client" : prefix == nil ? "agent" : "enrolment"), "expires_in": try command.lifetime(),
-            "endpoints": command.list("endpoint"), "sub": command.text("sub"), "prefix": prefix,
-        ])
-        let answer = try command.client.call(.post, path + "/tokens", request)
+        let name = command.name
+        let isClient = try command.value("client") ?? false
+        let prefix: String? = try command.value("fleet")
+        var request = TokenRequest()
+        request.role = isClient ? .client : prefix == nil ? .agent : .enrolment
+        request.lifetime = try command.lifetime()
+        request.endpoints = command.list("endpoint")?.allStrings
+        request.subject = try command.value("sub")
+        request.prefix = prefix
+        let answer = try command.client.call(.post, path + "/tokens", request.json)
+        let made = TokenDocument(answer)
         let words = prefix == nil ? "web 3000 --connect.token-file FILE" : "'{device}' 3000 --enrol.token-file FILE --state-dir device"
-        let url = answer["connect_url"]?.string ?? "URL"
+        let url = made.connectURL ?? "URL"
         let use =
             isClient
             ? "Send it as \"x-piko-authorization: Bearer TOKEN\". Outside the tenant's domains, add \"x-piko-tenant-id: \(name)\"."
             : "The customer saves it as FILE, and runs:\n  piko-agent agent http \(words) --connect.url \(url) --connect.tenant-id \(name)"
-                + (answer["connect_url"] == nil ? "\nURL is the address of the server's upstream port, such as https://HOST:8001." : "")
+                + (made.connectURL == nil ? "\nURL is the address of the server's upstream port, such as https://HOST:8001." : "")
         return command.print(
-            secret: answer.text("token"), of: answer,
-            "This token is valid \(ManageCommand.validity(answer)), and its jti is \(answer.text("jti")).\n\(use)")
+            secret: made.token, of: answer,
+            "This token is valid \(ManageCommand.validity(made.expires)), and its jti is \(made.id).\n\(use)")
     }
 
     private static func read(_ path: String) throws(CommandFailure) -> JSONValue {
@@ -138,20 +147,12 @@ enum TenantCommands {
         return json(root)
     }
 
-    private static let truthKeys: Set<String> = [
-        "public", "suspended", "strip_path", "require_endpoints", "disable_disconnect_on_expiry", "allow_preflight",
-    ]
-
-    /// In a file, the key decides whether "no" is a truth value.
-    private static func json(_ node: YAMLNode, key: String = "") -> JSONValue {
+    private static func json(_ node: YAMLNode, at path: String = "") -> JSONValue {
         switch node.content {
-        case .list(let items): return .array(items.map { json($0) })
-        case .map(let entries): return .object(entries.map { JSONMember($0.key, json($0.value, key: $0.key)) })
-        case .scalar(let text, let isQuoted):
-            if node.isNull { return .null }
-            if !isQuoted, truthKeys.contains(key), let truth = try? Bool(settingText: text) { return .bool(truth) }
-            if !isQuoted, key.hasPrefix("max"), let number = try? Int(settingText: text) { return .count(number) }
-            return .string(text)
+        case .list(let items): .array(items.map { json($0, at: path) })
+        case .map(let entries): .object(entries.map { JSONMember($0.key, json($0.value, at: TenantKeys.path($0.key, in: path))) })
+        case .scalar where node.isNull: .null
+        case .scalar(let text, let isQuoted): isQuoted ? .string(text) : TenantKeys.value(text, at: path)
         }
     }
 }

@@ -1,6 +1,7 @@
 // `piko users`: the people who are invited.
 
 import PikoConfig
+import PikoDocuments
 import PikoHelpers
 import PikoJSON
 import PikoOwners
@@ -9,20 +10,7 @@ import PikoWire
 
 enum UserCommands {
     private static let user = [ArgumentSpec(name: "NAME", help: "The user.")]
-    private static let settings = [
-        FlagSpec(
-            name: "reach", placeholder: "ENDPOINT", isList: true,
-            help: "Other people's private endpoints that the user may connect to, but not serve. A name may end with *."),
-        FlagSpec(name: "host", placeholder: "HOST", isList: true, help: "The hosts that the user may claim, such as *.example.com."),
-        FlagSpec(
-            name: "port", placeholder: "PORTS", isList: true,
-            help: """
-                The public ports that it may claim: a number, a range or any. The server must offer them in proxy.ports, for example \
-                {bind_addr: ":20000-20099", route: agents}.
-                """),
-        FlagSpec(name: "max-endpoints", placeholder: "NUMBER", help: "How many endpoints it may serve at once on each node."),
-        ManageCommand.note,
-    ]
+    private static let settings = ManageCommand.flags(of: UserChange.self)
 
     static let users = CommandSpec(
         name: "users", summary: "List, invite, change and revoke users.",
@@ -37,7 +25,7 @@ enum UserCommands {
                 ExampleSpec("piko users show ada", "Show ada:")),
             ManageCommand.spec(
                 "invite", "Invite a user, or renew an invite.",
-                "Prints a piko login command, as piko server invite does. Earlier invites stay valid.", arguments: user,
+                "Prints a piko login command, as piko server invite does. Earlier invites and grants stay.", arguments: user,
                 flags: [ManageCommand.expires("invite", "8760h")] + settings, ExampleSpec("piko users invite ada", "Invite ada for a year:")
             ),
             ManageCommand.spec(
@@ -68,7 +56,7 @@ enum UserCommands {
                 ifEmpty: "No users. Invite one with: piko users invite NAME")
         case "invite": return try invite(command, path)
         case "change":
-            let changes = try changes(command)
+            let changes = try command.request(UserChange.self).json
             if !changes.allMembers.isEmpty { return command.print(try client.call(.patch, path, changes)) }
             Output.complain("piko: users change needs one of \(settings.map { "--" + $0.name }.joined(separator: ", "))\n")
             return 2
@@ -81,8 +69,8 @@ enum UserCommands {
     private static func revoke(_ command: ManageCommand, _ path: String) throws(CommandFailure) -> Int32 {
         let (client, name, mark) = (command.client, command.name, command.name + InviteOrder.sshMark)
         let status = command.print(try client.call(.delete, path), saying: "Revoked \(name).")
-        let revoked = try client.list("revocations", [("search", mark)]).filter { $0["tenant"] == .null }
-        let ids = revoked.map { $0.text("jti") }.filter { $0.hasPrefix(mark) }
+        let revoked = try client.list("revocations", [("search", mark)]).map { RevocationDocument($0) }
+        let ids = revoked.filter { $0.tenant == nil }.compactMap(\.id).filter { $0.hasPrefix(mark) }
         if client.isLocal, ProgramEnvironment.userIdentifier == 0, try SSHAccess.remove(ids: ids) {
             Output.complain("The SSH key is removed.\n")
         } else if !ids.isEmpty {
@@ -98,19 +86,14 @@ enum UserCommands {
         return command.print(answer, saying: "\(suspends ? "Suspended" : "Resumed") \(command.name).")
     }
 
-    private static func changes(_ command: ManageCommand) throws(CommandFailure) -> JSONValue {
-        let endpointsMax: Int? = try command.value("max-endpoints")
-        return JSONValue(fields: [
-            "hosts": command.list("host"), "ports": command.list("port"), "reach": command.list("reach"),
-            "max_endpoints": endpointsMax.map { .count($0) }, "note": command.text("note"),
-        ])
-    }
-
     private static func invite(_ command: ManageCommand, _ path: String) throws(CommandFailure) -> Int32 {
-        let request = try changes(command).updating(fields: ["expires_in": try command.lifetime()])
-        let invite = try command.client.call(.post, path + "/invites", request)
+        var request = UserSettings()
+        request.change = try command.request(UserChange.self)
+        request.lifetime = try command.lifetime()
+        let answer = try command.client.call(.post, path + "/invites", request.json)
+        let invite = InviteDocument(answer)
         return command.print(
-            secret: invite.text("command"), of: invite,
-            "Invited \(command.name) \(ManageCommand.validity(invite)). Send \(command.name) this command privately:")
+            secret: invite.command, of: answer,
+            "Invited \(command.name) \(ManageCommand.validity(invite.expires)). Send \(command.name) this command privately:")
     }
 }

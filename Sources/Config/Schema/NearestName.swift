@@ -1,7 +1,7 @@
 // What a person may have meant: the known name nearest to one that is not known.
 
 /// Suggestions for misspelt names.
-enum NearestName {
+package enum NearestName {
     /// "; did you mean "NAME"?", or nothing when no name is near.
     static func hint(for name: String, among names: [String], prefix: String = "") -> String {
         guard let nearest = find(name, among: names) else { return "" }
@@ -10,7 +10,7 @@ enum NearestName {
 
     /// The name that the fewest edits (an insertion, a deletion, a replacement, two letters swapped) make of `name`: at
     /// most a third of its length, at least one. The first in order wins among equals.
-    static func find(_ name: String, among names: [String]) -> String? {
+    package static func find(_ name: String, among names: [String]) -> String? {
         let wanted = Array(name.utf8.prefix(nameBytesMax))
         let editsMax = max(1, wanted.count / 3)
         var best: (name: String, edits: Int)?

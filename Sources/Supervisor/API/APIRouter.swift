@@ -1,125 +1,159 @@
-// The one way into /api/v1, for the admin port and the control socket: checks who may use a route, runs it, and writes the audit line.
+// Connects the table of operations to the workers and the control socket. For /api/v1, it also checks admin keys and limits the calls.
 
+import PikoBase
+import PikoConfig
 import PikoControl
+import PikoDocuments
+import PikoHelperJobs
 import PikoJSON
+import PikoReactor
+import PikoServerSettings
 import PikoTelemetry
 
-/// Serves the routes of all resources.
+/// The node's entrances for operators.
 final class APIRouter: NodeFeature {
+    private enum Outcome: CaseIterable {
+        case ok, denied, busy, failed
+
+        init(status: UInt16) {
+            switch Refusal.Kind(rawValue: status) {
+            case .unauthenticated, .forbidden: self = .denied
+            case .busy, .tryAgain: self = .busy
+            default: self = status < 400 ? .ok : .failed
+            }
+        }
+    }
+
     private let parts: NodeParts
     private let lifecycle: Lifecycle
     private let keys: AdminKeys
-    private let resources: () -> [any APIResource]
-    private lazy var routes = [accessRoute] + keys.routes + resources().flatMap(\.routes)
+    private let sources: () -> [any OperationSource]
     private lazy var audit = AuditLog(parts.log)
+    private lazy var table: OperationTable = OperationTable(
+        operations: ownOperations + keys.operations + sources().flatMap(\.operations), clock: Self.now, audit: audit.note(_:by:))
+    private lazy var openAPI: Report = Report(OpenAPI(table.operations).json)
     private var isPaused = false
-    /// Running calls, by whether they may make changes. Readers can't use up the admins' share.
-    private var running = [true: 0, false: 0]
-    private var counts: [String: UInt64] = [:]
+    /// Readers can't use up the admins' share.
+    private var runningForAdmins = 0
+    private var runningForReaders = 0
+    private var counts: [Outcome: UInt64] = [:]
+    private var refusedKeys = WarningLimit()
 
     private static let runningMax = 64
 
-    init(_ parts: NodeParts, lifecycle: Lifecycle, resources: @escaping () -> [any APIResource]) {
-        (self.parts, self.lifecycle, self.resources) = (parts, lifecycle, resources)
-        keys = AdminKeys(parts, lifecycle: lifecycle)
+    init(_ parts: NodeParts, lifecycle: Lifecycle, sources: @escaping () -> [any OperationSource]) {
+        self.parts = parts
+        self.lifecycle = lifecycle
+        self.sources = sources
+        keys = AdminKeys(store: parts.records) { key in
+            key.adminAddress = parts.ports.addresses(.admin).first?.description
+            key.adminHasTLS = lifecycle.setup.config.admin.tls.isEnabled
+            key.domain = lifecycle.setup.config.server.domain
+        }
     }
 
-    /// Resources also answer other nodes, so they must exist before the first call here.
-    func start() { _ = routes }
+    private static func now() -> UnixTime { UnixTime(nanoseconds: SystemClock.unixNanoseconds) }
+
+    // MARK: Entrances
+
+    /// A line of the control socket.
+    func answer(_ line: JSONValue, _ reply: @escaping (JSONValue) -> Void) {
+        table.answer(command: line, from: .controlSocket) { reply($0.body) }
+    }
+
+    /// Runs the command that a signal stands for.
+    func signalled(_ command: String) {
+        table.answer(command: JSONValue(fields: ["command": .string(command)]), from: .signal) { _ in }
+    }
+
+    func report(_ path: String, to process: WorkerProcess, request number: UInt64) {
+        if process.link.isBacklogged { return Report.busy.send(to: process.link, request: number) }
+        table.answer(status: path) { [weak process] reply in
+            guard let process, process.isLinked else { return }
+            // Other reports may have been sent meanwhile.
+            (process.link.isBacklogged ? Report.busy : reply.report).send(to: process.link, request: number)
+        }
+    }
 
     func receive(_ request: FeatureRequest, from process: WorkerProcess) {
         guard case .api(let number, let call) = request else { return }
         if process.link.isBacklogged { return Report.busy.send(to: process.link, request: number) }
-        serve(call) { [weak process] answer in
+        serve(call, from: Caller(standing: call.standing, address: call.client)) { [weak process] reply in
             guard let process, process.isLinked else { return }
-            var report = Report(status: answer.status)
-            report.body = Array(answer.header.utf8) + [0x0A] + answer.body.documentBytes + [0x0A]
+            var report = reply.report
+            report.body = Array("\(reply.header)\n".utf8) + report.body + [0x0A]
             report.send(to: process.link, request: number)
         }
     }
 
-    var commands: [String: ControlCommand] {
-        let command: ControlCommand = { [self] request, reply in
-            var call = APICall(head: request, body: request["body"]?.documentBytes ?? [])
-            (call.standing, call.key, call.client) = (.controlSocket, nil, "")
-            serve(call) { reply(JSONValue(fields: ["status": .count($0.status), "body": $0.body])) }
-        }
-        return ["api": command]
-    }
+    // MARK: The node's events
+
+    /// Some operations also answer other nodes, so they must exist before the first call here.
+    func start() { _ = table }
 
     /// A worker would repeat an unanswered call after an upgrade, and a change must not run twice.
-    var unfinishedWork: UnfinishedWork? { running[true] == 0 ? nil : .brief }
+    var unfinishedWork: UnfinishedWork? { runningForAdmins == 0 ? nil : .brief }
 
     func pause(_ scope: PauseScope) { isPaused = scope == .everything }
 
     func render(into metrics: inout MetricsWriter) {
         metrics.family("piko_api_requests_total", .counter, "API requests that reached the supervisor, by result.")
-        for result in ["ok", "denied", "busy", "failed"] { metrics.value(counts[result] ?? 0, [("result", result)]) }
+        for outcome in Outcome.allCases { metrics.value(counts[outcome] ?? 0, [("result", "\(outcome)")]) }
     }
 
-    private var accessRoute: APIRoute {
-        APIRoute(get: "access", for: .visitor) { [parts] request in
-            let access = JSONValue(fields: [
-                "may_change": .bool(request.call.standing >= .admin), "author": .text(request.author),
-                "node": .string(parts.records.nodeID),
-            ])
-            request.reply(APIAnswer(access))
-        }
+    // MARK: /api/v1
+
+    private var ownOperations: [Operation] {
+        [
+            Operation("getAccess", .get("access"), for: .visitor, "Tell what the caller may do.", run: access),
+            Operation(command: "api", answer: serveSocket),
+            Operation(status: .openAPI) { [unowned self] _, reply in reply(openAPI) },
+        ]
     }
 
-    private func serve(_ call: APICall, _ reply: @escaping (APIAnswer) -> Void) {
-        let counted = { [self] (answer: APIAnswer) in
-            let results: [UInt16: String] = [401: "denied", 403: "denied", 429: "busy", 503: "busy"]
-            counts[answer.status < 400 ? "ok" : results[answer.status] ?? "failed", default: 0] += 1
-            reply(answer)
-        }
-        do throws(APIError) {
-            try route(call, counted)
-        } catch {
-            counted(APIAnswer(error))
-        }
+    private func access(_ call: Call<NoInput, AccessDocument>) {
+        var access = AccessDocument()
+        access.mayChange = call.caller.standing >= .admin
+        access.author = call.caller.author
+        access.node = parts.records.nodeID
+        call.reply(access)
     }
 
-    private func route(_ given: APICall, _ reply: @escaping (APIAnswer) -> Void) throws(APIError) {
-        // Workers and commands repeat a call that gets 503.
-        if isPaused || lifecycle.isFrozen { throw APIError(503, "the node is being upgraded; try again") }
-        // It may not know yet that a key was revoked.
-        if parts.records.progress == .catchingUp { throw APIError(503, "the node is catching up with the cluster; try again") }
-        var call = given
-        var author = call.standing == .controlSocket ? AuditLog.controlSocket : nil
-        if let key = call.key { (author, call.standing) = (try keys.author(of: key), .admin) }
-        let target = try APITarget(call.target)
-        let candidates = routes.filter { $0.matches(target.segments) }
-        if candidates.isEmpty { throw APIError(404, "no such route; see \(APICall.root)openapi.json") }
-        guard let route = candidates.first(where: { $0.method == call.method }) else {
-            var answer = APIAnswer(APIError(405, "method not allowed"))
-            answer.header = "Allow: " + candidates.map(\.method).joined(separator: ", ")
-            return reply(answer)
+    private func serveSocket(_ line: JSONValue, _ reply: @escaping (JSONValue) -> Void) {
+        var call = APICall(head: line, body: line["body"]?.documentBytes ?? [])
+        call.key = nil
+        serve(call, from: .controlSocket) { reply(JSONValue(fields: ["status": .count($0.status), "body": $0.body])) }
+    }
+
+    private func serve(_ call: APICall, from sender: Caller, _ done: @escaping (Reply) -> Void) {
+        func finish(_ reply: Reply) {
+            counts[Outcome(status: reply.status), default: 0] += 1
+            done(reply)
         }
-        guard call.standing >= route.standing else { throw Self.denial(needing: route.standing) }
-        let isAdmin = call.standing >= .admin
-        guard running[isAdmin, default: 0] < Self.runningMax else { throw APIError(429, "too many API requests at once; try again") }
-        running[isAdmin]? += 1
-        let request = APIRequest(call: call, target: target, author: author) { [self, author] answer in
-            running[isAdmin]? -= 1
-            if let action = route.action, answer.status < 400 {
-                let object = target.segments.dropFirst().first ?? ""
-                audit.note(action: action, object: object, author: author ?? "", client: given.client, detail: answer.detail)
+        do throws(Refusal) {
+            let caller = try admit(sender, key: call.key)
+            let running = caller.standing >= .admin ? \APIRouter.runningForAdmins : \APIRouter.runningForReaders
+            guard self[keyPath: running] < Self.runningMax else { throw Refusal(.busy, "too many API requests at once; try again") }
+            self[keyPath: running] += 1
+            table.answer(call, from: caller) { reply in
+                self[keyPath: running] -= 1
+                finish(reply)
             }
-            reply(answer)
-        }
-        do {
-            try route.handler(request)
         } catch {
-            request.reply(APIAnswer(APIError(error)))
+            finish(Reply(error))
         }
     }
 
-    private static func denial(needing standing: APICall.Standing) -> APIError {
-        switch standing {
-        case .controlSocket: APIError(403, "only the control socket may do this; run the command on the server's machine")
-        case .admin: APIError(403, "changes need an admin key; make one with piko server admin-key NAME, or run piko server page")
-        default: APIError(403, "without an admin key or token, use the port's IP address or localhost in the URL")
+    /// The sender with the rights of its key.
+    private func admit(_ sender: Caller, key: String?) throws(Refusal) -> Caller {
+        if isPaused || lifecycle.isFrozen { throw Refusal(.tryAgain, "the node is being upgraded; try again") }
+        // It may not know yet that a key was revoked.
+        if parts.records.progress == .catchingUp { throw Refusal(.tryAgain, "the node is catching up with the cluster; try again") }
+        guard let key else { return sender }
+        guard let author = keys.author(of: key, at: Self.now()) else {
+            if refusedKeys.isDue(parts.loop.now) { audit.noteRefusedKey(id: AdminKeys.id(of: key), client: sender.address) }
+            throw Refusal(.unauthenticated, "the admin key is unknown, expired or revoked")
         }
+        return Caller(standing: .admin, author: author, address: sender.address)
     }
 }

@@ -4,102 +4,121 @@
 
 import PikoAuthentication
 import PikoBase
-import PikoConfig
 import PikoControl
 import PikoCrypto
+import PikoDocuments
+import PikoHelperJobs
 import PikoJSON
 import PikoReactor
 import PikoRecords
-import PikoServerSettings
 import PikoText
 
 extension RecordKind {
     static let adminKey = RecordKind("admin-key")
 }
 
-/// Checks, makes, lists and revokes keys.
-struct AdminKeys: APIResource {
-    private struct Entry {
-        let key: RecordKey
-        let json: JSONValue
+/// The part of the record store that operations use.
+protocol RecordKeeping {
+    func value(_ key: RecordKey) -> [UInt8]?
+    func records(of kind: RecordKind) -> [Record]
+    func write(_ changes: [RecordChange], isBestEffort: Bool, done: @escaping (WriteOutcome) -> Void)
+}
 
-        var name: String { json.text("name") }
-        var expiry: UInt64? { json["expires"] == nil ? nil : UInt64(json.number("expires")) }
-        /// Tells apart the keys of one name.
+extension RecordStore: RecordKeeping {}
+
+/// Checks, makes, lists and revokes keys.
+struct AdminKeys: OperationSource {
+    /// A record's value. Its times are seconds since 1970.
+    private struct Entry: Document {
+        var key = RecordKey(.adminKey, "")
+        var name = ""
+        var created: UInt64 = 0
+        var expiry: UInt64?
+
         var id: String { String(key.name.prefix(8)) }
 
-        /// Returns nil unless the key is valid now.
-        init?(_ record: Record) {
-            guard let json = record.value.flatMap(JSONValue.init(document:)) else { return nil }
-            (key, self.json) = (record.key, json)
-            if expiry ?? .max <= StateFolder.now { return nil }
+        mutating func map(_ fields: inout Fields) {
+            fields.map("name", &name)
+            fields.map("created", &created)
+            fields.optional("expires", &expiry)
+        }
+
+        var document: AdminKeyDocument {
+            var document = AdminKeyDocument()
+            document.name = name
+            document.id = id
+            document.created = DateTime(unixSeconds: created)
+            document.expires = expiry.map(DateTime.init(unixSeconds:))
+            return document
         }
     }
 
-    private let parts: NodeParts
-    private let lifecycle: Lifecycle
+    let store: any RecordKeeping
+    /// Says where a new key can be used.
+    let addAddress: (inout NewAdminKey) -> Void
 
     private static let countMax = 1_000
     private static let day: UInt64 = 86_400
 
-    init(_ parts: NodeParts, lifecycle: Lifecycle) { (self.parts, self.lifecycle) = (parts, lifecycle) }
-
-    var routes: [APIRoute] {
-        [
-            APIRoute(get: "admin-keys", for: .controlSocket, list),
-            APIRoute("POST", "admin-keys/*", action: "admin_key.create", for: .controlSocket, create),
-            APIRoute("DELETE", "admin-keys/*", action: "admin_key.revoke", for: .controlSocket, revoke),
+    var operations: [Operation] {
+        let one = "admin-keys/{name}"
+        return [
+            Operation("listAdminKeys", .get("admin-keys"), for: .controlSocket, "List the keys.", run: list),
+            Operation("createAdminKey", .post(one), for: .controlSocket, audit: "admin_key.create", "Make a key.", run: create),
+            Operation("revokeAdminKey", .delete(one), for: .controlSocket, audit: "admin_key.revoke", "End a key.", run: revoke),
         ]
     }
 
-    /// The audit log's name for the key's holder.
-    func author(of secret: String) throws(APIError) -> String {
-        guard let entry = parts.records[Self.key(of: secret)].flatMap(Entry.init) else {
-            throw APIError(401, "the admin key is unknown, expired or revoked")
-        }
-        return "key \(entry.name) (\(entry.id))"
+    /// The audit log's name for the key's holder. Nil unless the key is valid.
+    func author(of secret: String, at now: UnixTime) -> String? {
+        validEntry(Self.key(of: secret), at: now).map { "key \($0.name) (\($0.id))" }
     }
+
+    static func id(of secret: String) -> String { Entry(key: key(of: secret)).id }
 
     private static func key(of secret: String) -> RecordKey { RecordKey(.adminKey, Hex.encode(SHA256.hash(secret))) }
 
-    private var entries: [Entry] { parts.records.records(of: .adminKey).compactMap(Entry.init) }
-
-    private func list(_ request: APIRequest) throws {
-        let query = try ListQuery(request.target.query)
-        func json(_ entry: Entry) -> JSONValue {
-            JSONValue(fields: [
-                "name": .string(entry.name), "id": .string(entry.id), "created": .time(UInt64(entry.json.number("created"))),
-                "expires": .time(entry.expiry),
-            ])
-        }
-        request.reply(APIAnswer(query.page(entries.filter { query.matches([$0.name]) }, key: { "\($0.name) \($0.id)" }, json: json)))
+    private func validEntry(_ key: RecordKey, at now: UnixTime) -> Entry? {
+        guard let json = store.value(key).flatMap(JSONValue.init(document:)) else { return nil }
+        var entry = Entry(json)
+        entry.key = key
+        if let expiry = entry.expiry, expiry <= now.seconds { return nil }
+        return entry
     }
 
-    private func create(_ request: APIRequest) throws {
-        guard request.name.utf8.count <= 63, request.name.utf8.allSatisfy({ ASCII.isAlphanumeric($0, or: "-_.@") }) else {
-            throw APIError(field: "name", "use 1 to 63 letters, digits and the characters - _ . @")
+    private func entries(at now: UnixTime) -> [Entry] { store.records(of: .adminKey).compactMap { validEntry($0.key, at: now) } }
+
+    private func list(_ call: Call<NoInput, Page<AdminKeyDocument>>) throws {
+        let query = try ListQuery(call.query)
+        let found = entries(at: call.now).filter { query.matches([$0.name]) }
+        call.reply(query.page(found, key: { "\($0.name) \($0.id)" }, document: { $0.document }))
+    }
+
+    private func create(_ call: Call<Lifetime, NewAdminKey>) throws {
+        guard call.name.utf8.count <= 63, call.name.utf8.allSatisfy({ ASCII.isAlphanumeric($0, or: "-_.@") }) else {
+            throw Refusal(field: "name", "use 1 to 63 letters, digits and the characters - _ . @")
         }
-        let lifetime = try request.fields(["expires_in"]).lifetime()
-        guard entries.count < Self.countMax else { throw APIError(409, "there are \(Self.countMax) admin keys; revoke some") }
-        let (secret, now) = (APICall.keyPrefix + NewToken.secret(of: Random.bytes(32)), StateFolder.now)
-        let (key, expiry) = (Self.key(of: secret), lifetime.map { now + $0 })
-        let stored = JSONValue(fields: ["name": .string(request.name), "created": .count(now), "expires": expiry.map { .count($0) }])
-        let answer = JSONValue(fields: [
-            "key": .string(secret), "expires": .time(expiry), "admin_addr": .text(parts.ports.addresses(.admin).first?.description),
-            "admin_tls": .bool(lifecycle.setup.config.admin.tls.isEnabled), "domain": .string(lifecycle.setup.config.server.domain),
-        ])
+        guard entries(at: call.now).count < Self.countMax else {
+            throw Refusal(.conflict, "there are \(Self.countMax) admin keys; revoke some")
+        }
+        let secret = APICall.keyPrefix + NewToken.secret(of: Random.bytes(32))
+        let expiry = call.input.expiry(from: call.now)
+        let entry = Entry(key: Self.key(of: secret), name: call.name, created: UInt64(call.now.seconds), expiry: expiry)
+        var answer = NewAdminKey()
+        answer.key = secret
+        answer.expires = entry.document.expires
+        addAddress(&answer)
         // A key for a few hours is useful even on a node that stores nothing.
-        let change = RecordChange.set(key, stored.documentBytes, expires: expiry.map { $0 + Self.day })
-        parts.records.write([change], isBestEffort: lifetime ?? .max <= Self.day) { outcome in
-            request.reply(APIAnswer(answer, status: 201, detail: String(key.name.prefix(8)), after: outcome))
-        }
+        let isBrief = expiry != nil && call.input.duration <= .days(1)
+        let change = RecordChange.set(entry.key, entry.json.documentBytes, expires: expiry.map { $0 + Self.day })
+        store.write([change], isBestEffort: isBrief) { call.reply(answer, isNew: true, audit: AuditEntry(detail: entry.id), after: $0) }
     }
 
-    private func revoke(_ request: APIRequest) throws {
-        let found = entries.filter { $0.name == request.name || $0.id == request.name }
-        if found.isEmpty { throw APIError(404, "no admin key is called \(request.name); list them with piko server admin-key") }
-        parts.records.write(found.map { .end($0.key) }) { outcome in
-            request.reply(APIAnswer(detail: found.map(\.id).joined(separator: " "), after: outcome))
+    private func revoke(_ call: Call<NoInput, DoneDocument>) throws {
+        let found = entries(at: call.now).filter { $0.name == call.name || $0.id == call.name }
+        if found.isEmpty { throw Refusal(.unknown, "no admin key is called \(call.name); list them with piko server admin-key") }
+        store.write(found.map { .end($0.key) }, isBestEffort: false) { outcome in
+            call.reply(audit: AuditEntry(detail: found.map(\.id).joined(separator: " ")), after: outcome)
         }
     }
 }

@@ -1,6 +1,6 @@
 // Paging and searching. A cursor is the last item's key, so items that come or go between two pages shift no others.
 
-import PikoJSON
+import PikoDocuments
 import PikoText
 
 /// The parameters of a list.
@@ -11,19 +11,37 @@ struct ListQuery {
     private let after: String?
     private let sought: [UInt8]
 
+    private static let limits = 1...1_000
+
+    /// For the row of a list, whose items may have states.
+    static func parameters(_ state: (any FieldValue.Type)? = nil) -> [Parameter] {
+        var limit = Parameter("limit", Int.self, "100 by default.")
+        limit.field.limits = .range(limits)
+        var all = [
+            limit,
+            Parameter("after", String.self, "The next of the previous page."),
+            Parameter("search", String.self, "Text in a name, note, host or label, in either case."),
+        ]
+        if let state { all.append(Parameter("state", state)) }
+        return all
+    }
+
     /// `others`: the further parameters that this list takes.
-    init(_ query: [String: String], states: [String] = [], others: [String] = []) throws(APIError) {
+    init(_ query: [String: String], states: [String] = [], others: [String] = []) throws(Refusal) {
         let known = ["limit", "after", "search"] + (states.isEmpty ? [] : ["state"]) + others
         if let unknown = query.keys.filter({ !known.contains($0) }).min() {
-            throw APIError(field: unknown, "is unknown; the parameters are \(known.joined(separator: ", "))")
+            throw Refusal(field: unknown, "is unknown; the parameters are \(known.joined(separator: ", "))")
         }
-        guard let limit = Int(query["limit"] ?? "100"), (1...1_000).contains(limit) else {
-            throw APIError(field: "limit", "must be a whole number from 1 to 1000")
+        guard let limit = Int(query["limit"] ?? "100"), Self.limits.contains(limit) else {
+            throw Refusal(field: "limit", "must be a whole number from 1 to 1000")
         }
-        (self.limit, search, state, after) = (limit, query["search"] ?? "", query["state"], query["after"])
+        self.limit = limit
+        search = query["search"] ?? ""
+        state = query["state"]
+        after = query["after"]
         sought = ASCII.lowercased(search.utf8)
-        if search.unicodeScalars.count > 255 { throw APIError(field: "search", "is longer than 255 characters") }
-        if let state, !states.contains(state) { throw APIError(field: "state", "must be one of \(states.joined(separator: ", "))") }
+        if search.unicodeScalars.count > 255 { throw Refusal(field: "search", "is longer than 255 characters") }
+        if let state, !states.contains(state) { throw Refusal(field: "state", "must be one of \(states.joined(separator: ", "))") }
     }
 
     /// Whether an item with these texts and this state is wanted.
@@ -49,11 +67,12 @@ struct ListQuery {
     }
 
     /// One page of the matching items.
-    func page<Item>(_ items: [Item], total: Int? = nil, key: (Item) -> String, json: (Item) -> JSONValue?) -> JSONValue {
+    func page<Item, Shown>(_ items: [Item], total: Int? = nil, key: (Item) -> String, document: (Item) -> Shown?) -> Page<Shown> {
         let selected = select(items, key: key)
-        return JSONValue(fields: [
-            "items": .array(selected.prefix(limit).compactMap(json)), "total": .count(total ?? items.count),
-            "next": .text(selected.count > limit ? key(selected[limit - 1]) : nil),
-        ])
+        var page = Page<Shown>()
+        page.items = selected.prefix(limit).compactMap(document)
+        page.total = total ?? items.count
+        page.next = selected.count > limit ? key(selected[limit - 1]) : nil
+        return page
     }
 }

@@ -3,6 +3,7 @@
 import PikoAuthentication
 import PikoBase
 import PikoControl
+import PikoDocuments
 import PikoGossip
 import PikoJSON
 import PikoReactor
@@ -27,17 +28,13 @@ final class DisconnectService {
     }
 
     /// Carries out a request to disconnect agents and clients, here and at all other nodes.
-    func disconnect(_ request: JSONValue, _ reply: @escaping (JSONValue) -> Void) {
-        func fail(_ text: String) { reply(.object([JSONMember("error", .string(text))])) }
-        let names = ["tenant", "endpoint", "agent_id", "sub", "jti"]
-        if let empty = names.first(where: { request[$0] != nil && request[$0]?.string?.isEmpty ?? true }) {
-            return fail("\(empty) is empty")
-        }
-        func mark(_ name: String, _ digest: ([UInt8]) -> UInt64) -> UInt64 { request[name]?.string.map { digest(Array($0.utf8)) } ?? 0 }
+    func disconnect(_ call: Call<DisconnectRequest, JSONValue>) {
+        func fail(_ text: String, as kind: Refusal.Kind = .invalid) { call.refuse(Refusal(kind, text)) }
+        let request = call.input
         var order = DisconnectOrder(number: Random.number())
-        order.tenant = request["tenant"]?.string ?? ""
-        order.agent = request["agent_id"]?.string ?? ""
-        if let name = request["endpoint"]?.string {
+        order.tenant = request.tenant ?? ""
+        order.agent = request.agent ?? ""
+        if let name = request.endpoint {
             // With tenants, an endpoint is shown as TENANT/ENDPOINT.
             let parts = name.split(separator: "/", omittingEmptySubsequences: false)
             guard parts.count <= 2, !parts.contains(where: \.isEmpty) else { return fail("\"\(name)\" is not a valid endpoint name") }
@@ -49,17 +46,19 @@ final class DisconnectService {
             }
             order.endpoint = TokenDigest.endpoint(Array(parts[parts.count - 1].utf8))
         }
-        let subjects = request["sub"]?.string.map { TokenDigest.sought(subject: Array($0.utf8)) } ?? [0]
+        let subjects = request.subject.map { TokenDigest.sought(subject: Array($0.utf8)) } ?? [0]
         order.subject = subjects[0]
-        order.id = mark("jti", TokenDigest.id)
+        order.id = request.tokenID.map { TokenDigest.id(Array($0.utf8)) } ?? 0
         if order.isForAll { return fail("nothing to disconnect; give an endpoint, a tenant, an agent or a token") }
         // What is plain text in an order must not say anything else.
         guard DisconnectOrder(order.text) == order, order.text.utf8.count <= GossipLimits.textBytesMax else {
             return fail("the tenant name or agent ID is not valid")
         }
-        guard lifecycle.machine.isServing, !lifecycle.isFrozen else { return fail("the node is \(lifecycle.machine.stateName)") }
+        guard lifecycle.machine.isServing, !lifecycle.isFrozen else {
+            return fail("the node is \(lifecycle.machine.stateName)", as: .conflict)
+        }
         guard cluster()?.orders.hasRoom ?? true else {
-            return fail("too many disconnects are waiting to reach the other nodes; try again in a second")
+            return fail("too many disconnects are waiting to reach the other nodes; try again in a second", as: .busy)
         }
         // An address with capitals takes a second order: older nodes refuse an order with a part that they don't know.
         var orders = [order]
@@ -72,12 +71,12 @@ final class DisconnectService {
         runningCount += 1
         carryOut(all: orders[...]) { [self] agents, clients, isWhole in
             runningCount -= 1
-            reply(
+            call.reply(
                 .object([
                     JSONMember("agents", .integer(agents)), JSONMember("clients", .integer(clients)),
                     JSONMember("complete", .bool(isWhole)),
                     JSONMember("told_nodes", .array(others.map { .string($0) })),
-                ]))
+                ]), audit: AuditEntry(values: request.json))
         }
     }
 

@@ -10,7 +10,7 @@ import PikoServerSettings
 import PikoTelemetry
 
 /// Reports on the node, its workers and its traffic.
-final class StatusService {
+final class StatusService: OperationSource {
     private let parts: NodeParts
     private let lifecycle: Lifecycle
     private let identity: NodeIdentity
@@ -42,50 +42,59 @@ final class StatusService {
         self.cluster = cluster
     }
 
-    /// Sends the report at the path ("cluster/nodes", say) to the worker, now or when the workers have answered.
-    func report(_ link: WorkerLink, _ request: UInt64, _ path: String) {
-        if link.isBacklogged { return send(.busy, to: link, request) }
-        for feature in features { if let report = feature.report(at: path) { return send(report, to: link, request) } }
-        switch path {
-        case "node": send(Report(.object(status)), to: link, request)
-        case "workers": ask("loop", "loops", [JSONMember("workers", workers)], link, request)
-        case "upstream/tunnels":
-            ask("tunnels", "tunnels", [], isShort: registry.routes.tunnelCount > ControlLimits.tunnelsToldMax, link, request)
-        case _ where path == "upstream/impaired" || path.hasPrefix("upstream/tunnels/"): ask(path, "tunnels", [], link, request)
-        case "ports": send(Report(PortReport.json(lifecycle.setup.config, parts.ports, registry.routes)), to: link, request)
-        case "upstream/traffic": send(Report(trafficReport), to: link, request)
-        case "endpoints": send(Report(EndpointReport.json(registry, traffic, now: parts.loop.now)), to: link, request)
-        case _ where path.hasPrefix(OnlineSearch.path): send(online.report(at: path, registry.routes), to: link, request)
-        case "failures": ask("failures", "failures", [], link, request)
-        case "problems": ask("problems", "problems", [], own: problems.check().map(\.json), link, request)
-        case "history":
-            let current = (clientTotals, parts.loop.now, SystemClock.unixNanoseconds)
-            send(Report(history.report(node: registry.nodeID, current: current)), to: link, request)
-        case "usage": send(Report(usageReport), to: link, request)
-        case "debug/loops": ask("loop", "loops", [], link, request)
-        case "debug/connections":
-            let isShort = registry.processes.workers.contains { $0.load.connections > ControlLimits.connectionsToldMax }
-            ask("connections", "connections", [], isShort: isShort, link, request)
-        case "metrics":
-            var report = cluster()?.report(path) ?? Report(status: 200)
-            if report.status == 200 { report.body += processMetrics }
-            send(report, to: link, request)
-        default: send(cluster()?.report(path) ?? .failure(503, "this node is in no cluster"), to: link, request)
+    var operations: [Operation] {
+        let ofCluster = [StatusRoute.clusterNodes, .clusterNode, .gossipNodes, .gossipNode].map { route in
+            Operation(status: route) { [self] path, reply in reply(cluster()?.report(path) ?? .failure(503, "this node is in no cluster")) }
         }
+        return ofCluster + workerReports + [
+            Operation(command: "info") { [self] _, reply in reply(.object(info)) },
+            Operation(command: "workers") { [self] _, reply in reply(JSONValue(fields: ["workers": workers])) },
+            Operation(status: .node) { [self] in .object(status) },
+            Operation(status: .ports) { [self] in PortReport.json(lifecycle.setup.config, parts.ports, registry.routes) },
+            Operation(status: .traffic) { [self] in trafficReport },
+            Operation(status: .endpoints) { [self] in EndpointReport.json(registry, traffic, now: parts.loop.now) },
+            Operation(status: .usage) { [self] in usageReport },
+            Operation(status: .online) { [self] path, reply in reply(online.report(at: path, registry.routes)) },
+            Operation(status: .history) { [self] in
+                history.report(node: registry.nodeID, current: (clientTotals, parts.loop.now, SystemClock.unixNanoseconds))
+            },
+            Operation(status: .metrics) { [self] path, reply in
+                var report = cluster()?.report(path) ?? Report(status: 200)
+                if report.status == 200 { report.body += processMetrics }
+                reply(report)
+            },
+        ]
+    }
+
+    /// The reports that wait for the workers' answers.
+    private var workerReports: [Operation] {
+        [
+            Operation(status: .workers) { [self] _, reply in ask("loop", "loops", [JSONMember("workers", workers)], reply) },
+            Operation(status: .loops) { [self] _, reply in ask("loop", "loops", [], reply) },
+            Operation(status: .failures) { [self] _, reply in ask("failures", "failures", [], reply) },
+            Operation(status: .problems) { [self] _, reply in ask("problems", "problems", [], own: problems.check().map(\.json), reply) },
+            Operation(status: .impairedTunnels) { [self] path, reply in ask(path, "tunnels", [], reply) },
+            Operation(status: .tunnelsOfEndpoint) { [self] path, reply in ask(path, "tunnels", [], reply) },
+            Operation(status: .tunnels) { [self] _, reply in
+                ask("tunnels", "tunnels", [], isShort: registry.routes.tunnelCount > ControlLimits.tunnelsToldMax, reply)
+            },
+            Operation(status: .connections) { [self] _, reply in
+                let isShort = registry.processes.workers.contains { $0.load.connections > ControlLimits.connectionsToldMax }
+                ask("connections", "connections", [], isShort: isShort, reply)
+            },
+        ]
     }
 
     /// A report with what the workers answer as its member `name`. `isShort`: they may have more than they tell.
     /// `own`: the supervisor's elements of the list.
     private func ask(
-        _ question: String, _ name: String, _ members: [JSONMember], own: [JSONValue] = [], isShort: Bool = false, _ link: WorkerLink,
-        _ request: UInt64
+        _ question: String, _ name: String, _ members: [JSONMember], own: [JSONValue] = [], isShort: Bool = false,
+        _ reply: @escaping (Report) -> Void
     ) {
-        let worker = link.worker
         // Waiting for a frozen worker would delay the report that names it.
         let workers = registry.processes.workers.filter { !$0.isStalled }
         let isShort = isShort || workers.count < registry.processes.workers.count
         let isAsked = inquiries.ask(question, workers) { [unowned self] answer in
-            guard let process = registry.processes[worker], process.isLinked else { return }
             let head = members + [JSONMember("node", .string(registry.nodeID)), JSONMember("complete", .bool(answer.isWhole && !isShort))]
             var text = ByteBuffer()
             JSONValue.object(head + [JSONMember(name, .array(own))]).write(into: &text)
@@ -94,14 +103,9 @@ final class StatusService {
             report.body.removeLast(2)
             if !own.isEmpty, !answer.elements.isEmpty { report.body.append(UInt8(ascii: ",")) }
             report.body += answer.elements + Array("]}".utf8)
-            send(report, to: process.link, request)
+            reply(report)
         }
-        if !isAsked { send(.busy, to: link, request) }
-    }
-
-    private func send(_ report: Report, to link: WorkerLink, _ request: UInt64) {
-        // Others may have been answered since it was asked for.
-        (link.isBacklogged ? Report.busy : report).send(to: link, request: request)
+        if !isAsked { reply(.busy) }
     }
 
     /// Answers a worker's question about numbers, in pages.

@@ -27,10 +27,6 @@ protocol NodeFeature: AnyObject {
     func tunnelRegistered(_ tunnel: UInt64, endpoint: String, at process: WorkerProcess)
     func tunnelUnregistered(_ tunnel: UInt64, endpoint: String, at process: WorkerProcess)
 
-    /// The control socket's commands, by name.
-    var commands: [String: ControlCommand] { get }
-    /// The document at /status/PATH, or nil if the path is not the feature's.
-    func report(at path: String) -> Report?
     var problems: [Problem] { get }
     func render(into metrics: inout MetricsWriter)
 
@@ -40,9 +36,6 @@ protocol NodeFeature: AnyObject {
     func pause(_ scope: PauseScope)
     var unfinishedWork: UnfinishedWork? { get }
 }
-
-/// Calls `reply` once, now or later.
-typealias ControlCommand = (_ request: JSONValue, _ reply: @escaping (JSONValue) -> Void) -> Void
 
 /// What gossip has learnt about other nodes.
 enum ClusterEvent {
@@ -82,8 +75,6 @@ extension NodeFeature {
     func receive(_ request: FeatureRequest, from process: WorkerProcess) {}
     func tunnelRegistered(_ tunnel: UInt64, endpoint: String, at process: WorkerProcess) {}
     func tunnelUnregistered(_ tunnel: UInt64, endpoint: String, at process: WorkerProcess) {}
-    var commands: [String: ControlCommand] { [:] }
-    func report(at path: String) -> Report? { nil }
     var problems: [Problem] { [] }
     func render(into metrics: inout MetricsWriter) {}
     func objection(toProgram report: JSONValue) -> String? { nil }

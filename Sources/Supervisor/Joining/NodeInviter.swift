@@ -12,7 +12,7 @@ import PikoServerSettings
 import PikoTelemetry
 
 /// Lets other machines join a server that has a domain.
-final class NodeInviter: NodeFeature {
+final class NodeInviter: NodeFeature, OperationSource {
     private typealias Turn = SettingsEditor.Turn
 
     private let parts: NodeParts
@@ -53,7 +53,13 @@ final class NodeInviter: NodeFeature {
         }
     }
 
-    var commands: [String: ControlCommand] { ["invite-node": editor.command(invite), "new-keys": editor.command(replaceKeys)] }
+    var operations: [Operation] {
+        [
+            Operation(command: "invite-node", answer: editor.command(invite)),
+            Operation(command: "new-keys", answer: editor.command(replaceKeys)),
+        ]
+    }
+
     var unfinishedWork: UnfinishedWork? { editor.isBusy ? .brief : nil }
 
     func render(into metrics: inout MetricsWriter) {

@@ -16,7 +16,7 @@ extension RecordKind {
 }
 
 /// Follows the record of shared settings.
-final class SharedSettings: NodeFeature {
+final class SharedSettings: NodeFeature, OperationSource {
     private let parts: NodeParts
     private let editor: SettingsEditor
     private let releaseTraffic: () -> Void
@@ -63,7 +63,7 @@ final class SharedSettings: NodeFeature {
     func configurationChanged() { timer?.schedule(after: .seconds(1)) }
     func recordsChanged(_ keys: [RecordKey]) { if keys.contains(Self.key) { timer?.schedule(after: .zero) } }
     var unfinishedWork: UnfinishedWork? { parts.ports.holdsTraffic && failure == nil ? .brief : nil }
-    var commands: [String: ControlCommand] { ["apply": editor.command(apply)] }
+    var operations: [Operation] { [Operation(command: "apply", answer: editor.command(apply))] }
     var problems: [Problem] { complaint.map { [Problem(.configuration, failure == nil ? .warning : .critical, since: since, $0)] } ?? [] }
 
     func recordsStateChanged() {

@@ -3,6 +3,7 @@
 
 import PikoBase
 import PikoConfig
+import PikoDocuments
 import PikoJSON
 import PikoNodeState
 import PikoOwners
@@ -99,9 +100,9 @@ final class OwnerFileWatch: NodeFeature {
     }
 
     /// The folder's existence also tells a start not to replace a lost list of revoked tokens by an empty one.
-    func note(_ order: InviteOrder, isOldKind: Bool) throws(OwnerError) {
+    func note(_ order: InviteOrder, isOldKind: Bool) throws(Refusal) {
         guard isOldKind || !FileContents.isDirectory(invitesFolder) else { return }
-        try files.locking { () throws(OwnerError) in
+        try files.locking { () throws(Refusal) in
             if isOldKind { try files.record(order) } else { try? FileAccess.makeFolders(invitesFolder) }
         }
     }

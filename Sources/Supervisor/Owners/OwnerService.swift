@@ -4,6 +4,7 @@ import PikoAuthentication
 import PikoBase
 import PikoConfig
 import PikoControl
+import PikoDocuments
 import PikoGossip
 import PikoJSON
 import PikoOwners
@@ -33,7 +34,7 @@ struct NewInvite {
 }
 
 /// Checks each change against the table of owners, and writes its records.
-final class OwnerService: NodeFeature {
+final class OwnerService: NodeFeature, UserStore, RevocationStore {
     typealias Done = (WriteOutcome) -> Void
 
     private let parts: NodeParts
@@ -58,14 +59,17 @@ final class OwnerService: NodeFeature {
     private var config: ServerConfig { lifecycle.setup.config }
     private var now: UInt64 { SystemClock.unixNanoseconds / 1_000_000 }
 
-    var commands: [String: ControlCommand] { ["invite": { [self] in answer($0, $1, mayWait: true) }] }
+    func isKept(in folder: String) -> Bool { ProgramEnvironment.realPath(config.stateFolder) == folder }
 
-    /// Scripts invite right after a start, so the command waits a little for the other nodes' records.
-    private func answer(_ request: JSONValue, _ reply: @escaping (JSONValue) -> Void, mayWait: Bool) {
-        guard mayWait, parts.records.progress == .catchingUp else {
-            return InviteRequest(owners: self, log: parts.log, folder: config.stateFolder).answer(request, reply)
+    /// Scripts invite right after a start.
+    func whenCurrent(_ run: @escaping () -> Void) {
+        let prepared = { [unowned self] in
+            // The change itself reports a failure.
+            try? prepare()
+            run()
         }
-        waiting.append { [unowned self] in answer(request, reply, mayWait: false) }
+        guard parts.records.progress == .catchingUp else { return prepared() }
+        waiting.append(prepared)
         if !patience.isScheduled { patience.schedule(after: .seconds(30)) }
     }
 
@@ -91,34 +95,32 @@ final class OwnerService: NodeFeature {
         table.book.revocations.map { ($0.recordName, $0) }.sorted { $0.0 < $1.0 }.map { ($0.1, table.book.revoked.contains($0.1)) }
     }
 
+    func isRevoked(subject: String, ofTenant tenant: String) -> Bool {
+        [tenant, ""].contains { table.book.isRevoked(Revocation(.subject, subject, tenant: $0)) }
+    }
+
     /// Why the tenant would take a name from a user or a claim, or nil.
-    func objection(to tenant: TenantConfig) -> OwnerError? {
-        table.book.held.adding(leases.permitted).overlap(with: tenant, config).map { OwnerError(.conflict, field: $0.key, $0.reason) }
+    func objection(to tenant: TenantConfig) -> Refusal? {
+        table.book.held.adding(leases.permitted).overlap(with: tenant, config).map { Refusal(.conflict, field: $0.key, $0.reason) }
     }
 
     // MARK: Changes
 
-    func invite(_ name: String, _ change: UserChange, lasting life: Duration, _ done: @escaping (NewInvite, WriteOutcome) -> Void)
-        throws(OwnerError)
-    {
-        guard life >= .zero else { throw OwnerError(.invalid, field: "expires", "must not be negative") }
-        try invite(InviteOrder(for: name, lasting: life), change, done)
-    }
-
     /// Creates the user if necessary. Earlier invites stay valid.
-    func invite(_ order: InviteOrder, _ change: UserChange, _ done: @escaping (NewInvite, WriteOutcome) -> Void) throws(OwnerError) {
-        if let problem = User.problem(ofName: order.name) { throw OwnerError(.invalid, field: "name", problem) }
-        guard !config.server.domain.isEmpty else { throw OwnerError(.conflict, "users need server.domain; use piko token create instead") }
+    func invite(_ order: InviteOrder, _ change: UserChange, _ done: @escaping (NewInvite, WriteOutcome) -> Void) throws(Refusal) {
+        let isNew = self.user(named: order.name) == nil
+        if let problem = User.problem(ofName: order.name, isNew: isNew) { throw Refusal(field: "name", problem) }
+        guard !config.server.domain.isEmpty else { throw Refusal(.conflict, "users need server.domain; use piko token create instead") }
         try prepare()
         let known = user(named: order.name)
         let user = known ?? User(id: max(Random.number(), 1), name: order.name, created: now / 1_000)
         var changes = try change.records(for: user)
-        if let reason = obstacle(toInviting: user, isNew: known == nil) { throw OwnerError(.conflict, field: "name", reason) }
+        if let reason = obstacle(toInviting: user, isNew: known == nil) { throw Refusal(.conflict, field: "name", reason) }
         try checkGrants(change, of: user)
         if known == nil { changes.append(OwnerRecords.create(user)) }
         let expired = user.invites.filter { !$0.isOldKind && $0.expiry ?? .max < now / 1_000 }
         guard user.invites.count - expired.count < User.Invite.countMax else {
-            throw OwnerError(.conflict, field: "name", "\(user.name) has \(User.Invite.countMax) invites; revoke them first")
+            throw Refusal(.conflict, field: "name", "\(user.name) has \(User.Invite.countMax) invites; revoke them first")
         }
         if user.invites.count >= User.Invite.countMax { changes += expired.map { OwnerRecords.forget($0, of: user.id) } }
         // Older nodes know no records, and a record that would not last would end the invite at the next start.
@@ -133,7 +135,7 @@ final class OwnerService: NodeFeature {
         try write(changes, isBestEffort: isOldKind) { done(invite, $0) }
     }
 
-    func change(_ name: String, _ change: UserChange, _ done: @escaping Done) throws(OwnerError) {
+    func change(_ name: String, _ change: UserChange, _ done: @escaping Done) throws(Refusal) {
         let user = try existing(name)
         let changes = try change.records(for: user)
         try checkGrants(change, of: user)
@@ -141,17 +143,16 @@ final class OwnerService: NodeFeature {
         try write(changes.isEmpty ? [OwnerRecords.create(user)] : changes, done)
     }
 
-    func end(_ name: String, _ done: @escaping Done) throws(OwnerError) {
+    func end(_ name: String, _ done: @escaping Done) throws(Refusal) {
         _ = try existing(name)
         try write(table.book.ending(name, at: now), done)
         files.refresh()
     }
 
-    func revoke(_ entry: Revocation, _ done: @escaping Done) throws(OwnerError) {
+    func revoke(_ entry: Revocation, _ done: @escaping Done) throws(Refusal) {
         guard entry.fitsRecord else {
-            throw OwnerError(.invalid, field: entry.field, "must be one line of 1 to \(Revocation.valueBytesMax) bytes")
+            throw Refusal(field: entry.field, "must be one line of 1 to \(Revocation.valueBytesMax) bytes")
         }
-        if !entry.tenant.isEmpty, let problem = TenantRule.id(entry.tenant) { throw OwnerError(.invalid, field: "tenant", problem) }
         try prepare()
         try write([OwnerRecords.revoke(entry)], done)
         files.refresh()
@@ -162,17 +163,17 @@ final class OwnerService: NodeFeature {
     // MARK: Steps
 
     /// A change must see the invites that have just been written to the files.
-    func prepare() throws(OwnerError) {
-        guard !lifecycle.isFrozen else { throw OwnerError(.unavailable, "the node is being upgraded; try again") }
+    func prepare() throws(Refusal) {
+        guard !lifecycle.isFrozen else { throw Refusal(.conflict, "the node is being upgraded; try again") }
         files.refresh()
     }
 
-    private func existing(_ name: String) throws(OwnerError) -> User {
+    private func existing(_ name: String) throws(Refusal) -> User {
         try prepare()
         if let user = user(named: name) { return user }
         let older = parts.records.olderNodes.prefix(5).joined(separator: ", ")
         let advice = older.isEmpty ? "list the users with piko users list" : "the invites of older nodes are known only there (\(older))"
-        throw OwnerError(.unknown, field: "name", "\(VisibleText.escaping(String(name.prefix(64)))) has no invite; \(advice)")
+        throw Refusal(.unknown, "\(VisibleText.escaping(String(name.prefix(64)))) has no invite; \(advice)")
     }
 
     private func obstacle(toInviting user: User, isNew: Bool) -> String? {
@@ -192,24 +193,24 @@ final class OwnerService: NodeFeature {
         }
     }
 
-    private func checkGrants(_ change: UserChange, of user: User) throws(OwnerError) {
+    private func checkGrants(_ change: UserChange, of user: User) throws(Refusal) {
         let wanted = HeldNames.exactNames(in: ClaimScope(hosts: change.hosts ?? [], ports: change.ports ?? []))
         for name in Set(wanted).subtracting(HeldNames.exactNames(in: user.scope)).sorted() {
             let claims = [name, name.number.map(ClaimName.udpPort) ?? name].compactMap { leases.store.book[$0]?.endpoint.text }
             let claimant = claims.first { HeldNames.firstWord(of: $0) != user.name }
             guard let owner = table.names.rival(of: user.name, for: name) ?? claimant.map({ "the endpoint \(VisibleText.escaping($0))" })
             else { continue }
-            throw OwnerError(.conflict, field: name.isPort ? "ports" : "hosts", "\(name.phrase) belongs to \(owner); choose another one")
+            throw Refusal(.conflict, field: name.isPort ? "ports" : "hosts", "\(name.phrase) belongs to \(owner); choose another one")
         }
     }
 
     /// The store answers a refusal before it returns.
-    private func write(_ changes: [RecordChange], isBestEffort: Bool = false, _ done: @escaping Done) throws(OwnerError) {
+    private func write(_ changes: [RecordChange], isBestEffort: Bool = false, _ done: @escaping Done) throws(Refusal) {
         var (refusal, hasReturned) = (RecordRefusal?.none, false)
         parts.records.write(changes, isBestEffort: isBestEffort) { outcome in
             if outcome.refusal != nil, !hasReturned { refusal = outcome.refusal } else { done(outcome) }
         }
         hasReturned = true
-        if let refusal { throw OwnerError(.unavailable, refusal.description) }
+        if let refusal { throw Refusal(.conflict, refusal.description) }
     }
 }

@@ -1,6 +1,7 @@
 // Connects the records to the cluster: follows its members, announces the digest, and decides when the node has caught up.
 
 import PikoBase
+import PikoControl
 import PikoGossip
 import PikoJSON
 import PikoReactor
@@ -9,7 +10,7 @@ import PikoServerSettings
 import PikoTelemetry
 
 /// Starts before the features that use records, and stops after them.
-final class RecordsFeature: NodeFeature {
+final class RecordsFeature: NodeFeature, OperationSource {
     private let parts: NodeParts
     private let store: RecordStore
     private let lifecycle: Lifecycle
@@ -153,20 +154,20 @@ final class RecordsFeature: NodeFeature {
 
     // MARK: Commands and reports
 
-    var commands: [String: ControlCommand] {
+    var operations: [Operation] {
         [
-            "records-key": { [store] _, reply in
+            Operation(status: .records) { [unowned self] in report.json },
+            Operation(command: "records-key") { [store] _, reply in
                 store.ensureKey {
                     switch $0 {
                     case .success(let key): reply(.object([JSONMember("fingerprint", .string(key.clusterID))]))
                     case .failure(let failure): reply(.object([JSONMember("error", .string(failure.description))]))
                     }
                 }
-            }
+            },
         ]
     }
 
-    func report(at path: String) -> Report? { path == "records" ? Report(report.json) : nil }
     var problems: [Problem] { report.problems }
     func render(into metrics: inout MetricsWriter) { report.render(into: &metrics) }
     var unfinishedWork: UnfinishedWork? { store.openWrites > 0 ? .slow(refusal: nil) : nil }

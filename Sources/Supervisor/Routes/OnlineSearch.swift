@@ -2,12 +2,13 @@
 // `online/PATTERN PATTERN…`. A pattern is a whole name, or a prefix with `*`, which does not cover a slash.
 
 import PikoBase
+import PikoControl
 import PikoJSON
 import PikoReactor
 
 /// Searches the routing table.
 struct OnlineSearch {
-    static let path = "online/"
+    static let path = StatusRoute.online.rawValue
     private static let namesMax = 100
     /// Any user can ask, so searches stop once they have used this much of a second.
     private static let timeMax = Duration.milliseconds(50)

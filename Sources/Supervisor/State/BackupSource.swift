@@ -2,6 +2,7 @@
 // reads the folders itself, so a large backup never holds up the loop.
 
 import PikoConfig
+import PikoDocuments
 import PikoJSON
 import PikoNodeState
 import PikoReactor
@@ -9,19 +10,21 @@ import PikoRecords
 import PikoServerSettings
 
 /// Answers the command `backup`.
-final class BackupSource: NodeFeature {
+final class BackupSource: NodeFeature, OperationSource {
     private let parts: NodeParts
     private let lifecycle: Lifecycle
 
     init(_ parts: NodeParts, lifecycle: Lifecycle) { (self.parts, self.lifecycle) = (parts, lifecycle) }
 
-    var commands: [String: ControlCommand] { ["backup": { [unowned self] _, reply in parts.state.saveAll { reply(self.answer()) } }] }
+    var operations: [Operation] { [Operation(command: "backup", audit: "node.backup", run: backUp)] }
+
+    private func backUp(_ call: Call<NoInput, JSONValue>) {
+        parts.state.saveAll { [self] in call.reply(outcome: answer(), audit: AuditEntry(object: parts.records.nodeID)) }
+    }
 
     private func answer() -> JSONValue {
         do throws(ConfigError) {
-            let answer = try describe()
-            AuditLog(parts.log).note(action: "node.backup", object: parts.records.nodeID)
-            return answer
+            return try describe()
         } catch {
             return JSONValue(fields: ["error": .string("cannot take a backup: \(error.message)")])
         }

@@ -4,6 +4,7 @@
 
 import PikoBase
 import PikoConfig
+import PikoDocuments
 import PikoHelperJobs
 import PikoJSON
 import PikoServerSettings

@@ -5,6 +5,7 @@
 
 import PikoBase
 import PikoConfig
+import PikoDocuments
 import PikoJSON
 import PikoOwners
 import PikoRecords

@@ -139,6 +139,7 @@ final class AdminConnection: HTTPConnection, TrackedConnection {
             respond(status: port.admission.isReady ? 200 : 503, contentType: "text/plain", body: Span())
         case .metrics: ask("metrics")
         case .api: notFound()
+        case .openAPI: serveOpenAPI()
         case .endpoints:
             entries = []
             statusRequest = port.questions.askStatus(self, kind: .endpoints)
@@ -162,6 +163,11 @@ final class AdminConnection: HTTPConnection, TrackedConnection {
             if isHop, port.hopProof.judge(head, bytes, endpoint: [], tenant: [], now: now, isMember: { port.nodes.isMember(peer) }) == .node { return }
             _ = try port.authentications.admin.authorise(head, bytes, endpoint: nil, port.authentications)
         }
+    }
+
+    private func serveOpenAPI() {
+        guard let text = port.openAPI else { return ask(StatusRoute.openAPI.rawValue) }
+        respond(status: 200, contentType: "application/json", fields: AdminPage.fields, body: text.span)
     }
 
     private func notFound() {
@@ -224,6 +230,11 @@ final class AdminConnection: HTTPConnection, TrackedConnection {
         statusRequest = nil
         endWaiting()
         if route == .api { return callAnswered(status) }
+        if route == .openAPI, status == 200 {
+            port.openAPI = [UInt8](copying: report.span)
+            report = ByteBuffer()
+            return serveOpenAPI()
+        }
         if route == .metrics {
             if status != 200 { report.removeAll() }
             return respondMetrics()

@@ -9,7 +9,7 @@ import PikoMemory
 
 /// A file of the page.
 enum AdminPage: Int32, CaseIterable {
-    case index, app, lists, health, tables, client, views, dialog, endpoints, people, style, icon, openAPI
+    case index, app, lists, health, tables, client, views, dialog, endpoints, people, style, icon
 
     /// Where the page is; what comes to `folder` without its slash is sent there.
     static let folder = "/ui/"
@@ -20,7 +20,6 @@ enum AdminPage: Int32, CaseIterable {
         case .app, .lists, .health, .tables, .client, .views, .dialog, .endpoints, .people: "\(self).js"
         case .style: "style.css"
         case .icon: "icon.svg"
-        case .openAPI: "openapi.json"
         }
     }
 
@@ -38,7 +37,6 @@ enum AdminPage: Int32, CaseIterable {
         case .people: CASSETS_PEOPLE_JS
         case .style: CASSETS_STYLE_CSS
         case .icon: CASSETS_ICON_SVG
-        case .openAPI: CASSETS_OPENAPI_JSON
         }
     }
 
@@ -54,7 +52,6 @@ enum AdminPage: Int32, CaseIterable {
         case .app, .lists, .health, .tables, .client, .views, .dialog, .endpoints, .people: "text/javascript; charset=utf-8"
         case .style: "text/css; charset=utf-8"
         case .icon: "image/svg+xml"
-        case .openAPI: "application/json"
         }
     }
 

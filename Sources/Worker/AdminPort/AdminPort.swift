@@ -17,6 +17,8 @@ final class AdminPort: Port {
     let tls: WorkerTLS
     let questions: AdminQuestions
     let connections: ConnectionTable
+    /// Anyone may read it, so a worker asks the supervisor only until it has a copy.
+    var openAPI: [UInt8]?
 
     init(
         _ context: HTTPContext, nodeID: String, telemetry: WorkerTelemetry, admission: Admission, authentications: Authentications,

@@ -16,14 +16,15 @@ enum AdminRoute: Equatable {
     case pageMoved
     /// Below `/api/v1/`. The supervisor finds the route.
     case api
+    case openAPI
 
     /// An endpoint's whole name follows.
-    static let tunnelsOfEndpoint = "upstream/tunnels/"
+    static let tunnelsOfEndpoint = StatusRoute.tunnelsOfEndpoint.rawValue
 
     /// Whether it is part of the page for people, which each node has itself.
     var isOfPage: Bool {
         switch self {
-        case .page, .pageMoved: true
+        case .page, .pageMoved, .openAPI: true
         default: false
         }
     }
@@ -31,7 +32,7 @@ enum AdminRoute: Equatable {
     /// Whether everybody may ask: what watches the node has no token, and the page has nothing to hide before it is given one.
     var isOpen: Bool {
         switch self {
-        case .health, .ready, .page, .pageMoved: true
+        case .health, .ready, .page, .pageMoved, .openAPI: true
         case .metrics, .endpoints, .report, .api: false
         }
     }
@@ -41,23 +42,9 @@ enum AdminRoute: Equatable {
         case "/health": self = .health
         case "/ready": self = .ready
         case "/metrics": self = .metrics
-        case "/status/routes": self = .report("routes")
-        case OrderRequest.path, "/status/devices": self = .report("devices")
-        case _ where path.hasPrefix("/status/devices/") && Self.isName(path.dropFirst("/status/devices/".count)):
-            self = .report(String(path.dropFirst("/status/".count)))
-        case "/status/upstream/impaired": self = .report("upstream/impaired")
-        case _ where path.hasPrefix("/status/" + Self.tunnelsOfEndpoint):
-            guard let report = PercentText.decode(String(path.dropFirst("/status/".count))),
-                report.utf8.count <= ControlLimits.reportPathBytesMax, report.utf8.allSatisfy({ $0 > 0x20 })
-            else { return nil }
-            self = .report(report)
+        case OrderRequest.path: self = .report(StatusRoute.devices.rawValue)
         case "/status/upstream/endpoints": self = .endpoints
-        case "/status/cluster/nodes", "/status/gossip/nodes", "/status/node", "/status/workers", "/status/upstream/tunnels",
-            "/status/upstream/traffic", "/status/usage", "/status/endpoints", "/status/failures", "/status/history",
-            "/status/problems", "/status/ports", "/status/certificates", "/status/records":
-            self = .report(String(path.dropFirst("/status/".count)))
-        case "/debug/loops", "/debug/connections": self = .report(String(path.dropFirst()))
-        case APICall.root + "openapi.json": self = .page(.openAPI)
+        case APICall.root + "openapi.json", AdminPage.folder + "openapi.json": self = .openAPI
         case _ where path.hasPrefix(APICall.root): self = .api
         case "/", "/ui": self = .pageMoved
         default:
@@ -65,12 +52,21 @@ enum AdminRoute: Equatable {
                 self = .page(page)
                 return
             }
-            let parts = path.split(separator: "/", omittingEmptySubsequences: false)
-            guard parts.count == 5, parts[0].isEmpty, parts[1] == "status", parts[2] == "cluster" || parts[2] == "gossip",
-                parts[3] == "nodes", Self.isName(parts[4])
-            else { return nil }
-            self = .report("\(parts[2])/nodes/\(parts[4])")
+            guard let report = StatusRoute.allCases.lazy.compactMap({ Self.report($0, at: path) }).first else { return nil }
+            self = .report(report)
         }
+    }
+
+    /// What to ask the supervisor for, if the path is the route's.
+    private static func report(_ route: StatusRoute, at path: String) -> String? {
+        guard let folder = route.folder, path.hasPrefix(folder + route.rawValue) else { return nil }
+        let report = String(path.dropFirst(folder.count))
+        guard route == .tunnelsOfEndpoint else {
+            let name = report.dropFirst(route.rawValue.count)
+            return (route.takesName ? isName(name) : name.isEmpty) ? report : nil
+        }
+        guard let decoded = PercentText.decode(report), decoded.utf8.count <= ControlLimits.reportPathBytesMax else { return nil }
+        return decoded.utf8.allSatisfy { $0 > 0x20 } ? decoded : nil
     }
 
     /// Nodes' names are plain; nothing in them needs to be written otherwise in a path.

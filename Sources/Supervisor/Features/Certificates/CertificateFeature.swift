@@ -1,6 +1,7 @@
 // Certificates as a feature of the node: automatic ones, and the expiry of those in files.
 
 import PikoControl
+import PikoDocuments
 import PikoJSON
 import PikoMemory
 import PikoReactor
@@ -8,7 +9,7 @@ import PikoRecords
 import PikoTelemetry
 
 /// Passes the node's events to the keeper, and reports on all certificates.
-final class CertificateFeature: NodeFeature {
+final class CertificateFeature: NodeFeature, OperationSource {
     private let keeper: CertificateKeeper
     private let records: CertificateRecords
     private let lifecycle: Lifecycle
@@ -35,18 +36,23 @@ final class CertificateFeature: NodeFeature {
 
     // MARK: Operators
 
-    var commands: [String: ControlCommand] {
+    var operations: [Operation] {
         [
-            "certificates": { [unowned self] request, reply in
-                if request["retry"] == .bool(true) { keeper.retry() }
-                reply(replaceKeys(request).map { JSONValue(fields: ["error": .string($0)]) } ?? CertificateReport(keeper).json)
-            }
+            Operation(command: "certificates", audit: "certificates.renew", run: answer),
+            Operation(status: .certificates) { [unowned self] in CertificateReport(keeper).json },
         ]
     }
 
+    private func answer(_ call: Call<CertificatesRequest, JSONValue>) throws {
+        if let problem = replaceKeys(call.input) { throw Refusal(.conflict, problem) }
+        if call.input.retries == true { keeper.retry() }
+        call.reply(CertificateReport(keeper).json, audit: call.input.isChange ? AuditEntry(values: call.input.json) : nil)
+    }
+
     /// Carries out `--renew` and `--new-account`. Returns why it can't.
-    private func replaceKeys(_ request: JSONValue) -> String? {
-        let (name, wantsAccount) = (request["renew"]?.string?.lowercased(), request["new_account"] == .bool(true))
+    private func replaceKeys(_ request: CertificatesRequest) -> String? {
+        let name = request.renewedName?.lowercased()
+        let wantsAccount = request.wantsAccount == true
         guard name != nil || wantsAccount else { return nil }
         guard let issuer = keeper.issuer else { return "automatic certificates are off; acme.accept_terms turns them on" }
         if keeper.solver.gate.isStalled { return "acme.storage does not respond; check the mount" }
@@ -62,8 +68,6 @@ final class CertificateFeature: NodeFeature {
         keeper.retry()
         return nil
     }
-
-    func report(at path: String) -> Report? { path == "certificates" ? Report(CertificateReport(keeper).json) : nil }
 
     private var fileDates: [CertificateDates] {
         let used = CertificateFile.all(lifecycle.setup)

@@ -1,10 +1,12 @@
-// What nodes tell each other about their devices, and how those views merge. Does no I/O.
+// What nodes tell each other about their devices. Does no I/O.
 
+import PikoControl
+import PikoDocuments
 import PikoJSON
+import PikoServerSettings
+import PikoText
 
 enum DeviceList {
-    static let states = ["online", "offline", "duplicate"]
-
     private static let isOnline: UInt8 = 1
     private static let isMatch: UInt8 = 2
     private static let isDuplicate: UInt8 = 4
@@ -29,9 +31,22 @@ enum DeviceList {
     }
 
     private static func texts(_ entry: InventoryPage.Entry) -> [String] {
-        let facts = JSONValue(document: entry.facts) ?? .null
-        let labels = (facts["labels"]?.allMembers ?? []).flatMap { [$0.name, $0.value.string ?? ""] }
-        return ["host", "address", "version"].map(facts.text) + labels + (facts["endpoints"]?.allStrings ?? [])
+        let view = DeviceView(JSONValue(document: entry.facts) ?? .null)
+        return [view.host, view.address, view.version] + view.labels.pairs.flatMap { [$0.name, $0.value] } + view.endpoints
+    }
+
+    /// A device's name is its subject. Another agent is called SUBJECT@ADDRESS.
+    static func hasAgent(lockedOutBy revoked: Revocation, in entries: [String: InventoryPage.Entry]) -> Bool {
+        let sought = Array(revoked.value.utf8)
+        return entries.contains { key, entry in
+            guard revoked.tenant.isEmpty || revoked.tenant == NameSearch.tenant(key) else { return false }
+            if revoked.part == .subject {
+                let name = NameSearch.ownName(key)
+                return name[..<(name.lastIndex(of: "@") ?? name.endIndex)] == revoked.value
+            }
+            guard entry.facts.firstRange(of: sought) != nil else { return false }
+            return DeviceView(JSONValue(document: entry.facts) ?? .null).tokenID == revoked.value
+        }
     }
 
     /// The matching devices in the indexes of several nodes.
@@ -46,37 +61,18 @@ enum DeviceList {
             devices[key] = device
         }
         return devices.compactMap { key, device in
-            let state = state(isOnline: device.bits & isOnline != 0, isDuplicate: device.bits & isDuplicate != 0)
-            return device.bits & isMatch != 0 && wanted ?? state == state ? key : nil
+            guard device.bits & isMatch != 0 else { return nil }
+            let state = DeviceState(isOnline: device.bits & isOnline != 0, isDuplicate: device.bits & isDuplicate != 0)
+            if let wanted, wanted != state.rawValue { return nil }
+            return key
         }
     }
-
-    private static func state(isOnline: Bool, isDuplicate: Bool) -> String { isDuplicate ? "duplicate" : isOnline ? "online" : "offline" }
 
     /// One node's view of a device.
     static func facts(_ entry: InventoryPage.Entry) -> JSONValue {
         (JSONValue(document: entry.currentFacts) ?? .null).updating(fields: [
             "order": .null, "last_seen": .count(entry.seen), "online": .bool(!entry.tunnels.isEmpty),
             "instances": JSONValue(strings: Array(entry.instances.keys.prefix(2))),
-        ])
-    }
-
-    /// The API's form. It prefers the nodes that have the device now, and then the latest news.
-    static func merged(_ views: [(node: String, facts: JSONValue)]) -> JSONValue? {
-        let online = views.filter { $0.facts["online"] == .bool(true) }
-        guard let best = (online.isEmpty ? views : online).max(by: { $0.facts.number("last_seen") < $1.facts.number("last_seen") })
-        else { return nil }
-        func all(_ name: String) -> Set<String> { Set((online + [best]).flatMap { $0.facts[name]?.allStrings ?? [] }) }
-        let facts = best.facts
-        return JSONValue(fields: [
-            "name": .string(facts.text("name")), "tenant": .text(facts["tenant"]?.string),
-            "state": .string(state(isOnline: !online.isEmpty, isDuplicate: all("instances").count > 1)),
-            "enrolled": .bool(facts["enrolled"] == .bool(true)),
-            "last_seen": .time(online.isEmpty ? UInt64(facts.number("last_seen")) : nil), "node": .string(best.node),
-            "version": .string(facts.text("version")), "host": .string(facts.text("host")), "address": .string(facts.text("address")),
-            "config": .string(facts.text("config")),
-            "token_expires": .time(facts["expires"]?.integer.map { UInt64(clamping: $0) }),
-            "endpoints": JSONValue(strings: all("endpoints").sorted()), "labels": .object(facts["labels"]?.allMembers ?? []),
         ])
     }
 }

@@ -9,11 +9,12 @@ import PikoGossip
 import PikoJSON
 import PikoReactor
 import PikoRecords
+import PikoServerSettings
 import PikoTelemetry
 
 /// Answers workers and operators, and hands each order to the worker that has the device.
-final class FleetFeature: NodeFeature, APIResource {
-    let routes: [APIRoute]
+final class FleetFeature: NodeFeature, OperationSource {
+    private let devices: DeviceOperations
     private let log: Logger
     private let processes: ProcessTable
     private let inventory: InventoryStore
@@ -31,7 +32,7 @@ final class FleetFeature: NodeFeature, APIResource {
         log = parts.log
         processes = registry.processes
         inventory = InventoryStore(parts, counters: counters)
-        routes = DeviceRoutes(parts, inventory, cluster: cluster).routes
+        devices = DeviceOperations(parts, inventory, cluster: cluster)
         duplicates = DuplicateWatch(parts, inventory, registry: registry, oldNodes: oldNodes, counters: counters, cluster: cluster)
         records = parts.records
         question = ClusterQuestion("devices", parts, cluster: cluster) { [unowned self] in answer($0).body }
@@ -63,11 +64,14 @@ final class FleetFeature: NodeFeature, APIResource {
         }
     }
 
-    var commands: [String: ControlCommand] { ["devices": command] }
-
-    func report(at path: String) -> Report? {
-        path == "devices" || path.hasPrefix("devices/") ? inventory.report(page: path.dropFirst("devices/".count)) : nil
+    var operations: [Operation] {
+        let reports = [StatusRoute.devices, .devicePage].map { route in
+            Operation(status: route) { [inventory] path, reply in reply(inventory.report(page: path.dropFirst(route.rawValue.count))) }
+        }
+        return devices.operations + reports + [Operation(command: "devices", answer: command)]
     }
+
+    func findAgent(lockedOutBy entry: Revocation, _ done: @escaping (Bool) -> Void) { devices.findAgent(lockedOutBy: entry, done) }
 
     var problems: [Problem] { duplicates.problems }
 
@@ -97,6 +101,7 @@ final class FleetFeature: NodeFeature, APIResource {
         guard inventory.isRunning else { return .failure(503, "the node is being upgraded; try again") }
         let reached = wanted.filter { order.action == .forget ? inventory.forget($0) : send(order, to: $0) }
         if !reached.isEmpty {
+            audit(order, reached: reached)
             log.info(.server, "fleet order") {
                 $0.field("action", order.action.name)
                 $0.field("author", order.author ?? "")
@@ -109,6 +114,18 @@ final class FleetFeature: NodeFeature, APIResource {
             return .failure(500, "forgotten, but a restart could undo it: \(failure); fix server.state_dir")
         }
         return Report(JSONValue(fields: ["reached": JSONValue(strings: reached)]))
+    }
+
+    /// Orders also come from workers and other nodes, so the node that carries one out writes the line.
+    private func audit(_ order: FleetOrder, reached: [String]) {
+        let object: String
+        switch order.action {
+        case .diagnose: return
+        case .apply(_, let digest, _): object = digest
+        case .forget: object = reached.map { NameSearch.ownName($0) }.joined(separator: " ")
+        }
+        let devices = reached.joined(separator: " ")
+        AuditLog(log).note(action: "device.\(order.action.name)", object: object, author: order.author ?? "", detail: devices)
     }
 
     /// Sends the order through one tunnel of each agent that runs as this device.

@@ -14,7 +14,7 @@ import PikoServerSettings
 import PikoTelemetry
 
 /// The node's part in claims of hosts and ports.
-final class LeaseKeeper: NodeFeature {
+final class LeaseKeeper: NodeFeature, OperationSource {
     /// What one tunnel has announced and been granted.
     private struct Holding {
         let endpoint: ExactName
@@ -211,11 +211,11 @@ final class LeaseKeeper: NodeFeature {
 
     // MARK: Operators
 
-    private var operatorView: LeaseCommands { LeaseCommands(leases: self, lifecycle: lifecycle, log: log) }
+    private var operatorView: ClaimOperations {
+        ClaimOperations(leases: self, lifecycle: lifecycle, log: log) { [registry] in registry.nodeID }
+    }
 
-    var commands: [String: ControlCommand] { ["release": { [self] request, reply in reply(operatorView.release(request)) }] }
-
-    func report(at path: String) -> Report? { path == "routes" ? Report(operatorView.report) : nil }
+    var operations: [Operation] { operatorView.operations }
 
     func objection(toProgram report: JSONValue) -> String? {
         guard report["ports"] != .bool(true), hasLeases else { return nil }

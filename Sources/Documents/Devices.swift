@@ -1,0 +1,121 @@
+// Devices and other agents: what one node knows, how the views of several nodes merge, and what users see.
+
+package import PikoJSON
+
+/// Names and values, in the device's order.
+package struct Labels: FieldValue {
+    package var json = JSONValue.object([])
+
+    package init() {}
+
+    package init(json: JSONValue, for field: Field) { self.json = .object(json.allMembers) }
+
+    package var pairs: [(name: String, value: String)] { json.allMembers.map { ($0.name, $0.value.string ?? "") } }
+
+    package subscript(name: String) -> String? { json[name]?.string }
+
+    package static func schema(for field: Field, in schemas: inout Schemas) -> JSONValue {
+        Schemas.type("object", ["additionalProperties": Schemas.type("string")])
+    }
+}
+
+package enum DeviceState: String, FieldWord {
+    case online, offline, duplicate
+
+    package init(isOnline: Bool, isDuplicate: Bool) { self = isDuplicate ? .duplicate : isOnline ? .online : .offline }
+}
+
+/// An entry of a node's inventory.
+package struct DeviceView: Document {
+    /// The node that has the device, or had it last.
+    package var node = ""
+    package var name = ""
+    package var tenant: String?
+    package var isEnrolled = false
+    package var isOnline = false
+    package var lastSeen: UInt64 = 0
+    package var version = ""
+    package var host = ""
+    package var address = ""
+    package var config = ""
+    package var tokenID: String?
+    package var tokenExpiry: UInt64?
+    package var instances: [String] = []
+    package var endpoints: [String] = []
+    package var labels = Labels()
+    package var allows: [String]?
+    package var lastOrder: JSONValue?
+
+    package init() {}
+
+    package init(_ json: JSONValue, node: String) {
+        self.init(json)
+        self.node = node
+    }
+
+    package mutating func map(_ fields: inout Fields) {
+        fields.map("name", &name)
+        fields.optional("tenant", &tenant)
+        fields.map("enrolled", &isEnrolled)
+        fields.map("online", &isOnline)
+        fields.map("last_seen", &lastSeen, "In seconds since 1970.")
+        fields.map("version", &version)
+        fields.map("host", &host)
+        fields.map("address", &address)
+        fields.map("config", &config)
+        fields.optional("jti", &tokenID)
+        fields.map("expires", &tokenExpiry, "In seconds since 1970.")
+        fields.map("instances", &instances, "The agent processes that run as this device.")
+        fields.map("endpoints", &endpoints)
+        fields.map("labels", &labels)
+        fields.optional("allows", &allows, "The orders that it takes.")
+        fields.map("order", &lastOrder)
+    }
+
+    /// TENANT/NAME, or NAME.
+    package var key: String { tenant.map { "\($0)/\(name)" } ?? name }
+    package var state: DeviceState { DeviceState(isOnline: isOnline, isDuplicate: instances.count > 1) }
+
+    /// Prefers a node that has the device now, and then the latest news.
+    package mutating func merge(_ other: DeviceView) {
+        let before = self
+        let isBetter = other.isOnline == isOnline ? other.lastSeen > lastSeen : other.isOnline
+        if isBetter { self = other }
+        guard before.isOnline, other.isOnline else { return }
+        instances = Set(before.instances + other.instances).sorted()
+        endpoints = Set(before.endpoints + other.endpoints).sorted()
+    }
+}
+
+package struct DeviceDocument: Document {
+    package var view = DeviceView()
+    package var state = DeviceState.offline
+    package var lastSeen: DateTime?
+    package var tokenExpires: DateTime?
+
+    package init() {}
+
+    package init(view: DeviceView) {
+        self.view = view
+        self.view.endpoints.sort()
+        state = view.state
+        lastSeen = view.isOnline ? nil : DateTime(unixSeconds: view.lastSeen)
+        tokenExpires = view.tokenExpiry.map(DateTime.init(unixSeconds:))
+    }
+
+    package mutating func map(_ fields: inout Fields) {
+        fields.map("name", &view.name)
+        fields.map("tenant", &view.tenant)
+        fields.map("state", &state)
+        fields.map("enrolled", &view.isEnrolled)
+        fields.map("last_seen", &lastSeen, "Null while it is online.")
+        fields.map("node", &view.node, "The node that has it, or had it last.")
+        fields.map("version", &view.version)
+        fields.map("host", &view.host)
+        fields.map("address", &view.address)
+        fields.map("config", &view.config, "A digest of its configuration.")
+        fields.map("token_expires", &tokenExpires)
+        fields.map("endpoints", &view.endpoints)
+        fields.map("labels", &view.labels)
+    }
+}

@@ -1,0 +1,65 @@
+// The control socket's requests about the node itself.
+
+package struct ReloadRequest: RequestDocument {
+    package var wantsNewWorkers: Bool?
+
+    package init() {}
+
+    package mutating func map(_ fields: inout Fields) { fields.optional("new_workers", &wantsNewWorkers) }
+}
+
+package struct UpgradeRequest: RequestDocument {
+    package var binary: String?
+
+    package init() {}
+
+    package mutating func map(_ fields: inout Fields) { fields.optional("binary", &binary, limits: .bytes(4_096)) }
+}
+
+package struct DrainRequest: RequestDocument {
+    package var isOff: Bool?
+
+    package init() {}
+
+    package mutating func map(_ fields: inout Fields) { fields.optional("off", &isOff) }
+}
+
+package struct CertificatesRequest: RequestDocument {
+    package var retries: Bool?
+    package var renewedName: String?
+    package var wantsAccount: Bool?
+
+    package init() {}
+
+    package var isChange: Bool { retries == true || renewedName != nil || wantsAccount == true }
+
+    package mutating func map(_ fields: inout Fields) {
+        fields.optional("retry", &retries)
+        fields.optional("renew", &renewedName)
+        fields.optional("new_account", &wantsAccount)
+    }
+}
+
+/// Whose connections to close. All given fields must match.
+package struct DisconnectRequest: RequestDocument {
+    package var tenant: String?
+    package var endpoint: String?
+    package var agent: String?
+    package var subject: String?
+    package var tokenID: String?
+
+    package init() {}
+
+    package mutating func map(_ fields: inout Fields) {
+        // An empty value must not widen the request.
+        func condition(_ name: String, _ value: inout String?) {
+            fields.optional(name, &value, limits: .bytes(8_192))
+            fields.require(value != "", field: name, "is empty")
+        }
+        condition("tenant", &tenant)
+        condition("endpoint", &endpoint)
+        condition("agent_id", &agent)
+        condition("sub", &subject)
+        condition("jti", &tokenID)
+    }
+}

@@ -1,0 +1,51 @@
+// What the answer to every change says: which nodes have it, and what may surprise its author.
+
+/// Where a change has arrived.
+package struct NodesDocument: Document {
+    package var confirmed: [String] = []
+    package var unreachable: [String] = []
+    package var failure: String?
+
+    package init() {}
+
+    package init(confirmed: [String], unreachable: [String] = [], failure: String?) {
+        self.confirmed = confirmed
+        self.unreachable = unreachable
+        self.failure = failure
+    }
+
+    package mutating func map(_ fields: inout Fields) {
+        fields.map("confirmed", &confirmed, "The nodes that have the change.")
+        fields.map("unreachable", &unreachable, "Members that are down. They catch up when they return.")
+        fields.map("failure", &failure, "Why a live node lacks the change. The status is then 202.")
+    }
+}
+
+/// The last fields of an answer to a change.
+package struct Receipt: Document {
+    package var nodes: NodesDocument?
+    package var warnings: [String]?
+
+    package init() {}
+
+    package mutating func warn(_ text: String) { warnings = (warnings ?? []) + [text] }
+
+    package mutating func map(_ fields: inout Fields) {
+        fields.optional("nodes", &nodes)
+        fields.optional("warnings", &warnings, "The change was made, but may not do what was meant.")
+    }
+}
+
+/// A document that can answer a change.
+package protocol ChangeAnswer: Document {
+    var receipt: Receipt { get set }
+}
+
+/// The answer to a change that leaves nothing to show.
+package struct DoneDocument: ChangeAnswer {
+    package var receipt = Receipt()
+
+    package init() {}
+
+    package mutating func map(_ fields: inout Fields) { receipt.map(&fields) }
+}

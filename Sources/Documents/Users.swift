@@ -1,0 +1,177 @@
+// Users and their invites.
+
+package import PikoJSON
+
+/// What an operator sets for a user. Nil keeps a value.
+package struct UserChange: RequestDocument, Equatable, Sendable {
+    package var hosts: [String]?
+    package var ports: [String]?
+    package var reach: [String]?
+    package var endpointsMax: Int?
+    package var note: String?
+    package var isSuspended: Bool?
+    /// Whether the lists are added to the user's. Otherwise they replace them.
+    package var adds = false
+
+    package static let endpointLimits = 1...65_536
+
+    package init() {}
+
+    package mutating func map(_ fields: inout Fields) {
+        fields.optional("hosts", &hosts, flag: "host HOST", "The hosts that the user may claim, such as *.example.com.")
+        fields.optional(
+            "ports", &ports, flag: "port PORTS",
+            """
+            The public ports that it may claim: a number, a range or any. The server must offer them in proxy.ports, for example \
+            {bind_addr: ":20000-20099", route: agents}.
+            """)
+        fields.optional(
+            "reach", &reach, flag: "reach ENDPOINT",
+            "Other people's private endpoints that the user may connect to, but not serve. A name may end with *.")
+        fields.optional(
+            "max_endpoints", &endpointsMax, limits: .range(Self.endpointLimits), flag: "max-endpoints NUMBER",
+            "How many endpoints it may serve at once on each node.")
+        fields.optional("note", &note, limits: .bytes(1_024), flag: "note TEXT", "A remark for other operators.")
+        fields.optional("suspended", &isSuspended, "Stays as it is if left out.")
+    }
+
+    /// These settings after the change.
+    package func applying(_ change: UserChange) -> UserChange { UserChange(json.updating(change.json.allMembers)) }
+}
+
+/// The settings of a user who may get an invite.
+package struct UserSettings: RequestDocument {
+    package var change = UserChange()
+    package var lifetime = Lifetime()
+
+    /// Whoever sends "expires" or "endpoints" without a revision means to set them, and is refused.
+    package static func readOnlyFields(in request: JSONValue) -> [String] {
+        UserDocument(request).revision.isEmpty ? [] : UserDocument.fields.map(\.name)
+    }
+
+    package init() {}
+
+    package mutating func map(_ fields: inout Fields) {
+        change.map(&fields)
+        lifetime.map(&fields)
+    }
+}
+
+package struct UserDocument: ChangeAnswer {
+    package enum State: String, FieldWord {
+        case online, offline, suspended, expired, blocked
+    }
+
+    /// The part that the revision covers.
+    package struct Stored: Document {
+        package var name = ""
+        package var id = ""
+        package var endpoints: [String] = []
+        package var settings = UserChange()
+
+        package init() {}
+
+        package mutating func map(_ fields: inout Fields) {
+            fields.map("name", &name)
+            fields.map("id", &id, "Random. A later user of this name has another ID.")
+            fields.map("endpoints", &endpoints, "The names that the user may serve.")
+            fields.include(complete: &settings)
+        }
+    }
+
+    package var stored = Stored()
+    package var state = State.offline
+    package var problem: String?
+    package var online: [String] = []
+    package var created: DateTime?
+    package var expires: DateTime?
+    package var lastSeen: DateTime?
+    package var revision = ""
+    package var invite: InviteDocument?
+    package var receipt = Receipt()
+
+    package init() {}
+
+    package mutating func map(_ fields: inout Fields) {
+        stored.map(&fields)
+        fields.map("state", &state)
+        fields.map("problem", &problem, "Why the user is blocked.")
+        fields.map("online", &online, "The endpoints that have an agent now.")
+        fields.map("created", &created)
+        fields.map("expires", &expires, "When the last invite expires.")
+        fields.map("last_seen", &lastSeen)
+        fields.map("revision", &revision, "The ETag without its quotes.")
+        fields.optional("invite", &invite)
+        receipt.map(&fields)
+    }
+}
+
+package struct InviteDocument: ChangeAnswer {
+    package var token = ""
+    package var command = ""
+    package var id = ""
+    package var expires: DateTime?
+    package var receipt = Receipt()
+
+    package init() {}
+
+    package mutating func map(_ fields: inout Fields) {
+        fields.map("token", &token, "Shown only once.")
+        fields.map("command", &command, "The piko login command for the user.")
+        fields.map("jti", &id)
+        fields.map("expires", &expires)
+        receipt.map(&fields)
+    }
+}
+
+/// What `piko server invite` sends. It chooses the invite's ID itself, because it may have to do without a server.
+package struct LocalInviteRequest: RequestDocument {
+    package var name = ""
+    package var folder = ""
+    package var revokes: Bool?
+    package var id: String?
+    package var expiry: UInt64?
+    package var change = UserChange()
+
+    package init() {}
+
+    package mutating func map(_ fields: inout Fields) {
+        fields.map("name", &name)
+        fields.map("folder", &folder, limits: .bytes(4_096), "The state folder in which the command found this socket.")
+        fields.optional("revoke", &revokes)
+        fields.optional("id", &id)
+        fields.optional("expiry", &expiry, "In seconds since 1970.")
+        change.map(&fields)
+    }
+}
+
+/// A server with another state folder answers without any field.
+package struct LocalInviteAnswer: Document {
+    package var refusal: String?
+    package var isUnknown: Bool?
+    package var confirmed: [String]?
+    package var tooOld: [String]?
+    package var unreachable: [String]?
+    package var failure: String?
+    package var isOldKind: Bool?
+    package var token: String?
+    package var isSuspended: Bool?
+    package var endedInvites: [String]?
+    package var warnings: [String]?
+
+    package init() {}
+
+    package mutating func map(_ fields: inout Fields) {
+        fields.optional("refusal", &refusal)
+        fields.optional("unknown", &isUnknown)
+        fields.optional("confirmed", &confirmed)
+        fields.optional("too_old", &tooOld)
+        fields.optional("unreachable", &unreachable)
+        fields.optional("failure", &failure)
+        fields.optional("old", &isOldKind)
+        fields.optional("token", &token)
+        fields.optional("suspended", &isSuspended)
+        fields.optional("ids", &endedInvites)
+        fields.optional("warnings", &warnings)
+    }
+}

@@ -1,0 +1,48 @@
+// An operation's answer on its way back to an entrance.
+
+import PikoDocuments
+import PikoJSON
+
+/// A status and a body.
+struct Reply {
+    var status: UInt16
+    var body = JSONValue.null
+    /// Long reports come as text, so that the supervisor need not parse them.
+    private var text: [UInt8]?
+    /// One header line, or empty.
+    var header = ""
+
+    init(_ body: JSONValue, status: UInt16 = 200) {
+        self.status = status
+        self.body = body
+        if let revision = body["revision"]?.string { header = "ETag: \"\(revision)\"" }
+    }
+
+    init(_ refusal: Refusal) {
+        self.init(ErrorDocument(refusal).json, status: refusal.kind.rawValue)
+        if refusal.kind == .unauthenticated { header = "WWW-Authenticate: Bearer" }
+    }
+
+    init(_ report: Report) {
+        status = report.status
+        text = report.body
+    }
+
+    var report: Report {
+        var report = Report(status: status)
+        report.body = text ?? body.documentBytes
+        return report
+    }
+}
+
+typealias APIAnswer = Reply
+typealias APIError = Refusal
+
+extension Refusal {
+    init(_ status: UInt16, _ message: String) { self.init(Kind(rawValue: status) ?? .failed, message) }
+    init(_ status: UInt16, field: String, _ problem: String) { self.init(Kind(rawValue: status) ?? .failed, field: field, problem) }
+}
+
+enum APIRequest {
+    static func revision(of state: JSONValue) -> String { state.revision }
+}

@@ -1,0 +1,75 @@
+// /api/v1/revocations: tokens and subjects that are locked out.
+
+import PikoConfig
+import PikoDocuments
+import PikoOwners
+import PikoRecords
+import PikoServerSettings
+
+/// Where revocations are kept.
+protocol RevocationStore {
+    var revocations: [(entry: Revocation, isFinal: Bool)] { get }
+    func user(named name: String) -> User?
+    func revoke(_ entry: Revocation, _ done: @escaping (WriteOutcome) -> Void) throws(Refusal)
+}
+
+struct RevocationOperations: OperationSource {
+    let store: any RevocationStore
+    let hasTenant: (String) -> Bool
+    /// Tells whether any node has seen an agent that the entry locks out.
+    let findAgent: (Revocation, _ done: @escaping (Bool) -> Void) -> Void
+
+    var operations: [Operation] {
+        [
+            Operation(
+                "listRevocations", .get("revocations"), parameters: ListQuery.parameters(),
+                "List the revoked tokens and subjects.", run: list),
+            Operation(
+                "revokeToken", .post("revocations"), audit: "token.revoke",
+                "Revoke a token or a subject for good. A device's name is the subject of its tokens.", run: revoke),
+        ]
+    }
+
+    private func list(_ call: Call<NoInput, Page<RevocationDocument>>) throws {
+        let query = try ListQuery(call.query)
+        let page = query.page(
+            store.revocations.filter { query.matches([$0.entry.value, $0.entry.tenant]) },
+            key: { "\($0.entry.field):\($0.entry.tenant):\($0.entry.value)" },
+            document: { Self.document($0.entry, isFinal: $0.isFinal) })
+        call.reply(page)
+    }
+
+    private func revoke(_ call: Call<RevocationRequest, RevocationDocument>) throws {
+        let request = call.input
+        let tenant = request.tenant == RevocationRequest.allTenants ? "" : request.tenant
+        if !tenant.isEmpty, !hasTenant(tenant) {
+            if let problem = TenantRule.id(tenant) { throw Refusal(field: "tenant", problem) }
+            throw Refusal(.unknown, field: "tenant", "no tenant is called \(tenant)")
+        }
+        let entry = Revocation(request.id == nil ? .subject : .id, request.id ?? request.subject ?? "", tenant: tenant)
+        try store.revoke(entry) { outcome in
+            findHolder(of: entry) { isKnown in
+                var answer = Self.document(entry, isFinal: true)
+                // No node keeps tokens, so it may still be a client's, or one that was never used.
+                if !isKnown { answer.receipt.warn("no known user or agent has the \(entry.field) \(entry.value); check its spelling") }
+                call.reply(answer, isNew: true, audit: AuditEntry(values: request.json), after: outcome)
+            }
+        }
+    }
+
+    private func findHolder(of entry: Revocation, _ done: @escaping (Bool) -> Void) {
+        if entry.tenant.isEmpty, let user = store.user(named: String(entry.value.prefix { $0 != "-" })) {
+            let values = entry.part == .id ? user.invites.map(\.id) : [user.name]
+            if values.contains(entry.value) { return done(true) }
+        }
+        findAgent(entry, done)
+    }
+
+    private static func document(_ entry: Revocation, isFinal: Bool) -> RevocationDocument {
+        var document = RevocationDocument()
+        if entry.part == .id { document.id = entry.value } else { document.subject = entry.value }
+        document.tenant = entry.tenant.isEmpty ? nil : entry.tenant
+        document.isReadOnly = !isFinal
+        return document
+    }
+}

@@ -1,0 +1,226 @@
+// The operations on users, for /api/v1/users and for `piko server invite`.
+
+import PikoDocuments
+import PikoHelperJobs
+import PikoJSON
+import PikoOwners
+import PikoRecords
+
+/// Where users are kept.
+protocol UserStore {
+    var users: [User] { get }
+    func user(named name: String) -> User?
+    func status(of user: User) -> UserStatus
+    /// Creates the user if necessary. Earlier invites stay valid.
+    func invite(_ order: InviteOrder, _ change: UserChange, _ done: @escaping (NewInvite, WriteOutcome) -> Void) throws(Refusal)
+    func change(_ name: String, _ change: UserChange, _ done: @escaping (WriteOutcome) -> Void) throws(Refusal)
+    func end(_ name: String, _ done: @escaping (WriteOutcome) -> Void) throws(Refusal)
+    func isKept(in folder: String) -> Bool
+    /// Waits a little for the other nodes' records, and reads the invites that have just been written to files.
+    func whenCurrent(_ run: @escaping () -> Void)
+}
+
+struct UserOperations: OperationSource {
+    let store: any UserStore
+
+    private static let inviting = "user.invite"
+    private static let revoking = "user.revoke"
+
+    var operations: [Operation] {
+        [
+            Operation("listUsers", .get("users"), parameters: ListQuery.parameters(UserDocument.State.self), "List the users.", run: list),
+            Operation("getUser", .get("users/{name}"), "Show a user.", run: show),
+            Operation(
+                "putUser", .put("users/{name}"), audit: "user.put", parameters: [.ifMatch, .ifNoneMatch],
+                "Invite a user, or replace its settings. Missing fields get their defaults.", run: put),
+            Operation(
+                "changeUser", .patch("users/{name}"), audit: "user.change", parameters: [.ifMatch],
+                "Change some settings of a user. It needs no new token.", run: change),
+            Operation(
+                "revokeUser", .delete("users/{name}"), audit: Self.revoking, parameters: [.ifMatch],
+                "Revoke a user for good. This closes its connections, and frees its hosts and ports.", run: revoke),
+            Operation(
+                "createInvite", .post("users/{name}/invites"), audit: Self.inviting, parameters: [.ifMatch],
+                "Make a new invite, and add the user if needed. Lists are added to the user's, and earlier invites stay.", run: invite),
+            Operation(command: "invite", audit: Self.inviting, run: serveLocalCommand),
+        ]
+    }
+
+    // MARK: Reading
+
+    private func list(_ call: Call<NoInput, Page<UserDocument>>) throws {
+        let query = try ListQuery(call.query, states: UserDocument.State.words)
+        let found = store.users.filter { user in
+            query.matches([user.name, user.note] + user.hosts, state: store.status(of: user).state(at: call.now).rawValue)
+        }
+        call.reply(query.page(found, key: { "\($0.name)!\($0.idText)" }, document: { document($0, at: call.now) }))
+    }
+
+    private func show(_ call: Call<NoInput, UserDocument>) throws { call.reply(document(try user(of: call), at: call.now)) }
+
+    private func user<Input, Answer>(of call: Call<Input, Answer>) throws(Refusal) -> User {
+        guard let user = store.user(named: call.name) else { throw Refusal(.unknown, "no user is called \(call.name)") }
+        try call.checkConditions(revision: user.revision)
+        return user
+    }
+
+    private func document(_ user: User, at now: UnixTime) -> UserDocument {
+        let status = store.status(of: user)
+        var document = UserDocument()
+        document.stored = user.stored
+        document.state = status.state(at: now)
+        document.problem = status.blocked
+        document.online = status.online
+        document.created = user.created == 0 ? nil : DateTime(unixSeconds: user.created)
+        document.expires = user.expiry.map(DateTime.init(unixSeconds:))
+        document.lastSeen = status.lastSeen.map(DateTime.init(unixSeconds:))
+        document.revision = user.revision
+        return document
+    }
+
+    // MARK: Changing
+
+    private func put(_ call: Call<UserSettings, UserDocument>) throws {
+        let change = User.defaults.applying(call.input.change)
+        let existing = store.user(named: call.name)
+        try call.checkConditions(revision: existing?.revision)
+        if let settings = existing?.settings {
+            if settings.applying(change) != settings { try call.requireBody() }
+            return try store.change(call.name, change) { reply(to: call, audit: AuditEntry(values: change.json), after: $0) }
+        }
+        try store.invite(InviteOrder(for: call.name, lasting: call.input.lifetime.duration), change) { invite, outcome in
+            let entry = invite.auditEntry(call.input.json)
+            reply(to: call, invite: invite.document, audit: entry, after: outcome)
+        }
+    }
+
+    private func change(_ call: Call<UserChange, UserDocument>) throws {
+        try store.change(try user(of: call).name, call.input) { reply(to: call, audit: AuditEntry(values: call.input.json), after: $0) }
+    }
+
+    private func reply<Input>(to call: Call<Input, UserDocument>, invite: InviteDocument? = nil, audit: AuditEntry, after: WriteOutcome) {
+        guard let user = store.user(named: call.name) else { return call.refuse(Refusal(.conflict, "\(call.name) has just been revoked")) }
+        var answer = document(user, at: call.now)
+        answer.invite = invite
+        call.reply(answer, isNew: invite != nil, audit: audit, after: after)
+    }
+
+    private func revoke(_ call: Call<NoInput, DoneDocument>) throws {
+        try store.end(try user(of: call).name) { call.reply(after: $0) }
+    }
+
+    private func invite(_ call: Call<UserSettings, InviteDocument>) throws {
+        try call.checkConditions(revision: store.user(named: call.name)?.revision)
+        try issue(InviteOrder(for: call.name, lasting: call.input.lifetime.duration), call.input.change) { invite, warnings, outcome in
+            var answer = invite.document
+            answer.receipt.warnings = warnings
+            call.reply(answer, isNew: true, audit: invite.auditEntry(call.input.json), after: outcome)
+        }
+    }
+
+    /// The one way to invite. It takes no grant away.
+    private func issue(_ order: InviteOrder, _ grants: UserChange, _ done: @escaping (NewInvite, [String]?, WriteOutcome) -> Void)
+        throws(Refusal)
+    {
+        var change = grants
+        change.adds = true
+        let warnings = store.user(named: order.name).map {
+            ["\($0.name) already exists, so this invite has that user's endpoints and grants; for another person, choose another name"]
+        }
+        try store.invite(order, change) { done($0, warnings, $1) }
+    }
+
+    // MARK: `piko server invite`
+
+    private typealias LocalCall = Call<LocalInviteRequest, LocalInviteAnswer>
+
+    private func serveLocalCommand(_ call: LocalCall) {
+        // The command found this socket in a state folder, but another server may have the path by now.
+        guard store.isKept(in: call.input.folder) else { return call.reply(LocalInviteAnswer(), audit: nil) }
+        store.whenCurrent {
+            do throws(Refusal) {
+                if call.input.revokes == true { try revokeLocally(call) } else { try inviteLocally(call) }
+            } catch {
+                var answer = LocalInviteAnswer()
+                answer.refusal = error.message
+                answer.isUnknown = error.kind == .unknown
+                call.reply(answer, audit: nil)
+            }
+        }
+    }
+
+    private func inviteLocally(_ call: LocalCall) throws(Refusal) {
+        var order = InviteOrder(for: call.input.name, lasting: .zero)
+        order.id = call.input.id ?? ""
+        order.expiry = call.input.expiry
+        guard User.Invite.isValid(id: order.id, of: order.name) else { throw Refusal(.invalid, "the invite's ID is not valid") }
+        let isSuspended = store.user(named: order.name)?.isSuspended == true
+        try issue(order, call.input.change) { invite, warnings, outcome in
+            var answer = LocalInviteAnswer(after: outcome)
+            // The old kind works without its record.
+            if invite.isOldKind { answer.failure = nil }
+            answer.isOldKind = invite.isOldKind
+            answer.token = invite.token
+            answer.isSuspended = isSuspended
+            answer.warnings = warnings
+            var entry = invite.auditEntry(call.input.change.json.updating(fields: ["id": invite.id.json, "expiry": invite.expiry?.json]))
+            entry.object = call.input.name
+            call.reply(answer, audit: entry)
+        }
+    }
+
+    private func revokeLocally(_ call: LocalCall) throws(Refusal) {
+        let invites = store.user(named: call.input.name)?.invites ?? []
+        try store.end(call.input.name) { outcome in
+            var answer = LocalInviteAnswer(after: outcome)
+            answer.endedInvites = invites.map(\.id)
+            call.reply(answer, audit: AuditEntry(action: Self.revoking, object: call.input.name))
+        }
+    }
+}
+
+extension User {
+    var revision: String { stored.json.revision }
+
+    fileprivate var stored: UserDocument.Stored {
+        var stored = UserDocument.Stored()
+        stored.name = name
+        stored.id = idText
+        stored.endpoints = endpoints
+        stored.settings = settings
+        return stored
+    }
+}
+
+extension UserStatus {
+    fileprivate func state(at now: UnixTime) -> UserDocument.State {
+        if blocked != nil { return .blocked }
+        if user.isSuspended { return .suspended }
+        if !online.isEmpty { return .online }
+        if let expiry = user.expiry, expiry <= now.seconds { return .expired }
+        return .offline
+    }
+}
+
+extension NewInvite {
+    var document: InviteDocument {
+        var document = InviteDocument()
+        document.token = token
+        document.command = line
+        document.id = id
+        document.expires = expiry.map(DateTime.init(unixSeconds:))
+        return document
+    }
+
+    func auditEntry(_ request: JSONValue) -> AuditEntry { AuditEntry(values: request.updating(fields: ["jti": id.json])) }
+}
+
+extension LocalInviteAnswer {
+    fileprivate init(after outcome: WriteOutcome) {
+        self.init()
+        confirmed = outcome.confirmed
+        tooOld = outcome.tooOld
+        unreachable = outcome.unreachable
+        failure = outcome.failure
+    }
+}

@@ -1,0 +1,43 @@
+// The control socket's commands about the node itself.
+
+import PikoDocuments
+import PikoHelperJobs
+import PikoJSON
+
+/// Passes each command to the part that handles it.
+struct NodeOperations: OperationSource {
+    let lifecycle: Lifecycle
+    let readiness: Readiness
+    let reloader: Reloader
+    let upgrader: Upgrader
+    let disconnects: DisconnectService
+    let selfChecker: SelfChecker
+
+    var operations: [Operation] {
+        [
+            Operation(command: "reload", audit: "node.reload", run: reload),
+            Operation(command: "upgrade", audit: "node.upgrade", run: upgrade),
+            Operation(command: "drain", audit: "node.drain", run: drain),
+            Operation(command: "disconnect", audit: "connections.close", run: disconnects.disconnect),
+            Operation(command: SelfCheck.command, answer: selfChecker.run),
+        ]
+    }
+
+    private func reload(_ call: Call<ReloadRequest, JSONValue>) {
+        reloader.reload(call.input.wantsNewWorkers == true ? .wanted : .ifNeeded) { outcome in
+            call.reply(outcome: outcome.json, audit: AuditEntry(fields: outcome.changed))
+        }
+    }
+
+    /// The next program answers, so the audit line notes the attempt.
+    private func upgrade(_ call: Call<UpgradeRequest, JSONValue>) {
+        call.audit(AuditEntry(values: call.input.json))
+        upgrader.start(to: call.input.binary) { call.reply($0, audit: nil) }
+    }
+
+    private func drain(_ call: Call<DrainRequest, JSONValue>) throws {
+        guard lifecycle.machine.isServing else { throw Refusal(.conflict, "the node is \(lifecycle.machine.stateName)") }
+        readiness.setOutOfUse(call.input.isOff != true)
+        call.reply(JSONValue(fields: ["ready": .bool(readiness.isReady)]), audit: AuditEntry(values: call.input.json))
+    }
+}

@@ -1,0 +1,141 @@
+// /api/v1/devices: the inventories of all nodes as one list.
+//
+// A device can be offline at one node and online at another, so a list first merges an index of keys and states. It does that one
+// inventory page at a time, which keeps every supervisor responsive. Then it fetches the facts of only the devices that it shows.
+
+import PikoBase
+import PikoControl
+import PikoDocuments
+import PikoGossip
+import PikoJSON
+import PikoOwners
+import PikoServerSettings
+
+struct DeviceOperations: OperationSource {
+    /// A list in the making.
+    private struct Search {
+        let call: Call<NoInput, Page<DeviceDocument>>
+        let query: ListQuery
+        var nodes: [String]
+        var missing: [String]
+        var keys: [String] = []
+        var total = 0
+
+        mutating func lose(_ failures: [String: String]) {
+            nodes.removeAll { failures[$0] != nil }
+            missing += failures.keys
+        }
+    }
+
+    private let index: ClusterQuestion
+    private let facts: ClusterQuestion
+    private let forgetting: ClusterQuestion
+    private let holder: ClusterQuestion
+
+    init(_ parts: NodeParts, _ inventory: InventoryStore, cluster: @escaping () -> Cluster?) {
+        index = ClusterQuestion("device-index", parts, cluster: cluster) { question in
+            guard let query = try? ListQuery(["search": question.text("search")]) else { return [] }
+            return DeviceList.index(inventory.entries(onPage: Int(question.number("page"))), tenant: question["tenant"]?.string, query)
+        }
+        facts = ClusterQuestion("device-facts", parts, cluster: cluster) { question in
+            let keys = question["keys"]?.allStrings ?? []
+            return JSONValue.array(keys.map { inventory[$0].map(DeviceList.facts) ?? .null }).documentBytes
+        }
+        forgetting = ClusterQuestion("device-forget", parts, cluster: cluster) { question in
+            guard inventory.isRunning else { return Array("it is being upgraded".utf8) }
+            let key = question.text("key")
+            return Array(((inventory.forget(key) ? inventory.saveNow([key]) : nil) ?? "").utf8)
+        }
+        holder = ClusterQuestion("device-holder", parts, cluster: cluster) { question in
+            guard let entry = Revocation(recordName: question.text("revocation")) else { return [] }
+            let isKnown = (0..<InventoryPages.count).contains { DeviceList.hasAgent(lockedOutBy: entry, in: inventory.entries(onPage: $0)) }
+            return isKnown ? [1] : []
+        }
+    }
+
+    var operations: [Operation] {
+        let tenant = [Parameter("tenant")]
+        return [
+            Operation(
+                "listDevices", .get("devices"), for: .visitor, parameters: ListQuery.parameters(DeviceState.self) + tenant,
+                "List the devices and agents of all nodes.", run: list),
+            Operation("getDevice", .get("devices/{name}"), for: .visitor, parameters: tenant, "Show a device.", run: show),
+            Operation(
+                "forgetDevice", .delete("devices/{name}"), audit: "device.forget", parameters: tenant,
+                "Remove an offline device from the list. It can still connect.", run: forget),
+        ]
+    }
+
+    /// A node that does not answer may know the agent.
+    func findAgent(lockedOutBy entry: Revocation, _ done: @escaping (Bool) -> Void) {
+        holder.ask(JSONValue(fields: ["revocation": .string(entry.recordName)]), of: holder.liveNodes) { answers, failures in
+            done(!failures.isEmpty || answers.values.contains { !$0.isEmpty })
+        }
+    }
+
+    private func list(_ call: Call<NoInput, Page<DeviceDocument>>) throws {
+        let query = try ListQuery(call.query, states: DeviceState.words, others: ["tenant"])
+        scan(page: 0, Search(call: call, query: query, nodes: index.liveNodes, missing: index.nodes(.unreachable)))
+    }
+
+    private func show(_ call: Call<NoInput, DeviceDocument>) { find(call) { _, device in call.reply(device) } }
+
+    private func forget(_ call: Call<NoInput, DoneDocument>) { find(call) { forgetEverywhere($0, $1, call) } }
+
+    private func scan(page: Int, _ search: Search) {
+        guard page < InventoryPages.count else { return finish(search) }
+        let question = JSONValue(fields: [
+            "page": .count(page), "search": .string(search.query.search), "tenant": .text(search.call.query["tenant"]),
+        ])
+        index.ask(question, of: search.nodes) { answers, failures in
+            var next = search
+            let keys = DeviceList.keys(in: Array(answers.values), state: search.query.state)
+            next.lose(failures)
+            next.total += keys.count
+            next.keys = search.query.select(search.keys + keys) { $0 }
+            scan(page: page + 1, next)
+        }
+    }
+
+    private func finish(_ search: Search) {
+        fetch(search.keys, from: search.nodes) { devices, failures in
+            var page = search.query.page(search.keys, total: search.total, key: { $0 }, document: { devices[$0] })
+            page.missingNodes = (search.missing + failures.keys).sorted()
+            search.call.reply(page)
+        }
+    }
+
+    private func fetch(_ keys: [String], from nodes: [String], done: @escaping ([String: DeviceDocument], [String: String]) -> Void) {
+        facts.ask(JSONValue(fields: ["keys": JSONValue(strings: keys)]), of: nodes) { answers, failures in
+            var found: [String: DeviceView] = [:]
+            for (node, bytes) in answers.sorted(by: { $0.key < $1.key }) {
+                let list = (try? JSONValue.parse(bytes.span, bytesMax: .max))?.array ?? []
+                for (key, facts) in zip(keys, list) where facts != .null {
+                    let view = DeviceView(facts, node: node)
+                    found[key, default: view].merge(view)
+                }
+            }
+            done(found.mapValues(DeviceDocument.init(view:)), failures)
+        }
+    }
+
+    private func find<Input, Answer>(_ call: Call<Input, Answer>, found: @escaping (_ key: String, DeviceDocument) -> Void) {
+        let tenant = call.query["tenant"] ?? ""
+        let key = VisibleText.escaping((tenant.isEmpty ? "" : tenant + "/") + call.name)
+        fetch([key], from: facts.liveNodes) { devices, _ in
+            guard let device = devices[key] else { return call.refuse(Refusal(.unknown, "no device is called \(key)")) }
+            found(key, device)
+        }
+    }
+
+    private func forgetEverywhere(_ key: String, _ device: DeviceDocument, _ call: Call<NoInput, DoneDocument>) {
+        guard device.state == .offline else { return call.refuse(Refusal(.conflict, "\(key) is online; stop or revoke it first")) }
+        forgetting.ask(JSONValue(fields: ["key": .string(key)]), of: facts.liveNodes + facts.nodes(.unreachable)) { answers, failures in
+            let problems = answers.filter { !$0.value.isEmpty }.mapValues { String(decoding: $0, as: UTF8.self) }
+            let nodes = NodesDocument(
+                confirmed: answers.filter(\.value.isEmpty).keys.sorted(),
+                failure: (failures.first ?? problems.first).map { "node \($0.key) may still list it: \($0.value)" })
+            call.reply(audit: AuditEntry(detail: key), at: nodes)
+        }
+    }
+}

@@ -1,0 +1,139 @@
+// Lists and releases claimed hosts and ports, for /api/v1/claims, /status/routes and `piko server release`.
+
+import PikoBase
+import PikoConfig
+import PikoControl
+import PikoDocuments
+import PikoGossip
+import PikoJSON
+import PikoOwners
+import PikoServerSettings
+import PikoTelemetry
+
+/// The operator's view of the leases.
+struct ClaimOperations: OperationSource {
+    let leases: LeaseKeeper
+    let lifecycle: Lifecycle
+    let log: Logger
+    let nodeID: () -> String
+
+    private static let releasing = "claim.release"
+
+    var operations: [Operation] {
+        [
+            Operation(
+                "listClaims", .get("claims"), for: .visitor, parameters: ListQuery.parameters(ClaimDocument.State.self),
+                "List the claimed hosts and ports.", run: list),
+            Operation(
+                "releaseClaim", .delete("claims/{name}"), audit: Self.releasing,
+                "Release a host or port. An agent that is still permitted claims it again.", run: releaseOne),
+            Operation(command: "release", audit: Self.releasing, run: releaseSeveral),
+            Operation(status: .routes) { .array(routes.map(\.json) + claims.map(\.json)) },
+        ]
+    }
+
+    // MARK: Reading
+
+    private func list(_ call: Call<NoInput, Page<ClaimDocument>>) throws {
+        let query = try ListQuery(call.query, states: ClaimDocument.State.words)
+        let found = claims.filter { query.matches([$0.target.name, $0.target.endpoint, $0.target.tenant ?? ""], state: $0.state.rawValue) }
+        call.reply(query.page(found, key: { $0.target.name }, document: { $0 }))
+    }
+
+    private var claims: [ClaimDocument] {
+        leases.store.book.records.values.filter { !$0.isReleased }.sorted { $0.name < $1.name }.map(document)
+    }
+
+    private var routes: [RouteDocument] {
+        func document(_ route: HostRoute, endpoint: String) -> RouteDocument {
+            var document = RouteDocument()
+            document.target = Self.target(.route, route.host + route.path, endpoint: endpoint)
+            document.stripsPath = route.stripsPath ? true : nil
+            return document
+        }
+        var all = leases.config.proxy.routes.map { document($0, endpoint: $0.endpointID) }
+        for tenant in leases.config.upstream.tenants {
+            all += tenant.routes.map { document($0, endpoint: "\(tenant.id)/\($0.endpointID)") }
+        }
+        return all
+    }
+
+    private func document(_ lease: Lease) -> ClaimDocument {
+        let isBlocked = leases.policy.objection(to: lease.name, of: lease.endpoint.text, isNew: false) != nil
+        let now = LeaseStore.now
+        var claim = ClaimDocument()
+        claim.target = Self.target(of: lease)
+        claim.state = isBlocked ? .blocked : leases.facts.holds(.use(lease.name)) ? .active : .held
+        claim.ageSeconds = (now - min(now, lease.granted)) / 1_000
+        claim.heldUntil = claim.state == .active ? nil : DateTime(unixSeconds: lease.heldUntil)
+        return claim
+    }
+
+    private static func target(of lease: Lease) -> ClaimTarget {
+        target(lease.name.isPort ? .port : .host, lease.name.text, endpoint: lease.endpoint.text)
+    }
+
+    private static func target(_ kind: ClaimTarget.Kind, _ name: String, endpoint: String) -> ClaimTarget {
+        let tenant = NameSearch.tenant(endpoint)
+        var target = ClaimTarget()
+        target.kind = kind
+        target.name = name
+        target.endpoint = NameSearch.ownName(endpoint)
+        target.tenant = tenant.isEmpty ? nil : tenant
+        return target
+    }
+
+    // MARK: Releasing
+
+    private func releaseOne(_ call: Call<NoInput, DoneDocument>) throws {
+        guard let name = ClaimName(call.name.lowercased()) else { throw Self.unclaimed(call.name) }
+        let (released, failure) = try release([name])
+        call.reply(audit: Self.auditEntry(released), at: NodesDocument(confirmed: [nodeID()], failure: failure))
+    }
+
+    private func releaseSeveral(_ call: Call<ReleaseRequest, ReleaseAnswer>) throws {
+        var names: [ClaimName] = []
+        for case (let kind, let text?) in [(ClaimTarget.Kind.host, call.input.host), (.port, call.input.port)] {
+            guard let name = ClaimName(text), name.isPort == (kind == .port) else {
+                throw Refusal(field: kind.rawValue, "\"\(text)\" is not a \(kind)")
+            }
+            names.append(name)
+        }
+        let (released, failure) = try release(names)
+        if !released.isEmpty { call.audit(Self.auditEntry(released)) }
+        if let failure { return call.refuse(Refusal(.failed, failure)) }
+        var answer = ReleaseAnswer()
+        answer.released = released
+        call.reply(answer, audit: nil)
+    }
+
+    /// Frees the names on all nodes. Changes nothing if one of them is not claimed.
+    private func release(_ names: [ClaimName]) throws(Refusal) -> (released: [ClaimTarget], failure: String?) {
+        guard lifecycle.machine.isServing, !lifecycle.isFrozen else {
+            throw Refusal(.conflict, "the node is \(lifecycle.machine.stateName)")
+        }
+        for name in names where leases.store.book[name] == nil { throw Self.unclaimed(name.phrase) }
+        let released = leases.store.change { book, now in names.compactMap { book.release($0, now: now) } }
+        leases.flush()
+        let failure = leases.store.file.saveNow().map { "released, but a restart could undo it: \($0); fix server.state_dir" }
+        for lease in released { logRelease(of: lease) }
+        return (released.map(Self.target(of:)), failure)
+    }
+
+    private static func unclaimed(_ name: String) -> Refusal {
+        Refusal(.unknown, "nobody has claimed \(name); list the claims with piko server status routes")
+    }
+
+    private static func auditEntry(_ released: [ClaimTarget]) -> AuditEntry {
+        AuditEntry(
+            object: released.map(\.name).joined(separator: " "),
+            detail: released.map { "endpoint \($0.endpoint)" }.joined(separator: ", "))
+    }
+
+    func logRelease(of lease: Lease) {
+        log.info(.server, "claim released") {
+            $0.field("claim", lease.name.phrase)
+            $0.field("endpoint-id", lease.endpoint.text)
+        }
+    }
+}
