@@ -29,6 +29,7 @@ enum ServerCheck {
         }
         for conflict in owners.conflicts(with: tenants) { text += "# Warning: \(VisibleText.escaping(conflict))\n" }
         for warning in tenants.warnings { text += "# Warning: \(VisibleText.escaping("\(warning.key): \(warning.message)"))\n" }
+        if let note = RulesConfig.noteOnTenants(config) { text += "# Note: \(VisibleText.escaping(note))\n" }
         let client = (try? FileContents.readFile(config.proxy.nodeTLS.certificate, bytesMax: 1 << 20)) ?? []
         if !CertificateFacts.read(client).allSatisfy(\.servesClients) {
             text += "# Warning: proxy.tls.client.cert: lacks the usage clientAuth; \(CertificateFacts.clientAdvice)\n"

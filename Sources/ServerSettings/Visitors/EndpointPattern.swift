@@ -4,15 +4,27 @@ import PikoText
 
 /// Compares such a pattern with names and with other patterns. The case of ASCII letters is ignored.
 public struct EndpointPattern: Sendable {
+    /// How surely a matching pattern means the endpoint's owner.
+    public enum Aim: Comparable, CaseIterable, Sendable {
+        /// It names "acme", and the tenant is "Acme".
+        case otherTenant
+        /// It names no tenant, on a server where such names belong to users and the operator.
+        case noTenant
+        case owner
+    }
+
     /// Nil: the endpoints of all tenants, and those without one.
     private let tenant: Glob?
     private let name: Glob
+    /// As it was written. Tenants' names may differ in case alone.
+    private var exactTenant: Glob?
 
     private static let anyTenant = Glob("*".utf8)
 
     public init(_ text: String) {
         let (tenant, name) = Self.split(text)
         self.init(tenant: tenant.map(Glob.init), name: Glob(name))
+        exactTenant = tenant.map { Glob(text.utf8.prefix($0.count)) }
     }
 
     private init(tenant: Glob?, name: Glob) {
@@ -25,6 +37,15 @@ public struct EndpointPattern: Sendable {
         let (owner, own) = Self.split(whole)
         if let tenant, owner.map(tenant.matches) != true { return false }
         return name.matches(own)
+    }
+
+    public var namesTenant: Bool { tenant != nil }
+
+    /// For an endpoint that it matches. `owner`: that endpoint's tenant, or empty.
+    public func aim(atTenant owner: String, hasDomain: Bool) -> Aim {
+        if owner.isEmpty { return .owner }
+        guard let exactTenant else { return hasDomain ? .noTenant : .owner }
+        return exactTenant.matches(ArraySlice(owner.utf8)) ? .owner : .otherTenant
     }
 
     /// Whether it matches every name that the other matches. A server with tenants has no endpoint without one.

@@ -52,6 +52,9 @@ public struct EndpointRule: SettingItem {
     /// Whether it decides who may visit.
     public var isGuard: Bool { hasLogin || hasForwardAuth || requiresToken || !access.allow.isEmpty || !access.deny.isEmpty }
 
+    /// Whether it sets headers, whose values may be secrets.
+    public var givesValues: Bool { !requestHeaders.set.isEmpty || !responseHeaders.set.isEmpty }
+
     /// The rule without its limits and header changes.
     public var onlyGuard: EndpointRule {
         var rule = EndpointRule()

@@ -7,12 +7,14 @@ public import PikoConfig
 public struct RuleMistakes {
     private let rules: [EndpointRule]
     private let key: String
+    private let hasDomain: Bool
 
     /// `key`: what messages call the list.
-    public init(_ rules: [EndpointRule], key: String) {
+    public init(_ rules: [EndpointRule], key: String, hasDomain: Bool = false) {
         // A longer list is an error of its own, and would take too long.
         self.rules = rules.count > EndpointRule.countMax ? [] : rules
         self.key = key
+        self.hasDomain = hasDomain
     }
 
     /// What `check` and a reload refuse.
@@ -30,7 +32,7 @@ public struct RuleMistakes {
         guard rules.count > 1 else { return [] }
         let patterns = rules.map { EndpointPattern($0.match) }
         return rules.indices.compactMap { index in
-            guard rules[index].isGuard == areGuards, let earlier = Self.hider(of: index, patterns) else { return nil }
+            guard rules[index].isGuard == areGuards, let earlier = hider(of: index, patterns) else { return nil }
             let (own, other) = (rules[index].match, rules[earlier].match)
             let advice = patterns[index].covers(patterns[earlier]) ? "merge the two entries" : "move \"\(own)\" above it"
             let subject = areGuards ? "the guard" : "the rule"
@@ -38,9 +40,12 @@ public struct RuleMistakes {
         }
     }
 
-    private static func hider(of index: Int, _ patterns: [EndpointPattern]) -> Int? {
+    private func hider(of index: Int, _ patterns: [EndpointPattern]) -> Int? {
         patterns[..<index].indices.first { earlier in
             guard let part = patterns[earlier].hiddenPart(of: patterns[index]) else { return false }
+            // With a domain, "*/admin" leaves "admin" to the endpoints without a tenant.
+            let isTenantForm = patterns[earlier].namesTenant && !patterns[index].namesTenant && patterns[index].covers(patterns[earlier])
+            if hasDomain, isTenantForm { return false }
             // A still earlier entry may be an exception for just these names.
             return patterns[earlier].covers(patterns[index]) || !patterns[..<earlier].contains { $0.covers(part) }
         }

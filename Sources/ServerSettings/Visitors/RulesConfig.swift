@@ -179,7 +179,7 @@ public struct RulesConfig: Equatable, Sendable {
     static func mistakes(_ config: ServerConfig) -> [ToleratedError] {
         let isUnproven = !config.rules.endpoints.isEmpty && lacksClusterKey(config)
         return (isUnproven ? [ToleratedError("endpoints", "endpoints: \(clusterKeyProblem)")] : [])
-            + lists(config).flatMap { RuleMistakes($0.rules, key: $0.key).errors }
+            + lists(config).flatMap { RuleMistakes($0.rules, key: $0.key, hasDomain: !config.server.domain.isEmpty).errors }
     }
 
     /// Rules that probably don't do what was meant.
@@ -190,7 +190,18 @@ public struct RulesConfig: Equatable, Sendable {
     /// The same for one tenant's list, or for the operator's. `key`: what messages call the list.
     public static func warnings(_ config: ServerConfig, tenant: TenantConfig?, key: String) -> [ConfigWarning] {
         HostPatternWarnings.warnings(config, tenant: tenant, key: key)
-            + RuleMistakes(tenant?.endpoints ?? config.rules.endpoints, key: key).warnings
+            + RuleMistakes(tenant?.endpoints ?? config.rules.endpoints, key: key, hasDomain: !config.server.domain.isEmpty).warnings
+    }
+
+    /// What `check` says about the rules that do less for a tenant's endpoint than for others.
+    public static func noteOnTenants(_ config: ServerConfig) -> String? {
+        guard !config.server.domain.isEmpty else { return nil }
+        let giving = config.rules.endpoints.filter { $0.givesValues || $0.hasLogin || $0.hasForwardAuth }
+        guard let match = giving.first(where: { !$0.match.contains("/") })?.match else { return nil }
+        return """
+            endpoints: "\(match)" names no tenant, so it replaces no tenant's token and sets no request header for a tenant; \
+            if you want that, add an entry "TENANT/\(match)" above it
+            """
     }
 
     /// The operator's list and those of the tenants.

@@ -13,11 +13,17 @@ final class PreparedRule {
     struct Headers {
         /// As `FieldEdits.name` returns them. Fields that are set are dropped first.
         let dropped: [[UInt8]]
-        let lines: [(name: [UInt8], line: [UInt8])]
+        private(set) var lines: [(name: [UInt8], line: [UInt8])]
 
         init(_ config: EndpointRule.Headers) {
             lines = config.set.map { (FieldEdits.name($0.prefix { $0 != ":" }), Array("\($0)\r\n".utf8)) }
             dropped = config.remove.map(FieldEdits.name) + lines.map(\.name)
+        }
+
+        var withoutValues: Headers {
+            var headers = self
+            headers.lines = []
+            return headers
         }
     }
 
@@ -33,14 +39,23 @@ final class PreparedRule {
     let pattern: EndpointPattern
     /// An earlier entry hides it. Such a guard only closes: it doesn't take the place of the port's token.
     let isHidden: Bool
+    /// Whether it is meant for the endpoint's owner. Otherwise it only restricts: it replaces no token, and removes the request headers
+    /// that it would set.
+    let isForOwner: Bool
 
-    init(_ config: EndpointRule, isOperators: Bool, isHidden: Bool = false) {
+    init(_ config: EndpointRule, isOperators: Bool, isHidden: Bool = false, aim: EndpointPattern.Aim = .owner) {
         self.config = config
         self.isHidden = isHidden
+        isForOwner = aim == .owner
         self.isOperators = isOperators
         (hasLogin, hasForwardAuth) = (config.hasLogin, config.hasForwardAuth)
         access = AddressAccess(allow: AddressBlocks(checked: config.access.allow), deny: AddressBlocks(checked: config.access.deny))
-        (request, response) = (Headers(config.requestHeaders), Headers(config.responseHeaders))
+        request = Headers(config.requestHeaders)
+        // The response headers of a pattern such as "*" are meant for everybody's visitors.
+        let isForEverybody = aim == .noTenant && config.match.hasPrefix("*")
+        var responseHeaders = config.responseHeaders
+        if aim != .owner, !isForEverybody { responseHeaders.set = [] }
+        response = Headers(responseHeaders)
         copied = config.forwardAuth.copiedHeaders.map(FieldEdits.name)
         pattern = EndpointPattern(config.match)
     }
@@ -108,7 +123,7 @@ final class EndpointPolicy {
         groupsDigest = Self.digest(configs.flatMap(\.login.groups))
         requiresToken = configs.contains(where: \.requiresToken)
         restrictsAddresses = rules.contains { !$0.access.isOpen }
-        waivesToken = !requiresToken && rules.contains { !$0.isHidden && ($0.hasLogin || $0.hasForwardAuth) }
+        waivesToken = !requiresToken && rules.contains { !$0.isHidden && $0.isForOwner && ($0.hasLogin || $0.hasForwardAuth) }
         needsHTTP = configs.contains {
             $0.hasLogin || $0.hasForwardAuth || $0.bodyBytesMax > 0 || !$0.requestHeaders.isEmpty || !$0.responseHeaders.isEmpty
         }
@@ -116,7 +131,7 @@ final class EndpointPolicy {
         bodyBytesMax = configs.map(\.bodyBytesMax).filter { $0 > 0 }.min()
         timeout = configs.map(\.timeout).first { $0 > .zero }
         droppedNames = rules.flatMap { $0.request.dropped + $0.copied }
-        addedLines = Self.lines(rules.map(\.request))
+        addedLines = Self.lines(rules.map { $0.isForOwner ? $0.request : $0.request.withoutValues })
         hiddenNames = configs.flatMap(\.requestHeaders.setNames)
         droppedResponseNames = rules.flatMap(\.response.dropped)
         addedResponseLines = Self.lines(rules.map(\.response))

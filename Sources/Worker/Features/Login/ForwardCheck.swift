@@ -127,7 +127,9 @@ final class ForwardCheck: Channel {
             }
             text.append(line.span)
         }
-        let added = visit.edits.added + HiddenFields.field(visit.policy.hiddenNames)
+        // The rule's own service gets the values that another owner's service does not.
+        let values = rule.isForOwner ? [] : rule.request.lines.flatMap(\.line)
+        let added = visit.edits.added + values + HiddenFields.field(visit.policy.hiddenNames)
         text.append(added.span)
         text.append("\r\n")
         return text
@@ -188,7 +190,7 @@ final class ForwardCheck: Channel {
         guard isAllowed else {
             return OwnAnswer(status: response.status, fields: lines, body: response.body, cause: .authRefused).send(on: client)
         }
-        visit.edits.added += lines
+        if rule.isForOwner { visit.edits.added += lines }
         client.lookedUp()
     }
 }

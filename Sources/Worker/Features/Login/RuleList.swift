@@ -1,23 +1,36 @@
 // Chooses the entries of one `endpoints` list that apply to an endpoint.
 
 import PikoConfig
+import PikoControl
 import PikoServerSettings
 
 /// The operator's list, or a tenant's.
 enum RuleList {
     /// For each of the endpoint's whole names: the first entry that matches, and the guards that it hides (`RuleMistakes`).
-    static func entries(of list: [PreparedRule], for names: [String]) -> [PreparedRule] {
-        let chains = names.map { chain(in: list, for: $0) }
-        return Set(chains.joined()).sorted().map { index in
+    /// An entry that is meant for another owner is no exception to the guards that are meant for this one.
+    static func entries(of list: [PreparedRule], for names: [String], hasDomain: Bool = false) -> [PreparedRule] {
+        let tenant = names.first.map { NameSearch.tenant($0) } ?? ""
+        let aims = list.map { $0.pattern.aim(atTenant: tenant, hasDomain: hasDomain && $0.isOperators) }
+        let firsts = Set(names.compactMap { name in list.firstIndex { $0.matches(name: name) } })
+        var guards: Set<Int> = []
+        for least in Set(aims) {
+            let candidates = list.indices.filter { aims[$0] >= least }
+            for name in names { guards.formUnion(chain(of: candidates, in: list, for: name).filter { list[$0].config.isGuard }) }
+        }
+        return firsts.union(guards).sorted().map { index in
             let rule = list[index]
-            let isFirst = chains.contains { $0.first == index }
-            return isFirst ? rule : PreparedRule(rule.config.onlyGuard, isOperators: rule.isOperators, isHidden: true)
+            let isFirst = firsts.contains(index)
+            if isFirst, aims[index] == .owner { return rule }
+            let config = isFirst ? rule.config : rule.config.onlyGuard
+            return PreparedRule(config, isOperators: rule.isOperators, isHidden: !isFirst, aim: aims[index])
         }
     }
 
-    private static func chain(in list: [PreparedRule], for name: String) -> [Int] {
+    private static func chain(of candidates: [Int], in list: [PreparedRule], for name: String) -> [Int] {
         var found: [Int] = []
-        for (index, rule) in list.enumerated() where (found.isEmpty || rule.config.isGuard) && rule.matches(name: name) {
+        for index in candidates {
+            let rule = list[index]
+            guard found.isEmpty || rule.config.isGuard, rule.matches(name: name) else { continue }
             if let last = found.last, list[last].pattern.hiddenPart(of: rule.pattern) == nil { continue }
             found.append(index)
         }

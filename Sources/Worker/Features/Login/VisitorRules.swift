@@ -57,12 +57,12 @@ final class VisitorRules {
     func policy(named name: String) -> EndpointPolicy {
         let tenant = tenants.named(NameSearch.tenant(name))
         let names = [name] + [hosts.wildcard(above: name)].compactMap(\.self)
-        let found = [rules, tenant?.rules ?? []].flatMap { RuleList.entries(of: $0, for: names) }
+        let found = [rules, tenant?.rules ?? []].flatMap { RuleList.entries(of: $0, for: names, hasDomain: tenants.hasUsers) }
         return EndpointPolicy(found, endpoint: name, version: version)
     }
 
     /// Whether the operator's rules restrict who reaches the endpoint of that whole name.
-    func isRestricted(_ name: String) -> Bool { RuleList.entries(of: rules, for: [name]).contains(where: \.config.isGuard) }
+    func isRestricted(_ name: String) -> Bool { policy(named: name).rules.contains { $0.isOperators && $0.config.isGuard } }
 
     /// Whether one of the operator's rules asks the endpoint of that whole name for forward auth.
     func decidesForOperator(_ name: String) -> Bool {
