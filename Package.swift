@@ -133,7 +133,9 @@ let package = Package(
         library("Transport", ["Base", "Crypto", "Memory", "Reactor", "Telemetry", "Wire"]),
         library("Datagrams", ["Base", "Memory", "Reactor", "Telemetry"]),
         library("Tunnels", ["Base", "Config", "Crypto", "JSON", "Memory", "Reactor", "Telemetry", "Text", "Transport", "Wire"]),
-        library("Owners", ["Authentication", "Base", "Config", "Crypto", "Documents", "Gossip", "JSON", "Reactor", "Records", "ServerSettings", "Text"]),
+        library(
+            "Owners",
+            ["Authentication", "Base", "Config", "Crypto", "Documents", "Gossip", "JSON", "Reactor", "Records", "ServerSettings", "Text"]),
         library(
             "Helpers",
             [
@@ -146,14 +148,14 @@ let package = Package(
         program(
             "Supervisor",
             [
-                "Authentication", "Base", "Config", "Control", "Crypto", "Documents", "Fleet", "Gossip", "HelperJobs", "JSON", "Memory", "NodeState",
-                "Owners", "Reactor", "Records", "ServerSettings", "Telemetry", "Text",
+                "Authentication", "Base", "Config", "Control", "Crypto", "Documents", "Fleet", "Gossip", "HelperJobs", "JSON", "Memory",
+                "NodeState", "Owners", "Reactor", "Records", "ServerSettings", "Telemetry", "Text",
             ]),
         program(
             "Worker",
             [
-                "Authentication", "Base", "CAssets", "Config", "Control", "Crypto", "Datagrams", "Fleet", "HelperJobs", "JSON", "Memory",
-                "Reactor", "ServerSettings", "Telemetry", "Text", "Transport", "Wire",
+                "Authentication", "Base", "CAssets", "Config", "Control", "Crypto", "Datagrams", "Documents", "Fleet", "HelperJobs", "JSON",
+                "Memory", "Reactor", "ServerSettings", "Telemetry", "Text", "Transport", "Wire",
             ]),
         library(
             "Agent",
@@ -169,8 +171,8 @@ let package = Package(
         program(
             "CLI",
             [
-                "Authentication", "Base", "Config", "Crypto", "Documents", "Fleet", "HelperJobs", "Helpers", "JSON", "Memory", "NodeState", "Owners",
-                "Reactor", "Records", "ServerSettings", "Telemetry", "Text", "Transport", "Tunnels", "Wire",
+                "Authentication", "Base", "Config", "Crypto", "Documents", "Fleet", "HelperJobs", "Helpers", "JSON", "Memory", "NodeState",
+                "Owners", "Reactor", "Records", "ServerSettings", "Telemetry", "Text", "Transport", "Tunnels", "Wire",
             ]),
         program("DemoService", ["Base", "Memory", "Reactor", "Wire"]),
 
@@ -194,8 +196,8 @@ let package = Package(
         tests(
             "CLITests",
             [
-                "CLI", "Config", "Crypto", "Documents", "HelperJobs", "Helpers", "JSON", "Memory", "NodeState", "Reactor", "ServerSettings", "Telemetry",
-                "Text",
+                "CLI", "Config", "Crypto", "Documents", "HelperJobs", "Helpers", "JSON", "Memory", "NodeState", "Reactor", "ServerSettings",
+                "Telemetry", "Text",
             ]),
         .executableTarget(name: "PikoYAMLDump", dependencies: modules(["Config"]), path: "Tests/YAMLDump", swiftSettings: testSettings),
         tests("TelemetryTests", ["Base", "JSON", "Memory", "Telemetry"]),
@@ -205,8 +207,8 @@ let package = Package(
         tests(
             "SupervisorTests",
             [
-                "Authentication", "Base", "Config", "Control", "Documents", "Gossip", "HelperJobs", "JSON", "Memory", "NodeState", "Owners", "Reactor",
-                "Records", "ServerSettings", "Supervisor", "Telemetry", "TestKit",
+                "Authentication", "Base", "Config", "Control", "Documents", "Gossip", "HelperJobs", "JSON", "Memory", "NodeState", "Owners",
+                "Reactor", "Records", "ServerSettings", "Supervisor", "Telemetry", "TestKit",
             ]),
         tests(
             "WorkerTests",

@@ -9,7 +9,7 @@ import PikoJSON
 public struct ClaimPermission: Equatable, Sendable {
     public internal(set) var scope = ClaimScope()
     /// How many hosts and ports the token's subject may hold in the whole cluster.
-    public private(set) var countMax = 32
+    public internal(set) var countMax = 32
     /// The user's ID, or else a digest of `sub`, or of the token if it has none.
     public internal(set) var holder: UInt64 = 0
 

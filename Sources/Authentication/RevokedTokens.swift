@@ -8,8 +8,10 @@ public struct RevokedTokens: Sendable {
     private var tenants: [UInt64: [[UInt8]]] = [:]
 
     public init(_ entries: some Sequence<RevokedToken> = []) {
-        for entry in entries { tenants[entry.mark, default: []].append(Array(entry.tenant.utf8)) }
+        for entry in entries { insert(entry) }
     }
+
+    public mutating func insert(_ entry: RevokedToken) { tenants[entry.mark, default: []].append(Array(entry.tenant.utf8)) }
 
     public var isEmpty: Bool { tenants.isEmpty }
 

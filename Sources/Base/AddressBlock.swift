@@ -58,6 +58,8 @@ public struct AddressBlock: Equatable, Hashable, Sendable, CustomStringConvertib
         return Self.masked(other, prefix) == address
     }
 
+    public func contains(_ other: AddressBlock) -> Bool { prefix <= other.prefix && contains(other.address) }
+
     public var description: String {
         address.isIPv4 && prefix >= Self.mappedBits ? "\(address)/\(prefix - Self.mappedBits)" : "\(address)/\(prefix)"
     }

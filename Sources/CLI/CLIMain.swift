@@ -42,7 +42,7 @@ enum CLIMain {
             case .serverInvite: return try InviteCommand.run(invocation)
             case .serverInviteNode: text = try ClusterCommands.inviteNode(invocation)
             case .serverJoin: text = try JoinCommand.run(invocation)
-            case .serverApply: return try ClusterCommands.apply(invocation)
+            case .serverApply: return try ApplyCommand.run(invocation)
             case .serverRecordsKey: text = try ControlCommand.run("records-key", invocation, within: ControlCommand.changeTimeMax)
             case .serverNewKeys: text = try ClusterCommands.newKeys(invocation)
             case .serverRun:

@@ -16,8 +16,11 @@ enum ServerCheck {
         let config = try ConfigurationFile.load(ServerConfig.self, invocation, environment: environment)
         let tenants = try readTenants(config, invocation.expandsEnvironment ? environment : nil)
         let owners = OwnerFiles(folder: config.server.stateFolder(environment: environment)).owners
-        let overlaps = owners.book.held.mistakes(of: config)
+        let overlaps = OwnerMap.mistakes(of: config, beside: owners.book.held)
         guard overlaps.isEmpty else { throw CommandFailure(overlaps.map { ConfigError($0).description }.joined(separator: "\n")) }
+        try ConfigurationFile.reporting { () throws(ConfigError) in
+            try AppliedGuards.check(config, stateFolder: config.server.stateFolder(environment: environment))
+        }
         try checkFiles(config)
         try checkKeys(config)
         var text = "# The configuration is valid. The server would run with these settings:\n"
@@ -75,10 +78,10 @@ extension ServerCheck {
             throw CommandFailure(ConfigError("upstream.tenants_dir: \(error)").description)
         }
         let state = config.server.stateFolder(environment: ProgramEnvironment.variables)
-        let record = state.isEmpty ? nil : try? FileContents.readFile("\(state)/\(NameOwners.fileName)", bytesMax: 1 << 28)
-        var owners = NameOwners(record: record ?? [])
+        let record = state.isEmpty ? nil : try? FileContents.readFile("\(state)/\(TenantFileLedger.fileName)", bytesMax: 1 << 28)
+        var owners = TenantFileLedger(record: record ?? [])
         let refusals = owners.judge(tenants, broken: broken, config)
-        let held = OwnerFiles(folder: state).owners.heldNames(tenants: tenants.values + config.upstream.tenants, recorded: owners)
+        let held = OwnerFiles(folder: state).owners.heldNames(tenants: tenants.values + config.upstream.tenants, recorded: owners, config)
         for (name, var tenant) in tenants.sorted(by: { $0.key < $1.key }) {
             errors += owners.withhold({ held }, from: &tenant, in: name, config).map { ConfigError("\(folder)/\(name): \($0)").description }
             if let problem = whole.add(tenant, "\(folder)/\(name)", refused: refusals[name] ?? []).problem { errors.append(ConfigError(problem).description) }

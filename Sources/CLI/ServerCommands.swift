@@ -11,7 +11,7 @@ enum ServerCommands {
             DomainCommands.invite.listed(under: .access),
             ClusterCommands.inviteNode.listed(under: .setUp),
             JoinCommand.spec.listed(under: .setUp),
-            ClusterCommands.apply.listed(under: .operate),
+            ApplyCommand.spec.listed(under: .operate),
             ClusterCommands.newKeys.listed(under: .rare),
             ClusterCommands.recordsKey.listed(under: .rare),
             AdminKeyCommands.page.listed(under: .access),

@@ -41,6 +41,8 @@ public enum ControlField: UInt8, CaseIterable, Sendable {
     case api = 40
     /// `UserUpdate`s, in `users`.
     case users = 44
+    /// Lines of `GuardList`s, in `users`. A worker that knows this field also takes single revocations as `UserUpdate`s.
+    case guards = 45
 }
 
 /// The fields that a process has announced. Processes with protocol 6 or 7 announce none.

@@ -23,6 +23,8 @@ public enum FeatureUpdate: Equatable, Sendable {
     case leases([LeaseUpdate])
     /// Changes to the table of users, one a line.
     case users([String])
+    /// A part of the guards that apply beside the configuration's.
+    case guards([String])
     case login(LoginAnswer)
     case portLoan(PortLoan)
     /// Descriptor: a memory file of this size, which holds `CertificateUpdate`s.

@@ -56,7 +56,7 @@ package struct SettingValues: Equatable, Sendable {
         SettingValues(removing(Self.lists.map(\.path).filter { other.texts[$0] != nil }).texts.merging(other.texts) { $1 })
     }
 
-    static func isKey(_ key: String, in sections: [String]) -> Bool { sections.contains { key == $0 || key.hasPrefix($0 + ".") } }
+    package static func isKey(_ key: String, in sections: [String]) -> Bool { sections.contains { key == $0 || key.hasPrefix($0 + ".") } }
 
     static func element(of key: String) -> (list: String, index: Int, key: String)? {
         guard let list = lists.first(where: { key.hasPrefix($0.path + ".") })?.path else { return nil }

@@ -61,6 +61,32 @@ package struct SettingsBundle: Equatable, Sendable {
         ])
     }
 
+    /// The parts that merge by themselves: each key, each list of maps, and each certificate with its key.
+    package var fields: [String: JSONValue] {
+        let groups = Dictionary(grouping: values.texts.keys, by: Self.field(of:))
+        return groups.reduce(into: [:]) { fields, group in
+            let texts = Dictionary(uniqueKeysWithValues: group.value.map { ($0, values.texts[$0] ?? []) })
+            guard let part = try? SettingsBundle(SettingValues(texts), files: files) else { return }
+            let isPlain = part.files.isEmpty && group.value == [group.key]
+            fields[group.key] = isPlain ? JSONValue(strings: texts[group.key] ?? []) : part.json
+        }
+    }
+
+    package static func field(of key: String) -> String {
+        SettingValues.element(of: key)?.list ?? (key.hasSuffix(".key") ? key.dropLast("key".count) + "cert" : key)
+    }
+
+    package init(fields: [String: JSONValue]) throws(ConfigError) {
+        var texts = fields.compactMapValues { $0.array == nil ? nil : $0.allStrings }
+        var files: [String: [UInt8]] = [:]
+        for json in fields.values where json.array == nil {
+            let part = try SettingsBundle(json: json)
+            texts.merge(part.values.texts) { $1 }
+            files.merge(part.files) { $1 }
+        }
+        try self.init(SettingValues(texts), files: files)
+    }
+
     /// The files for a state folder, with the settings under that name.
     package func stateFiles(as name: String) -> [String: [UInt8]] { files.merging([name: values.yaml]) { $1 } }
 

@@ -93,7 +93,10 @@ package enum SharedKeys {
 
     /// Reads shared settings that came from elsewhere.
     package static func bundle(_ json: JSONValue?) throws(ConfigError) -> SettingsBundle {
-        let bundle = try SettingsBundle(json: json ?? .null)
+        try checked(SettingsBundle(json: json ?? .null))
+    }
+
+    package static func checked(_ bundle: SettingsBundle) throws(ConfigError) -> SettingsBundle {
         if let key = bundle.values.texts.keys.first(where: { !contains($0) }) { throw ConfigError("\(key): can't be a shared setting") }
         return bundle
     }

@@ -7,32 +7,26 @@ public import PikoServerSettings
 
 /// The rules of one configuration.
 public struct ClaimPolicy: ClaimRules {
-    private var hosts: HostOwners
+    private var hosts: OwnerMap
     private let hasFileTenants: Bool
     private var tenants: [String: (scope: ClaimScope, countMax: Int)] = [:]
     private let agentPorts: [ClosedRange<UInt16>]
     private let agentUDPPorts: [ClosedRange<UInt16>]
-    /// For each port, how many tenants have it, up to two. Empty if no tenant has ports.
-    private var portTenants: [UInt8] = []
 
-    /// `recorded` keeps the hosts of a tenant whose file is rejected.
-    package init(_ config: ServerConfig, recorded: NameOwners = NameOwners()) {
+    /// `recorded` keeps the hosts of a tenant whose file is rejected. `owners`: those of `config`, if the caller has them.
+    package init(_ config: ServerConfig, owners: OwnerMap? = nil, recorded: TenantFileLedger = TenantFileLedger()) {
         agentPorts = config.proxy.agentPorts
         agentUDPPorts = config.proxy.agentUDPPorts
         hasFileTenants = config.upstream.tenants.contains { $0.ownerID.isEmpty }
-        hosts = HostOwners(config, recorded: recorded)
-        for tenant in config.upstream.tenants {
-            let scope = tenant.claims.scope
-            tenants[tenant.id] = (scope, tenant.claims.countMax)
-            if portTenants.isEmpty, !scope.ports.isEmpty { portTenants = [UInt8](repeating: 0, count: 65_536) }
-            for port in Set(scope.ports.joined()) { portTenants[Int(port)] = min(2, portTenants[Int(port)] + 1) }
-        }
+        hosts = owners ?? OwnerMap(config)
+        recorded.complete(&hosts)
+        for tenant in config.upstream.tenants { tenants[tenant.id] = (tenant.claims.scope, tenant.claims.countMax) }
     }
 
     /// The same rules, with the users' names.
-    public func with(_ held: HeldNames) -> ClaimPolicy {
+    public func with(_ held: OwnerIndex) -> ClaimPolicy {
         var policy = self
-        policy.hosts.held = held
+        policy.hosts.recorded = held
         return policy
     }
 
@@ -46,22 +40,22 @@ public struct ClaimPolicy: ClaimRules {
         case .udpPort(let port):
             guard agentUDPPorts.contains(where: { $0.contains(port) }) else { return .notOffered }
         }
-        let needsTenant = hasFileTenants && hosts.held.user(ofEndpoint: endpoint) == nil
+        let needsTenant = hasFileTenants && hosts.owner(ofEndpoint: endpoint).user == nil
         guard tenant.isEmpty ? !needsTenant : tenants[tenant]?.scope.permits(name) == true else { return .tenant }
         if isNew, hosts.isSetAside(name, against: endpoint) { return .reserved }
         // A mistake in one tenant's file must not close another tenant's port, so an overlap only stops new claims.
-        if isNew, let port = name.number, !portTenants.isEmpty, portTenants[Int(port)] > 1 { return .sharedPort }
+        if isNew, name.isPort, hosts.grantees(of: name).compactMap(\.tenant).count > 1 { return .sharedPort }
         return nil
     }
 
     /// Why the host belongs to someone else by configuration, or nil.
     public func reservation(of host: String, against endpoint: String) -> ClaimRefusal.Reason? {
-        hosts.reservation(of: host, against: endpoint, of: Lease.tenant(of: endpoint))
+        hosts.reservation(of: host, against: endpoint)
     }
 
     public func ports(of endpoint: String) -> [ClosedRange<UInt16>] {
         let tenant = Lease.tenant(of: endpoint)
-        return tenant.isEmpty ? agentPorts + agentUDPPorts : tenants[tenant]?.scope.ports ?? []
+        return tenant.isEmpty ? agentPorts + agentUDPPorts : TenantClaims.merged(tenants[tenant]?.scope.ports ?? [])
     }
 
     public func countMax(of endpoint: String) -> Int { tenants[Lease.tenant(of: endpoint)]?.countMax ?? .max }

@@ -13,6 +13,7 @@ public struct OwnerBook {
     /// What a batch of records has touched.
     public struct Changes {
         public var users: Set<UInt64> = []
+        public var fleets: Set<String> = []
         public var revocations: Set<Revocation> = []
     }
 
@@ -23,7 +24,9 @@ public struct OwnerBook {
     }
 
     public private(set) var users: [UInt64: User] = [:]
-    public private(set) var held = HeldNames()
+    public private(set) var held = OwnerIndex()
+    /// The first words of devices' names.
+    public private(set) var fleets: Set<String> = []
     /// The last ending of each name.
     public private(set) var endings: [String: Ending] = [:]
     public private(set) var ended: Set<UInt64> = []
@@ -36,6 +39,8 @@ public struct OwnerBook {
     private var facts: [UInt64: [UserFact: [UInt8]]] = [:]
     /// The oldest user comes first, and has the name.
     private var byName: [String: [UInt64]] = [:]
+    /// For each user, the records that give others reach to it.
+    private var reachGrants: [UInt64: Set<RecordKey>] = [:]
     /// For each fleet, its enrolment tokens.
     private var enrolments: [String: Set<String>] = [:]
 
@@ -44,6 +49,10 @@ public struct OwnerBook {
     // MARK: Questions
 
     public func users(named name: String) -> [User] { (byName[name] ?? []).compactMap { users[$0] } }
+
+    public func userName(ofEndpoint endpoint: String) -> String? {
+        OwnerName.firstWord(of: endpoint).flatMap { byName[$0] == nil ? nil : $0 }
+    }
 
     public var sortedUsers: [User] { byName.keys.sorted().flatMap(users(named:)) }
 
@@ -59,18 +68,18 @@ public struct OwnerBook {
     /// Why none of the user's invites work, or nil. Version 0.3.0 let a user share a fleet's name, and such a user goes on.
     public func blocker(of user: User) -> String? {
         if byName[user.name]?.first != user.id { return "another node invited \(user.name) first; revoke the name, and invite again" }
-        guard held.fleets.contains(user.name), !user.hasOldInvites else { return nil }
+        guard fleets.contains(user.name), !user.hasOldInvites else { return nil }
         return "a fleet has devices named \(user.name)-*; revoke the user, and invite another name"
     }
 
     /// Why the user, or one of its names, does not work. `names` must have this book's `held`.
-    public func conflict(of user: User, _ names: HostOwners) -> String? {
+    public func conflict(of user: User, _ names: OwnerMap, _ named: OperatorEndpoints) -> String? {
         if let blocker = blocker(of: user) { return blocker }
-        if let service = names.operatorEndpoints.authServices[user.name]?.first {
+        if let service = named.authServices[user.name]?.first {
             return "\(user.name) may not serve \"\(service)\", which the server uses for forward_auth; rename the service"
         }
-        if held.fleets.contains(user.name) { return "\(user.name) can serve the names of a fleet's devices; revoke the user" }
-        for name in HeldNames.exactNames(in: user.scope) {
+        if fleets.contains(user.name) { return "\(user.name) can serve the names of a fleet's devices; revoke the user" }
+        for name in Owner.exactNames(in: user.scope) {
             if let rival = names.rival(of: user.name, for: name) { return "\(name.phrase) belongs to \(rival); take it from one of them" }
         }
         return nil
@@ -78,21 +87,53 @@ public struct OwnerBook {
 
     public func access(of user: User) -> UserAccess {
         var access = user.access
+        access.created = user.created
+        // A node that had not heard of this user may have suspended its own user of that name.
+        if users(named: user.name).contains(where: \.isSuspended) { access.standing = .suspended }
         if blocker(of: user) != nil { access.standing = .blocked }
-        access.hasFleet = held.fleets.contains(user.name)
+        access.hasFleet = fleets.contains(user.name)
         return access
     }
 
     /// Ends every user of the name. Others lose their reach to it, which would otherwise cover a later user's endpoints.
     public func ending(_ name: String, at time: UInt64) -> [RecordChange] {
         var changes = users(named: name).map { OwnerRecords.end($0, at: max(time, (endings[name]?.time ?? 0) + 1)) }
-        changes += users(named: name).filter { !$0.note.isEmpty }.map { .delete(UserFact.note.key(of: $0.id)) }
-        if changes.isEmpty || held.fleets.contains(name) { return changes }
+        changes += users(named: name).flatMap { remains(of: $0.id) }
+        if changes.isEmpty || fleets.contains(name) { return changes }
         for user in users.values {
-            let lost = user.reach.filter { HeldNames.firstWord(of: $0) == name }
+            let lost = user.reach.filter { Self.word(ofReach: $0) == name }
             changes += lost.map { .restrict(UserFact.grant(.reach, $0).key(of: user.id), nil) }
         }
         return changes
+    }
+
+    private static func word(ofReach item: String) -> String? { OwnerName.firstWord(of: Wildcard.prefix(of: item) ?? item) }
+
+    /// Drops the records under a user's ID. Its invites become revocations, which count towards no limit on records. Those of the old
+    /// kind stay, or nodes would import them again.
+    private func remains(of id: UInt64) -> [RecordChange] {
+        (facts[id] ?? [:]).flatMap { fact, value -> [RecordChange] in
+            guard case .invite(let invite) = fact else { return [.delete(fact.key(of: id))] }
+            if JSONValue(document: value)?["old"] != nil { return [] }
+            return [OwnerRecords.revoke(Revocation(.id, invite)), .delete(fact.key(of: id))]
+        }
+    }
+
+    /// What is left of an ended user, because the node that ended it ran version 0.4.0 or had not seen all its records.
+    public func leftovers(of id: UInt64) -> [RecordChange] {
+        guard ended.contains(id) else { return [] }
+        return remains(of: id) + (reachGrants[id] ?? []).map { .restrict($0, nil) }
+    }
+
+    /// Ties each new reach to the user whose endpoints it names, so that it ends with that user.
+    public func binding(_ changes: [RecordChange]) -> [RecordChange] {
+        changes.map { change in
+            guard case .set(let key, _, _) = change, key.kind == .userFact else { return change }
+            let words = key.name.parts(between: " ")
+            guard words.count == 3, case .grant(.reach, let item)? = UserFact(words[1], words[2]) else { return change }
+            guard let word = Self.word(ofReach: item), !fleets.contains(word), let target = users(named: word).first else { return change }
+            return .set(key, Array(target.idText.utf8))
+        }
     }
 
     // MARK: Following the records
@@ -101,9 +142,13 @@ public struct OwnerBook {
         var changes = Changes()
         for key in keys where OwnerRecords.kinds.contains(key.kind) { read(key, map[key], &changes) }
         for id in changes.users { rebuild(id, map[RecordKey(.user, String(id, radix: 16))], &changes) }
-        let fleets = Set(enrolments.filter { $0.value.contains { !isRevoked(Revocation(.id, $0)) } }.keys)
-        for name in fleets.symmetricDifference(held.fleets) { changes.users.formUnion(byName[name] ?? []) }
-        held.fleets = fleets
+        let active = Set(enrolments.filter { $0.value.contains { !isRevoked(Revocation(.id, $0)) } }.keys)
+        changes.fleets = active.symmetricDifference(fleets)
+        fleets = active
+        for name in changes.fleets {
+            changes.users.formUnion(byName[name] ?? [])
+            if active.contains(name) { held.insert(Owner(fleet: name)) } else { held.remove(.fleet(name)) }
+        }
         return changes
     }
 
@@ -119,8 +164,7 @@ public struct OwnerBook {
         }
         if key.kind == .revocation {
             guard let entry = Revocation(recordName: key.name) else { return }
-            revoked.insert(entry)
-            changes.revocations.insert(entry)
+            if revoked.insert(entry).inserted { changes.revocations.insert(entry) }
             return
         }
         let words = key.name.parts(between: " ") + ["", "", ""]
@@ -135,9 +179,18 @@ public struct OwnerBook {
         if fact == .endpointsMax {
             value = ((record?.restrictiveValues ?? []) + [value]).compactMap(\.self).min { Self.limit($0) < Self.limit($1) }
         }
+        if case .grant(.reach, _) = fact {
+            if let former = Self.target(of: facts[id]?[fact]) { reachGrants[former]?.remove(key) }
+            if let target = Self.target(of: value) {
+                reachGrants[target, default: []].insert(key)
+                changes.users.insert(target)
+            }
+        }
         facts[id, default: [:]][fact] = value
         if case .invite(let invite) = fact { invites[invite] = value == nil ? nil : id }
     }
+
+    private static func target(of reach: [UInt8]?) -> UInt64? { reach.flatMap { UInt64(String(decoding: $0, as: UTF8.self), radix: 16) } }
 
     private static func limit(_ value: [UInt8]) -> Int {
         min(max(Int(String(decoding: value, as: UTF8.self)) ?? 1, 1), UserChange.endpointLimits.upperBound)
@@ -146,18 +199,18 @@ public struct OwnerBook {
     private mutating func rebuild(_ id: UInt64, _ record: Record?, _ changes: inout Changes) {
         let json = (record?.value ?? record?.ending).flatMap(JSONValue.init(document:)) ?? .null
         let (name, time) = (users[id]?.name ?? json.text("name"), UInt64(clamping: json["time"]?.integer ?? 0))
-        if let owner = users(named: name).first { held.remove(user: name, owner.scope) }
+        held.remove(.user(name))
         users[id] = record?.value != nil && User.isValid(name: name) ? completed(User(id: id, name: name, created: time)) : nil
         let rivals = Set((byName[name] ?? []) + [id]).compactMap { users[$0] }.sorted { ($0.created, $0.id) < ($1.created, $1.id) }
         byName[name] = rivals.isEmpty ? nil : rivals.map(\.id)
         changes.users.formUnion(rivals.map(\.id))
-        if let owner = rivals.first { held.add(user: name, owner.scope, created: owner.created) }
+        if let owner = rivals.first { held.insert(Owner(user: name, owner.scope, created: owner.created)) }
         guard record?.isEnded == true else { return }
         ended.insert(id)
         if endings[name].map({ ($0.time, $0.user) < (time, id) }) ?? true { endings[name] = Ending(user: id, time: time) }
         for case .invite(let invite) in (facts[id] ?? [:]).keys {
-            revoked.insert(Revocation(.id, invite))
-            changes.revocations.insert(Revocation(.id, invite))
+            let entry = Revocation(.id, invite)
+            if revoked.insert(entry).inserted { changes.revocations.insert(entry) }
         }
     }
 

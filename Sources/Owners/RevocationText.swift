@@ -44,6 +44,15 @@ public struct RevocationText {
         (self.path, ownLines) = (path, groups[""] ?? [])
     }
 
+    /// How many lines `copies` may be appended for. Only a list with its entries at the left margin takes any.
+    public var room: Int {
+        let isBlockList = ownLines.allSatisfy { $0.isEmpty || $0.first == UInt8(ascii: "#") || $0.starts(with: "- ".utf8) }
+        let count = own.count + ended.count + copied.count
+        return count > 0 && (isBlockList || !copied.isEmpty) ? RevocationFile.countMax - count : 0
+    }
+
+    public static func copies(of entries: [Revocation]) -> [UInt8] { entries.flatMap { (line($0) + copyMark + "\n").utf8 } }
+
     /// Adds what the records revoke, and removes the copies of withdrawn lines. Returns whether that changed anything.
     /// `barsRollback`: version 0.3.0 must not start.
     public mutating func copy(from book: OwnerBook, barsRollback: Bool = false) -> Bool {

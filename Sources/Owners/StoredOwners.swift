@@ -27,17 +27,18 @@ public struct StoredOwners {
                 var tenant = try? TenantFile.decode(root, tenant: json.text("name"), fileName: "", home: HomeFolder())
             else { return nil }
             tenant.ownerID = record.key.name
+            tenant.created = Int(json.number("created"))
             return (json.number("created"), tenant)
         }
         tenants = found.sorted { ($0.created, $0.config.ownerID) < ($1.created, $1.config.ownerID) }.map(\.config)
     }
 
     /// What a tenant's file must not take. `valid`: the tenants of files. One whose file is broken keeps its claims.
-    package func heldNames(tenants valid: [TenantConfig], recorded: NameOwners) -> HeldNames {
+    package func heldNames(tenants valid: [TenantConfig], recorded: TenantFileLedger, _ config: ServerConfig) -> OwnerMap {
         let scopes = Dictionary((tenants + valid).map { ($0.id, $0.claims.scope) }) { _, last in last }
-        return book.held.adding(
+        return OwnerMap(server: config).with(book.held).adding(
             leases.filter { lease in
-                let isKept = recorded.file(ofTenant: lease.tenant) != nil || book.held.user(ofEndpoint: lease.endpoint.text) != nil
+                let isKept = recorded.file(ofTenant: lease.tenant) != nil || book.userName(ofEndpoint: lease.endpoint.text) != nil
                 return scopes[lease.tenant]?.permits(lease.name) ?? isKept
             })
     }
@@ -45,16 +46,17 @@ public struct StoredOwners {
     /// Whether a new user of this name would get the traffic of someone else's claim. A user of version 0.3.0 holds claims by its `sub`.
     public func hasClaim(against name: String) -> Bool {
         let own = TokenDigest.subject(Array(name.utf8))
-        return leases.contains { HeldNames.firstWord(of: $0.endpoint.text) == name && $0.holder != own && !book.ended.contains($0.holder) }
+        return leases.contains { OwnerName.firstWord(of: $0.endpoint.text) == name && $0.holder != own && !book.ended.contains($0.holder) }
     }
 
     /// What a server with this configuration would show as blocked.
     public func conflicts(with config: ServerConfig) -> [String] {
         var whole = TenantSet(config)
         var found = tenants.compactMap { tenant in whole.add(tenant, "the stored tenant \(tenant.id) is blocked")?.message }
-        var names = HostOwners(whole.config)
-        names.held = book.held
-        found += book.sortedUsers.compactMap { user in book.conflict(of: user, names).map { "user \(user.name): \($0)" } }
+        let names = whole.owners.with(book.held)
+        let named = OperatorEndpoints(config)
+        found += names.contestedHosts
+        found += book.sortedUsers.compactMap { user in book.conflict(of: user, names, named).map { "user \(user.name): \($0)" } }
         let policy = ClaimPolicy(whole.config).with(book.held)
         for lease in leases {
             guard let reason = policy.objection(to: lease.name, of: lease.endpoint.text, isNew: false) else { continue }
@@ -65,12 +67,12 @@ public struct StoredOwners {
     }
 }
 
-extension HeldNames {
+extension OwnerMap {
     /// The same names, and the hosts of these leases.
-    public func adding(_ leases: some Sequence<Lease>) -> HeldNames {
+    public func adding(_ leases: some Sequence<Lease>) -> OwnerMap {
         var held = self
         for lease in leases where !lease.isReleased {
-            if case .host(let host) = lease.name { held.add(claim: host, of: lease.endpoint.text, tenant: lease.tenant) }
+            if case .host(let host) = lease.name { held.claimed.setClaim(of: host, to: lease.endpoint.text) }
         }
         return held
     }

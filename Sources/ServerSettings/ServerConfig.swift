@@ -340,7 +340,7 @@ public struct ServerConfig: Configuration {
         try upstream.auth.validate("upstream.auth")
         try admin.auth.validate("admin.auth")
         try TenantConfig.validate(upstream.tenants, "upstream.tenants")
-        try HostOwners.validate(self)
+        try RouteCheck.validate(self)
         try RulesConfig.validate(self)
         if upstream.tenantLimits.hasZero {
             throw ConfigError("upstream.tenant_defaults.limits: a limit of 0 would stop all tenants; remove it")

@@ -57,6 +57,7 @@ final class Node {
     private lazy var editor: SettingsEditor = .init(parts, lifecycle: lifecycle) { [unowned self] in reloader }
     private lazy var sharedSettings: SharedSettings = .init(parts, editor: editor) { [unowned self] in releaseTraffic() }
     private lazy var fleet = FleetFeature(parts, registry: registry, oldNodes: oldNodes, counters: counters, cluster: currentCluster)
+    private lazy var guards = GuardTable(parts, lifecycle: lifecycle, processes: processes, shared: sharedSettings, tenants: tenants)
     /// They get each event in this order, and stop in reverse.
     private lazy var features: [any NodeFeature] = [
         RecordsFeature(parts, lifecycle: lifecycle, cluster: currentCluster) { [unowned self] in
@@ -73,7 +74,7 @@ final class Node {
         },
         LoginService(parts, lifecycle: lifecycle, counters: counters, helper: keySets.helper),
         BackupSource(parts, lifecycle: lifecycle),
-        tenants,
+        tenants, guards,
         commands,
     ]
     private(set) lazy var tenants = TenantStore(
@@ -105,6 +106,9 @@ final class Node {
             records: parts.records, lifecycle: lifecycle, registry: registry, store: self.tenants, owners: owners, usage: usage)
         let sources: [any OperationSource] = [
             UserOperations(store: owners),
+            RuleOperations(records: parts.records, lifecycle: lifecycle, registry: registry, guards: guards, shared: sharedSettings),
+            ExplainOperation(registry: registry, inquiries: inquiries),
+            ApplyOperations(parts: parts, editor: editor, shared: sharedSettings),
             tenants,
             RevocationOperations(store: owners, hasTenant: tenants.exists, findAgent: fleet.findAgent),
             NodeOperations(
@@ -176,6 +180,7 @@ final class Node {
         pool.configureLimits(setup.config)
         configurator.changed = { [unowned self] in for feature in features { feature.configurationChanged() } }
         leases.disconnect = { [unowned self] in disconnects.carryOut($0.text, from: registry.nodeID) }
+        tenants.tenantEnded = { [unowned self] in leases.tenantEnded($0, hasSuccessor: $1) }
         keySets.changed = { [unowned self] in if !lifecycle.isFrozen { keys.refresh() } }
         lifecycle.startWorker = { [unowned pool] in pool.start($0, $1, $2, backend: $3.config.server.ioBackend.rawValue) }
         lifecycle.perform = { [unowned self] in perform($0) }

@@ -12,6 +12,13 @@ public struct Glob: Sendable {
 
     public var isExact: Bool { parts.count == 1 }
 
+    /// Whether some name matches both.
+    public func overlaps(_ other: Glob) -> Bool {
+        if isExact || other.isExact { return covers(other) || other.covers(self) }
+        let ends = zip(parts[parts.count - 1].reversed(), other.parts[other.parts.count - 1].reversed())
+        return zip(parts[0], other.parts[0]).allSatisfy(==) && ends.allSatisfy(==)
+    }
+
     public func matches(_ name: ArraySlice<UInt8>) -> Bool {
         guard !isExact else { return name.elementsEqual(text) }
         guard name.starts(with: parts[0]) else { return false }

@@ -1,6 +1,7 @@
 // One worker: makes its parts, tells each which others it works with, and hands on what comes from other processes. What a part does
 // stands in its own file; ARCHITECTURE.md has a picture of them.
 
+import PikoAuthentication
 import PikoBase
 import PikoConfig
 import PikoControl
@@ -141,9 +142,9 @@ final class Worker {
         hosts.prepare(tenant: id, config?.routes ?? [])
     }
 
-    /// Puts the prepared configuration into effect, starting with the next request. Open connections stay.
+    /// Puts the prepared configuration into effect, starting with the next request. Open connections stay if it permits them.
     func apply(_ generation: UInt32) {
-        defer { udp.configurationChanged() }
+        defer { accessChanged() }
         succession.generation = generation
         hosts.apply()
         disconnector.end(tenants: authentications.apply())
@@ -171,14 +172,23 @@ final class Worker {
         ports.admin.hopProof = hopProof
     }
 
+    private func accessChanged() {
+        disconnector.recheck(ports.proxy)
+        udp.configurationChanged()
+    }
+
     /// Passes the supervisor's message to its feature.
     func receive(_ update: FeatureUpdate, _ descriptors: inout DescriptorList) {
         switch update {
         case .leases(let changes):
-            for change in changes { leases.apply(change) }
+            for change in changes { leases.apply(change, &hosts.places.map.claimed) }
             udp.leasesChanged()
         case .portLoan(let loan): udp.receive(loan, &descriptors)
-        case .users(let lines): disconnector.recheck(invites: authentications.told(users: lines))
+        case .users(let lines):
+            let updates = lines.compactMap(UserUpdate.init)
+            disconnector.recheck(invites: authentications.told(users: updates))
+            if updates.contains(where: { if case .revoked = $0 { true } else { false } }) { disconnector.endRevoked() }
+        case .guards(let lines): if authentications.visitors.told(guards: lines) { accessChanged() }
         case .login(let answer): authentications.visitors.questions.answered(answer)
         case .certificates(let bytes): tls.automatic.take(descriptors.take(.file), bytes)
         case .fleetOrder, .pingDevice, .proofSpent: fleet.receive(update)

@@ -53,6 +53,26 @@ private struct Side {
 }
 
 @Suite struct OwnerBookTests {
+    @Test func anEndedUserLeavesNoRecordAndNoConcurrentGrant() throws {
+        var left = Side(name: "a")
+        var right = Side(name: "b")
+        try left.invite("bob", id: 1)
+        let count = left.map.count
+        try left.invite("ada", id: 2)
+        try left.change("ada") { $0.hosts = ["shop.test"] }
+        right.take(left.map.all)
+        try left.write(left.book.ending("ada", at: 5))
+        #expect(left.map.count == count && left.book.isRevoked(Revocation(.id, "ada-2")))
+
+        var grant = UserChange()
+        grant.reach = ["ada*"]
+        try right.write(right.book.binding(grant.records(for: #require(right["bob"]))))
+        try right.change("ada") { $0.note = "late" }
+        left.take(right.map.all)
+        try left.write(left.book.leftovers(of: 2))
+        #expect(left.map.count == count && left["bob"]?.reach == [])
+    }
+
     @Test func bothSidesOfAPartitionAgreeInAnyOrder() throws {
         var (left, right) = (Side(name: "left"), Side(name: "right"))
         for (id, name) in ["bob", "eve"].enumerated() { try left.invite(name, id: UInt64(id + 1)) }
@@ -73,7 +93,8 @@ private struct Side {
             #expect(node.book.users == OwnerBook(node.map).users)
             #expect(node["bob"]?.reach == ["pump-*"] && node["bob"]?.endpointsMax == 2 && node["bob"]?.isSuspended == true)
             #expect(node.book.users(named: "ada").map { node.book.access(of: $0).standing } == [.active, .blocked] && node["ada"]?.id == 3)
-            #expect(node.book.held.user(of: .host("shop.test")) == "bob" && node.book.held.users == ["ada", "bob"])
+            #expect(OwnerMap(ServerConfig()).with(node.book.held).grantee(of: .host("shop.test")) == .user("bob"))
+            #expect(node.book.held.contains(.user("ada")) && node.book.held.contains(.user("bob")))
             #expect(Set(node.book.revoked.map(\.value)) == ["eve-2", "eve-late"])
         }
     }

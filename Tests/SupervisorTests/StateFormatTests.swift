@@ -32,10 +32,10 @@ struct StateFormatTests {
         var book = LeaseBook()
         for lease in read.leases { book.merge(lease, now: 1_800_000_000_000) }
         #expect(read.damaged == 0 && LeaseFile.body(of: book.records.values) == Array(Self.lease.utf8))
-        var (page, owners) = (InventoryPage(), NameOwners())
+        var (page, owners) = (InventoryPage(), TenantFileLedger())
         let (damaged, isComplete) = (
             page.merge(stored: StateFormat.devices(0).framing([])), owners.merge(record: StateFormat.tenantNames.framing([]))
         )
-        #expect(damaged == 0 && page.entries.isEmpty && isComplete && owners == NameOwners())
+        #expect(damaged == 0 && page.entries.isEmpty && isComplete && owners == TenantFileLedger())
     }
 }

@@ -56,7 +56,10 @@ def operations(api):
         body = {"note": "new"} if method in ("PUT", "PATCH") else None
         if (method, path) == ("POST", "revocations"):
             body = {"jti": "x", "tenant": "*"}
-        yield method, path.format(name="mine"), body
+        if (method, path) == ("POST", "rules"):
+            body = {"match": "mine", "require_token": True}
+        query = "?url=https://mine.localhost/" if path == "explain" else ""
+        yield method, path.format(name="mine") + query, body
 
 
 def stored(api):

@@ -30,6 +30,8 @@ public struct UserAccess: Equatable, Sendable {
     public var withheld: [String] = []
     /// Whether devices with this name exist already, so that more may enrol.
     public var hasFleet = false
+    /// In seconds since 1970.
+    public var created: UInt64 = 0
 
     public init(id: UInt64, name: String) { (self.id, self.name) = (id, name) }
 
@@ -53,6 +55,10 @@ public enum UserUpdate: Equatable, Sendable {
     case gone(UInt64)
     /// True while the node can't know which invites of version 0.3.0 are revoked.
     case holdsOldInvites(Bool)
+    /// The first word of devices' names.
+    case fleet(String, isPresent: Bool)
+    /// One more revoked token.
+    case revoked(RevokedToken)
 
     /// One line of JSON.
     public var text: String {
@@ -62,6 +68,9 @@ public enum UserUpdate: Equatable, Sendable {
         case .gone(let id): JSONValue(fields: ["gone": .string(Self.text(id))]).documentText
         case .holdsOldInvites(let holds): JSONValue(fields: ["holds_old": .bool(holds)]).documentText
         case .user(let user): Self.json(user).documentText
+        case .fleet(let word, let isPresent): JSONValue(fields: ["fleet": .string(word), "present": .bool(isPresent)]).documentText
+        case .revoked(let token):
+            JSONValue(fields: ["revoked": .string(Self.text(token.mark)), "tenant": .string(token.tenant)]).documentText
         }
     }
 
@@ -75,6 +84,7 @@ public enum UserUpdate: Equatable, Sendable {
             "standing": .string(user.standing.rawValue), "hosts": list(user.scope.hosts), "ports": list(user.scope.portTexts),
             "replaces_hosts": flag(user.replacesHosts), "replaces_ports": flag(user.replacesPorts), "reach": list(user.reach),
             "max_endpoints": user.endpointsMax.map(JSONValue.count), "withheld": list(user.withheld), "fleet": flag(user.hasFleet),
+            "created": user.created == 0 ? nil : .count(user.created),
         ])
     }
 
@@ -85,6 +95,8 @@ public enum UserUpdate: Equatable, Sendable {
         case ("begin", _): self = .begin
         case ("end", _): self = .end
         case ("holds_old", _): self = .holdsOldInvites(first.value != .bool(false))
+        case ("fleet", _): self = .fleet(json.text("fleet"), isPresent: json["present"] == .bool(true))
+        case ("revoked", let mark?): self = .revoked(RevokedToken(mark: mark, tenant: json.text("tenant")))
         case ("gone", let id?): self = .gone(id)
         case ("user", let id?):
             var user = UserAccess(id: id, name: json.text("name"))
@@ -94,6 +106,7 @@ public enum UserUpdate: Equatable, Sendable {
             (user.replacesHosts, user.replacesPorts) = (json["replaces_hosts"] != nil, json["replaces_ports"] != nil)
             (user.reach, user.withheld, user.hasFleet) = (list("reach"), list("withheld"), json["fleet"] != nil)
             user.endpointsMax = json["max_endpoints"]?.integer.map { UInt32(clamping: $0) }
+            user.created = UInt64(json.number("created"))
             self = .user(user)
         default: return nil
         }

@@ -15,12 +15,25 @@ public struct UserTable: Sendable {
 
     public init() {}
 
+    /// The users that the update would replace or remove.
+    public func users(touchedBy update: UserUpdate) -> [UserAccess] {
+        let ids: [UInt64] =
+            switch update {
+            case .user(let user): [user.id]
+            case .gone(let id): [id]
+            case .end: Array(unconfirmed)
+            case .begin, .holdsOldInvites, .fleet, .revoked: []
+            }
+        return ids.compactMap { users[$0]?.access }
+    }
+
     /// Returns the invites whose permissions may have changed.
     public mutating func apply(_ update: UserUpdate) -> [UInt64] {
         switch update {
         case .begin: unconfirmed = Set(users.keys)
         case .end: return unconfirmed.flatMap { remove($0) }
         case .holdsOldInvites(let holds): holdsOldInvites = holds
+        case .fleet, .revoked: break
         case .gone(let id): return remove(id)
         case .user(let user):
             unconfirmed.remove(user.id)
@@ -41,6 +54,8 @@ public struct UserTable: Sendable {
         }
         return invites
     }
+
+    public func access(ofUser id: UInt64) -> UserAccess? { users[id]?.access }
 
     /// The user of a token that belongs to no tenant.
     public func access(of token: TokenMarks) -> UserAccess? {
@@ -74,6 +89,8 @@ public struct UserTable: Sendable {
                 hosts: user.scope.hosts + own.hosts.filter { !user.replacesHosts && !user.scope.hosts.contains($0) },
                 ports: user.scope.portTexts + own.portTexts.filter { !user.replacesPorts && !user.scope.portTexts.contains($0) })
             permission.claims.holder = user.id
+            // Each endpoint may have a host and a port.
+            permission.claims.countMax = max(permission.claims.countMax, 2 * Int(user.endpointsMax ?? usual))
             permission.endpoints = permission.endpoints.without(user.withheld)
         } else {
             permission.endpoints = user.reachable ?? permission.endpoints

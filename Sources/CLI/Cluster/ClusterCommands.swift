@@ -8,7 +8,7 @@ internal import PikoNodeState
 internal import PikoReactor
 internal import PikoServerSettings
 
-/// `piko server invite-node`, `apply`, `new-keys` and `records-key`. Each asks the server on this machine.
+/// `piko server invite-node`,  `new-keys` and `records-key`. Each asks the server on this machine.
 enum ClusterCommands {
     static let address = FlagSpec(
         name: "address", placeholder: "IP[:PORT]", help: "Where other nodes reach this machine. Piko picks an address if you don't.")
@@ -23,15 +23,6 @@ enum ClusterCommands {
         flags: [address, FlagSpec(name: "ttl", placeholder: "DURATION", defaultText: "1h", help: "How long the token works, up to 1h.")]
             + ServerCommands.controlFlags,
         examples: [ExampleSpec("piko server invite-node --address 10.0.0.1", "Let nodes talk over a private network:")])
-
-    static let apply = CommandSpec(
-        name: "apply", summary: "Change routes, rules and other settings on all nodes.",
-        details: """
-            Each key in FILE replaces that shared setting, and null removes it. Files that the keys name are sent along. Nothing \
-            changes unless every reachable node accepts the result. The exit status is 1 if a node does not use it.
-            """,
-        command: .serverApply, arguments: [ArgumentSpec(name: "FILE", help: "Settings, written as in a server's configuration file.")],
-        flags: ServerCommands.controlFlags, examples: [ExampleSpec("piko server apply shared.yaml", "Run it on any node:")])
 
     static let newKeys = CommandSpec(
         name: "new-keys", summary: "Lock out a machine that you no longer trust.",
@@ -54,7 +45,7 @@ enum ClusterCommands {
 
     static func value(_ flag: String, _ invocation: Invocation) -> String? { invocation.flags.last { $0.name == flag }?.value }
 
-    private static func ask(_ command: String, _ invocation: Invocation, _ request: JSONValue) throws(CommandFailure) -> JSONValue {
+    static func ask(_ command: String, _ invocation: Invocation, _ request: JSONValue) throws(CommandFailure) -> JSONValue {
         let config = try ControlCommand.target(of: invocation)
         return try ControlCommand.answer(command, config, request.allMembers, within: ControlCommand.changeTimeMax)
     }
@@ -78,42 +69,6 @@ enum ClusterCommands {
     private static func shellWord(_ text: String) -> String {
         if text.allSatisfy({ $0.isLetter || $0.isNumber || "-_./:".contains($0) }) { return text }
         return "'" + text.map { $0 == "'" ? "'\\''" : String($0) }.joined() + "'"
-    }
-
-    static func apply(_ invocation: Invocation) throws(CommandFailure) -> Int32 {
-        let (request, local) = try ConfigurationFile.reporting { () throws(ConfigError) in try readPatch(invocation) }
-        let answer = try ask("apply", invocation, request)
-        let nodes = (answer["nodes"]?.allMembers ?? []).map { (name: $0.name, complaint: $0.value.string ?? "") }
-        var lines = nodes.map { "\($0.name): \($0.complaint.isEmpty ? "applied" : $0.complaint)" }
-        lines += (answer["unreachable"]?.allStrings ?? []).map { "\($0): unreachable; it gets the settings when it returns" }
-        let skipped = local + (answer["skipped"]?.allStrings ?? [])
-        if !skipped.isEmpty { lines.append("Not applied, because each machine has its own: \(skipped.joined(separator: ", "))") }
-        let isPrinted = Output.print(lines.map { VisibleText.escaping($0) + "\n" }.joined())
-        if let failure = answer["failure"]?.string { throw CommandFailure("piko: \(failure)") }
-        return isPrinted && nodes.allSatisfy(\.complaint.isEmpty) ? 0 : 1
-    }
-
-    private static func readPatch(_ invocation: Invocation) throws(ConfigError) -> (request: JSONValue, local: [String]) {
-        let (path, environment) = (invocation.arguments[0], ProgramEnvironment.variables)
-        let file: ConfigFile
-        do throws(SystemError) {
-            file = ConfigFile(name: path, bytes: try FileContents.read(path, bytesMax: ConfigFile.bytesMax))
-        } catch {
-            throw ConfigError("\(error)")
-        }
-        var bare = invocation
-        bare.flags.removeAll { $0.name == "server.control-socket" }
-        let expanded = invocation.expandsEnvironment ? try EnvironmentExpansion.expand(file.normalised, environment: environment) : file
-        let nulls = SettingValues.nulls(in: expanded)
-        let values = try SettingValues(bare, file: file, environment: environment).removing(nulls)
-        let bundle = try SettingsBundle(values.filter(SharedKeys.contains), read: FileContents.read)
-        let localNulls = nulls.filter { !SharedKeys.overlaps($0) }
-        if bundle.values.texts.isEmpty, nulls == localNulls {
-            throw ConfigError("\(path): has no setting that nodes share; docs/running-a-cluster.md lists them")
-        }
-        try SharedKeys.checkSize(bundle)
-        let request = JSONValue(fields: ["settings": bundle.json, "remove": JSONValue(strings: nulls)])
-        return (request, values.keys.filter { !SharedKeys.contains($0) } + localNulls)
     }
 
     static func newKeys(_ invocation: Invocation) throws(CommandFailure) -> String {

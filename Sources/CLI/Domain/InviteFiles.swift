@@ -22,7 +22,7 @@ struct InviteFiles {
         try files.locking { () throws(CommandFailure) in
             let owners = files.owners
             let held = owners.book.held
-            guard !terms.reserves(name) && !held.fleets.contains(name) && !owners.hasClaim(against: name) || held.users.contains(name)
+            guard !terms.reserves(name) && !held.contains(.fleet(name)) && !owners.hasClaim(against: name) || held.contains(.user(name))
             else {
                 throw CommandFailure("piko: \(name) is in use by a route, a rule, a fleet, a claim or forward_auth; choose another name")
             }

@@ -52,6 +52,8 @@ struct ManageCommand {
         command.chosenFormat = try command.value("output")
         if invocation.arguments.first?.isEmpty == true { throw CommandFailure("piko: NAME is empty") }
         switch invocation.path.dropLast().last {
+        case _ where command.verb == "explain": return try RuleCommands.explain(command)
+        case "rules": return try RuleCommands.run(command)
         case "users": return try UserCommands.run(command)
         case "tenants": return try TenantCommands.run(command)
         default: return try AdminKeyCommands.run(command)
@@ -83,8 +85,8 @@ struct ManageCommand {
     }
 
     /// The request that its fields' flags give. It gets the checks that the server would make.
-    func request<Request: RequestDocument>(_ type: Request.Type) throws(CommandFailure) -> Request {
-        var members: [JSONMember] = []
+    func request<Request: RequestDocument>(_ type: Request.Type, with arguments: [JSONMember] = []) throws(CommandFailure) -> Request {
+        var members = arguments
         for field in type.fields {
             guard let flag = Self.flag(of: field), var given = flag.isList ? list(flag.name) : text(flag.name) else { continue }
             if field.type == Int.self, let number: Int = try value(flag.name) { given = number.json }

@@ -42,6 +42,11 @@ enum UserCommands {
                 "resume", "End a user's suspension.", "The user's invites work again.", arguments: user,
                 ExampleSpec("piko users resume ada", "Let ada back in:")),
             ManageCommand.spec(
+                "reset", "Replace all of a user's credentials.",
+                "Ends its invites, closes its connections, and prints a new piko login command. Its grants, claims and guards stay.",
+                arguments: user, flags: [ManageCommand.expires("invite", "8760h")],
+                ExampleSpec("piko users reset ada", "After her laptop was stolen:")),
+            ManageCommand.spec(
                 "revoke", "End a user's access for good.",
                 "Ends its invites, closes its connections, and frees its hosts and ports. As root, it also removes an SSH key here.",
                 arguments: user, ExampleSpec("piko users revoke ada", "Revoke ada:")),
@@ -61,22 +66,40 @@ enum UserCommands {
             Output.complain("piko: users change needs one of \(settings.map { "--" + $0.name }.joined(separator: ", "))\n")
             return 2
         case "suspend", "resume": return try suspend(command, path)
+        case "reset": return try reset(command, path)
         case "revoke": return try revoke(command, path)
         default: return command.print(try client.call(.get, path))
         }
     }
 
     private static func revoke(_ command: ManageCommand, _ path: String) throws(CommandFailure) -> Int32 {
-        let (client, name, mark) = (command.client, command.name, command.name + InviteOrder.sshMark)
-        let status = command.print(try client.call(.delete, path), saying: "Revoked \(name).")
+        let status = command.print(try command.client.call(.delete, path), saying: "Revoked \(command.name).")
+        if try leavesSSHKey(command) {
+            let name = command.name
+            Output.complain("\(name) had an SSH key. To remove it, run piko server invite --revoke \(name) as root on its node.\n")
+        }
+        return status
+    }
+
+    private static func reset(_ command: ManageCommand, _ path: String) throws(CommandFailure) -> Int32 {
+        let answer = try command.client.call(.post, path + "/reset", command.lifetime().json)
+        let explanation = "All earlier invites of \(command.name) have ended. Send \(command.name) this command privately:"
+        let status = command.print(secret: InviteDocument(answer).command, of: answer, explanation)
+        if try leavesSSHKey(command) { Output.complain("\(command.name) had an SSH key, which no longer shares anything.\n") }
+        return status
+    }
+
+    /// Removes the SSH keys of ended invites, if it runs as root on their node. Returns whether one may be left.
+    private static func leavesSSHKey(_ command: ManageCommand) throws(CommandFailure) -> Bool {
+        let client = command.client
+        let mark = command.name + InviteOrder.sshMark
         let revoked = try client.list("revocations", [("search", mark)]).map { RevocationDocument($0) }
         let ids = revoked.filter { $0.tenant == nil }.compactMap(\.id).filter { $0.hasPrefix(mark) }
         if client.isLocal, ProgramEnvironment.userIdentifier == 0, try SSHAccess.remove(ids: ids) {
             Output.complain("The SSH key is removed.\n")
-        } else if !ids.isEmpty {
-            Output.complain("\(name) had an SSH key. To remove it, run piko server invite --revoke \(name) as root on its node.\n")
+            return false
         }
-        return status
+        return !ids.isEmpty
     }
 
     /// Suspends or resumes a user or a tenant.

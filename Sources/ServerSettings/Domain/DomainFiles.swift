@@ -92,7 +92,8 @@ public struct InviteTerms: Equatable, Sendable {
         self.controlSocket = absolute(controlSocket)
         // The command reads at most 64 KiB.
         let used = OperatorEndpoints(config)
-        let names = Set(used.authServices.keys).union(used.uses.keys.sorted().prefix(1_024)).filter { $0.utf8.count <= 32 }
+        let words = Set(used.gifts.keys.compactMap(\.user) + used.guards.keys).filter { !$0.isEmpty }
+        let names = Set(used.authServices.keys).union(words.sorted().prefix(1_024)).filter { $0.utf8.count <= 32 }
         reservedNames = names.sorted().joined(separator: " ")
     }
 

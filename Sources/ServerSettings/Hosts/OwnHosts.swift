@@ -9,18 +9,41 @@ public struct OwnHosts: Sendable {
     /// The setting that gives each name.
     private var keys: [String: String] = [:]
 
+    /// `server.domain`, or empty.
+    let domain: String
+    /// The host of `proxy.public_url`.
+    let usual: PublicHost
+    let agentHost: String
+    /// The names that clients may use with any endpoint.
+    private let clientHosts: [String]
+
     public init(_ config: ServerConfig) {
-        let domain = config.server.domain
+        domain = config.server.domain
+        usual = PublicHost(url: config.proxy.publicURL)
+        agentHost = config.agentHost
+        clientHosts = [usual.name, config.proxy.nodeTLS.serverName, config.proxy.advertiseAddress.host].map { $0.lowercased() }
         let named = [
             (domain.isEmpty ? "" : "\(ServerDomain.clientLabel).\(domain)", "server.domain"),
             (config.admin.advertiseAddress.host, "admin.advertise_addr"),
             (config.upstream.advertiseAddress.host, "upstream.advertise_addr"),
             (config.proxy.advertiseAddress.host, "proxy.advertise_addr"),
-            (PublicHost(url: config.proxy.publicURL).name, "proxy.public_url"),
+            (usual.name, "proxy.public_url"),
             (config.proxy.nodeTLS.serverName, "proxy.tls.client.server_name"), (config.upstream.host, "upstream.host"),
             (config.rules.hostName, "login.host"),
         ]
         for (text, key) in named { if let host = DomainName.normalised(text) { keys[host] = key } }
+    }
+
+    public var hasDomain: Bool { !domain.isEmpty }
+
+    /// Whether the domain is one in which all owners have hosts.
+    func isForAllOwners(domain name: String) -> Bool { !name.isEmpty && (name == domain || name == usual.domain) }
+
+    /// Whether the host reaches endpoints without a route. Only one label may precede a domain: a deeper name may have been a removed
+    /// tenant's. A name without a dot can't be anybody's site.
+    func isForClients(_ host: String) -> Bool {
+        let parent = DomainName.parent(host)
+        return parent.isEmpty || clientHosts.contains(host) || isForAllOwners(domain: host) || isForAllOwners(domain: parent)
     }
 
     public var names: Set<String> { Set(keys.keys) }

@@ -4,14 +4,15 @@
 public struct PublicHost: Sendable {
     /// In lower case, without a port or a final dot. Empty if there is no URL.
     public let name: String
+    /// What follows the label with the "*"; nil if there is no "*".
+    public let domain: String?
 
     public init(url: String) {
         let host = (url.split(separator: "/").dropFirst().first ?? "").prefix { $0 != ":" }.lowercased()
         name = host.hasSuffix(".") ? String(host.dropLast()) : host
+        let labels = name.drop { $0 != "*" }
+        domain = labels.isEmpty ? nil : String(labels.drop { $0 != "." }.dropFirst())
     }
-
-    /// What follows the label with the "*"; nil if there is no "*".
-    public var domain: String? { name.firstIndex(of: "*").map { String(name[$0...].drop { $0 != "." }.dropFirst()) } }
 
     /// Whether the "*" is in the first label, which is the one that names an endpoint.
     public var startsWithEndpoint: Bool { name.prefix { $0 != "." }.contains("*") }

@@ -8,7 +8,7 @@ extension ServerConfig {
         tolerated = errors
         closeTenants(errors.filter { !$0.tenant.isEmpty })
         RulesConfig.closeEmptyLists(&self)
-        _ = HostOwners.removeOwnHosts(from: &self)
+        _ = RouteCheck.removeOwnHosts(from: &self)
         let before = self
         defer { noteClosed(since: before) }
         let guards = errors.filter(\.isEmptyGuard)

@@ -23,6 +23,19 @@ public struct TenantClaims: Equatable, Sendable {
         Setting("max", \.countMax, check: Rule.within(0...16_384), "How many hosts and ports the tenant may hold in the whole cluster."),
     ]
 
+    /// The same ports in ascending ranges that don't overlap, so that no list costs more than all ports do.
+    public static func merged(_ ranges: [ClosedRange<UInt16>]) -> [ClosedRange<UInt16>] {
+        var merged: [ClosedRange<UInt16>] = []
+        for range in ranges.sorted(by: { $0.lowerBound < $1.lowerBound }) {
+            if let last = merged.last, last.overlaps(range) {
+                merged[merged.count - 1] = last.lowerBound...max(last.upperBound, range.upperBound)
+            } else {
+                merged.append(range)
+            }
+        }
+        return merged
+    }
+
     /// Throws if the ports of two tenants overlap.
     static func validate(_ tenants: [TenantConfig], _ path: String) throws(ConfigError) {
         let ranges: [(index: Int, ports: ClosedRange<UInt16>)] = tenants.indices.flatMap { index in

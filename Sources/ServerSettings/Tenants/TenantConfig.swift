@@ -31,6 +31,8 @@ public struct TenantConfig: Equatable, Sendable {
     public internal(set) var isFromFile = false
     /// The random ID of a tenant that is a record. Empty for tenants from configuration files.
     public var ownerID = ""
+    /// When such a tenant was created, in seconds since 1970.
+    public var created = 0
 
     /// What its devices' keys are derived from, so that a later tenant of this name admits none of them.
     public var fleetScope: String { ownerID.isEmpty ? id : "\(id)/\(ownerID)" }
@@ -165,7 +167,7 @@ public struct TenantConfig: Equatable, Sendable {
             throw ConfigError("\(path).\(key): has more than \(AddressBlocks.countMax) blocks (\(list.count)); merge or remove some")
         }
         if domains.count > Self.domainsMax { throw ConfigError("\(path).domains: has more than \(Self.domainsMax) domains; remove some") }
-        try HostOwners.validate(routes, "\(path).routes", countMax: HostOwners.tenantRoutesMax)
+        try RouteCheck.validate(routes, "\(path).routes", countMax: RouteCheck.tenantRoutesMax)
         for route in routes where route.endpointID.contains("/") || id.utf8.count + route.endpointID.utf8.count >= 255 {
             throw ConfigError(
                 "\(path).routes: \"\(route.endpointID)\" is not one of the tenant's endpoints; write its name without a tenant")

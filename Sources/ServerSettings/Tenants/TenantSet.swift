@@ -7,16 +7,18 @@ public struct TenantSet {
     public private(set) var config: ServerConfig
     /// The routes that tenants were added without.
     public private(set) var mistakes: [ToleratedError] = []
-    private var ids: Set<String>
-    /// Domains in lower case, and their tenants.
-    private var domains: [String: String] = [:]
-    private var owners: HostOwners
+    public private(set) var owners: OwnerMap
 
-    public init(_ config: ServerConfig) {
+    /// `owners`: those of `config`, if the caller has them.
+    public init(_ config: ServerConfig, owners: OwnerMap? = nil) {
         self.config = config
-        ids = Set(config.upstream.tenants.map(\.id))
-        owners = HostOwners(config)
-        for tenant in config.upstream.tenants { for domain in tenant.domains { domains[domain.lowercased()] = tenant.id } }
+        self.owners = owners ?? OwnerMap(config)
+    }
+
+    /// Removes a tenant that is a record.
+    public mutating func remove(ownerID: String) {
+        guard let index = config.upstream.tenants.indices.first(where: { config.upstream.tenants[$0].ownerID == ownerID }) else { return }
+        owners.configured.remove(.tenant(config.upstream.tenants.remove(at: index).id))
     }
 
     /// Adds a tenant that `ServerConfig.check` accepts. Returns why it contradicts the others, or nil.
@@ -24,26 +26,27 @@ public struct TenantSet {
         guard config.upstream.tenants.count < TenantConfig.countMax else {
             return ConfigError("\(path()): more than \(TenantConfig.countMax) tenants")
         }
-        if ids.contains(tenant.id) { return ConfigError("\(path()): another tenant has the name \"\(tenant.id)\"") }
+        let owner = Owner(tenant)
+        if owners.configured.contains(owner.name) { return ConfigError("\(path()): another tenant has the name \"\(tenant.id)\"") }
         for domain in tenant.domains {
-            guard let other = domains[domain.lowercased()], other != tenant.id else { continue }
+            guard let other = owners.domains(at: domain.lowercased()).first(where: { $0.kind == .domain })?.owner.tenant else { continue }
             return ConfigError("\(path()): domains: tenant \"\(other)\" has the domain \"\(domain)\"")
         }
-        if let conflict = owners.conflict(of: tenant) { return ConfigError("\(path()): \(conflict)") }
+        if let conflict = RouteCheck.conflict(of: owner, in: owners) { return ConfigError("\(path()): \(conflict)") }
         // The main file may have changed since the tenant was checked.
         if let mistake = config.mistakes(of: tenant, "\(path()): \(tenant.id)").first { return ConfigError(mistake.message) }
-        ids.insert(tenant.id)
-        for domain in tenant.domains { domains[domain.lowercased()] = tenant.id }
         var whole = tenant
-        mistakes += owners.remove(from: &whole.routes, "\(path()): routes")
-        owners.add(whole)
+        mistakes += RouteCheck.remove(owners.server, from: &whole.routes, "\(path()): routes")
+        owners.configured.insert(whole.routes.count == tenant.routes.count ? owner : Owner(whole))
         whole.limits.fill(from: config.upstream.tenantLimits)
-        config.upstream.tenants.append(whole)
+        // Records stand in the order of their age, however they have arrived.
+        let older = config.upstream.tenants.lastIndex { ($0.created, $0.ownerID) <= (tenant.created, tenant.ownerID) }
+        config.upstream.tenants.insert(whole, at: older.map { $0 + 1 } ?? 0)
         return nil
     }
 
-    /// The same after `NameOwners` has judged the file. A tenant can be added and still have a problem: it lacks a disputed domain.
-    package mutating func add(_ tenant: TenantConfig, _ path: String, refused: [NameOwners.Refusal]) -> (
+    /// The same after `TenantFileLedger` has judged the file. A tenant can be added and still have a problem: it lacks a disputed domain.
+    package mutating func add(_ tenant: TenantConfig, _ path: String, refused: [TenantFileLedger.Refusal]) -> (
         added: TenantConfig?, problem: String?
     ) {
         let problem = refused.first.map { "\(path): \($0.message)" }

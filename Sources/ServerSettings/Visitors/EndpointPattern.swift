@@ -39,6 +39,10 @@ public struct EndpointPattern: Sendable {
         return name.matches(own)
     }
 
+    func mayOverlap(_ other: EndpointPattern) -> Bool {
+        (tenant ?? Self.anyTenant).overlaps(other.tenant ?? Self.anyTenant) && name.overlaps(other.name)
+    }
+
     public var namesTenant: Bool { tenant != nil }
 
     /// For an endpoint that it matches. `owner`: that endpoint's tenant, or empty.

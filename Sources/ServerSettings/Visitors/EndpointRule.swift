@@ -66,7 +66,7 @@ public struct EndpointRule: SettingItem {
     var hasMaskedHeader: Bool { (requestHeaders.set + responseHeaders.set).contains { $0.hasSuffix(": \(YAML.hiddenSecret)") } }
 
     /// Admits nobody to any endpoint.
-    static var closed: EndpointRule {
+    public static var closed: EndpointRule {
         var rule = EndpointRule()
         (rule.match, rule.access.allow, rule.access.deny) = ("*", ["0.0.0.0/32"], ["0.0.0.0/0"])
         return rule
@@ -92,6 +92,13 @@ public struct EndpointRule: SettingItem {
             }
         }
         if let problem { throw SettingError("is not a valid rule: \(problem)") }
+    }
+
+    /// Sets a key, or adds to its list.
+    public mutating func assign(_ text: String, to key: String) throws(SettingError) {
+        // An empty item would leave the list open.
+        guard !text.allSatisfy({ $0.isWhitespace || $0 == "," }) else { throw SettingError("is empty") }
+        try Self.schema.settings.first { $0.path == key }?.assign(&self, text)
     }
 
     public var settingText: String {

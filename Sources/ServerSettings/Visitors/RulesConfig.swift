@@ -247,6 +247,13 @@ public struct RulesConfig: Equatable, Sendable {
         return nil
     }
 
+    /// What would keep a rule of `piko rules` from working.
+    public static func problem(ofAdded rule: EndpointRule, _ config: ServerConfig) -> String? {
+        var alone = config
+        alone.rules.endpoints = [rule]
+        return lacksClusterKey(config) ? clusterKeyProblem : HostPatternWarnings.warnings(alone, tenant: nil, key: "").first?.message
+    }
+
     /// Whether the operator or a tenant has rules.
     public static func areUsed(by config: ServerConfig) -> Bool {
         !config.rules.endpoints.isEmpty || config.upstream.tenants.contains { !$0.endpoints.isEmpty }

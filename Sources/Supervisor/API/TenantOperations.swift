@@ -46,11 +46,7 @@ struct TenantOperations: OperationSource {
 
     private func inFile(_ name: String) -> TenantConfig? { fileTenants.first { $0.id == name } }
 
-    /// Two nodes may have added the same name. The one in effect comes first.
-    private func stored(_ name: String) -> [StoredTenant] {
-        let found = store.stored.all.filter { $0.name == name }
-        return found.filter { store.stored.problems[$0.id] == nil } + found.filter { store.stored.problems[$0.id] != nil }
-    }
+    private func stored(_ name: String) -> [StoredTenant] { store.stored.named(name) }
 
     func exists(_ name: String) -> Bool { inFile(name) != nil || !stored(name).isEmpty || store.hasRejectedFile(of: name) }
 
@@ -138,6 +134,15 @@ struct TenantOperations: OperationSource {
                 + "on every node (piko token key makes a key), and reload")
     }
 
+    /// The operator's routes and header values were meant for the tenant that had the name before.
+    private func refuseInheritance(_ name: String) throws(Refusal) {
+        guard store.stored.endedNames.contains(name), let gift = OperatorEndpoints(lifecycle.setup.config).gifts[.tenant(name)] else {
+            return
+        }
+        throw Refusal(
+            .conflict, field: "name", "a removed tenant had the name \(name), and \(gift); remove that first, or choose another name")
+    }
+
     private func changeable<Input, Answer>(_ call: Call<Input, Answer>) throws(Refusal) -> StoredTenant {
         try refuseFile(call.name)
         guard let tenant = stored(call.name).first else { throw Self.unknown(call.name) }
@@ -162,7 +167,10 @@ struct TenantOperations: OperationSource {
         if call.name.hasPrefix(".") || call.name.hasPrefix("-") { throw Refusal(field: "name", "must not start with . or -") }
         let old = stored(call.name).first
         try call.checkConditions(revision: old?.revision)
-        if old == nil { try refuseOpenPort() }
+        if old == nil {
+            try refuseOpenPort()
+            try refuseInheritance(call.name)
+        }
         let new = StoredTenant(id: Hex.encode(Random.bytes(8)), name: call.name, created: UInt64(call.now.seconds))
         let settings = try call.input.unwrapped(current: old.map(details))
         try write(old ?? new, settings: settings, suspends: try TenantRemarks(checking: settings).isSuspended, call, isNew: old == nil)
@@ -187,11 +195,15 @@ struct TenantOperations: OperationSource {
             let settings = try TenantSecrets.restoringHeaders(masked, from: old.settings.json)
             tenant.note = try TenantRemarks(checking: settings).note ?? ""
             let keys = JSONValue.object(settings.allMembers.filter { $0.name != "note" && $0.name != "suspended" })
-            tenant.settings = try TenantDocument(keys, replacing: old.settings) { NewToken.secret(of: Random.bytes(32)) }
+            let isPatch = Input.self == TenantChange.self
+            let request = isPatch ? call.input.json : masked
+            tenant.settings = try TenantDocument(keys, replacing: old.settings, request: request) { NewToken.secret(of: Random.bytes(32)) }
             let config = try tenant.config()
-            try store.stored.check(config, in: lifecycle.setup.config)
-            if let objection = owners.objection(to: config) { throw objection }
-            changes.append(.set(tenant.key, tenant.json.documentBytes))
+            let others = try store.stored.check(config, in: store.intended)
+            try owners.check(config, replacing: isNew ? nil : try? old.config(), among: others)
+            let isMixed = !records.standing.olderNodes /*FV*/.isEmpty
+            changes =
+                isNew ? [tenant.copy] : tenant.changes(since: old, naming: { !isPatch || request[$0] != nil }, yieldsToOlderNodes: isMixed)
         }
         let names = Set((old.settings.json.allMembers + tenant.settings.json.allMembers).map(\.name))
         var changed =
@@ -199,12 +211,14 @@ struct TenantOperations: OperationSource {
         if !isNew, !changed.isEmpty { try call.requireBody() }
         if let isSuspended = suspends {
             tenant.isSuspended = isSuspended
-            changes.append(isSuspended ? .restrict(tenant.suspensionKey, [1]) : .delete(tenant.suspensionKey))
+            changes += isSuspended ? [.restrict(tenant.suspensionKey, [1])] : stored(tenant.name).map { .delete($0.suspensionKey) }
             changed.append(isSuspended ? "suspended" : "resumed")
         }
         // An earlier tenant of this name may have left some.
         if isNew, records.refusal == nil { owners.releaseClaims(ofTenant: tenant.name) }
-        records.write(changes, isBestEffort: settings == nil && tenant.isSuspended) { [tenant, changed] outcome in
+        // A full disk must not refuse a suspension.
+        let isUrgent = suspends == true && !isNew && (settings == nil || records.refusal == nil)
+        records.write(changes, isBestEffort: isUrgent) { [tenant, changed] outcome in
             store.whenApplied {
                 let entry = AuditEntry(detail: changed.joined(separator: " "), fields: changed)
                 call.reply(details(tenant), isNew: isNew, audit: entry, after: outcome)

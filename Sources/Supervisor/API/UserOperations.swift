@@ -13,6 +13,8 @@ protocol UserStore {
     func status(of user: User) -> UserStatus
     /// Creates the user if necessary. Earlier invites stay valid.
     func invite(_ order: InviteOrder, _ change: UserChange, _ done: @escaping (NewInvite, WriteOutcome) -> Void) throws(Refusal)
+    /// Ends all earlier invites.
+    func reset(_ order: InviteOrder, _ done: @escaping (NewInvite, WriteOutcome) -> Void) throws(Refusal)
     func change(_ name: String, _ change: UserChange, _ done: @escaping (WriteOutcome) -> Void) throws(Refusal)
     func end(_ name: String, _ done: @escaping (WriteOutcome) -> Void) throws(Refusal)
     func isKept(in folder: String) -> Bool
@@ -42,6 +44,9 @@ struct UserOperations: OperationSource {
             Operation(
                 "createInvite", .post("users/{name}/invites"), audit: Self.inviting, parameters: [.ifMatch],
                 "Make a new invite, and add the user if needed. Lists are added to the user's, and earlier invites stay.", run: invite),
+            Operation(
+                "resetUser", .post("users/{name}/reset"), audit: "user.reset", parameters: [.ifMatch],
+                "End all of a user's invites, and make a new one. Grants, claims and guards stay.", run: reset),
             Operation(command: "invite", audit: Self.inviting, run: serveLocalCommand),
         ]
     }
@@ -115,6 +120,13 @@ struct UserOperations: OperationSource {
             var answer = invite.document
             answer.receipt.warnings = warnings
             call.reply(answer, isNew: true, audit: invite.auditEntry(call.input.json), after: outcome)
+        }
+    }
+
+    private func reset(_ call: Call<Lifetime, InviteDocument>) throws {
+        let user = try user(of: call)
+        try store.reset(InviteOrder(for: user.name, lasting: call.input.duration)) { invite, outcome in
+            call.reply(invite.document, isNew: true, audit: invite.auditEntry(call.input.json), after: outcome)
         }
     }
 

@@ -144,7 +144,12 @@ final class NodeInviter: NodeFeature, OperationSource {
     private func publish(_ settings: SettingsBundle?, life: Duration, _ turn: Turn) {
         parts.records.ensureKey { [unowned self] result in
             if case .failure(let error) = result { return turn.fail(error.description) }
-            let changes = (settings.map { [SharedSettings.change(to: $0)] } ?? []) + [.set(Self.digestKey, keyDigest)]
+            var changes: [RecordChange] = [.set(Self.digestKey, keyDigest)]
+            do throws(ConfigError) {
+                if let settings { changes += try shared.changes(to: settings) }
+            } catch {
+                return turn.fail(error.message)
+            }
             guard settings != nil || cluster()?.known.isEmpty == true else { return issue(life, turn) }
             parts.records.write(changes) { [unowned self] outcome in
                 if let refusal = outcome.refusal { turn.fail(refusal.description) } else { issue(life, turn) }

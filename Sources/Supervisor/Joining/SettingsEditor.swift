@@ -85,19 +85,21 @@ final class SettingsEditor {
     }
 
     /// Throws what a reload with these shared settings would find, apart from ports that are taken.
-    func check(_ shared: SettingsBundle) throws(ConfigError) {
+    @discardableResult
+    func check(_ shared: SettingsBundle) throws(ConfigError) -> ServerConfig {
         var stored = try read()
         stored.shared = shared.values
         let copies = try FolderChange(writing: shared.files, in: stored.folder)
         defer { copies.undo() }
         let setup = try GenerationSetup(reading: try stored.load(read: FileContents.read))
         if let problem = setup.tokenKeys.problem { throw ConfigError(problem) }
+        return setup.config
     }
 
     /// `done` gets the reason if the reload failed. `movesGossip`: the caller moves the gossip port afterwards.
     func reload(with files: [String: [UInt8]], movesGossip: Bool = false, _ done: @escaping (String?) -> Void) throws(ConfigError) {
         let change = try FolderChange(writing: files, in: parts.state.path())
-        reloader().reload(movesGossip: movesGossip) { outcome in
+        reloader().reload(movesGossip: movesGossip, followsCluster: true) { outcome in
             if outcome.failure != nil { change.undo() }
             done(outcome.failure)
         }

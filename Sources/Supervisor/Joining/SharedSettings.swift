@@ -1,35 +1,32 @@
-// Keeps this node on the cluster's shared settings, and changes them for `piko server apply`.
-//
-// All shared settings are one record, so that concurrent changes can't merge into a configuration that nobody has checked.
+// Keeps this node on the cluster's shared settings.
 
 import PikoBase
 import PikoConfig
 import PikoJSON
 import PikoNodeState
+import PikoOwners
 import PikoReactor
 import PikoRecords
 import PikoServerSettings
 import PikoTelemetry
 
-extension RecordKind {
-    static let settings = RecordKind("settings")
-}
-
-/// Follows the record of shared settings.
-final class SharedSettings: NodeFeature, OperationSource {
+/// Follows the records of shared settings.
+final class SharedSettings: NodeFeature {
     private let parts: NodeParts
     private let editor: SettingsEditor
     private let releaseTraffic: () -> Void
     private var timer: CallbackTimer?
     /// Why the record is not in force here.
-    private var failure: String?
+    private(set) var failure: String?
+    var failureChanged: () -> Void = {}
+    private var known: SettingsRecords?
     private var differences: [String] = []
     private var since = StateFolder.now
     /// Those who wait for the outcome of the next attempt to follow the record.
     private var waiting: [([UInt8]) -> Void] = []
 
-    private static let key = RecordKey(.settings, "shared")
-    private static let (checkCall, outcomeCall) = ("settings-check", "settings-outcome")
+    private static let key = SettingsRecords.baseKey
+    static let (checkCall, outcomeCall) = ("settings-check", "settings-outcome")
     private static let waitingMax = 64
     /// A port may have become free, or a file may have changed.
     private static let retryTime = Duration.seconds(60)
@@ -61,9 +58,12 @@ final class SharedSettings: NodeFeature, OperationSource {
 
     func stop() { timer.take()?.cancel() }
     func configurationChanged() { timer?.schedule(after: .seconds(1)) }
-    func recordsChanged(_ keys: [RecordKey]) { if keys.contains(Self.key) { timer?.schedule(after: .zero) } }
+    func recordsChanged(_ keys: [RecordKey]) {
+        guard keys.contains(where: { $0 == Self.key || $0.kind == .settingsField || $0.kind == .rule }) else { return }
+        known = nil
+        timer?.schedule(after: .zero)
+    }
     var unfinishedWork: UnfinishedWork? { parts.ports.holdsTraffic && failure == nil ? .brief : nil }
-    var operations: [Operation] { [Operation(command: "apply", answer: editor.command(apply))] }
     var problems: [Problem] { complaint.map { [Problem(.configuration, failure == nil ? .warning : .critical, since: since, $0)] } ?? [] }
 
     func recordsStateChanged() {
@@ -80,13 +80,42 @@ final class SharedSettings: NodeFeature, OperationSource {
     }
 
     /// The cluster's settings. A node that has just joined has only its copy.
-    func current() throws(ConfigError) -> SettingsBundle {
-        if let bytes = parts.records.value(Self.key) { return try SharedKeys.bundle(JSONValue(document: bytes)) }
-        let stored = try editor.read()
-        return try SettingsBundle(stored.shared.resolvingPaths(in: stored.folder), read: FileContents.readFile)
+    func current() throws(ConfigError) -> SettingsBundle { try records().bundle }
+
+    /// Nil if the cluster has no shared settings, or if they can't be read.
+    var recorded: SettingsRecords? { parts.records.value(Self.key) == nil ? nil : try? records() }
+
+    func records() throws(ConfigError) -> SettingsRecords {
+        if let known { return known }
+        let records = try SettingsRecords(parts.records.map) { () throws(ConfigError) in
+            let stored = try editor.read()
+            return try SettingsBundle(stored.shared.resolvingPaths(in: stored.folder), read: FileContents.readFile)
+        }
+        if parts.records.value(Self.key) != nil { known = records }
+        return records
     }
 
-    static func change(to bundle: SettingsBundle) -> RecordChange { .set(key, bundle.json.documentBytes) }
+    /// The records that make these the cluster's settings.
+    func changes(to bundle: SettingsBundle) throws(ConfigError) -> [RecordChange] {
+        try changes(for: try records().document.patch(to: bundle.fields) { _ in false })
+    }
+
+    /// `addsRule`: the same write adds a rule of `piko rules`. `former` counts if there are no records yet.
+    func changes(for patch: FieldRecords.Fields, after former: SettingsRecords? = nil, addsRule: Bool = false) throws(ConfigError)
+        -> [RecordChange]
+    {
+        let isMixed = !parts.records.standing.olderNodes /*FV*/.isEmpty
+        let base = if let known = recorded ?? former { known } else { try records() }
+        return try base.changes(for: patch, hasBarrier: addsRule || hasRules, yieldsToOlderNodes: isMixed)
+    }
+
+    private var hasRules: Bool { parts.records.map.count(of: .rule) > 0 }
+
+    /// Concurrent writes leave a base that lacks one of them.
+    private func repairBase() {
+        guard parts.records.progress != .catchingUp, recorded?.isBaseCurrent(hasBarrier: hasRules) == false else { return }
+        if let changes = try? changes(for: [:]) { parts.records.write(changes, isBestEffort: true) }
+    }
 
     // MARK: Following
 
@@ -112,6 +141,7 @@ final class SharedSettings: NodeFeature, OperationSource {
             timer?.schedule(after: .milliseconds(50))
             return
         }
+        repairBase()
         timer?.schedule(after: Self.retryTime)
         do throws(ConfigError) {
             let bundle = try current()
@@ -127,6 +157,7 @@ final class SharedSettings: NodeFeature, OperationSource {
         editor.end()
         let before = complaint
         self.failure = failure
+        failureChanged()
         if failure == nil { releaseIfCurrent() }
         if let bundle, let stored = try? editor.read() {
             stored.removeUnusedFiles()
@@ -140,71 +171,4 @@ final class SharedSettings: NodeFeature, OperationSource {
     }
 
     private func answerWaiting(_ text: String) { for reply in exchange(&waiting, with: []) { reply(Array(text.utf8)) } }
-
-    // MARK: Applying
-
-    /// Every node checks the new settings, and this node reloads with them, before they become a record.
-    private func apply(_ request: JSONValue, _ turn: SettingsEditor.Turn) throws(ConfigError) {
-        if let refusal = parts.records.refusal { throw ConfigError(refusal.description) }
-        let (patch, before, stored) = (try SharedKeys.bundle(request["settings"]), try current(), try editor.read())
-        let usable = stored.sharedPart(of: patch.values)
-        // Someone who names one address does not mean that all nodes listen on every address.
-        let part = usable.filter { !usable[$0].hasPrefix(":") || usable[$0] == patch.values[$0] }
-        let values = before.values.removing(request["remove"]?.allStrings ?? []).merging(part)
-        if values["server.domain"].isEmpty, !before.values["server.domain"].isEmpty {
-            throw ConfigError("server.domain: can't be removed, because the nodes would admit anyone")
-        }
-        if values["cluster.id"] != before.values["cluster.id"], values["cluster.id"] != editor.clusterID {
-            throw ConfigError("cluster.id: can't be changed, because each node would lose the others at its next start")
-        }
-        let bundle = try SettingsBundle(values, files: before.files.merging(patch.files) { $1 })
-        try SharedKeys.checkSize(bundle)
-        try editor.check(bundle)
-        let skipped = patch.values.texts.keys.filter { $0.hasSuffix(".bind_addr") && part.texts[$0] == nil }.sorted()
-        ask(parts.records.peers, Self.checkCall, bundle.json.documentBytes) { [unowned self] answers in
-            turn.attempt { () throws(ConfigError) in
-                if let (node, text) = answers.first(where: { !$1.isEmpty }) { throw ConfigError("node \(node): \(text)") }
-                guard try current() == before else { throw ConfigError("someone else has just changed the settings; try again") }
-                try editor.reload(with: bundle.stateFiles(as: StoredSettings.sharedName)) { [unowned self] failure in
-                    if let failure { turn.fail(failure) } else { publish(bundle, before: before, skipped: skipped, turn) }
-                }
-            }
-        }
-    }
-
-    private func publish(_ bundle: SettingsBundle, before: SettingsBundle, skipped: [String], _ turn: SettingsEditor.Turn) {
-        parts.records.write([Self.change(to: bundle)]) { [unowned self] outcome in
-            if let refusal = outcome.refusal {
-                return turn.attempt { () throws(ConfigError) in
-                    try editor.reload(with: before.stateFiles(as: StoredSettings.sharedName)) { _ in turn.fail(refusal.description) }
-                }
-            }
-            let changed = bundle.values.merging(before.values).keys.filter { bundle.values.under($0) != before.values.under($0) }
-            AuditLog(parts.log).note(action: "settings.apply", object: changed.joined(separator: " "))
-            turn.end()
-            ask(outcome.confirmed, Self.outcomeCall, []) { answers in
-                let nodes = answers.merging(outcome.lacking) { $1 }.sorted { $0.key < $1.key }
-                turn.reply(
-                    JSONValue(fields: [
-                        "nodes": .object(nodes.map { JSONMember($0.key, .string($0.value)) }), "skipped": JSONValue(strings: skipped),
-                        "unreachable": JSONValue(strings: outcome.unreachable), "failure": outcome.failure.map { .string($0) },
-                    ]))
-            }
-        }
-    }
-
-    /// Collects each node's complaint. An empty text means that all is well.
-    private func ask(_ nodes: [String], _ call: String, _ request: [UInt8], _ done: @escaping ([String: String]) -> Void) {
-        if nodes.isEmpty { return done([:]) }
-        var answers: [String: String] = [:]
-        for node in nodes {
-            parts.calls.call(node, call, request, timeout: .seconds(30)) { result in
-                switch result {
-                case .success(let bytes): answers[node] = String(decoding: bytes, as: UTF8.self)
-                case .failure(let error): answers[node] = error.description
-                }
-                if answers.count == nodes.count { done(answers) }
-            }
-        }
-    }
 }

@@ -25,6 +25,10 @@ final class OwnerFileWatch: NodeFeature {
     private var stamps: (invites: FileStamp?, list: FileStamp?)
     private var isStale = true
     private var barsRollback = false
+    private var listPath = ""
+    /// Final revocations that the list lacks, and how many more it takes without being parsed again.
+    private var uncopied: [Revocation] = []
+    private var room = 0
     private var isRunning = false
     /// Set while the list lacks revocations.
     private var copyProblem: Problem?
@@ -38,7 +42,7 @@ final class OwnerFileWatch: NodeFeature {
         let isFresh = parts.records.startedEmpty && StateFile.stamp(termsFile.format, config) == nil
         let stored = StateFile.peek(importFile.format, config).flatMap(FileImport.init(stored:))
         imported = stored ?? FileImport(isFresh: isFresh, file: Random.number())
-        table.revocationsChanged = { [unowned self] in refreshSoon() }
+        table.revocationsChanged = { [unowned self] in revocationsChanged($0) }
     }
 
     private var config: ServerConfig { lifecycle.setup.config }
@@ -61,7 +65,30 @@ final class OwnerFileWatch: NodeFeature {
         timer.cancel()
     }
 
-    func recordsChanged(_ keys: [RecordKey]) { if keys.contains(where: OwnerRecords.isSuspension) { refreshSoon() } }
+    func recordsChanged(_ keys: [RecordKey]) {
+        let suspended = keys.filter(OwnerRecords.isSuspension).compactMap { UInt64(FieldRecords.id(of: $0), radix: 16) }
+        if suspended.contains(where: { table.book.users[$0]?.hasOldInvites == true }) { refreshSoon() }
+    }
+
+    private func revocationsChanged(_ entries: Set<Revocation>) {
+        guard isRunning, entries.count <= room, entries.allSatisfy(table.book.revoked.contains) else { return refreshSoon() }
+        if uncopied.isEmpty { timer.schedule(after: .milliseconds(50)) }
+        uncopied += entries
+        room -= entries.count
+    }
+
+    /// One revocation must not cost a reading of all others.
+    private func appendCopies() {
+        let entries = exchange(&uncopied, with: [])
+        guard !entries.isEmpty, !isStale else { return }
+        func append() -> [UInt8]? { OwnerFiles.appendRevocations(entries, to: listPath, stamp: stamps.list) }
+        guard let bytes = hasDomain ? files.locking(append) : append() else { return isStale = true }
+        let stamp = FileStamp(of: listPath)
+        // Someone may have written the file right after us.
+        guard (try? FileContents.readFile(listPath, bytesMax: bytes.count)) == bytes else { return isStale = true }
+        table.revocations.fileGrew(from: stamps.list, to: stamp, bytes: bytes)
+        stamps.list = stamp
+    }
 
     /// Whether version 0.3.0 would run without some shared settings. Other nodes may read a list outside the state folder.
     private var needsSharedSettings: Bool {
@@ -75,8 +102,11 @@ final class OwnerFileWatch: NodeFeature {
     }
 
     func configurationChanged() {
+        let before = (barsRollback, listPath)
         barsRollback = needsSharedSettings
-        recordsStateChanged()
+        listPath = config.server.revokedTokensFile
+        followRecords()
+        if before != (barsRollback, listPath) || room == 0 { refreshSoon() }
         if hasDomain { termsFile.keep(Array(terms.text.utf8), waits: true) }
     }
 
@@ -88,10 +118,14 @@ final class OwnerFileWatch: NodeFeature {
     }
 
     func recordsStateChanged() {
+        followRecords()
+        refreshSoon()
+    }
+
+    private func followRecords() {
         if parts.records.isCaughtUp, !mayLearnFromPeers { imported.isFresh = false }
         table.holdsOldInvites = hasDomain && imported.isFresh
         if table.holdsOldInvites { importFile.keep(imported.stored, waits: true) }
-        refreshSoon()
     }
 
     private func refreshSoon() {
@@ -111,6 +145,7 @@ final class OwnerFileWatch: NodeFeature {
         guard isRunning else { return }
         guard hasDomain || !table.book.revoked.isEmpty else { return isStale = false }
         defer { timer.schedule(after: RevocationList.refreshEvery) }
+        appendCopies()
         let now = (invites: FileStamp(of: invitesFolder), list: FileStamp(of: config.server.revokedTokensFile))
         guard isStale || now != stamps || copyProblem != nil && StateFolder.now % 30 == 0 else { return }
         if hasDomain, now.invites != stamps.invites { readInvites() }
@@ -124,6 +159,8 @@ final class OwnerFileWatch: NodeFeature {
         if imports { importFiles(list) }
         let isBehind = list?.copy(from: table.book, barsRollback: barsRollback) ?? !table.book.revocations.isEmpty
         if isBehind { copyRevocations() } else { copyProblem = nil }
+        room = copyProblem == nil ? list?.room ?? 0 : 0
+        uncopied = []
         isStale = false
     }
 

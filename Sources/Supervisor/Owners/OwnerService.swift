@@ -83,7 +83,7 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
 
     func user(named name: String) -> User? { table.book.users(named: name).first }
 
-    func userName(ofEndpoint endpoint: String) -> String? { table.book.held.user(ofEndpoint: endpoint) }
+    func userName(ofEndpoint endpoint: String) -> String? { table.book.userName(ofEndpoint: endpoint) }
 
     func status(of user: User) -> UserStatus {
         let online = table.book.blocker(of: user) == nil ? presence.endpoints(startingWith: user.name) : []
@@ -99,15 +99,32 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
         [tenant, ""].contains { table.book.isRevoked(Revocation(.subject, subject, tenant: $0)) }
     }
 
-    /// Why the tenant would take a name from a user or a claim, or nil.
-    func objection(to tenant: TenantConfig) -> Refusal? {
-        table.book.held.adding(leases.permitted).overlap(with: tenant, config).map { Refusal(.conflict, field: $0.key, $0.reason) }
+    /// Throws if the tenant would take a host or a port from another owner. `configured` has the other tenants.
+    func check(_ tenant: TenantConfig, replacing old: TenantConfig?, among configured: OwnerMap) throws(Refusal) {
+        let wanted = Owner(tenant)
+        let before = old.map(Owner.init)
+        guard wanted != before else { return }
+        guard let overlap = configured.with(table.book.held).adding(leases.permitted).overlap(of: wanted, replacing: before) else { return }
+        throw Refusal(.conflict, field: overlap.key, overlap.reason)
     }
 
     // MARK: Changes
 
     /// Creates the user if necessary. Earlier invites stay valid.
     func invite(_ order: InviteOrder, _ change: UserChange, _ done: @escaping (NewInvite, WriteOutcome) -> Void) throws(Refusal) {
+        try invite(order, change, endsOthers: false, done)
+    }
+
+    /// Ends all of a user's invites, and makes a new one in the same write.
+    func reset(_ order: InviteOrder, _ done: @escaping (NewInvite, WriteOutcome) -> Void) throws(Refusal) {
+        _ = try existing(order.name)
+        try invite(order, UserChange(), endsOthers: true, done)
+        files.refresh()
+    }
+
+    private func invite(_ order: InviteOrder, _ change: UserChange, endsOthers: Bool, _ done: @escaping (NewInvite, WriteOutcome) -> Void)
+        throws(Refusal)
+    {
         let isNew = self.user(named: order.name) == nil
         if let problem = User.problem(ofName: order.name, isNew: isNew) { throw Refusal(field: "name", problem) }
         guard !config.server.domain.isEmpty else { throw Refusal(.conflict, "users need server.domain; use piko token create instead") }
@@ -118,11 +135,12 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
         if let reason = obstacle(toInviting: user, isNew: known == nil) { throw Refusal(.conflict, field: "name", reason) }
         try checkGrants(change, of: user)
         if known == nil { changes.append(OwnerRecords.create(user)) }
-        let expired = user.invites.filter { !$0.isOldKind && $0.expiry ?? .max < now / 1_000 }
+        if endsOthers { changes += user.invites.map { OwnerRecords.revoke(Revocation(.id, $0.id)) } }
+        let expired = user.invites.filter { !$0.isOldKind && (endsOthers || $0.expiry ?? .max < now / 1_000) }
         guard user.invites.count - expired.count < User.Invite.countMax else {
             throw Refusal(.conflict, field: "name", "\(user.name) has \(User.Invite.countMax) invites; revoke them first")
         }
-        if user.invites.count >= User.Invite.countMax { changes += expired.map { OwnerRecords.forget($0, of: user.id) } }
+        if endsOthers || user.invites.count >= User.Invite.countMax { changes += expired.map { OwnerRecords.forget($0, of: user.id) } }
         // Older nodes know no records, and a record that would not last would end the invite at the next start.
         let needsOldKind = !parts.records.olderNodes.isEmpty || parts.records.whyWritesWouldNotLast != nil
         let isOldKind = needsOldKind && change.fitsOldInvite(of: user)
@@ -137,10 +155,18 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
 
     func change(_ name: String, _ change: UserChange, _ done: @escaping Done) throws(Refusal) {
         let user = try existing(name)
-        let changes = try change.records(for: user)
+        var changes = try change.records(for: user)
         try checkGrants(change, of: user)
+        // The suspension of any user of this name suspends the name.
+        var resumption = UserChange()
+        resumption.isSuspended = false
+        for rival in table.book.users(named: name).dropFirst() where change.isSuspended == false {
+            changes += try resumption.records(for: rival)
+        }
+        // A full disk must not refuse a suspension.
+        let isUrgent = change.isSuspended == true && parts.records.refusal == nil
         // A command that is repeated after a failure must wait for the other nodes too.
-        try write(changes.isEmpty ? [OwnerRecords.create(user)] : changes, done)
+        try write(changes.isEmpty ? [OwnerRecords.create(user)] : changes, isBestEffort: isUrgent, done)
     }
 
     func end(_ name: String, _ done: @escaping Done) throws(Refusal) {
@@ -180,7 +206,10 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
         let name = user.name
         if table.book.isRevoked(Revocation(.subject, name)) { return "every token with the sub \(name) is revoked; choose another name" }
         guard isNew else { return table.book.blocker(of: user) }
-        return (table.names.use(ofName: name) ?? currentUse(of: name)).map { "\(name) is in use: \($0); choose another name" }
+        // A guard may be that of the operator's own endpoint. If the name was a user's, it stays for the next one.
+        let guarded = table.book.endings[name] == nil ? table.named.guards[name] : nil
+        let configured = table.named.gifts[.user(name)] ?? guarded
+        return (table.names.use(ofName: name) ?? configured ?? currentUse(of: name)).map { "\(name) is in use: \($0); choose another name" }
     }
 
     /// The operator's own agents need no setting, so only their tunnels and claims show their names.
@@ -188,16 +217,16 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
         // They may also be those of a user whom an older node has invited, or who has just been revoked.
         guard parts.records.olderNodes.isEmpty, table.book.endings[name]?.time ?? 0 < now - min(now, Self.lingering) else { return nil }
         if let endpoint = presence.endpoints(startingWith: name).first { return "an agent serves \"\(VisibleText.escaping(endpoint))\"" }
-        return leases.permitted.first { HeldNames.firstWord(of: $0.endpoint.text) == name }.map {
+        return leases.permitted.first { OwnerName.firstWord(of: $0.endpoint.text) == name }.map {
             "\"\(VisibleText.escaping($0.endpoint.text))\" has claimed \($0.name.phrase), which piko server release frees"
         }
     }
 
     private func checkGrants(_ change: UserChange, of user: User) throws(Refusal) {
-        let wanted = HeldNames.exactNames(in: ClaimScope(hosts: change.hosts ?? [], ports: change.ports ?? []))
-        for name in Set(wanted).subtracting(HeldNames.exactNames(in: user.scope)).sorted() {
+        let wanted = Owner.exactNames(in: ClaimScope(hosts: change.hosts ?? [], ports: change.ports ?? []))
+        for name in Set(wanted).subtracting(Owner.exactNames(in: user.scope)).sorted() {
             let claims = [name, name.number.map(ClaimName.udpPort) ?? name].compactMap { leases.store.book[$0]?.endpoint.text }
-            let claimant = claims.first { HeldNames.firstWord(of: $0) != user.name }
+            let claimant = claims.first { OwnerName.firstWord(of: $0) != user.name }
             guard let owner = table.names.rival(of: user.name, for: name) ?? claimant.map({ "the endpoint \(VisibleText.escaping($0))" })
             else { continue }
             throw Refusal(.conflict, field: name.isPort ? "ports" : "hosts", "\(name.phrase) belongs to \(owner); choose another one")
@@ -207,7 +236,7 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
     /// The store answers a refusal before it returns.
     private func write(_ changes: [RecordChange], isBestEffort: Bool = false, _ done: @escaping Done) throws(Refusal) {
         var (refusal, hasReturned) = (RecordRefusal?.none, false)
-        parts.records.write(changes, isBestEffort: isBestEffort) { outcome in
+        parts.records.write(table.book.binding(changes), isBestEffort: isBestEffort) { outcome in
             if outcome.refusal != nil, !hasReturned { refusal = outcome.refusal } else { done(outcome) }
         }
         hasReturned = true

@@ -17,7 +17,7 @@ final class OwnerTable: NodeFeature {
     private(set) var book: OwnerBook
     /// Gets the users whose records have changed.
     var usersChanged: (Set<UInt64>) -> Void = { _ in }
-    var revocationsChanged: () -> Void = {}
+    var revocationsChanged: (Set<Revocation>) -> Void = { _ in }
     /// True while this node can't know which invites of version 0.3.0 are revoked.
     var holdsOldInvites = false {
         didSet { if holdsOldInvites != oldValue { send([.holdsOldInvites(holdsOldInvites)], to: processes.workers) } }
@@ -26,9 +26,15 @@ final class OwnerTable: NodeFeature {
     private let parts: NodeParts
     private let lifecycle: Lifecycle
     private let processes: ProcessTable
-    private let revocations: RevocationWatcher
-    private var configured: HostOwners?
-    private var authServices: [String: [String]]
+    let revocations: RevocationWatcher
+    /// The endpoints that the configuration names.
+    private(set) var named: OperatorEndpoints
+    /// Ended users who may have left records.
+    private var unswept: Set<UInt64> = []
+    private lazy var sweeper = CallbackTimer(parts.loop) { [unowned self] in sweep() }
+    private var unchecked: [UInt64] = []
+    private lazy var checker = CallbackTimer(parts.loop) { [unowned self] in checkUsers() }
+    private let started = StateFolder.now
     /// Each user's update as the workers have it.
     private var lines: [UInt64: String] = [:]
     private var conflicts: [UInt64: Problem] = [:]
@@ -36,36 +42,52 @@ final class OwnerTable: NodeFeature {
     private static let conflictsListedMax = 32
     /// More would not fit into a control message.
     private static let withheldMax = 16
+    private static let checkedMax = 128
+    private static let sweptMax = 256
     private static let fleetRecordsMax = 4_096
 
     init(_ parts: NodeParts, lifecycle: Lifecycle, processes: ProcessTable, revocations: RevocationWatcher) {
         (self.parts, self.lifecycle, self.processes, self.revocations) = (parts, lifecycle, processes, revocations)
         book = OwnerBook(parts.records.map)
-        authServices = OperatorEndpoints(lifecycle.setup.config).authServices
+        named = OperatorEndpoints(lifecycle.setup.config)
     }
 
     private var config: ServerConfig { lifecycle.setup.config }
 
     /// Who owns each endpoint, host and port.
-    var names: HostOwners {
-        var names = configured ?? HostOwners(config)
-        configured = names
-        names.held = book.held
-        return names
-    }
+    var names: OwnerMap { lifecycle.setup.owners.with(book.held) }
 
     func start() {
         revocations.record(book.revocations, isRevoked: book.isRevoked)
         _ = update(book.users.keys)
         for process in processes.workers { workerJoined(process) }
+        unswept = book.ended
+        sweeper.schedule(after: .zero)
+    }
+
+    func stop() { for timer in [sweeper, checker] { timer.cancel() } }
+
+    /// Drops what ended users have left, a few at a time.
+    private func sweep() {
+        var changes: [RecordChange] = []
+        while changes.count < Self.sweptMax, let id = unswept.popFirst() { changes += book.leftovers(of: id) }
+        if !changes.isEmpty, !lifecycle.isFrozen { parts.records.write(changes, isBestEffort: true) }
+        if !unswept.isEmpty { sweeper.schedule(after: .milliseconds(100)) }
     }
 
     func configurationChanged() {
-        let before = exchange(&authServices, with: OperatorEndpoints(config).authServices)
-        configured = nil
-        let named = Set(before.keys).union(authServices.keys).flatMap { book.users(named: $0) }
-        FeatureUpdate.users(update(named.map(\.id))).send(to: processes.workers.map(\.link))
-        for user in book.users.values where !user.hosts.isEmpty || !user.ports.isEmpty { noteConflict(of: user.id) }
+        let before = exchange(&named, with: OperatorEndpoints(config))
+        let concerned = Set(before.authServices.keys).union(named.authServices.keys).flatMap { book.users(named: $0) }
+        FeatureUpdate.users(update(concerned.map(\.id))).send(to: processes.workers.map(\.link))
+        unchecked = Array(book.users.keys)
+        checkUsers()
+    }
+
+    /// Another owner may have a user's name now. The supervisor accepts no client meanwhile, so it pauses often.
+    private func checkUsers() {
+        for id in unchecked.suffix(Self.checkedMax) { noteConflict(of: id) }
+        unchecked.removeLast(min(unchecked.count, Self.checkedMax))
+        if !unchecked.isEmpty { checker.schedule(after: .milliseconds(20)) }
     }
 
     func recordsChanged(_ keys: [RecordKey]) {
@@ -74,10 +96,14 @@ final class OwnerTable: NodeFeature {
         // First, so that an ended user is told the reason.
         if !changes.revocations.isEmpty {
             revocations.record(changes.revocations, isRevoked: book.isRevoked)
-            revocationsChanged()
+            revocationsChanged(changes.revocations)
         }
         FeatureUpdate.users(update(changes.users)).send(to: processes.workers.map(\.link))
-        let rivals = changes.users.compactMap { book.users[$0] }.flatMap { book.held.users(sharing: $0.scope) }
+        send(changes.fleets.map { .fleet($0, isPresent: book.fleets.contains($0)) }, to: processes.workers)
+        unswept.formUnion(changes.users.filter(book.ended.contains))
+        if !unswept.isEmpty, !sweeper.isScheduled { sweeper.schedule(after: .zero) }
+        let granted = changes.users.compactMap { book.users[$0] }.flatMap { Owner.exactNames(in: $0.scope) }
+        let rivals = Set(granted.flatMap(names.grantees).compactMap(\.user))
         for id in Array(conflicts.keys) + rivals.flatMap({ book.users(named: $0) }).map(\.id) { noteConflict(of: id) }
         usersChanged(changes.users)
     }
@@ -90,7 +116,7 @@ final class OwnerTable: NodeFeature {
             noteConflict(of: id)
             guard let user = book.users[id] else { return lines.removeValue(forKey: id).map { _ in UserUpdate.gone(id).text } }
             var access = book.access(of: user)
-            access.withheld = authServices[user.name] ?? []
+            access.withheld = named.authServices[user.name] ?? []
             if access.withheld.count > Self.withheldMax { (access.withheld, access.standing) = ([], .blocked) }
             let line = UserUpdate.user(access).text
             return lines.updateValue(line, forKey: id) == line ? nil : line
@@ -100,6 +126,7 @@ final class OwnerTable: NodeFeature {
     func workerJoined(_ process: WorkerProcess) {
         let start = [UserUpdate.holdsOldInvites(holdsOldInvites), .begin].map(\.text)
         FeatureUpdate.users(start + lines.values + [UserUpdate.end.text]).send(to: [process.link])
+        send(book.fleets.map { .fleet($0, isPresent: true) }, to: [process])
     }
 
     private func send(_ updates: [UserUpdate], to workers: [WorkerProcess]) {
@@ -110,7 +137,7 @@ final class OwnerTable: NodeFeature {
     func receive(_ request: FeatureRequest, from process: WorkerProcess) {
         guard case .inventory(let updates) = request, !config.server.domain.isEmpty else { return }
         for case .open(_, let endpoint, let facts) in updates where facts["enrolled"] == .bool(true) && facts["tenant"] == nil {
-            guard let word = HeldNames.firstWord(of: endpoint), User.isValid(name: word) else { continue }
+            guard let word = OwnerName.firstWord(of: endpoint), User.isValid(name: word) else { continue }
             let key = OwnerRecords.fleetKey(word: word, enrolment: facts.text("jti"))
             guard parts.records.value(key) == nil, parts.records.map.count(of: key.kind) < Self.fleetRecordsMax else { continue }
             parts.records.write([.set(key, Array("true".utf8))], isBestEffort: true) { _ in }
@@ -119,7 +146,7 @@ final class OwnerTable: NodeFeature {
 
     // MARK: Conflicts
 
-    func conflict(of user: User) -> String? { book.conflict(of: user, names) }
+    func conflict(of user: User) -> String? { book.conflict(of: user, names, named) }
 
     private func noteConflict(of id: UInt64) {
         guard let user = book.users[id], let reason = conflict(of: user) else { return conflicts[id] = nil }
@@ -129,11 +156,15 @@ final class OwnerTable: NodeFeature {
         parts.log.error(.server, "a user and another owner have the same name") { $0.field("err", text) }
     }
 
-    var problems: [Problem] { Array(conflicts.values.sorted { $0.text < $1.text }.prefix(Self.conflictsListedMax)) }
+    var problems: [Problem] {
+        let hosts = book.users.isEmpty && book.fleets.isEmpty ? [] : names.contestedHosts
+        let all = conflicts.values.sorted { $0.text < $1.text } + hosts.map { Problem(.configuration, .warning, since: started, $0) }
+        return Array(all.prefix(Self.conflictsListedMax))
+    }
 
     /// Throws if a reload would give a user's name to another owner.
     func check(_ new: ServerConfig) throws(ConfigError) {
-        if let mistake = book.held.mistakes(of: new).first { throw ConfigError(mistake) }
+        if let mistake = OwnerMap.mistakes(of: new, beside: book.held).first { throw ConfigError(mistake) }
     }
 
     func render(into metrics: inout MetricsWriter) {

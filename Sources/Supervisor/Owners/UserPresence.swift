@@ -41,7 +41,7 @@ final class UserPresence: NodeFeature {
         if let index, index.version == registry.routes.lastVersion { return index.endpoints }
         var endpoints: [String: Set<String>] = [:]
         for name in registry.routes.localCounts.map(\.endpoint) + registry.routes.remote.endpoints {
-            if let word = HeldNames.firstWord(of: name) { endpoints[word, default: []].insert(name) }
+            if let word = OwnerName.firstWord(of: name) { endpoints[word, default: []].insert(name) }
         }
         index = (registry.routes.lastVersion, endpoints)
         return endpoints
@@ -62,7 +62,7 @@ final class UserPresence: NodeFeature {
     }
 
     func tunnelUnregistered(_ tunnel: UInt64, endpoint: String, at process: WorkerProcess) {
-        if !table.book.users.isEmpty, let word = HeldNames.firstWord(of: endpoint) { note(word) }
+        if !table.book.users.isEmpty, let word = OwnerName.firstWord(of: endpoint) { note(word) }
     }
 
     private func note(_ name: String) {

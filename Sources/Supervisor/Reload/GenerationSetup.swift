@@ -14,6 +14,8 @@ final class GenerationSetup {
     let tokenKeys: TokenKeyring
     /// What its ports need for TLS; nil: none speaks it.
     let credentials: NodeCredentials?
+    /// What the operator and the tenants hold. Whoever has it already may set it.
+    lazy var owners = OwnerMap(config)
 
     /// `known`: the current setup, whose keys for tokens stay where `isKnown` is true and the settings are the same.
     init(_ config: ServerConfig, after known: GenerationSetup? = nil, where isKnown: (TokenPort) -> Bool = { _ in false }) {

@@ -5,6 +5,7 @@
 import PikoBase
 import PikoConfig
 import PikoJSON
+import PikoNodeState
 import PikoReactor
 import PikoServerSettings
 import PikoTelemetry
@@ -89,8 +90,14 @@ final class Reloader {
     }
 
     /// Reads the configuration again and applies it. `done` receives the outcome. `movesGossip`: the caller restarts gossip then.
-    func reload(_ workers: NewWorkers = .ifNeeded, movesGossip: Bool = false, _ done: @escaping (ReloadOutcome) -> Void) {
-        if tenants.isUpdating { return tenants.afterUpdate { [unowned self] in reload(workers, movesGossip: movesGossip, done) } }
+    /// `followsCluster`: the shared settings have changed, and the node's own file must not hold that up.
+    func reload(
+        _ workers: NewWorkers = .ifNeeded, movesGossip: Bool = false, followsCluster: Bool = false,
+        _ done: @escaping (ReloadOutcome) -> Void
+    ) {
+        if tenants.isUpdating {
+            return tenants.afterUpdate { [unowned self] in reload(workers, movesGossip: movesGossip, followsCluster: followsCluster, done) }
+        }
         guard lifecycle.change.isNone, lifecycle.machine.mayReload else {
             return refuse(lifecycle.change.conflict(forUpgrade: false) ?? "the node is \(lifecycle.machine.stateName)", done)
         }
@@ -102,6 +109,7 @@ final class Reloader {
             outcome.changed = ServerConfig.changes(lifecycle.setup.config, config)
             if !outcome.changed.isEmpty { try refuseBlankFile() }
             try owners.check(config)
+            if !followsCluster { try AppliedGuards.check(config, stateFolder: config.stateFolder) }
             try oldNodes.check(config, after: lifecycle.setup.config)
             let features = registry.processes.workers.filter(\.link.hasGreeted).map { ($0.worker, $0.link.features) }
             try RuleSupport.check(config, after: lifecycle.setup.config, oldNodes: oldNodes.names, workers: features)

@@ -7,27 +7,73 @@ import PikoConfig
 import PikoDocuments
 import PikoHelperJobs
 import PikoJSON
+import PikoOwners
 import PikoServerSettings
 import PikoText
 
 /// A tenant's settings, with its secrets.
 struct TenantDocument: Equatable {
     private(set) var json: JSONValue
+    /// The secrets of a public tenant's clients. They count again when it turns private.
+    private(set) var dormant: JSONValue?
 
-    private static let sections = ["auth", "proxy_auth"]
+    private static let clientSection = "proxy_auth"
+    private static let sections = ["auth", clientSection]
     private static let secret = "hmac_secret_key"
     private static let extraSecrets = "extra_hmac_secret_keys"
     private static let mask = JSONValue.string("***")
 
-    init(_ json: JSONValue) { self.json = json }
+    init(_ json: JSONValue, dormant: JSONValue? = nil) {
+        self.json = json
+        self.dormant = dormant
+    }
+
+    /// Each top-level key, and each key of a section, merges by itself.
+    var fields: FieldRecords.Fields {
+        var fields: FieldRecords.Fields = [:]
+        for member in withDormant.allMembers {
+            let inner = member.value.allMembers
+            if inner.isEmpty { fields[member.name] = member.value }
+            for key in inner { fields["\(member.name).\(key.name)"] = key.value }
+        }
+        return fields
+    }
+
+    init(fields: FieldRecords.Fields) {
+        json = .object([])
+        for (path, value) in fields.sorted(by: { $0.key < $1.key }) {
+            let keys = path.split(separator: ".", maxSplits: 1).map(String.init)
+            json = Self.patched(json, keys.reversed().reduce(value) { .object([JSONMember($1, $0)]) })
+        }
+        guard json["public"] == .bool(true), let secrets = Self.secrets(of: json[Self.clientSection]) else { return }
+        dormant = secrets
+        let removal = JSONValue.object(secrets.allMembers.map { JSONMember($0.name, .null) })
+        json = Self.patched(json, .object([JSONMember(Self.clientSection, removal)]))
+    }
+
+    private var withDormant: JSONValue { dormant.map { Self.patched(json, .object([JSONMember(Self.clientSection, $0)])) } ?? json }
+
+    private static func secrets(of section: JSONValue?) -> JSONValue? {
+        let members = (section?.allMembers ?? []).filter { $0.name == secret || $0.name == extraSecrets }
+        return members.isEmpty ? nil : .object(members)
+    }
 
     /// Takes what a user has sent. Masked and missing secrets come from `old`, and a section without any key gets a new secret.
-    init(_ given: JSONValue, replacing old: TenantDocument?, newSecret: () -> String) throws(APIError) {
+    /// `request`: the PUT or PATCH itself, where null removes the extra secrets.
+    init(_ given: JSONValue, replacing old: TenantDocument?, request: JSONValue = .null, newSecret: () -> String) throws(APIError) {
         json = Self.patched(.null, given)
         for name in Self.sections {
             var section = json[name] ?? .object([])
             guard case .object = section else { throw APIError(field: name, "must be an object") }
-            let before = old?.json[name]
+            let before = old?.withDormant[name]
+            let isPublic = name == Self.clientSection && json["public"] == .bool(true)
+            let named = request[name]?[Self.extraSecrets] ?? (request[name] == .null ? .null : nil)
+            let keepsExtras = named == nil || named?.array?.contains(Self.mask) == true
+            if isPublic {
+                let removal = JSONValue.object([JSONMember(Self.extraSecrets, .null)])
+                dormant = Self.secrets(of: keepsExtras ? before : before.map { Self.patched($0, removal) })
+                if section.items(Self.extraSecrets).allSatisfy({ $0 == Self.mask }) { section = Self.patched(section, removal) }
+            }
             if let extras = section[Self.extraSecrets]?.array {
                 let kept = before?.items(Self.extraSecrets) ?? []
                 if extras.contains(Self.mask), extras.count < kept.count {
@@ -36,11 +82,13 @@ struct TenantDocument: Equatable {
                 let restored = extras.indices.map { extras[$0] == Self.mask && $0 < kept.count ? kept[$0] : extras[$0] }
                 section = section.updating([JSONMember(Self.extraSecrets, .array(restored))])
             }
-            let isPublic = name == "proxy_auth" && json["public"] == .bool(true)
             let hasKey = [Self.secret, "rsa_public_key", "ecdsa_public_key", "jwks"].contains { section[$0] != nil }
             if section[Self.secret] == Self.mask || !hasKey {
                 let value = isPublic || section["jwks"] != nil ? .null : before?[Self.secret] ?? .string(newSecret())
                 section = Self.patched(section, .object([JSONMember(Self.secret, value)]))
+            }
+            if keepsExtras, section[Self.secret] != nil, section[Self.extraSecrets] == nil, let extras = before?[Self.extraSecrets] {
+                section = section.updating([JSONMember(Self.extraSecrets, extras)])
             }
             json = Self.patched(.null, json.updating([JSONMember(name, section)]))
         }

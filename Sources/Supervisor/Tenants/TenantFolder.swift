@@ -42,7 +42,7 @@ struct TenantFolder {
     /// Set while a claim or a user keeps a route or a domain from taking effect.
     private var heldStamps: [FileStamp?]?
     /// Nil until the folder has been read.
-    private var owners: NameOwners?
+    private var owners: TenantFileLedger?
     /// The stored record that `owners` began with.
     private var firstRecord: [UInt8]?
     /// The owners of names, for the next start.
@@ -68,7 +68,7 @@ struct TenantFolder {
     /// Before the first reading: takes tenants that run already, but aren't in the main file, as the last good versions.
     mutating func remember(_ running: [TenantConfig], besides config: ServerConfig) {
         guard entries.isEmpty, !config.upstream.tenantsFolder.isEmpty else { return }
-        let recorded = NameOwners(record: StateFile.peek(.tenantNames, config) ?? [])
+        let recorded = TenantFileLedger(record: StateFile.peek(.tenantNames, config) ?? [])
         let others = Set(config.upstream.tenants.map(\.id))
         for tenant in running where !others.contains(tenant.id) {
             let tenant = tenant.inFile
@@ -201,9 +201,11 @@ struct TenantFolder {
             }
         }
         let refusals = judgeClaims(config)
-        let (state, recorded, valid) = (OwnerFiles(folder: config.stateFolder), owners ?? NameOwners(), entries.values.compactMap(\.tenant))
+        let (state, recorded, valid) = (
+            OwnerFiles(folder: config.stateFolder), owners ?? TenantFileLedger(), entries.values.compactMap(\.tenant)
+        )
         let stamps = state.stamps
-        lazy var held = state.owners.heldNames(tenants: valid + config.upstream.tenants, recorded: recorded)
+        lazy var held = state.owners.heldNames(tenants: valid + config.upstream.tenants, recorded: recorded, config)
         heldStamps = nil
         for name in names {
             guard let entry = entries[name], var tenant = entry.tenant, tenant != entry.accepted else { continue }
@@ -229,11 +231,11 @@ struct TenantFolder {
     }
 
     /// The names that each file claims and can't have.
-    private mutating func judgeClaims(_ config: ServerConfig) -> [String: [NameOwners.Refusal]] {
+    private mutating func judgeClaims(_ config: ServerConfig) -> [String: [TenantFileLedger.Refusal]] {
         // An empty folder may be a volume that comes late. It must not erase the record.
         if owners == nil, !entries.isEmpty {
             firstRecord = StateFile.peek(.tenantNames, config)
-            owners = NameOwners(record: firstRecord ?? [])
+            owners = TenantFileLedger(record: firstRecord ?? [])
         }
         grantAccepted()
         let broken = entries.filter { $0.value.tenant == nil }.mapValues(\.words)
@@ -248,7 +250,7 @@ struct TenantFolder {
     /// Takes a stored record. Returns false if it is damaged or contradicts the owners in effect.
     mutating func merge(record stored: [UInt8]) -> Bool {
         guard var merged = owners, stored != firstRecord else {
-            var alone = NameOwners()
+            var alone = TenantFileLedger()
             return alone.merge(record: stored)
         }
         defer { (owners, record) = (merged, merged.record) }

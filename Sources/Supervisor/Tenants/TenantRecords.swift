@@ -1,7 +1,7 @@
 // The tenants that the cluster keeps as records. Does no I/O.
 //
-// A record's name is the tenant's random ID, so an ending is final and the tenant's name can be used again. A suspension is a record
-// of its own: a concurrent change of settings can't undo it.
+// A record's name is the tenant's random ID, so an ending is final and the tenant's name can be used again. A suspension and each
+// changed field are records of their own, so a concurrent change of another field can't undo them.
 
 import PikoBase
 import PikoConfig
@@ -13,6 +13,7 @@ import PikoServerSettings
 
 extension RecordKind {
     static let tenant = StoredOwners.tenantKind
+    static let tenantField = RecordKind("tenant-field")
     static let tenantSuspension = RecordKind("tenant-suspension")
 }
 
@@ -25,6 +26,8 @@ struct StoredTenant {
     var note = ""
     var settings = TenantDocument(.object([]))
     var isSuspended = false
+    /// Nil unless records override some of its fields.
+    var overrides: FieldRecords?
 
     var key: RecordKey { RecordKey(.tenant, id) }
     var suspensionKey: RecordKey { RecordKey(.tenantSuspension, id) }
@@ -34,15 +37,46 @@ struct StoredTenant {
         JSONValue(fields: ["name": .string(name), "created": .count(created), "note": .string(note), "settings": settings.json])
     }
 
+    var fields: FieldRecords.Fields {
+        get { settings.fields.merging(["note": .string(note)]) { $1 } }
+        set {
+            note = newValue["note"]?.string ?? ""
+            settings = TenantDocument(fields: newValue.filter { $0.key != "note" })
+        }
+    }
+
+    /// Stores all fields in the base.
+    var copy: RecordChange {
+        .set(key, json.updating(fields: ["dormant": settings.dormant, FieldRecords.copyMark: .bool(true)]).documentBytes)
+    }
+
+    /// The records that lead here from an earlier version. `isNamed`: whether the request has a top-level key.
+    func changes(since old: StoredTenant, naming isNamed: (String) -> Bool, yieldsToOlderNodes: Bool) -> [RecordChange] {
+        let document = old.overrides ?? FieldRecords(.tenantField, id: id, base: old.fields)
+        let patch = document.patch(to: fields) { isNamed(String($0.prefix { $0 != "." })) }
+        return document.changes(for: patch, yieldsToOlderNodes: yieldsToOlderNodes) + [copy]
+    }
+
     /// The ending keeps only the name.
-    var ending: [RecordChange] { [.end(key, note: Array(name.utf8))] + (isSuspended ? [.delete(suspensionKey)] : []) }
+    var ending: [RecordChange] { [.end(key, note: Array(name.utf8)), .delete(suspensionKey)] + (overrides?.removal ?? []) }
+
+    /// The lists of rules that several nodes gave it at once.
+    var rivalRules: [GuardList] {
+        (overrides?.rivals["endpoints"] ?? []).filter { $0 != .null }.map { list in
+            var rival = self
+            rival.fields["endpoints"] = list
+            return GuardList((try? rival.config().endpoints) ?? [.closed], from: .concurrent, tenant: name)
+        }
+    }
 
     var revision: String { APIRequest.revision(of: .array([.string(id), json, .bool(isSuspended)])) }
 
     func config() throws(APIError) -> TenantConfig {
         if let problem = TenantRule.id(name) { throw APIError(field: "name", problem) }
         var tenant = try settings.config(name: name)
-        (tenant.ownerID, tenant.isSuspended) = (id, isSuspended)
+        tenant.ownerID = id
+        tenant.created = Int(clamping: created)
+        tenant.isSuspended = isSuspended
         return tenant
     }
 }
@@ -54,43 +88,123 @@ struct TenantRecords {
     /// By ID, since the last `adding`.
     private(set) var problems: [String: String] = [:]
 
-    init(_ map: RecordMap) { for record in map.records(of: .tenant) { read(record.key.name, from: map) } }
+    /// The IDs with a field that several nodes have written at once.
+    private(set) var contested: Set<String> = []
+    /// The names of removed tenants.
+    private(set) var endedNames: Set<String> = []
+    private var byName: [String: Set<String>] = [:]
+    private var fieldKeys: [String: Set<RecordKey>] = [:]
+    /// The IDs whose base differs from their fields, or that have ended and left records.
+    private var untidy: Set<String> = []
+    /// The IDs that have changed since the last `adding` or `updating`.
+    private var changed: Set<String> = []
+
+    static let kinds: Set<RecordKind> = [.tenant, .tenantField, .tenantSuspension]
+
+    init(_ map: RecordMap) { follow(Self.kinds.flatMap(map.records).map(\.key), in: map) }
 
     /// The oldest first. Of two tenants that contradict each other, every node keeps the first.
     var all: [StoredTenant] { order.compactMap { self[$0.id] } }
 
     subscript(id: String) -> StoredTenant? { entries[id]?.stored }
 
-    /// Takes a tenant's current records.
+    /// Two nodes may have added the same name. The one in effect comes first.
+    func named(_ name: String) -> [StoredTenant] {
+        func rank(_ tenant: StoredTenant) -> (Int, UInt64, String) { (problems[tenant.id] == nil ? 0 : 1, tenant.created, tenant.id) }
+        return (byName[name] ?? []).compactMap { self[$0] }.sorted { rank($0) < rank($1) }
+    }
+
+    /// Takes changed records of `kinds`.
+    mutating func follow(_ keys: [RecordKey], in map: RecordMap) {
+        for key in keys where key.kind == .tenantField { fieldKeys[FieldRecords.id(of: key), default: []].insert(key) }
+        for id in Set(keys.map(FieldRecords.id)) { read(id, from: map) }
+    }
+
     mutating func read(_ id: String, from map: RecordMap) {
-        if entries.removeValue(forKey: id) != nil { order.removeAll { $0.id == id } }
-        guard let json = map.value(RecordKey(.tenant, id)).flatMap(JSONValue.init(document:)) else { return }
+        if let old = entries.removeValue(forKey: id)?.stored {
+            order.removeAll { $0.id == id }
+            byName[old.name]?.remove(id)
+            shareSuspension(of: old.name, map)
+        }
+        changed.insert(id)
+        contested.remove(id)
+        untidy.remove(id)
+        let record = map[RecordKey(.tenant, id)]
+        if let name = record?.ending {
+            endedNames.insert(String(decoding: name, as: UTF8.self))
+            if leftovers(of: id, map).isEmpty { fieldKeys[id] = nil } else { untidy.insert(id) }
+        }
+        guard let json = record?.value.flatMap(JSONValue.init(document:)) else { return }
         var tenant = StoredTenant(id: id, name: json.text("name"), created: UInt64(json.number("created")), note: json.text("note"))
-        tenant.settings = TenantDocument(json["settings"] ?? .null)
-        tenant.isSuspended = map.value(tenant.suspensionKey) != nil
+        tenant.settings = TenantDocument(json["settings"] ?? .null, dormant: json["dormant"])
+        if let keys = fieldKeys[id] {
+            let base = tenant.fields
+            let isCopy = json[FieldRecords.copyMark] != nil
+            let document = FieldRecords(.tenantField, id: id, base: base, overrides: keys.compactMap { map[$0] }) { _ in isCopy }
+            tenant.overrides = document
+            tenant.fields = document.fields
+            if tenant.fields != base { untidy.insert(id) }
+            if !document.rivals.isEmpty { contested.insert(id) }
+        }
         order.insert((tenant.created, id), at: order.lastIndex { $0 < (tenant.created, id) }.map { $0 + 1 } ?? 0)
         entries[id] = (tenant, Result { () throws(APIError) in try tenant.config() })
+        byName[tenant.name, default: []].insert(id)
+        shareSuspension(of: tenant.name, map)
+    }
+
+    /// A node that had not heard of a tenant may have added and suspended its own of that name. That suspends the name.
+    private mutating func shareSuspension(of name: String, _ map: RecordMap) {
+        let ids = byName[name] ?? []
+        let isSuspended = ids.contains { map.value(RecordKey(.tenantSuspension, $0)) != nil }
+        for id in ids { entries[id]?.stored.isSuspended = isSuspended }
+        changed.formUnion(ids)
+    }
+
+    private func leftovers(of id: String, _ map: RecordMap) -> [RecordChange] {
+        ((fieldKeys[id] ?? []) + [RecordKey(.tenantSuspension, id)]).filter { map.value($0) != nil }.map(RecordChange.delete)
+    }
+
+    /// The records that bring one tenant's base up to date after concurrent writes, or drop what an ended one has left.
+    mutating func nextRepair(_ map: RecordMap) -> [RecordChange]? {
+        guard let id = untidy.popFirst() else { return nil }
+        return self[id].map { $0.changes(since: $0, naming: { _ in false }, yieldsToOlderNodes: false) } ?? leftovers(of: id, map)
+    }
+
+    /// Returns why the tenant is blocked, or nil.
+    private func add(_ id: String, to whole: inout TenantSet) -> String? {
+        guard let (tenant, result) = entries[id] else { return nil }
+        switch result {
+        case .failure(let error): return error.message
+        case .success(var config):
+            config.isSuspended = tenant.isSuspended
+            return whole.add(config, "").map { Self.error($0.message, of: tenant.name).message }
+        }
+    }
+
+    /// Like `adding`, for a set that has the result of the last call. It looks only at the changed tenants, unless one is blocked.
+    mutating func updating(_ current: TenantSet) -> TenantSet {
+        var whole = current
+        for id in changed { whole.remove(ownerID: id) }
+        guard problems.isEmpty, changed.allSatisfy({ add($0, to: &whole) == nil }) else { return TenantSet(adding(to: current.config)) }
+        changed = []
+        return whole
     }
 
     /// The configuration with these tenants. Those from files win.
-    mutating func adding(to config: ServerConfig, except omitted: String? = nil) -> ServerConfig {
+    mutating func adding(to config: ServerConfig) -> ServerConfig {
         var base = config
         base.upstream.tenants.removeAll { !$0.ownerID.isEmpty }
         problems = [:]
+        changed = []
         if entries.isEmpty { return base }
         var whole = TenantSet(base)
-        for tenant in all where tenant.name != omitted {
-            switch entries[tenant.id]?.config {
-            case .success(let config): problems[tenant.id] = whole.add(config, "").map { Self.error($0.message, of: tenant.name).message }
-            case .failure(let error): problems[tenant.id] = error.message
-            case nil: break
-            }
-        }
+        for (_, id) in order { problems[id] = add(id, to: &whole) }
         return whole.config
     }
 
-    /// Throws unless the tenant would take effect as a whole, and displace nobody.
-    func check(_ tenant: TenantConfig, in config: ServerConfig) throws(APIError) {
+    /// Throws unless the tenant would take effect as a whole, and displace nobody. Returns the owners with it.
+    func check(_ tenant: TenantConfig, in current: TenantSet) throws(APIError) -> OwnerMap {
+        let config = current.config
         do throws(ConfigError) {
             try config.check(tenant, "")
         } catch {
@@ -103,14 +217,17 @@ struct TenantRecords {
         if let domain = tenant.domains.first(where: { shared.contains($0.lowercased()) }) {
             throw APIError(409, field: "domains", "\(domain) is the server's own domain; use a name such as \(tenant.id).\(domain)")
         }
-        var others = self
-        var whole = TenantSet(others.adding(to: config, except: tenant.id))
-        let ports = tenant.claims.scope.ports
-        for other in whole.config.upstream.tenants where !ports.isEmpty {
+        var whole = current
+        for id in byName[tenant.id] ?? [] { whole.remove(ownerID: id) }
+        let ports = TenantClaims.merged(tenant.claims.scope.ports)
+        for other in whole.config.upstream.tenants where !ports.isEmpty && !other.claims.ports.isEmpty {
             guard other.claims.scope.ports.contains(where: { taken in ports.contains { $0.overlaps(taken) } }) else { continue }
             throw APIError(409, field: "claims.ports", "tenant \"\(other.id)\" has some of them; give each tenant its own range")
         }
-        if let conflict = whole.add(tenant, "")?.message ?? whole.mistakes.first?.message { throw Self.error(conflict, of: tenant.id) }
+        if let conflict = whole.add(tenant, "")?.message ?? whole.mistakes.dropFirst(current.mistakes.count).first?.message {
+            throw Self.error(conflict, of: tenant.id)
+        }
+        return whole.owners
     }
 
     /// Finds the field in a message that was written for a file: "FILE: TENANT.KEY: PROBLEM".

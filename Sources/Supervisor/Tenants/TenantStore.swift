@@ -2,6 +2,7 @@
 
 import PikoBase
 import PikoConfig
+import PikoOwners
 import PikoReactor
 import PikoRecords
 import PikoServerSettings
@@ -21,6 +22,11 @@ final class TenantStore: NodeFeature {
     private(set) var stored: TenantRecords
     /// The same for the records. They can change during a reload.
     private var hasRecordChanges = false
+    /// Whether the running configuration has the result of the last look at the records, so that only changes need another.
+    private var isInStep = false
+    /// Gets the name of each tenant that has been removed, and whether another one has the name.
+    var tenantEnded: (String, _ hasSuccessor: Bool) -> Void = { _, _ in }
+    private lazy var repairer = CallbackTimer(parts.loop) { [unowned self] in repair() }
     /// The IDs that have arrived since the start, and were never in effect.
     private var newIDs: Set<String> = []
     private var blockedSince: [String: UInt64] = [:]
@@ -59,24 +65,55 @@ final class TenantStore: NodeFeature {
         record.keep(folder.record, waits: true)
         let next = GenerationSetup(stored.adding(to: lifecycle.setup.config), after: lifecycle.setup) { _ in true }
         lifecycle.setups[lifecycle.machine.currentGeneration] = next.with(credentials: lifecycle.setup.credentials)
+        isInStep = true
     }
 
+    func start() { repairer.schedule(after: Self.repairDelay) }
+    func stop() { repairer.cancel() }
+
     func recordsChanged(_ keys: [RecordKey]) {
-        for key in keys where key.kind == .tenant || key.kind == .tenantSuspension {
-            if stored[key.name] == nil { newIDs.insert(key.name) }
-            stored.read(key.name, from: parts.records.map)
-            if stored[key.name] == nil { newIDs.remove(key.name) }
-            hasRecordChanges = true
-            continuation.schedule(after: .zero)
+        let keys = keys.filter { TenantRecords.kinds.contains($0.kind) }
+        if keys.isEmpty { return }
+        let before = Set(keys.map(FieldRecords.id)).map { (id: $0, name: stored[$0]?.name) }
+        stored.follow(keys, in: parts.records.map)
+        for (id, name) in before {
+            if stored[id] == nil { newIDs.remove(id) } else if name == nil { newIDs.insert(id) }
+            guard let name, stored[id] == nil, lifecycle.setup.config.upstream.tenants.contains(where: { $0.ownerID == id }) else {
+                continue
+            }
+            tenantEnded(name, !stored.named(name).isEmpty)
         }
+        hasRecordChanges = true
+        continuation.schedule(after: .zero)
+        if !repairer.isScheduled { repairer.schedule(after: Self.repairDelay) }
+    }
+
+    private static let repairDelay = Duration.milliseconds(200)
+
+    private func repair() {
+        if parts.records.progress != .catchingUp, !lifecycle.isFrozen {
+            guard let changes = stored.nextRepair(parts.records.map) else { return }
+            parts.records.write(changes, isBestEffort: true)
+        }
+        repairer.schedule(after: Self.repairDelay)
+    }
+
+    /// The tenants that the current records lead to, also if the workers don't have them yet.
+    var intended: TenantSet {
+        var records = stored
+        return resolve(&records)
+    }
+
+    private func resolve(_ records: inout TenantRecords) -> TenantSet {
+        let setup = lifecycle.setup
+        return isInStep ? records.updating(TenantSet(setup.config, owners: setup.owners)) : TenantSet(records.adding(to: setup.config))
     }
 
     /// A tenant that has a removed tenant's name starts without its totals.
     func configurationChanged() {
         if newIDs.isEmpty { return }
-        let removed = Set(parts.records.records(of: .tenant).compactMap(\.ending))
         for tenant in lifecycle.setup.config.upstream.tenants where newIDs.remove(tenant.ownerID) != nil {
-            if removed.contains(Array(tenant.id.utf8)) { usage.reset(tenant.id) }
+            if stored.endedNames.contains(tenant.id) { usage.reset(tenant.id) }
         }
     }
 
@@ -117,6 +154,7 @@ final class TenantStore: NodeFeature {
         refreshFolder(config)
         // If the reload fails, the records are judged again by the running configuration.
         hasRecordChanges = true
+        isInStep = false
         return stored.adding(to: folder.adding(to: config))
     }
 
@@ -138,23 +176,30 @@ final class TenantStore: NodeFeature {
         // Files that changed together take effect together: a domain may have moved from one to another.
         if folder.isInterrupted { return continuation.schedule(after: .milliseconds(1)) }
         guard hasChanges || hasRecordChanges else { return }
-        var base = lifecycle.setup.config
+        let whole: TenantSet
         if hasChanges {
+            var base = lifecycle.setup.config
             base.upstream.tenants.removeAll { $0.isFromFile || !$0.ownerID.isEmpty }
-            base = folder.adding(to: base)
+            whole = TenantSet(stored.adding(to: folder.adding(to: base)))
+        } else {
+            whole = resolve(&stored)
         }
         hasRecordChanges = false
-        var new = stored.adding(to: base)
+        var new = whole.config
         hasChanges = oldNodes.holdBackRoutes(of: &new, after: lifecycle.setup.config)
         reportProblems()
-        guard new.upstream.tenants != lifecycle.setup.config.upstream.tenants else { return }
+        let isHeldBack = hasChanges
+        guard new.upstream.tenants != lifecycle.setup.config.upstream.tenants else { return isInStep = !isHeldBack }
+        isInStep = false
         isUpdating = true
         lifecycle.change = .preparing
         keySets.want(lifecycle.setup.config, new)
         keySets.whenTried { [unowned self, new] in
             guard lifecycle.machine.mayChangeTenants, !lifecycle.isFrozen else { return endUpdate() }
-            let next = GenerationSetup(new, after: lifecycle.setup) { _ in true }
-            apply(next.with(credentials: lifecycle.setup.credentials))
+            let next = GenerationSetup(new, after: lifecycle.setup) { _ in true }.with(credentials: lifecycle.setup.credentials)
+            if !isHeldBack { next.owners = whole.owners }
+            isInStep = !isHeldBack
+            apply(next)
         }
     }
 

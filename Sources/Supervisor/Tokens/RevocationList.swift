@@ -15,7 +15,7 @@ struct RevocationList {
     private var tokens: [RevokedToken]
     /// What the cluster's records revoke.
     fileprivate var recorded: [Revocation: [RevokedToken]] = [:]
-    private var stamp: FileStamp?
+    fileprivate var stamp: FileStamp?
     /// The text of the last good file.
     fileprivate var copy: [UInt8]?
     /// Whether running workers may have another list: those that an upgrade took over, or all after a reload read the file first.
@@ -160,8 +160,18 @@ final class RevocationWatcher {
         if entries.isEmpty { return }
         for entry in entries { list.recorded[entry] = isRevoked(entry) ? RevokedToken.all(for: entry) : nil }
         // Right after an upgrade, the file has not been read yet.
-        if list.isUsed { _ = list.refresh(log) }
-        tellWorkers()
+        let hasOtherFile = list.isUsed && list.refresh(log)
+        let links = processes.workers.map(\.link).filter(\.hasGreeted)
+        let takeAdditions = links.allSatisfy { $0.features.contains(ControlFeatures(field: .guards)) }
+        guard takeAdditions, !hasOtherFile, !list.isUntold, entries.allSatisfy(isRevoked) else { return tellWorkers() }
+        FeatureUpdate.users(entries.flatMap { list.recorded[$0] ?? [] }.map { UserUpdate.revoked($0).text }).send(to: links)
+    }
+
+    /// The supervisor has only added copies of records to the file, so it need not parse it again.
+    func fileGrew(from old: FileStamp?, to new: FileStamp?, bytes: [UInt8]) {
+        guard list.stamp == old, list.problem == nil else { return }
+        list.stamp = new
+        list.copy = bytes
     }
 
     /// Switches to the list of another configuration.

@@ -81,7 +81,8 @@ struct TunnelExposure {
         var urls = numbers.map { "\(kind == .udp ? "udp" : "tcp")://\(hosts.first ?? ""):\($0)" }
         if kind == .tls {
             var ports = proxy.config.ports.filter { $0.route == .sni }.map(\.address.numbers.lowerBound)
-            if proxy.config.passesTLSThrough { ports.append(server?.port ?? proxy.config.bindAddress.port) }
+            let isPassedThrough = proxy.config.passesTLSThrough && proxy.authentications.tenants.passesTLSThrough(to: tenant)
+            if isPassedThrough { ports.append(server?.port ?? proxy.config.bindAddress.port) }
             urls += ports.flatMap { port in (hosts.isEmpty ? [""] : hosts).map { "tls://\($0):\(port)" } }
         }
         return urls.map { JSONValue(fields: ["url": .string($0)]) }

@@ -3,6 +3,7 @@
 
 import PikoBase
 import PikoControl
+import PikoDocuments
 import PikoJSON
 import PikoMemory
 import PikoReactor
@@ -63,6 +64,10 @@ final class WorkerAnswers {
                     return .object(members(of: tunnel) + (exposure?.members(of: tunnel) ?? []))
                 }
             }
+        case _ where question.hasPrefix(ExplainQuestion.prefix):
+            let asked = ExplainQuestion(JSONValue(document: Array(question.utf8.dropFirst(ExplainQuestion.prefix.count))) ?? .null)
+            let port = connections.ports[ListenerKind.proxy.place] as? ProxyPort
+            parts = port.map { port in [{ Explainer.explain(asked, at: port).json }] } ?? []
         case "connections":
             parts = connectionParts
         case "failures": parts = telemetry.failures.report(at: SystemClock.unixNanoseconds).map { failure in { failure } }

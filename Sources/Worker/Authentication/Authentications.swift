@@ -35,8 +35,8 @@ final class Authentications {
     }
 
     private var ports: Ports
-    let tenants = TenantTable()
-    let users = UserDirectory()
+    let tenants: TenantTable
+    let users: UserDirectory
     let visitors: VisitorRules
     /// Tokens that are not accepted any more, and a list of them that is being told.
     var revoked: RevokedTokens { users.revoked }
@@ -57,6 +57,8 @@ final class Authentications {
         self.subjectKey = subjectKey
         self.telemetry = telemetry
         self.supervisor = supervisor
+        tenants = TenantTable(hosts.places)
+        users = UserDirectory(hosts.places)
         ports = Ports(config, subjectKey: subjectKey, users, tenants)
         let questions = LoginQuestions(loop, supervisor: supervisor)
         visitors = VisitorRules(config.rules, nodeKey: subjectKey, tenants: tenants, hosts: hosts, questions: questions)
@@ -108,8 +110,8 @@ final class Authentications {
     }
 
     /// Applies `UserUpdate`s. Returns the invites whose permissions may have changed.
-    func told(users lines: [String]) -> Set<UInt64> {
-        let changed = Set(lines.compactMap(UserUpdate.init).flatMap { users.table.apply($0) })
+    func told(users updates: [UserUpdate]) -> Set<UInt64> {
+        let changed = Set(updates.flatMap(users.apply))
         if !changed.isEmpty { for port in [proxy, upstream] { port.forget(changed) } }
         return changed
     }

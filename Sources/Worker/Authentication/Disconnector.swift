@@ -23,6 +23,7 @@ final class Disconnector {
     private let connections: ConnectionTable
 
     private static let disconnected = HTTPError(status: 502, reason: "disconnected", cause: .disconnected)
+    private static let forbidden = HTTPError(status: 403, reason: "no longer permitted", cause: .disconnected)
     private static let revoked = HTTPError(status: 401, reason: "invalid token", cause: .tokenRevoked)
     private static let withdrawn = HTTPError(status: 401, reason: "endpoint not permitted", cause: .tokenEndpoint)
 
@@ -66,6 +67,20 @@ final class Disconnector {
             return !all.userPermits(permission.identity.marks, at: all.proxy) { $0.reachable?.permits(endpoint.bytes) == true }
         }
         _ = endAgents(.disconnected) { endpoint, _, token in invites.contains(token.id) && !authentications.mayServe(endpoint, token) }
+    }
+
+    /// Ends the clients and agents that the current tenants and rules would refuse.
+    func recheck(_ port: ProxyPort) {
+        _ = endClients(Self.forbidden) { !$0.request.isStillPermitted(port) }
+        if authentications.tenants.isEmpty { return }
+        var refused: Set<UInt64> = []
+        for tunnel in tunnels.open where !tunnel.endpoint.tenant.isEmpty {
+            guard let access = authentications.tenants.named(NameSearch.tenant(tunnel.endpoint.name))?.access, !access.isOpen else {
+                continue
+            }
+            if let address = SocketAddress(text: tunnel.origin.address)?.ip, !access.admits(address) { refused.insert(tunnel.number) }
+        }
+        if !refused.isEmpty { _ = endAgents(.disconnected) { _, agent, _ in refused.contains(agent) } }
     }
 
     /// Asks agents whose token was signed with a removed key to come back with another one. Those that don't are disconnected a little later.

@@ -31,14 +31,15 @@ final class Tenant {
     /// The addresses that its agents and its clients may have.
     let access: AddressAccess
     let proxyAccess: AddressAccess
+    /// `proxyAccess` as it was written.
+    let proxyLists: TenantConfig.AccessLists
     /// Whether agents and clients are refused.
     let isSuspended: Bool
     /// Where clients reach its endpoints; "*" stands for the endpoint. Empty: unknown.
     let publicURL: String
     /// In small letters.
     let domains: [[UInt8]]
-    /// The domain of `publicURL`.
-    let publicDomain: [UInt8]?
+    let owner: Owner
     let rules: [PreparedRule]
 
     init(_ config: TenantConfig, subjectKey: [UInt8]) {
@@ -61,9 +62,10 @@ final class Tenant {
         rules = config.endpoints.map { PreparedRule($0, isOperators: false) }
         isSuspended = config.isSuspended
         publicURL = config.publicURL
-        publicDomain = PublicHost(url: config.publicURL).domain.map { Array($0.utf8) }
+        owner = Owner(config)
         access = AddressAccess(config.access)
         proxyAccess = AddressAccess(config.proxyAccess)
+        proxyLists = config.proxyAccess
         domains = config.domains.map { Array($0.lowercased().utf8) }
     }
 }
@@ -71,11 +73,10 @@ final class Tenant {
 /// All of them.
 final class TenantTable {
     private var byID: [[UInt8]: Tenant] = [:]
-    private var byDomain: [[UInt8]: Tenant] = [:]
-    /// How many tenants have each `publicDomain`.
-    private var publicDomains: [[UInt8]: Int] = [:]
-    private(set) var domains = SharedDomains()
+    private let places: HostPlaces
     private var fileTenants = 0
+
+    init(_ places: HostPlaces) { self.places = places }
 
     /// Replaces tenants by name; nil removes one.
     func change(_ changes: [String: Tenant?]) {
@@ -83,16 +84,12 @@ final class TenantTable {
         for id in changes.keys {
             guard let old = byID.removeValue(forKey: Array(id.utf8)) else { continue }
             if old.ownerID.isEmpty { fileTenants -= 1 }
-            for domain in old.domains where byDomain[domain] === old { byDomain[domain] = nil }
-            for domain in old.domains { domains.remove(domain) }
-            if let domain = old.publicDomain, let count = publicDomains[domain] { publicDomains[domain] = count > 1 ? count - 1 : nil }
+            places.map.configured.remove(old.owner.name)
         }
         for case (let id, let tenant?) in changes {
             byID[Array(id.utf8)] = tenant
             if tenant.ownerID.isEmpty { fileTenants += 1 }
-            for domain in tenant.domains { byDomain[domain] = tenant }
-            for domain in tenant.domains { domains.add(domain) }
-            if let domain = tenant.publicDomain { publicDomains[domain, default: 0] += 1 }
+            places.map.configured.insert(tenant.owner)
         }
     }
 
@@ -112,13 +109,10 @@ final class TenantTable {
     /// The tenant of that name.
     func named(_ id: String) -> Tenant? { byID[Array(id.utf8)] }
 
-    /// The tenant that has the domain, which is in lower case.
-    func ofDomain(_ domain: Substring) -> Tenant? { byDomain[Array(domain.utf8)] }
-
-    /// Whether the domain is among a tenant's `domains`, or is the domain of its `public_url`.
-    func hasDomain(_ domain: Span<UInt8>) -> Bool {
-        let name = ASCII.lowercased(domain)
-        return byDomain[name] != nil || publicDomains[name] != nil
+    /// Whether the proxy port may do so. A domain turns pass-through on before any tenant is stored, and that must not open a private tenant.
+    func passesTLSThrough(to tenant: Tenant?) -> Bool {
+        guard hasUsers, let tenant, !tenant.ownerID.isEmpty else { return true }
+        return tenant.proxy?.isEnabled == false
     }
 
     /// Whether agents of that tenant may be here; the empty name: agents of none.
@@ -156,8 +150,7 @@ final class TenantTable {
             guard let tenant = byID[claim] else { throw refusal(of: claim, head) }
             return tenant
         }
-        guard !byDomain.isEmpty, let domain = EndpointName.domain(from: head, bytes: bytes) else { return nil }
-        return byDomain[ASCII.lowercased(bytes.extracting(domain))]
+        return places.place(of: head, bytes).tenant.flatMap(named)
     }
 
     static let unknown = HTTPError(status: 401, reason: "unknown tenant", cause: .unknownTenant)

@@ -2,11 +2,37 @@
 
 import PikoAuthentication
 import PikoBase
+import PikoServerSettings
 
 /// Outlives the ports' configurations.
 final class UserDirectory {
     var table = UserTable()
     var revoked = RevokedTokens()
+    private let places: HostPlaces
+    /// The user that has each name in the map of owners.
+    private var holders: [String: UInt64] = [:]
+
+    init(_ places: HostPlaces) { self.places = places }
+
+    /// Returns the invites whose permissions may have changed.
+    func apply(_ update: UserUpdate) -> [UInt64] {
+        for user in table.users(touchedBy: update) where holders[user.name] == user.id {
+            holders[user.name] = nil
+            places.map.recorded.remove(.user(user.name))
+        }
+        switch update {
+        case .user(let user) where user.standing != .blocked:
+            holders[user.name] = user.id
+            places.map.recorded.insert(Owner(user: user.name, user.scope, created: user.created))
+        case .fleet(let word, isPresent: true): places.map.recorded.insert(Owner(fleet: word))
+        case .fleet(let word, isPresent: false): places.map.recorded.remove(.fleet(word))
+        case .revoked(let token): revoked.insert(token)
+        default: break
+        }
+        return table.apply(update)
+    }
+
+    func isSuspended(_ name: String) -> Bool { holders[name].flatMap(table.access(ofUser:))?.standing == .suspended }
 
     func access(of token: TokenMarks) -> UserAccess? { table.access(of: token) }
 

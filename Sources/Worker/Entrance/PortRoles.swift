@@ -13,8 +13,6 @@ struct PortRoles {
     let agentHost: String
     private let hostBytes: [UInt8]
     private let agentPaths = Array("/piko/v1/".utf8)
-    /// The names that clients use without a route or a claim.
-    let clientHosts: UsualHosts
     let ownHosts: OwnHosts
     /// Where `piko forward` connects; nil if `proxy.public_url` does not tell.
     private let forwardURL: String?
@@ -22,7 +20,6 @@ struct PortRoles {
     init(_ config: ServerConfig) {
         agentHost = config.agentHost
         hostBytes = Array(agentHost.utf8)
-        clientHosts = UsualHosts(config)
         ownHosts = OwnHosts(config)
         let url = config.proxy.publicURL.replacing("*", with: ServerDomain.clientLabel)
         forwardURL = url.isEmpty || PublicHost(url: url).name == agentHost ? nil : url

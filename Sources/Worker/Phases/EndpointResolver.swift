@@ -30,6 +30,8 @@ struct EndpointResolver {
     private(set) var routed: RoutedRequest?
     /// Whether the host has no route, so that only an agent's claim chose the endpoint.
     private(set) var isOnlyClaimed = false
+    /// Whether the host has an owner, so that no other tenant may be inferred.
+    private var isOwnedHost = false
 
     init() {}
 
@@ -53,6 +55,7 @@ struct EndpointResolver {
         }
         let prefix = try readTenant(head, bytes, isOurs: isOurs, port.authentications.tenants)
         let path = bytes.extracting(head.path(in: bytes))
+        let place = !isOurs && port.hosts.places.hasDomain ? port.hosts.places.place(of: head, bytes) : HostPlace()
         if ReservedPath.isReserved(path) {
             let name = try ReservedPath.tcpEndpoint(path)
             tcp = try TCPUpgrade(head, bytes)
@@ -60,22 +63,20 @@ struct EndpointResolver {
         } else if let range = try EndpointName.endpoint(from: head, bytes: bytes) {
             if !isOurs {
                 let isByHeader = head.firstValue(of: .xPikoEndpoint)?.isEmpty == false
-                if !isByHeader || port.config.visitors.isHTTPPublic { try Self.checkDomain(head, bytes, port) }
+                if place.needsRoute, !isByHeader || port.config.visitors.isHTTPPublic { throw Self.noHost }
                 if isByHeader, port.config.visitors.isHTTPPublic { try Self.checkHost(head, bytes, range, port) }
             }
             endpoint = try Self.endpoint(prefix, bytes.extracting(range), last, port.routes)
         } else {
             throw HTTPError(status: 400, reason: "missing endpoint id")
         }
-    }
-
-    /// Refuses a host that needs a route or a claim and has neither.
-    private static func checkDomain(_ head: borrowing Head, _ bytes: Span<UInt8>, _ port: ProxyPort) throws(HTTPError) {
-        let hosts = port.entrances.roles.clientHosts
-        guard hosts.areLimited, let range = EndpointName.hostRange(of: head, bytes: bytes),
-            hosts.isForeign(bytes.extracting(range), port.authentications.tenants)
-        else { return }
-        throw HTTPError(status: 404, reason: "no route or claim for this host", cause: .misdirected)
+        guard let owner = place.owner, let endpoint else { return }
+        isOwnedHost = true
+        // The first label has named the owner, unless something else chose the endpoint.
+        let isByLabel = tcp == nil && !head.contains(.xPikoEndpoint) && tenant?.id == owner.tenant
+        if isByLabel || port.hosts.places.map.permits(endpoint.name, at: place) { return }
+        self.endpoint = nil
+        throw Self.otherOwner
     }
 
     /// Where visitors need no token, the header must not let one user answer under another's host: browsers would send that host's
@@ -132,6 +133,8 @@ struct EndpointResolver {
         return HostTable.Target(endpoint: name)
     }
 
+    private static let noHost = HTTPError(status: 404, reason: "no route or claim for this host", cause: .misdirected)
+    private static let otherOwner = HTTPError(status: 404, reason: "this host belongs to another owner", cause: .misdirected)
     private static let noRoute = HTTPError(status: 404, reason: "no route for this path", cause: .misdirected)
 
     /// Returns the tenant's name and a slash, or nothing.
@@ -163,7 +166,7 @@ struct EndpointResolver {
 
     /// Notes what else a client's request could mean. Returns whether `search` must find out.
     mutating func allowSimilar(_ head: borrowing Head, _ port: ProxyPort) -> Bool {
-        let findsTenant = tenant == nil && port.config.infersTenant && !port.authentications.tenants.isEmpty
+        let findsTenant = tenant == nil && !isOwnedHost && port.config.infersTenant && !port.authentications.tenants.isEmpty
         let isHost = tcp == nil && !head.contains(.xPikoEndpoint)
         guard routed == nil, isHost || findsTenant, let endpoint else { return false }
         asked = AskedName(name: endpoint.name, isHost: isHost, findsTenant: findsTenant)

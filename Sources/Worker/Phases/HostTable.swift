@@ -25,6 +25,7 @@ final class HostTable {
         }
     }
 
+    let places = HostPlaces()
     private(set) var tree = RouteTree()
     private(set) var targets: [Target] = []
     /// The routes of each tenant that has any. The operator has the empty name.
@@ -34,7 +35,8 @@ final class HostTable {
     private var next: [String: [HostRoute]] = [:]
     /// The server's own names. A tenant's wildcard skips them.
     private var serverNames: Set<String> = []
-    private var nextServerNames: Set<String> = []
+    private var nextServer: OwnHosts?
+    private var publicURL = ""
 
     /// The operator's and the tenant's routes that lead to the endpoint.
     func routes(to endpoint: Endpoint) -> [HostRoute] {
@@ -57,11 +59,18 @@ final class HostTable {
         if own != routes[id] ?? [] || next[id] != nil { next[id] = own }
     }
 
-    func prepare(_ config: ServerConfig) { nextServerNames = OwnHosts(config).names }
+    func prepare(_ config: ServerConfig) {
+        nextServer = OwnHosts(config)
+        publicURL = config.proxy.publicURL
+    }
 
     func apply() {
-        if next.isEmpty, nextServerNames == serverNames { return }
-        serverNames = nextServerNames
+        if nextServer != nil || next[""] != nil {
+            places.map.configured.insert(Owner(operatorWith: next[""] ?? routes[""] ?? [], publicURL: publicURL))
+        }
+        if let server = nextServer.take() { places.map.server = server }
+        if next.isEmpty, places.map.server.names == serverNames { return }
+        serverNames = places.map.server.names
         let covered = Dictionary(grouping: serverNames, by: Wildcard.oneLabel(covering:))
         for (owner, own) in exchange(&next, with: [:]) { routes[owner] = own.isEmpty ? nil : own }
         (tree, targets) = (RouteTree(), [])

@@ -61,6 +61,9 @@ struct RequestPhases {
     private var mustSearch = false
     private var hasSearchedAgain = false
     private var hasPaused = false
+    /// The client's address, once the request has passed `address`.
+    private var address: IPAddress?
+    private var isRaw = false
 
     /// `last`: the endpoint of the connection's previous request.
     init(_ origin: Origin, last: Endpoint? = nil) {
@@ -73,6 +76,8 @@ struct RequestPhases {
     init(_ origin: Origin, raw endpoint: Endpoint, _ port: ProxyPort) {
         self.init(origin)
         target = EndpointResolver(endpoint, port.authentications.tenants)
+        address = origin.peer.ip
+        isRaw = true
     }
 
     /// Runs the phases that apply to such a client: address, quota and rules. It has no token.
@@ -95,6 +100,21 @@ struct RequestPhases {
             policy?.needsHTTP != true, policy?.requiresToken != true
         else { return nil }
         return (target.tenant.map { [$0.proxyAccess] } ?? []) + (policy?.rules.map(\.access) ?? [])
+    }
+
+    /// Whether the phases that the request has passed would pass it again. A token stays good after its key is removed.
+    func isStillPermitted(_ port: ProxyPort) -> Bool {
+        guard origin.needsAdmission, isRaw || cursor.rawValue > Phase.rules.rawValue, let endpoint = target.endpoint else { return true }
+        let all = port.authentications
+        // A server without owners leaves open connections alone, as the original does.
+        guard all.tenants.hasUsers || target.tenant != nil || all.visitors.hasGuardLists else { return true }
+        let tenant = target.tenant.flatMap { all.tenants.named($0.id) }
+        let policy = all.visitors.policy(of: endpoint, tenant)
+        if tenant?.proxyAccess.admits(address) == false { return false }
+        if policy?.stillAdmits(visit, from: address, isStream: isRaw || target.tcp != nil) == false { return false }
+        guard isRaw else { return permission != nil || !Self.needsToken(policy, tenant, isStream: target.tcp != nil, port) }
+        let hasTurnedPrivate = all.tenants.passesTLSThrough(to: target.tenant) && !all.tenants.passesTLSThrough(to: tenant)
+        return policy?.requiresToken != true && !(hasTurnedPrivate && port.leases.kind(of: endpoint.name) == .tls)
     }
 
     /// Whom the request's token or session stands for. Nil if another process has checked it.
@@ -147,15 +167,13 @@ struct RequestPhases {
         case .identity:
             if origin.needsAdmission { permission = try checkToken(head, bytes, port, for: target.endpoint) }
         case .address:
-            guard origin.needsAdmission, let tenant = target.tenant else { break }
-            let access = tenant.proxyAccess
-            guard access.isOpen || access.admits(origin.client(head, bytes, port.entrances).ip) else { throw TenantTable.notAllowed }
+            guard origin.needsAdmission else { break }
+            address = origin.client(head, bytes, port.entrances).ip
+            guard let tenant = target.tenant else { break }
+            guard tenant.proxyAccess.admits(address) else { throw TenantTable.notAllowed }
             if tenant.isSuspended { throw TenantTable.suspended(status: 403) }
         case .kind:
-            guard port.config.visitors.refusesOtherKinds, target.tcp == nil, let endpoint = target.endpoint else { break }
-            if port.leases.kind(of: endpoint.name) ?? .http != .http {
-                throw HTTPError(status: 403, reason: "not an http endpoint", cause: .wrongKind)
-            }
+            if target.tcp == nil, let endpoint = target.endpoint { try Self.checkKind(of: endpoint.name, port) }
         case .quota:
             guard origin.needsAdmission else { break }
             let own = permission?.quotas ?? addressQuota(head, bytes, port)
@@ -182,6 +200,12 @@ struct RequestPhases {
             return .admitted(Admitted(endpoint, origin, isUnknown: mustSearch && target.choice == AskedName.Choice.none))
         }
         return nil
+    }
+
+    /// Refuses HTTP for an endpoint whose agents serve something else.
+    static func checkKind(of endpoint: String, _ port: ProxyPort) throws(HTTPError) {
+        guard port.config.visitors.refusesOtherKinds, port.leases.kind(of: endpoint) ?? .http != .http else { return }
+        throw HTTPError(status: 403, reason: "not an http endpoint", cause: .wrongKind)
     }
 
     // MARK: Origin
@@ -225,14 +249,24 @@ struct RequestPhases {
 
     private func policy(_ port: ProxyPort) -> EndpointPolicy? { port.authentications.visitors.policy(of: target.endpoint, target.tenant) }
 
+    private static func waivesToken(_ policy: EndpointPolicy?, _ tenant: Tenant?, isStream: Bool, _ port: ProxyPort) -> Bool {
+        // A browser can't send a token, so a login takes its place. A port that a mistake has closed stays closed.
+        if policy?.waivesToken == true, !(tenant?.proxy ?? port.authentications.proxy).isClosed { return true }
+        return port.config.visitors.isHTTPPublic && policy?.requiresToken != true && !isStream && tenant == nil
+    }
+
+    /// Whether a request without a token is refused.
+    static func needsToken(_ policy: EndpointPolicy?, _ tenant: Tenant?, isStream: Bool, _ port: ProxyPort) -> Bool {
+        if waivesToken(policy, tenant, isStream: isStream, port) { return false }
+        return policy?.requiresToken == true || (tenant?.proxy ?? port.authentications.proxy).isEnabled
+    }
+
     /// Without an endpoint, any valid token passes. A failure counts against the rate of the client's address.
     private mutating func checkToken(
         _ head: borrowing Head, _ bytes: Span<UInt8>, _ port: ProxyPort, for endpoint: Endpoint?
     ) throws(HTTPError) -> TokenPermission? {
-        // A browser can't send a token, so a login takes its place. A port that a mistake has closed stays closed.
         let policy = policy(port)
-        if policy?.waivesToken == true, !tokens(port).isClosed { return nil }
-        if port.config.visitors.isHTTPPublic, policy?.requiresToken != true, target.tcp == nil, target.tenant == nil { return nil }
+        if Self.waivesToken(policy, target.tenant, isStream: target.tcp != nil, port) { return nil }
         do throws(HTTPError) {
             if policy?.requiresToken == true, let endpoint, !tokens(port).isEnabled {
                 // A public tenant has no keys of its own.

@@ -1,4 +1,4 @@
-// Counts, logs and drops the cookies that a tenant's service sets for other tenants too (`proxy.drop_shared_cookies`).
+// Counts, logs and drops the cookies that an owner's service or rule sets for other owners too (`proxy.drop_shared_cookies`).
 
 import PikoBase
 import PikoConfig
@@ -17,29 +17,34 @@ struct CookieGuard {
         let (port, tenant) = (client.port, client.request.target.tenant)
         guard client.request.origin.needsAdmission, tenant != nil || port.config.visitors.dropsSharedCookies else { return [] }
         var shared: [Int] = []
-        for field in response.fields where field.known == .setCookie {
-            let domains = CookieDomain.all(in: bytes.extracting(field.value))
-            if domains.isEmpty { continue }
-            let host = client.withHeadBytes { EndpointName.host(from: client.head, bytes: $0) }
-            let found = domains.first {
-                guard let tenant else { return Self.coversAllEndpoints($0, publicURL: port.config.publicURL) }
-                let all = port.authentications.tenants.domains
-                return all.isShared($0, host: host, own: tenant.domains, infersTenant: port.config.infersTenant)
-            }
-            guard let found else { continue }
-            // A login portal sets one session cookie for all the sites that it guards.
-            if let endpoint = client.request.target.endpoint, port.authentications.visitors.decidesForOperator(endpoint.name) { return [] }
+        for field in response.fields where field.known == .setCookie && drops(bytes.extracting(field.value), for: client) {
             shared.append(field.name.lowerBound)
-            port.telemetry.sharedCookie()
-            if warning.isDue(port.context.loop.now) { warn(of: found, client) }
         }
-        return port.config.visitors.dropsSharedCookies ? shared : []
+        return shared
     }
 
-    /// Whether a cookie of that domain would reach every endpoint of a server without tenants.
-    private static func coversAllEndpoints(_ domain: [UInt8], publicURL: String) -> Bool {
-        guard let shared = PublicHost(url: publicURL).domain else { return false }
-        return !CookieDomain.isPlain(domain) || CookieDomain.covers(domain, Array(shared.utf8))
+    /// Whether the cookie must be dropped. `cookie`: the value of a Set-Cookie field, or its whole line.
+    mutating func drops(_ cookie: Span<UInt8>, for client: ProxyConnection) -> Bool {
+        let port = client.port
+        let domains = CookieDomain.all(in: cookie)
+        guard !domains.isEmpty, let endpoint = client.request.target.endpoint else { return false }
+        let host = client.withHeadBytes { EndpointName.host(from: client.head, bytes: $0) }
+        let owners = port.hosts.places.map
+        let owner = owners.owner(ofEndpoint: endpoint.name)
+        let found = domains.first { Self.isShared($0, host: host, by: owner, in: owners, infersTenant: port.config.infersTenant) }
+        // A login portal sets one session cookie for all the sites that it guards.
+        guard let found, !port.authentications.visitors.decidesForOperator(endpoint.name) else { return false }
+        port.telemetry.sharedCookie()
+        if warning.isDue(port.context.loop.now) { warn(of: found, client) }
+        return port.config.visitors.dropsSharedCookies
+    }
+
+    static func isShared(_ domain: [UInt8], host: [UInt8], by owner: OwnerName, in owners: OwnerMap, infersTenant: Bool) -> Bool {
+        guard CookieDomain.isPlain(domain) else { return true }
+        // Browsers reject a domain that doesn't cover the host. A proxy in front may have replaced the host of other owners.
+        if owner.tenant != nil, !CookieDomain.covers(domain, host) { return false }
+        let name = String(decoding: domain, as: UTF8.self)
+        return owners.isShared(cookieDomain: name, host: String(decoding: host, as: UTF8.self), by: owner, infersTenant: infersTenant)
     }
 
     private func warn(of domain: [UInt8], _ client: ProxyConnection) {

@@ -3,6 +3,7 @@
 
 import PikoBase
 import PikoConfig
+import PikoControl
 import PikoServerSettings
 import PikoWire
 
@@ -18,12 +19,11 @@ struct ServerNames {
         return port.leases.kind(of: endpoint) == .tls ? endpoint : nil
     }
 
-    /// The same at the proxy port. A domain turns pass-through on before any tenant is stored, and that must not open a private tenant.
+    /// The same at the proxy port.
     func passedThroughAtProxy(_ name: String) -> String? {
         guard let endpoint = passedThrough(name) else { return nil }
-        let (tenants, parts) = (port.authentications.tenants, endpoint.parts(between: "/"))
-        guard tenants.hasUsers, parts.count > 1, let tenant = tenants.named(parts[0]), !tenant.ownerID.isEmpty else { return endpoint }
-        return tenant.proxy?.isEnabled == false ? endpoint : nil
+        let tenants = port.authentications.tenants
+        return tenants.passesTLSThrough(to: tenants.named(NameSearch.tenant(endpoint))) ? endpoint : nil
     }
 
     /// Whether logins, agents, other nodes or `piko forward` connect to the name. Whoever got its connections could obtain a certificate for it,
@@ -54,9 +54,9 @@ struct ServerNames {
         case .otherPath, .ambiguous: return nil
         case .otherHost: if let claimed = port.leases.endpoint(ofHost: name) { return claimed }
         }
-        guard let dot = name.firstIndex(of: "."), let tenant = tenants.ofDomain(name[dot...].dropFirst()) else {
-            return tenants.admits("") ? PublicHost(url: port.config.publicURL).endpoint(of: name) : nil
-        }
-        return "\(tenant.id)/\(name[..<dot])"
+        let place = tenants.isEmpty ? HostPlace() : port.hosts.places.map.place(of: name)
+        if let tenant = place.tenant { return "\(tenant)/\(name.prefix { $0 != "." })" }
+        guard tenants.admits(""), let endpoint = PublicHost(url: port.config.publicURL).endpoint(of: name) else { return nil }
+        return port.hosts.places.map.permits(endpoint, at: place) ? endpoint : nil
     }
 }

@@ -86,15 +86,15 @@ final class LeaseKeeper: NodeFeature, OperationSource {
         if let knownPolicy { return knownPolicy.with(owners.book.held) }
         ownersStamp = StateFile.stamp(.tenantNames, config)
         let record = config.upstream.tenantsFolder.isEmpty ? nil : StateFile.peek(.tenantNames, config)
-        let policy = ClaimPolicy(config, recorded: NameOwners(record: record ?? []))
+        let policy = ClaimPolicy(config, owners: lifecycle.setup.owners, recorded: TenantFileLedger(record: record ?? []))
         knownPolicy = policy
         return policy.with(owners.book.held)
     }
 
     /// The leases that their endpoints may use.
     var permitted: some Sequence<Lease> {
-        let policy = policy
-        return store.book.records.values.lazy.filter { !$0.isReleased && policy.target(of: $0) == $0.endpoint.text }
+        let policy = store.book.records.isEmpty ? nil : policy
+        return store.book.records.values.lazy.filter { !$0.isReleased && policy?.target(of: $0) == $0.endpoint.text }
     }
 
     /// Removing a rejected tenant's file frees its hosts, although the configuration stays the same.
@@ -177,6 +177,14 @@ final class LeaseKeeper: NodeFeature, OperationSource {
         }
     }
 
+    /// A node that was cut off may have granted claims to a tenant that has ended. Those in use elsewhere are its successor's.
+    func tenantEnded(_ tenant: String, hasSuccessor: Bool) {
+        release { lease in
+            let isUsedElsewhere = facts.isCurrent(.use(lease.name)) && facts.local[.use(lease.name)] == nil
+            return lease.tenant == tenant && !(hasSuccessor && isUsedElsewhere)
+        }
+    }
+
     private func usersChanged(_ users: Set<UInt64>) {
         // Streams on data connections outlive their tunnel. Another node may have released the lease a moment ago.
         let rules = UserLeases(owners: owners.book)
@@ -192,7 +200,7 @@ final class LeaseKeeper: NodeFeature, OperationSource {
         // Beside tenants' files, a lease leads nowhere until its user is known.
         let names = Set(users.compactMap { owners.book.users[$0]?.name })
         guard config.upstream.hasFileTenants else { return }
-        changedNames.formUnion(store.book.records.filter { names.contains(HeldNames.firstWord(of: $1.endpoint.text) ?? "") }.keys)
+        changedNames.formUnion(store.book.records.filter { names.contains(OwnerName.firstWord(of: $1.endpoint.text) ?? "") }.keys)
         flushSoon()
     }
 
@@ -247,14 +255,27 @@ final class LeaseKeeper: NodeFeature, OperationSource {
         }
         // The owner's unused claims give way, one by one. Only this copy releases them: the new leases win by their later round.
         var book = store.book
+        var dropped: [Lease] = []
         while true {
             do throws(ClaimRefusal) {
                 let leases = try book.decide(line.offer, of: line.endpoint, rules: policy, blocker: reason, now: now)
                 // The worker may have checked the token just before the user's record changed.
                 let (access, hasEnded) = (owners.book.users[line.offer.holder]?.access, owners.book.ended.contains(line.offer.holder))
-                guard let lost = leases.first(where: { hasEnded || access?.hasLost($0.name) == true }) else { return .success(leases) }
+                guard let lost = leases.first(where: { hasEnded || access?.hasLost($0.name) == true }) else {
+                    if !dropped.isEmpty { release { dropped.contains($0) } }
+                    return .success(leases)
+                }
                 return .failure(ClaimRefusal(.token, lost.name))
             } catch {
+                if grants, error.reason == .tokenLimit || error.reason == .tenantLimit {
+                    let unused = book.records.values.filter { mayTakeOver($0) && !line.offer.offer.names.contains($0.name) }
+                    guard let oldest = unused.min(by: { ($0.heldUntil, $0.granted) < ($1.heldUntil, $1.granted) }) else {
+                        return .failure(error)
+                    }
+                    _ = book.release(oldest.name, now: now)
+                    dropped.append(oldest)
+                    continue
+                }
                 var rivals = error.reason == .noFreePort ? book.records.values.filter(\.name.isPort) : []
                 if error.reason == .taken, let lease = error.name.flatMap({ book[$0] }) { rivals = [lease] }
                 guard let own = rivals.filter(mayTakeOver).map(\.name).min() else { return .failure(error) }

@@ -13,7 +13,7 @@ struct UserLeases {
     private func isByName(_ lease: Lease, _ name: String) -> Bool { lease.holder == TokenDigest.subject(Array(name.utf8)) }
 
     func user(of lease: Lease) -> User? {
-        guard let name = HeldNames.firstWord(of: lease.endpoint.text) else { return nil }
+        guard let name = OwnerName.firstWord(of: lease.endpoint.text) else { return nil }
         return owners.users[lease.holder] ?? owners.users(named: name).first.flatMap { isByName(lease, name) ? $0 : nil }
     }
 
@@ -24,7 +24,7 @@ struct UserLeases {
     }
 
     func hasEnded(_ lease: Lease) -> Bool {
-        guard let name = HeldNames.firstWord(of: lease.endpoint.text) else { return false }
+        guard let name = OwnerName.firstWord(of: lease.endpoint.text) else { return false }
         if owners.ended.contains(lease.holder) { return true }
         if let user = owners.users[lease.holder] { return owners.blocker(of: user) != nil }
         return owners.endings[name].map { lease.granted <= $0.time && isByName(lease, name) } ?? false

@@ -2,6 +2,7 @@
 
 import PikoBase
 import PikoControl
+import PikoServerSettings
 
 /// The owners of claimed hosts and ports, and the kinds of endpoints.
 final class LeaseTable {
@@ -44,10 +45,17 @@ final class LeaseTable {
         return found
     }
 
-    func apply(_ update: LeaseUpdate) {
+    /// `claimed`: the same hosts, for the map of owners.
+    func apply(_ update: LeaseUpdate, _ claimed: inout OwnerIndex) {
         switch update {
         case .begin: next = Contents()
-        case .end: current = next.take() ?? current
+        case .end:
+            current = next.take() ?? current
+            claimed = OwnerIndex()
+            for (host, endpoint) in current.hosts { claimed.setClaim(of: host, to: endpoint) }
+        case .owner(.host(let host), let endpoint) where next == nil:
+            current.apply(update)
+            claimed.setClaim(of: host, to: endpoint)
         case .owner, .kind: if next == nil { current.apply(update) } else { next?.apply(update) }
         }
     }

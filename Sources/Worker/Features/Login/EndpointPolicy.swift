@@ -42,8 +42,13 @@ final class PreparedRule {
     /// Whether it is meant for the endpoint's owner. Otherwise it only restricts: it replaces no token, and removes the request headers
     /// that it would set.
     let isForOwner: Bool
+    let source: GuardList.Source
 
-    init(_ config: EndpointRule, isOperators: Bool, isHidden: Bool = false, aim: EndpointPattern.Aim = .owner) {
+    init(
+        _ config: EndpointRule, isOperators: Bool, isHidden: Bool = false, aim: EndpointPattern.Aim = .owner,
+        source: GuardList.Source? = nil
+    ) {
+        self.source = source ?? (isOperators ? .settings : .tenant)
         self.config = config
         self.isHidden = isHidden
         isForOwner = aim == .owner
@@ -107,6 +112,8 @@ final class EndpointPolicy {
     let hiddenNames: [String]
     let droppedResponseNames: [[UInt8]]
     let addedResponseLines: [UInt8]
+    /// The Set-Cookie lines of a tenant's rule. They are checked as those of its service are.
+    let tenantCookieLines: [[UInt8]]
     /// Whether a response may lose or gain fields.
     let changesResponses: Bool
     /// The name of the endpoint's session cookie. Endpoints that share a host each have their own.
@@ -131,18 +138,37 @@ final class EndpointPolicy {
         bodyBytesMax = configs.map(\.bodyBytesMax).filter { $0 > 0 }.min()
         timeout = configs.map(\.timeout).first { $0 > .zero }
         droppedNames = rules.flatMap { $0.request.dropped + $0.copied }
-        addedLines = Self.lines(rules.map { $0.isForOwner ? $0.request : $0.request.withoutValues })
+        addedLines = Self.lines(rules.map { $0.isForOwner ? $0.request : $0.request.withoutValues }).flatMap(\.self)
         hiddenNames = configs.flatMap(\.requestHeaders.setNames)
         droppedResponseNames = rules.flatMap(\.response.dropped)
-        addedResponseLines = Self.lines(rules.map(\.response))
+        let responseLines = Self.lines(rules.map(\.response))
+        let cookies = rules.filter { !$0.isOperators }.flatMap(\.response.lines).filter { $0.name == Self.setCookie }.map(\.line)
+        addedResponseLines = responseLines.filter { !cookies.contains($0) }.flatMap(\.self)
+        tenantCookieLines = responseLines.filter { cookies.contains($0) }
         changesResponses = configs.contains { $0.hasForwardAuth || !$0.responseHeaders.isEmpty }
         cookieName = Array(LoginCookie.sessionName(endpoint).utf8)
     }
 
+    private static let setCookie = FieldEdits.name("set-cookie")
+
+    /// Whether a running request may go on that was admitted under other rules.
+    func stillAdmits(_ visit: Visit?, from address: IPAddress?, isStream: Bool) -> Bool {
+        let passed = visit?.policy.rules.map(\.config) ?? []
+        return rules.allSatisfy { rule in
+            guard rule.access.admits(address) else { return false }
+            if isStream { return !rule.hasLogin && !rule.hasForwardAuth }
+            if rule.hasForwardAuth, !passed.contains(where: { $0.forwardAuth == rule.config.forwardAuth }) { return false }
+            guard rule.hasLogin, !passed.contains(where: { $0.login == rule.config.login }) else { return true }
+            if let visitor = visit?.visitor { return visit?.policy.provider ?? provider == provider && rule.admits(visitor) }
+            // An anonymous visitor has come by a public path.
+            return passed.contains { $0.hasLogin && Set($0.login.publicPaths).isSubset(of: rule.config.login.publicPaths) }
+        }
+    }
+
     /// The operator has the last word on a field.
-    private static func lines(_ all: [PreparedRule.Headers]) -> [UInt8] {
+    private static func lines(_ all: [PreparedRule.Headers]) -> [[UInt8]] {
         all.indices.flatMap { index in
-            all[index].lines.filter { line in !all[..<index].contains { $0.dropped.contains(line.name) } }.flatMap(\.line)
+            all[index].lines.filter { line in !all[..<index].contains { $0.dropped.contains(line.name) } }.map(\.line)
         }
     }
 

@@ -9,9 +9,10 @@ enum RuleList {
     /// For each of the endpoint's whole names: the first entry that matches, and the guards that it hides (`RuleMistakes`).
     /// An entry that is meant for another owner is no exception to the guards that are meant for this one.
     static func entries(of list: [PreparedRule], for names: [String], hasDomain: Bool = false) -> [PreparedRule] {
-        let tenant = names.first.map { NameSearch.tenant($0) } ?? ""
-        let aims = list.map { $0.pattern.aim(atTenant: tenant, hasDomain: hasDomain && $0.isOperators) }
         let firsts = Set(names.compactMap { name in list.firstIndex { $0.matches(name: name) } })
+        if firsts.isEmpty { return [] }
+        let tenant = NameSearch.tenant(names[0])
+        let aims = list.map { $0.pattern.aim(atTenant: tenant, hasDomain: hasDomain && $0.isOperators) }
         var guards: Set<Int> = []
         for least in Set(aims) {
             let candidates = list.indices.filter { aims[$0] >= least }
@@ -22,7 +23,8 @@ enum RuleList {
             let isFirst = firsts.contains(index)
             if isFirst, aims[index] == .owner { return rule }
             let config = isFirst ? rule.config : rule.config.onlyGuard
-            return PreparedRule(config, isOperators: rule.isOperators, isHidden: !isFirst, aim: aims[index])
+            return PreparedRule(
+                config, isOperators: rule.isOperators, isHidden: rule.isHidden || !isFirst, aim: aims[index], source: rule.source)
         }
     }
 

@@ -105,6 +105,9 @@ final class Visit {
             }
         }
         if let lines = policy?.addedResponseLines, !lines.isEmpty { client.responseEdits.fields += lines }
+        for line in policy?.tenantCookieLines ?? [] where !client.port.cookies.drops(line.span.extracting(droppingLast: 2), for: client) {
+            client.responseEdits.fields += line
+        }
         if let lines = client.request.visit?.cookieLines, !lines.isEmpty { client.responseEdits.fields += lines }
     }
 }

@@ -12,11 +12,14 @@ final class VisitorRules {
     /// Nil if no login is configured. Headers, cookies and paths are only reserved with one.
     private(set) var login: LoginKeys?
     /// Whether the operator has configured a login or any rule.
-    private(set) var isUsed = false
+    var isUsed: Bool { login != nil || !rules.isEmpty || hasGuardLists }
+    var hasGuardLists: Bool { !guardLists.isEmpty }
     let questions: LoginQuestions
     private let tenants: TenantTable
     private let hosts: HostTable
     private var rules: [PreparedRule] = []
+    private var guardLists: [(tenant: String?, entries: [PreparedRule])] = []
+    private var reader = GuardList.Reader()
     private var next: RulesConfig?
     /// Changes with every configuration, which outdates the policies that endpoints have cached.
     private var version = 0
@@ -40,7 +43,16 @@ final class VisitorRules {
         guard let config = next.take() else { return }
         rules = config.endpoints.map { PreparedRule($0, isOperators: true) }
         login = LoginKeys(config)
-        isUsed = login != nil || !rules.isEmpty
+    }
+
+    /// Takes lines of `GuardList`s. Returns whether new lists have come into effect.
+    func told(guards lines: [String]) -> Bool {
+        guard let lists = lines.compactMap({ reader.read($0) }).last else { return false }
+        guardLists = lists.map { list in
+            (list.tenant, list.entries.map { PreparedRule($0, isOperators: list.tenant == nil, isHidden: true, source: list.source) })
+        }
+        version += 1
+        return true
     }
 
     /// Nil, at almost no cost, if nothing is configured that could concern the endpoint.
@@ -57,7 +69,14 @@ final class VisitorRules {
     func policy(named name: String) -> EndpointPolicy {
         let tenant = tenants.named(NameSearch.tenant(name))
         let names = [name] + [hosts.wildcard(above: name)].compactMap(\.self)
-        let found = [rules, tenant?.rules ?? []].flatMap { RuleList.entries(of: $0, for: names, hasDomain: tenants.hasUsers) }
+        var found = [rules, tenant?.rules ?? []].flatMap { RuleList.entries(of: $0, for: names, hasDomain: tenants.hasUsers) }
+        for list in guardLists where list.tenant == nil || list.tenant == tenant?.id {
+            for rule in RuleList.entries(of: list.entries, for: names, hasDomain: tenants.hasUsers) where rule.config.isGuard {
+                if found.contains(where: { $0.isOperators == rule.isOperators && $0.config.onlyGuard == rule.config }) { continue }
+                // A tenant's forward auth must not see the requests that the operator's refuses.
+                found.insert(rule, at: rule.isOperators ? found.count(where: \.isOperators) : found.count)
+            }
+        }
         return EndpointPolicy(found, endpoint: name, version: version)
     }
 

@@ -1,11 +1,12 @@
 // Which cookies reach other tenants: a table of Set-Cookie values.
 
+import PikoServerSettings
 import PikoWire
 import Testing
 
 @testable import PikoWorker
 
-@Suite struct SharedDomainsTests {
+@Suite struct CookieGuardTests {
     static let rows: [(host: String, attributes: String, isShared: Bool)] = [
         ("web.acme.example.com", "", false),
         ("web.acme.example.com", "; Domain=", false),
@@ -23,26 +24,33 @@ import Testing
         ("web.gateway.test", "; Domain=gateway.test", true),
         ("web.gateway.test", "; Domain=web.gateway.test", false),
     ]
-    private let own = ["acme.example.com", "apps.acme.test"].map { Array($0.utf8) }
+    private var owners: OwnerMap {
+        var owners = OwnerMap(ServerConfig())
+        for (name, domains) in ["acme": ["acme.example.com", "apps.acme.test"], "beta": ["beta.example.com"]] {
+            var tenant = TenantConfig()
+            tenant.id = name
+            tenant.domains = domains
+            owners.configured.insert(Owner(tenant))
+        }
+        return owners
+    }
 
     @Test(arguments: rows)
     func cookie(host: String, attributes: String, isShared: Bool) {
-        var domains = SharedDomains()
-        for domain in own + [Array("beta.example.com".utf8)] { domains.add(domain) }
         let cookie = Array("domain=example.com\(attributes)".utf8)
-        let found = CookieDomain.all(in: cookie.span)
-        #expect(found.contains { domains.isShared($0, host: Array(host.utf8), own: own, infersTenant: false) } == isShared)
+        let found = CookieDomain.all(in: cookie.span).contains {
+            CookieGuard.isShared($0, host: Array(host.utf8), by: .tenant("acme"), in: owners, infersTenant: false)
+        }
+        #expect(found == isShared)
     }
 
     @Test func aDomainIsSharedOnlyWhileAnotherTenantMayUseIt() {
-        var domains = SharedDomains()
-        let other = Array("beta.example.com".utf8)
+        var owners = owners
         func isShared(infersTenant: Bool) -> Bool {
-            domains.isShared(Array("example.com".utf8), host: Array("web.acme.example.com".utf8), own: own, infersTenant: infersTenant)
+            owners.isShared(cookieDomain: "example.com", host: "web.acme.example.com", by: .tenant("acme"), infersTenant: infersTenant)
         }
-        for domain in own + [other] { domains.add(domain) }
         #expect(isShared(infersTenant: false))
-        domains.remove(other)
+        owners.configured.remove(.tenant("beta"))
         #expect(!isShared(infersTenant: false) && isShared(infersTenant: true))
     }
 }

@@ -6,7 +6,7 @@ import PikoJSON
 import PikoMemory
 
 /// The owners, and the verdicts that follow from them.
-package struct NameOwners: Equatable {
+package struct TenantFileLedger: Equatable {
     /// The record in the state folder.
     package static let fileName = "tenant-names.jsonl"
 
@@ -19,6 +19,15 @@ package struct NameOwners: Equatable {
     struct Name: Hashable {
         var kind: Kind
         var text: String
+
+        func holding(of tenant: String) -> Holding? {
+            switch kind {
+            case .tenant: nil
+            case .domain: Holding(.domain, "*." + text, of: .tenant(tenant))
+            case .route: Holding(.route, text, of: .tenant(tenant))
+            case .url: Holding(.publicURL, "*." + text, of: .tenant(tenant))
+            }
+        }
     }
 
     /// A name that a file claims and doesn't get.
@@ -39,7 +48,7 @@ package struct NameOwners: Equatable {
         [Name(kind: .tenant, text: tenant.id)] + tenant.domains.map { Name(kind: .domain, text: $0.lowercased()) }
     }
 
-    /// The names that can collide without being equal. `HostOwners` has the rules.
+    /// The names that can collide without being equal. `RouteCheck` has the rules.
     private static func hosts(of tenant: TenantConfig) -> [Name] {
         tenant.routes.map { Name(kind: .route, text: $0.host) } + [url(of: tenant)].compactMap(\.self)
     }
@@ -54,8 +63,15 @@ package struct NameOwners: Equatable {
         for name in Self.hosts(of: tenant) where files[name] == nil { files[name] = file }
     }
 
-    /// Each name with its tenant.
-    var tenants: [Name: String] { files.compactMapValues { TenantFile.tenant(of: $0) } }
+    /// Adds the recorded names of the tenants that the map lacks, because their files are rejected.
+    package func complete(_ owners: inout OwnerMap) {
+        // Domains come before public URLs, which other tenants may share.
+        for (name, file) in files.sorted(by: { $0.key.kind == .domain && $1.key.kind != .domain }) {
+            guard let tenant = TenantFile.tenant(of: file), !owners.configured.contains(.tenant(tenant)) else { continue }
+            if name.kind == .route, !owners.routes(named: name.text).isEmpty || owners.server.key(of: name.text) != nil { continue }
+            if let holding = name.holding(of: tenant) { owners.configured.add(holding) }
+        }
+    }
 
     package func hasRoute(for host: String, in file: String) -> Bool { files[Name(kind: .route, text: host)] == file }
 
@@ -63,24 +79,23 @@ package struct NameOwners: Equatable {
 
     /// Removes the file's new routes and domains that cover a held name, and returns a message for each. The rest applies: another
     /// owner must not be able to hold up a new key or a suspension.
-    package func withhold(_ held: () -> HeldNames, from tenant: inout TenantConfig, in file: String, _ config: ServerConfig) -> [String] {
+    package func withhold(_ held: () -> OwnerMap, from tenant: inout TenantConfig, in file: String, _ config: ServerConfig) -> [String] {
         var messages: [String] = []
-        func isHeld(_ name: Name, key: String, _ id: String) -> Bool {
-            guard files[name] != file,
-                let reason = name.kind == .route
-                    ? held().obstacle(toRoute: name.text, of: id) : held().obstacle(toDomain: name.text, config)
-            else { return false }
+        func isHeld(_ name: Name, _ holding: Holding?) -> Bool {
+            guard files[name] != file, let holding, let overlap = held().overlap(of: holding) else { return false }
             let noun = name.kind.rawValue
-            let remedy = reason.hasPrefix("user") ? "take the name from the user" : "free the host with piko server release"
-            let message = "\(key): \(reason), so the file applies without that \(noun); remove the \(noun), or \(remedy)"
+            let remedy = overlap.rival.user != nil ? "take the name from the user" : "free the host with piko server release"
+            let message = "\(overlap.key): \(overlap.reason), so the file applies without that \(noun); remove the \(noun), or \(remedy)"
             if !messages.contains(message) { messages.append(message) }
             return true
         }
         let id = tenant.id
-        tenant.routes.removeAll { isHeld(Name(kind: .route, text: $0.host), key: "routes", id) }
+        func isHeld(_ name: Name) -> Bool { isHeld(name, name.holding(of: id)) }
+        tenant.routes.removeAll { isHeld(Name(kind: .route, text: $0.host)) }
         guard !config.server.domain.isEmpty else { return messages }
-        tenant.domains.removeAll { isHeld(Name(kind: .domain, text: $0.lowercased()), key: "domains", id) }
-        if let url = Self.url(of: tenant), isHeld(url, key: "public_url", id) { tenant.publicURL = "" }
+        tenant.domains.removeAll { isHeld(Name(kind: .domain, text: $0.lowercased())) }
+        let url = Self.url(of: tenant) ?? Name(kind: .url, text: "")
+        if isHeld(url, Holding(url: tenant.publicURL, of: .tenant(id))) { tenant.publicURL = "" }
         return messages
     }
 
@@ -129,15 +144,18 @@ package struct NameOwners: Equatable {
 
     /// The files whose new routes or domains collide with the recorded ones of another tenant.
     private func collisions(of claims: [String: TenantConfig], _ config: ServerConfig) -> [String: [Refusal]] {
-        var recorded: HostOwners?
+        lazy var recorded: OwnerMap = {
+            var owners = OwnerMap(config)
+            complete(&owners)
+            return owners
+        }()
         var refusals: [String: [Refusal]] = [:]
         for (file, var new) in claims {
             new.routes.removeAll { hasRoute(for: $0.host, in: file) }
             new.domains.removeAll { files[Name(kind: .domain, text: $0.lowercased())] == file }
             if Self.url(of: new).map({ files[$0] == file }) ?? true { new.publicURL = "" }
             if new.routes.isEmpty, new.domains.isEmpty, new.publicURL.isEmpty { continue }
-            recorded = recorded ?? HostOwners(config, recorded: self)
-            refusals[file] = recorded?.conflict(of: new).map { [Refusal(message: $0)] }
+            refusals[file] = RouteCheck.conflict(of: Owner(new), in: recorded).map { [Refusal(message: $0)] }
         }
         return refusals
     }

@@ -1,0 +1,105 @@
+// `piko server apply`: sends a file of shared settings to the server on this machine, and says what changes.
+
+import PikoBase
+import PikoConfig
+import PikoDocuments
+import PikoHelpers
+import PikoJSON
+import PikoNodeState
+import PikoReactor
+import PikoText
+
+enum ApplyCommand {
+    static let spec = CommandSpec(
+        name: "apply", summary: "Change routes, rules and other settings on all nodes.",
+        details: """
+            Each key in FILE replaces that shared setting, and null removes it. Files that the keys name are sent along. Nothing \
+            changes unless every reachable node accepts the result. The exit status is 1 if a node does not use it. At a terminal, it \
+            asks before an endpoint loses a guard.
+            """,
+        command: .serverApply, arguments: [ArgumentSpec(name: "FILE", help: "Settings, written as in a server's configuration file.")],
+        flags: [
+            FlagSpec(name: "dry-run", placeholder: "BOOL", isTruth: true, help: "Only check the file, and say what would change."),
+            FlagSpec(name: "yes", placeholder: "BOOL", isTruth: true, help: "Don't ask before an endpoint loses a guard."),
+        ] + ServerCommands.controlFlags,
+        examples: [
+            ExampleSpec("piko server apply shared.yaml", "Run it on any node:"),
+            ExampleSpec("piko server apply --dry-run shared.yaml", "See what it would do:"),
+        ])
+
+    /// Returns the exit status.
+    static func run(_ invocation: Invocation) throws(CommandFailure) -> Int32 {
+        var (request, local) = try ConfigurationFile.reporting { () throws(ConfigError) in try readPatch(invocation) }
+        if try isSet("dry-run", invocation) {
+            let plan = ApplyAnswer(try ClusterCommands.ask("apply-plan", invocation, request.json))
+            return print(effects(of: plan, local: local) + ["This was a dry run; nothing has changed."], plan) ? 0 : 1
+        }
+        // A server of version 0.4.0 makes no plan. Any other failure comes again below.
+        let mayAsk = try !isSet("yes", invocation) && ProgramEnvironment.isTerminal(0)
+        if mayAsk, let plan = try? ApplyAnswer(ClusterCommands.ask("apply-plan", invocation, request.json)) {
+            try confirm(plan)
+            request.confirmed = plan.unguarded
+        }
+        let answer = ApplyAnswer(try ClusterCommands.ask("apply", invocation, request.json))
+        let nodes = answer.nodes.allMembers.map { (name: $0.name, complaint: $0.value.string ?? "") }
+        var lines = nodes.map { "\($0.name): \($0.complaint.isEmpty ? "applied" : $0.complaint)" }
+        lines += answer.unreachable.map { "\($0): unreachable; it gets the settings when it returns" }
+        let isPrinted = print(lines + effects(of: answer, local: local), answer)
+        if let failure = answer.failure { throw CommandFailure("piko: \(failure)") }
+        return isPrinted && nodes.allSatisfy(\.complaint.isEmpty) ? 0 : 1
+    }
+
+    private static func isSet(_ flag: String, _ invocation: Invocation) throws(CommandFailure) -> Bool {
+        do throws(SettingError) {
+            return try Bool(settingText: ClusterCommands.value(flag, invocation) ?? "false")
+        } catch {
+            throw CommandFailure("piko: --\(flag): \(error.message)")
+        }
+    }
+
+    private static func effects(of answer: ApplyAnswer, local: [String]) -> [String] {
+        let lists = [
+            ("Changes", answer.changed), ("These endpoints lose a guard", answer.unguarded),
+            ("Not applied, because each machine has its own", local + answer.skipped),
+        ]
+        return lists.filter { !$1.isEmpty }.map { "\($0): \($1.joined(separator: ", "))" }
+    }
+
+    private static func print(_ lines: [String], _ answer: ApplyAnswer) -> Bool {
+        defer { for warning in answer.warnings { Output.complain("warning: \(VisibleText.escaping(warning))\n") } }
+        return Output.print(lines.map { VisibleText.escaping($0) + "\n" }.joined())
+    }
+
+    private static func confirm(_ plan: ApplyAnswer) throws(CommandFailure) {
+        if plan.unguarded.isEmpty { return }
+        Output.complain("These endpoints lose a guard: \(VisibleText.escaping(plan.unguarded.joined(separator: ", ")))\nGo on? [y/N] ")
+        guard ["y", "yes"].contains(readLine()?.lowercased()) else {
+            throw CommandFailure("piko: nothing has changed; add those guards to the file, or keep them with piko rules add")
+        }
+    }
+
+    private static func readPatch(_ invocation: Invocation) throws(ConfigError) -> (request: ApplyRequest, local: [String]) {
+        let (path, environment) = (invocation.arguments[0], ProgramEnvironment.variables)
+        let file: ConfigFile
+        do throws(SystemError) {
+            file = ConfigFile(name: path, bytes: try FileContents.read(path, bytesMax: ConfigFile.bytesMax))
+        } catch {
+            throw ConfigError("\(error)")
+        }
+        var bare = invocation
+        bare.flags.removeAll { ["server.control-socket", "dry-run", "yes"].contains($0.name) }
+        let expanded = invocation.expandsEnvironment ? try EnvironmentExpansion.expand(file.normalised, environment: environment) : file
+        let nulls = SettingValues.nulls(in: expanded)
+        let values = try SettingValues(bare, file: file, environment: environment).removing(nulls)
+        let bundle = try SettingsBundle(values.filter(SharedKeys.contains), read: FileContents.read)
+        let localNulls = nulls.filter { !SharedKeys.overlaps($0) }
+        if bundle.values.texts.isEmpty, nulls == localNulls {
+            throw ConfigError("\(path): has no setting that nodes share; docs/running-a-cluster.md lists them")
+        }
+        try SharedKeys.checkSize(bundle)
+        var request = ApplyRequest()
+        request.settings = bundle.json
+        request.removed = nulls
+        return (request, values.keys.filter { !SharedKeys.contains($0) } + localNulls)
+    }
+}

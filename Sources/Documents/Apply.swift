@@ -1,0 +1,40 @@
+// The request and the answer of `piko server apply`.
+
+package import PikoJSON
+
+package struct ApplyRequest: Document {
+    /// A `SettingsBundle`.
+    package var settings = JSONValue.null
+    package var removed: [String] = []
+    package var confirmed: [String]?
+
+    package init() {}
+
+    package mutating func map(_ fields: inout Fields) {
+        fields.map("settings", &settings)
+        fields.map("remove", &removed, "The keys and sections to remove.")
+        fields.optional("confirmed", &confirmed, "Fail unless exactly these patterns lose a guard.")
+    }
+}
+
+package struct ApplyAnswer: Document {
+    package var nodes = JSONValue.object([])
+    package var skipped: [String] = []
+    package var unreachable: [String] = []
+    package var failure: String?
+    package var changed: [String] = []
+    package var unguarded: [String] = []
+    package var warnings: [String] = []
+
+    package init() {}
+
+    package mutating func map(_ fields: inout Fields) {
+        fields.map("nodes", &nodes, "Each node's complaint. An empty one means that it uses the settings.")
+        fields.map("skipped", &skipped, "The keys that each machine has for itself.")
+        fields.map("unreachable", &unreachable)
+        fields.optional("failure", &failure)
+        fields.map("changed", &changed, "The keys that get another value.")
+        fields.map("unguarded", &unguarded, "The endpoint patterns that lose a guard, or a part of one.")
+        fields.map("warnings", &warnings)
+    }
+}

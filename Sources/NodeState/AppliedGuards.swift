@@ -1,0 +1,32 @@
+// A node's own `endpoints` replace the cluster's list. This finds the applied guards that they would hide.
+
+package import PikoConfig
+import PikoReactor
+package import PikoServerSettings
+
+/// For `check` and a reload. A start applies both lists.
+package enum AppliedGuards {
+    package static func check(_ config: ServerConfig, stateFolder folder: String) throws(ConfigError) {
+        let applied = try SettingValues(appliedIn: folder).rules
+        guard let hidden = LostGuards.patterns(from: applied, to: config.rules.endpoints).first else { return }
+        throw ConfigError(
+            """
+            endpoints: this node's own list would hide the cluster's guard for "\(hidden)"; remove the list from the node's file and \
+            flags, and change the rules with piko server apply
+            """)
+    }
+}
+
+extension SettingValues {
+    /// The shared settings that a node uses. Empty if it has none.
+    package init(appliedIn folder: String) throws(ConfigError) {
+        let path = "\(folder)/\(StoredSettings.sharedName)"
+        if !folder.isEmpty, let bytes = try? FileContents.readFile(path, bytesMax: ConfigFile.bytesMax) {
+            try self.init(ConfigFile(name: path, bytes: bytes))
+        } else {
+            self.init()
+        }
+    }
+
+    package var rules: [EndpointRule] { (texts["endpoints"] ?? []).map(GuardList.entry) }
+}

@@ -1,0 +1,161 @@
+// Whether an owner may get a host or a port. Two owners on one host could take each other's visitors and read each other's cookies.
+
+public import PikoBase
+import PikoText
+
+/// What stands in the way of one setting.
+public struct Overlap: Equatable, Sendable {
+    /// The key in a tenant's settings.
+    public let key: String
+    public let rival: OwnerName
+    public let reason: String
+}
+
+extension OwnerMap {
+    /// The first thing that the owner would take from another one. What it holds already counts for nothing, so that an old overlap
+    /// can't hold up a new secret.
+    public func overlap(of owner: Owner, replacing before: Owner?) -> Overlap? {
+        let held = Set(before?.hosts ?? [])
+        for holding in owner.hosts where !held.contains(holding) {
+            if let found = overlap(of: holding) { return found }
+        }
+        return owner.ports == before?.ports ? nil : overlap(ofPorts: owner.ports)
+    }
+
+    private func overlap(ofPorts ports: [ClosedRange<UInt16>]) -> Overlap? {
+        guard let port = recorded.firstSinglePort(in: ports), let user = grantee(of: .port(port)) else { return nil }
+        return Overlap(key: "claims.ports", rival: user, reason: "\(user.phrase) has \"\(port)\"")
+    }
+
+    /// `countsEndpoints`: whether the hosts of users' and fleets' endpoints stand in the way too.
+    func overlap(of wanted: Holding, countsEndpoints: Bool = true) -> Overlap? {
+        let base = Wildcard.base(of: wanted.name)
+        if wanted.kind == .grant && wanted.name.hasPrefix("*") || server.key(of: wanted.name) != nil { return nil }
+        if wanted.isDomain, base == server.usual.domain {
+            guard let user = recorded.owners.keys.compactMap(\.user).min() else { return nil }
+            return Overlap(key: wanted.kind.rawValue, rival: .user(user), reason: "user \"\(user)\" has endpoints in \"\(base)\"")
+        }
+        let above = Self.ancestors(of: base).prefix { !server.isForAllOwners(domain: $0) }
+        var near = holdings(named: wanted.name) + routes(for: base) + above.flatMap(domains(at:))
+        if countsEndpoints { near += above.compactMap(endpointHolding) }
+        if wanted.isWildcard, !wanted.isDomain {
+            near += [claimed, recorded, configured].flatMap { index in index.names(in: base).sorted().flatMap { index[$0] } }
+        }
+        var found = near.first { collides(wanted, with: $0) }
+        if found == nil, wanted.isDomain { found = first(atOrBelow: base) { collides(wanted, with: $0) } }
+        return found.map { Overlap(key: wanted.kind.rawValue, rival: receiver(of: $0), reason: ownership(of: $0)) }
+    }
+
+    private func collides(_ wanted: Holding, with other: Holding) -> Bool {
+        if receiver(of: other) == wanted.owner { return false }
+        switch other.kind {
+        case .grant: return !other.isWildcard
+        case .publicURL: return other.owner != .operator && !(wanted.kind == .publicURL && wanted.name == other.name)
+        // The operator's route wins over everything but a tenant's exact route, so it loses nothing.
+        case .route: return other.owner != .operator
+        case .domain, .claim, .endpoint: return true
+        }
+    }
+
+    private func ownership(of holding: Holding) -> String {
+        let owner = receiver(of: holding)
+        if holding.isDomain { return "\(owner.phrase) has the domain \"\(Wildcard.base(of: holding.name))\"" }
+        if holding.kind != .claim || owner.user != nil { return "\(owner.phrase) has \"\(holding.name)\"" }
+        return "\(owner.tenant == nil ? "an agent" : owner.phrase) has claimed \"\(holding.name)\""
+    }
+
+    /// Where the main file covers a user's names. `check` and a reload refuse these.
+    public static func mistakes(of config: ServerConfig, beside users: OwnerIndex) -> [String] {
+        if users.owners.isEmpty { return [] }
+        let map = OwnerMap(server: config).with(users)
+        var found = OperatorEndpoints(config).mistakes(beside: users)
+        for (index, tenant) in config.upstream.tenants.enumerated() where !tenant.isFromFile && tenant.ownerID.isEmpty {
+            let owner = Owner(tenant)
+            // Version 0.4.0 accepted a domain on a user's endpoint, which must not stop an upgrade. `contestedHosts` lists it.
+            let host = owner.hosts.lazy.compactMap { map.overlap(of: $0, countsEndpoints: false) }.first
+            guard let overlap = host ?? map.overlap(ofPorts: owner.ports) else { continue }
+            found.append("upstream.tenants.\(index).\(overlap.key): \(overlap.reason); remove it from one of them")
+        }
+        return found
+    }
+
+    /// One message for each host that is both a tenant's domain and a user's or a fleet's endpoint.
+    public var contestedHosts: [String] {
+        guard let domain = server.usual.domain, !recorded.owners.isEmpty else { return [] }
+        let messages = configured.names(in: domain).compactMap { host -> String? in
+            guard let label = host.parts(between: ".").first, owner(ofEndpoint: label) != .operator else { return nil }
+            let owners = contenders(for: host)
+            guard owners.count > 1 else { return nil }
+            return "\(owners[1].phrase) is blocked for \"\(host)\", which \(owners[0].phrase) had first; give the tenant another domain"
+        }
+        return messages.sorted()
+    }
+
+    // MARK: Users
+
+    /// Which other owner has a part of what a new user of this name would get, or nil.
+    public func use(ofName name: String) -> String? {
+        if recorded.contains(.fleet(name)) { return "a fleet has devices named \(name)-*" }
+        guard let domain = server.usual.domain else { return nil }
+        if let tenant = domains(at: domain).first(where: { $0.kind == .domain }) { return "\(tenant.owner.phrase) has the server's domain" }
+        for host in configured.names(in: domain) where host.hasPrefix(name) {
+            guard server.usual.endpoint(of: host).flatMap(OwnerName.firstWord) == name else { continue }
+            if let found = first(atOrBelow: host, where: { $0.owner != .operator && $0.kind != .grant }) { return ownership(of: found) }
+        }
+        return nil
+    }
+
+    /// Who else has the host or port, or nil. A route to one of the user's own endpoints takes nothing.
+    public func rival(of user: String, for name: ClaimName) -> String? {
+        let grantee = grantee(of: name)?.user
+        if let grantee, grantee != user { return "the user \(grantee)" }
+        if grantee == nil, let tenant = tenant(thatMayClaim: name) { return "the tenant \(tenant)" }
+        guard case .host(let host) = name, let reason = reservation(of: host, against: user) else { return nil }
+        if reason == .routed, routes(for: host).first(where: \.isWhole)?.endpoint.flatMap(OwnerName.firstWord) == user { return nil }
+        let tenant = overlap(of: Holding(.grant, host, of: .user(user)))?.rival.tenant
+        if reason == .routed { return tenant.map { "a route of the tenant \($0)" } ?? "a route" }
+        return tenant.map { "the tenant \($0)" } ?? "the server"
+    }
+
+    // MARK: Claims
+
+    private func tenant(thatMayClaim name: ClaimName) -> String? {
+        if let tenant = grantees(of: name).compactMap(\.tenant).first { return tenant }
+        if name.isPort { return nil }
+        return Self.ancestors(of: name.text).dropFirst().flatMap { configured["*." + $0] }.first { $0.kind == .grant }?.owner.tenant
+    }
+
+    /// Whether the name is set aside for an owner that does not have the endpoint.
+    public func isSetAside(_ name: ClaimName, against endpoint: String) -> Bool {
+        let grantees = grantees(of: name)
+        let claimant = owner(ofEndpoint: endpoint)
+        if let user = grantees.first?.user { return claimant != .user(user) }
+        if claimant.tenant != nil { return !grantees.isEmpty && !grantees.contains(claimant) }
+        return tenant(thatMayClaim: name) != nil
+    }
+
+    /// Why an agent of the endpoint can't claim the host, or nil. The nearest domain above the host decides.
+    public func reservation(of host: String, against endpoint: String) -> ClaimRefusal.Reason? {
+        if server.key(of: host) != nil || configured[host].contains(where: { $0.kind == .publicURL }) { return .reserved }
+        let routes = routes(for: host)
+        if let route = routes.first {
+            let target = routes.first(where: \.isWhole)?.endpoint
+            // A claim that agrees with the route takes nothing. An Ingress always claims its host, and needs a route for the operator's login.
+            if !route.isWildcard { return target.map(ExactName.init) == ExactName(endpoint) ? nil : .routed }
+            guard let ingress = IngressEndpoint(endpoint), ingress.host == host else { return .routed }
+            // The route already gives the host to this controller, so it is nobody's usual name, even in a reserved domain.
+            return ingress.wildcard == target ? nil : .routed
+        }
+        let claimant = owner(ofEndpoint: endpoint)
+        if contenders(for: host).dropFirst().contains(claimant) { return .reserved }
+        for (depth, name) in Self.ancestors(of: host).enumerated() {
+            if name == server.domain { return .reserved }
+            let domains = domains(at: name)
+            if domains.isEmpty { continue }
+            let isOwn = claimant.tenant != nil && domains.allSatisfy { $0.isWhole && $0.owner == claimant }
+            // Not even its own usual name: clients may use that host with x-piko-endpoint, and a claim would override the header.
+            return isOwn && depth != 1 ? nil : .reserved
+        }
+        return nil
+    }
+}

@@ -1,0 +1,82 @@
+// Guards that apply beside the lists of a node's configuration, and the lines in which workers get them. They only restrict.
+
+import PikoConfig
+import PikoText
+
+/// One such list. As in a file, its first matching entry applies.
+public struct GuardList: Equatable, Sendable {
+    /// Where a rule comes from.
+    public enum Source: String, CaseIterable, Sendable {
+        /// The node's file or flags, or the shared settings that it uses.
+        case settings
+        case tenant
+        /// `piko rules add`.
+        case rule
+        /// Shared settings that the node's file hides, or that the node could not apply.
+        case shared
+        /// A write that lost against a concurrent one.
+        case concurrent
+    }
+
+    public let source: Source
+    /// Set if the list is a tenant's own.
+    public let tenant: String?
+    /// Entries that guard nothing stay, because they are exceptions to later ones.
+    public private(set) var entries: [EndpointRule]
+
+    /// A line must fit into one field of a control message.
+    private static let lineBytesMax = 60_000
+
+    public init(_ entries: [EndpointRule], from source: Source, tenant: String? = nil) {
+        self.source = source
+        self.tenant = tenant
+        self.entries = entries.map(\.onlyGuard)
+    }
+
+    /// Reads a rule. One that this version does not understand closes the endpoints that it matches.
+    public static func entry(_ text: String) -> EndpointRule {
+        if text.utf8.count <= lineBytesMax, let rule = try? EndpointRule(settingText: text) { return rule }
+        var closed = EndpointRule.closed
+        let match = text.split(separator: "&").first { $0.hasPrefix("match=") }?.dropFirst("match=".count)
+        closed.match = match.flatMap { PercentText.decode(String($0.prefix(1_024))) } ?? "*"
+        return closed
+    }
+
+    /// Lines that replace all lists of a worker.
+    public static func lines(of lists: [GuardList]) -> [String] {
+        var lines = ["begin"]
+        for list in lists {
+            lines.append("list \(list.source.rawValue) \(list.tenant ?? "")")
+            for rule in list.entries {
+                let text = rule.settingText
+                let fitting = text.utf8.count <= lineBytesMax ? text : entry(text).settingText
+                lines.append(rule.isGuard ? "guard \(fitting)" : "except \(PercentText.encode(rule.match, keeping: "/*"))")
+            }
+        }
+        return lines + ["end"]
+    }
+
+    /// Collects such lines.
+    public struct Reader {
+        private var lists: [GuardList] = []
+
+        public init() {}
+
+        /// Returns the lists after their last line.
+        public mutating func read(_ line: String) -> [GuardList]? {
+            let words = line.split(separator: " ").map(String.init) + ["", "", ""]
+            switch words[0] {
+            case "begin": lists = []
+            case "end": return exchange(&lists, with: [])
+            case "list": lists.append(GuardList([], from: Source(rawValue: words[1]) ?? .rule, tenant: words[2].isEmpty ? nil : words[2]))
+            case "guard" where !lists.isEmpty: lists[lists.count - 1].entries.append(entry(words[1]))
+            case "except" where !lists.isEmpty:
+                var exception = EndpointRule()
+                exception.match = PercentText.decode(words[1]) ?? ""
+                lists[lists.count - 1].entries.append(exception)
+            default: break
+            }
+            return nil
+        }
+    }
+}

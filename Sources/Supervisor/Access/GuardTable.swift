@@ -1,0 +1,113 @@
+// Keeps the workers up to date about the guards that no configuration of this node has (docs/access.md).
+
+import PikoBase
+import PikoConfig
+import PikoControl
+import PikoJSON
+import PikoNodeState
+import PikoOwners
+import PikoRecords
+import PikoServerSettings
+import PikoTelemetry
+
+extension RecordKind {
+    /// A rule of `piko rules`, by its pattern.
+    static let rule = RecordKind("rule")
+}
+
+/// Collects the rules of `piko rules`, the losers of concurrent writes, and the applied guards that this node does not use.
+final class GuardTable: NodeFeature {
+    private(set) var lists: [GuardList] = []
+    private var added: [GuardList] = []
+    private var contests: [String: UInt64] = [:]
+    private let parts: NodeParts
+    private let lifecycle: Lifecycle
+    private let processes: ProcessTable
+    private let shared: SharedSettings
+    private let tenants: TenantStore
+
+    /// Other settings that decide who gets in. A node that can't apply a change of them closes all endpoints.
+    private static let accessKeys = [
+        "proxy.auth", "proxy.access", "proxy.public_http", "proxy.tls.client_cas", "upstream.auth", "upstream.tenants", "login",
+    ]
+    private static let problemsMax = 20
+
+    init(_ parts: NodeParts, lifecycle: Lifecycle, processes: ProcessTable, shared: SharedSettings, tenants: TenantStore) {
+        self.parts = parts
+        self.lifecycle = lifecycle
+        self.processes = processes
+        self.shared = shared
+        self.tenants = tenants
+        shared.failureChanged = { [unowned self] in update() }
+    }
+
+    func start() {
+        readRules()
+        update()
+        // After an upgrade, a node without a state folder lacks its records for a moment. Its workers keep what they have.
+        if parts.records.whyWritesWouldNotLast == nil { send(to: processes.workers) }
+    }
+
+    func configurationChanged() { update() }
+    func workerJoined(_ process: WorkerProcess) { if !lists.isEmpty { send(to: [process]) } }
+
+    func recordsChanged(_ keys: [RecordKey]) {
+        let kinds = Set(keys.map(\.kind))
+        if kinds.contains(.rule) { readRules() }
+        if !kinds.isDisjoint(with: [.rule, .settings, .settingsField, .tenant, .tenantField]) { update() }
+    }
+
+    /// The rules of one record. Those that several nodes have added at once all apply.
+    static func rules(in record: Record?) -> [EndpointRule] {
+        (record?.restrictiveValues ?? []).compactMap { $0.map { GuardList.entry(String(decoding: $0, as: UTF8.self)) } }
+    }
+
+    private func readRules() {
+        let records = parts.records.records(of: .rule).sorted { $0.key < $1.key }
+        added = records.flatMap(Self.rules).map { GuardList([$0], from: .rule) }
+    }
+
+    private func update() {
+        let settings = shared.recorded
+        let contested = tenants.stored.contested.sorted().compactMap { tenants.stored[$0] }
+        // In this order, a node that does not use the shared list states the same rules to other nodes as one that does.
+        var next = (settings.map(unusedGuards) ?? []) + added
+        next += (settings?.rivalRules ?? []).map { GuardList($0, from: .concurrent) }
+        next += contested.flatMap(\.rivalRules)
+        next.removeAll { !$0.entries.contains(where: \.isGuard) }
+
+        var fields = (settings?.document.rivals ?? [:]).keys.map { "the shared setting \($0)" }
+        fields += contested.flatMap { tenant in (tenant.overrides?.rivals ?? [:]).keys.map { "\($0) of the tenant \(tenant.name)" } }
+        contests = Dictionary(fields.map { ($0, contests[$0] ?? StateFolder.now) }) { first, _ in first }
+
+        guard next != lists else { return }
+        lists = next
+        send(to: processes.workers)
+    }
+
+    private func unusedGuards(of settings: SettingsRecords) -> [GuardList] {
+        let wanted = settings.bundle.values
+        if shared.failure != nil {
+            let used = (try? SettingValues(appliedIn: parts.state.path())) ?? SettingValues()
+            if Self.accessKeys.contains(where: { used.under($0).yaml != wanted.under($0).yaml }) {
+                return [GuardList([.closed], from: .shared)]
+            }
+        }
+        let rules = wanted.rules
+        return rules == lifecycle.setup.config.rules.endpoints ? [] : [GuardList(rules, from: .shared)]
+    }
+
+    private func send(to workers: [WorkerProcess]) { FeatureUpdate.guards(GuardList.lines(of: lists)).send(to: workers.map(\.link)) }
+
+    var problems: [Problem] {
+        contests.sorted { $0.key < $1.key }.prefix(Self.problemsMax).map { field, since in
+            let text = "several nodes changed \(field) at the same time; one value and the guards of all apply until you set it again"
+            return Problem(.configuration, .warning, since: since, text)
+        }
+    }
+
+    func objection(toProgram report: JSONValue) -> String? {
+        guard report["guards"] != .bool(true), let pattern = lists.first?.entries.first(where: \.isGuard)?.match else { return nil }
+        return "the other version would lose the guard for \"\(pattern)\"; see piko rules list, and move it to the shared settings first"
+    }
+}

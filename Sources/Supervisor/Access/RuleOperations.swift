@@ -1,0 +1,138 @@
+// /api/v1/rules: lists every rule in force, and changes those that are records of their own.
+
+import PikoBase
+import PikoConfig
+import PikoControl
+import PikoDocuments
+import PikoJSON
+import PikoOwners
+import PikoRecords
+import PikoServerSettings
+import PikoText
+
+struct RuleOperations: OperationSource {
+    let records: RecordStore
+    let lifecycle: Lifecycle
+    let registry: Registry
+    let guards: GuardTable
+    let shared: SharedSettings
+
+    private static let countMax = 1_024
+    private static let bytesMax = 32_768
+
+    var operations: [Operation] {
+        [
+            Operation("listRules", .get("rules"), parameters: ListQuery.parameters(), "List the rules in force at this node.", run: list),
+            Operation(
+                "addRule", .post("rules"), audit: "rule.add",
+                "Guard the endpoints of a pattern. If it has a rule already, its guards stay and its lists grow.", run: add),
+            Operation(
+                "removeRule", .delete("rules/{name}"), audit: "rule.remove", "Remove the rule that was added for a pattern.", run: remove),
+        ]
+    }
+
+    private var config: ServerConfig { lifecycle.setup.config }
+
+    private var inForce: [RuleDocument] {
+        let added = guards.lists.flatMap { list in list.entries.map { RuleDocument($0, from: list.source, tenant: list.tenant) } }
+        let ofTenants = config.upstream.tenants.flatMap { tenant in
+            tenant.endpoints.map { RuleDocument($0, from: .tenant, tenant: tenant.id) }
+        }
+        return added + config.rules.endpoints.map { RuleDocument($0, from: .settings) } + ofTenants
+    }
+
+    private func list(_ call: Call<NoInput, Page<RuleDocument>>) throws {
+        let query = try ListQuery(call.query)
+        let found = inForce.enumerated().filter { query.matches([$1.match, $1.summary]) }
+        // Keys of one length keep the order of each list.
+        call.reply(query.page(found, key: { "\(10_000_000 + $0.offset)" }, document: \.element))
+    }
+
+    /// Patterns ignore case.
+    private static func key(_ pattern: String) -> RecordKey {
+        RecordKey(.rule, String(decoding: ASCII.lowercased(pattern.utf8), as: UTF8.self))
+    }
+
+    private func add(_ call: Call<RuleRequest, RuleDocument>) throws {
+        let key = Self.key(call.input.match)
+        let former = GuardTable.rules(in: records[key])
+        let rule = try rule(for: call.input, after: former)
+        if let refusal = records.refusal { throw Refusal(.conflict, refusal.description) }
+        if let node = records.standing.olderNodes /*FV*/.first {
+            throw Refusal(.conflict, "node \(node) runs a version that would ignore the rule; upgrade it, or use piko server apply")
+        }
+        guard !former.isEmpty || records.map.count(of: .rule) < Self.countMax else {
+            throw Refusal(.conflict, "there are \(Self.countMax) rules already; merge some with *")
+        }
+        var changes: [RecordChange] = [.restrict(key, Array(rule.settingText.utf8))]
+        do throws(ConfigError) {
+            if shared.recorded?.isBaseCurrent(hasBarrier: true) != true { changes += try shared.changes(for: [:], addsRule: true) }
+        } catch {
+            throw Refusal(.conflict, error.message)
+        }
+        var answer = RuleDocument(rule, from: .rule)
+        for warning in warnings(about: rule) { answer.receipt.warn(warning) }
+        var entry = AuditEntry(values: call.input.json)
+        entry.object = rule.match
+        records.write(changes, isBestEffort: true) { [answer, entry] in call.reply(answer, isNew: former.isEmpty, audit: entry, after: $0) }
+    }
+
+    private func rule(for request: RuleRequest, after former: [EndpointRule]) throws(Refusal) -> EndpointRule {
+        func joined(_ given: [String]?, _ old: (EndpointRule) -> [String]) -> [String] { Set(former.flatMap(old) + (given ?? [])).sorted() }
+        let needsToken = request.requiresToken == true || former.contains(where: \.requiresToken)
+        let values: [(field: String, key: String, texts: [String])] = [
+            ("match", "match", [request.match]),
+            ("allow_ip", "access.allow", joined(request.addresses, \.access.allow)),
+            ("require_token", "token", needsToken ? ["required"] : []),
+            ("allow_email", "login.emails", joined(request.emails, \.login.people.emails)),
+            ("allow_domain", "login.email_domains", joined(request.domains, \.login.people.domains)),
+        ]
+        var rule = EndpointRule()
+        for (field, key, texts) in values {
+            for text in texts {
+                do throws(SettingError) {
+                    try rule.assign(text, to: key)
+                } catch {
+                    throw Refusal(field: field, "\"\(text)\" \(error.message)")
+                }
+            }
+        }
+        if rule.hasLogin {
+            guard let provider = config.rules.providers.first else {
+                let field = rule.login.people.emails.isEmpty ? "allow_domain" : "allow_email"
+                throw Refusal(.conflict, field: field, "this server has no login; set login.providers first (docs/visitors.md)")
+            }
+            rule.login.provider = provider.id
+        }
+        if let problem = rule.problem ?? RulesConfig.problem(ofAdded: rule, config) { throw Refusal(field: "match", problem) }
+        guard rule.settingText.utf8.count <= Self.bytesMax else { throw Refusal(field: "match", "its rule is too long; merge its lists") }
+        return rule
+    }
+
+    private func warnings(about rule: EndpointRule) -> [String] {
+        var warnings: [String] = []
+        let served = registry.routes.localCounts.map(\.endpoint) + registry.routes.remote.endpoints
+        if !served.contains(where: EndpointPattern(rule.match).matches) {
+            warnings.append("no connected endpoint matches \"\(rule.match)\"; check its spelling")
+        }
+        if let old = registry.processes.workers.first(where: {
+            $0.link.hasGreeted && !$0.link.features.contains(ControlFeatures(field: .guards))
+        }) {
+            warnings.append("worker \(old.worker) is from before the upgrade, and ignores the rule for the connections that it still has")
+        }
+        return warnings
+    }
+
+    private func remove(_ call: Call<NoInput, DoneDocument>) throws {
+        let key = Self.key(call.name)
+        let other = inForce.first { $0.source != .rule && Self.key($0.match) == key }
+        let place = other?.source == .tenant ? "the tenant's settings" : "the server's file or with piko server apply"
+        guard records.value(key) != nil else {
+            if other == nil { throw Refusal(.unknown, "no rule has the pattern \(call.name); list them with piko rules list") }
+            throw Refusal(.conflict, "the rule for \(call.name) was not added here; change it in \(place)")
+        }
+        var answer = DoneDocument()
+        if other != nil { answer.receipt.warn("another rule for \(call.name) still applies; change it in \(place)") }
+        records.write([.delete(key)]) { [answer] in call.reply(answer, after: $0) }
+    }
+}

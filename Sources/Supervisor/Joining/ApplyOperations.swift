@@ -1,0 +1,140 @@
+// `piko server apply`: changes the cluster's shared settings, and says what that does.
+
+import PikoConfig
+import PikoDocuments
+import PikoJSON
+import PikoNodeState
+import PikoOwners
+import PikoRecords
+import PikoServerSettings
+
+/// Every node checks the new settings, and this node reloads with them, before they become records.
+struct ApplyOperations: OperationSource {
+    /// A checked change.
+    private struct Plan {
+        let before: SettingsRecords
+        let bundle: SettingsBundle
+        let patch: FieldRecords.Fields
+        var answer = ApplyAnswer()
+    }
+
+    let parts: NodeParts
+    let editor: SettingsEditor
+    let shared: SharedSettings
+
+    /// Only these keys can take a name from a user, a tenant or a claim.
+    private static let namingKeys = ["proxy.routes", "proxy.ports", "proxy.public_url", "upstream.tenants", "upstream.host", "login.host"]
+
+    /// A dry run is a command of its own, because version 0.4.0 would ignore a new field and apply the settings.
+    var operations: [Operation] {
+        [Operation(command: "apply", answer: editor.command(apply)), Operation(command: "apply-plan", answer: editor.command(describe))]
+    }
+
+    private func describe(_ request: JSONValue, _ turn: SettingsEditor.Turn) throws(ConfigError) {
+        let plan = try plan(ApplyRequest(request))
+        checkAtPeers(plan, turn) { turn.finish(plan.answer.json) }
+    }
+
+    private func apply(_ request: JSONValue, _ turn: SettingsEditor.Turn) throws(ConfigError) {
+        let plan = try plan(ApplyRequest(request))
+        checkAtPeers(plan, turn) { () throws(ConfigError) in
+            guard try shared.current() == plan.before.bundle else { throw Self.overtaken }
+            try editor.reload(with: plan.bundle.stateFiles(as: StoredSettings.sharedName)) { failure in
+                if let failure { turn.fail(failure) } else { publish(plan, turn) }
+            }
+        }
+    }
+
+    private static var overtaken: ConfigError { ConfigError("someone else has just changed the settings; try again") }
+
+    private func plan(_ request: ApplyRequest) throws(ConfigError) -> Plan {
+        if let refusal = parts.records.refusal { throw ConfigError(refusal.description) }
+        let given = try SharedKeys.bundle(request.settings)
+        let records = try shared.records()
+        let before = records.bundle
+        let stored = try editor.read()
+        let usable = stored.sharedPart(of: given.values)
+        // Someone who names one address does not mean that all nodes listen on every address.
+        let part = usable.filter { !usable[$0].hasPrefix(":") || usable[$0] == given.values[$0] }
+        let values = before.values.removing(request.removed).merging(part)
+        if values["server.domain"].isEmpty, !before.values["server.domain"].isEmpty {
+            throw ConfigError("server.domain: can't be removed, because the nodes would admit anyone")
+        }
+        if values["cluster.id"] != before.values["cluster.id"], values["cluster.id"] != editor.clusterID {
+            throw ConfigError("cluster.id: can't be changed, because each node would lose the others at its next start")
+        }
+        let bundle = try SettingsBundle(values, files: before.files.merging(given.files) { $1 })
+        try SharedKeys.checkSize(bundle)
+        let config = try editor.check(bundle)
+
+        let named = part.keys.map(SettingsBundle.field) + request.removed
+        let patch = records.document.patch(to: bundle.fields) { SettingValues.isKey($0, in: named) }
+        var plan = Plan(before: records, bundle: bundle, patch: patch)
+        plan.answer.skipped = given.values.texts.keys.filter { $0.hasSuffix(".bind_addr") && part.texts[$0] == nil }.sorted()
+        plan.answer.changed = values.merging(before.values).keys.filter { values.under($0) != before.values.under($0) }
+        let formerLists = patch["endpoints"] == nil ? [] : records.rivalRules + [before.values.rules]
+        plan.answer.unguarded = Set(formerLists.flatMap { LostGuards.patterns(from: $0, to: values.rules) }).sorted()
+        if let confirmed = request.confirmed, confirmed != plan.answer.unguarded { throw Self.overtaken }
+        plan.answer.warnings = config.warnings.map { "\($0.key): \($0.message)" }
+        if Self.namingKeys.contains(where: patch.keys.contains) {
+            plan.answer.warnings += OwnerFiles(folder: stored.folder).owners.conflicts(with: config)
+        }
+        return plan
+    }
+
+    private func checkAtPeers(_ plan: Plan, _ turn: SettingsEditor.Turn, then next: @escaping () throws(ConfigError) -> Void) {
+        ask(parts.records.peers, SharedSettings.checkCall, plan.bundle.json.documentBytes) { answers in
+            if let (node, text) = answers.first(where: { !$1.isEmpty }) { return turn.fail("node \(node): \(text)") }
+            turn.attempt(next)
+        }
+    }
+
+    private func publish(_ plan: Plan, _ turn: SettingsEditor.Turn) {
+        func undo(_ reason: String) {
+            turn.attempt { () throws(ConfigError) in
+                try editor.reload(with: plan.before.bundle.stateFiles(as: StoredSettings.sharedName)) { _ in turn.fail(reason) }
+            }
+        }
+        // A write that has arrived during the reload would count as seen, and its guards would go in silence.
+        let before = plan.before.document
+        let now = shared.recorded?.document ?? before
+        guard plan.patch.keys.allSatisfy({ now.fields[$0] == before.fields[$0] && now.rivals[$0] == before.rivals[$0] }) else {
+            return undo(Self.overtaken.message)
+        }
+        do throws(ConfigError) {
+            parts.records.write(try shared.changes(for: plan.patch, after: plan.before)) { outcome in
+                if let refusal = outcome.refusal { undo(refusal.description) } else { report(plan, outcome, turn) }
+            }
+        } catch {
+            undo(error.message)
+        }
+    }
+
+    private func report(_ plan: Plan, _ outcome: WriteOutcome, _ turn: SettingsEditor.Turn) {
+        AuditLog(parts.log).note(action: "settings.apply", object: plan.answer.changed.joined(separator: " "))
+        turn.end()
+        ask(outcome.confirmed, SharedSettings.outcomeCall, []) { answers in
+            var answer = plan.answer
+            let nodes = answers.merging(outcome.lacking) { $1 }.sorted { $0.key < $1.key }
+            answer.nodes = .object(nodes.map { JSONMember($0.key, .string($0.value)) })
+            answer.unreachable = outcome.unreachable
+            answer.failure = outcome.failure
+            turn.reply(answer.json)
+        }
+    }
+
+    /// Collects each node's complaint. An empty text means that all is well.
+    private func ask(_ nodes: [String], _ call: String, _ request: [UInt8], _ done: @escaping ([String: String]) -> Void) {
+        if nodes.isEmpty { return done([:]) }
+        var answers: [String: String] = [:]
+        for node in nodes {
+            parts.calls.call(node, call, request, timeout: .seconds(30)) { result in
+                switch result {
+                case .success(let bytes): answers[node] = String(decoding: bytes, as: UTF8.self)
+                case .failure(let error): answers[node] = error.description
+                }
+                if answers.count == nodes.count { done(answers) }
+            }
+        }
+    }
+}

@@ -1,0 +1,80 @@
+// How the fields of a document merge, and which changes of rules lose a guard.
+
+import PikoBase
+import PikoConfig
+import PikoJSON
+import PikoOwners
+import PikoRecords
+import PikoServerSettings
+import Testing
+
+@Suite struct FieldRecordsTests {
+    private let kind = RecordKind("field")
+
+    private func value(_ text: String) -> JSONValue { JSONValue(document: Array("[\(text)]".utf8))?.array?.first ?? .null }
+
+    @Test(arguments: [
+        ("public", "true", "null", "false"),
+        ("access.allow", #"["10.0.0.0/8"]"#, #"["10.1.0.0/16","192.0.2.1"]"#, #"["10.1.0.0/16"]"#),
+        ("access.allow", #"["10.0.0.0/8"]"#, #"["192.0.2.1"]"#, #"["0.0.0.0/32"]"#),
+        ("access.allow", #"["10.0.0.0/8"]"#, "[]", #"["10.0.0.0/8"]"#),
+        ("proxy_access.deny", #"["10.0.0.1"]"#, #"["10.0.0.2"]"#, #"["10.0.0.1","10.0.0.2"]"#),
+        ("auth.extra_hmac_secret_keys", #"["a","b"]"#, #"["b"]"#, #"["b"]"#),
+        ("auth.extra_hmac_secret_keys", #"["a"]"#, "null", "null"),
+        ("auth.audience", #""a""#, "null", #""a""#),
+    ])
+    func concurrentWritesLeaveTheStricterValue(path: String, first: String, second: String, expected: String) throws {
+        for texts in [[first, second], [second, first]] {
+            var merged = RecordMap()
+            for (run, text) in texts.enumerated() {
+                var map = RecordMap()
+                let changes = FieldRecords(kind, id: "1").changes(for: [path: value(text)], yieldsToOlderNodes: false)
+                try map.apply(changes, as: RecordAuthor(node: "a", run: UInt64(run)))
+                merged.insert(map.all)
+            }
+            let document = FieldRecords(kind, id: "1", overrides: merged.all)
+            #expect(document.fields[path] ?? .null == value(expected))
+            #expect(document.patch(to: document.fields) { _ in false }.isEmpty)
+            #expect(Array(document.patch(to: document.fields) { _ in true }.keys) == [path])
+        }
+    }
+
+    @Test(arguments: [(false, 0, 40), (false, 39, 40), (false, 99, 99), (true, 39, 39)])
+    func anOlderNodeChangesAFieldButRevivesNoValue(isMixed: Bool, written: Int, expected: Int) throws {
+        var map = RecordMap()
+        for number in 1...40 {
+            let document = FieldRecords(kind, id: "1", base: ["secret": .count(0)], overrides: map.all)
+            let changes = document.changes(for: ["secret": .count(number)], yieldsToOlderNodes: isMixed)
+            try map.apply(changes, as: RecordAuthor(node: "a", run: 1))
+        }
+        let document = FieldRecords(kind, id: "1", base: ["secret": .count(written)], overrides: map.all) { _ in false }
+        #expect(document.fields["secret"] == .count(expected))
+    }
+
+    @Test(arguments: [
+        ("a-*&token=required", "b&token=required", "a-*"),
+        ("a-*&token=required", "*&token=required&timeout=1s", ""),
+        ("a-*&token=required", "a-1&timeout=1s a-*&token=required", "a-1"),
+        ("a-*&token=required", "*-x&timeout=1s a-*&token=required", "a-*"),
+        ("a-1&timeout=1s a-*&token=required", "a-1&timeout=2s b-*&timeout=1s a-*&token=required", ""),
+        ("a&token=required", "*/a&token=required", "a"),
+        ("a&access.allow=10.0.0.1", "a&access.allow=10.0.0.1&access.allow=10.0.0.2", "a"),
+    ])
+    func namesThePatternsThatLoseAGuard(old: String, new: String, lost: String) throws {
+        func rules(_ text: String) throws -> [EndpointRule] {
+            try text.split(separator: " ").map { try EndpointRule(settingText: "match=\($0)") }
+        }
+        #expect(try LostGuards.patterns(from: rules(old), to: rules(new)).joined(separator: " ") == lost)
+    }
+
+    @Test func aGuardOfALaterVersionClosesItsEndpoints() {
+        let lists = [GuardList([GuardList.entry("match=a-*&later=1")], from: .rule)]
+        var reader = GuardList.Reader()
+        #expect(GuardList.lines(of: lists).compactMap { reader.read($0) } == [lists])
+        #expect(lists[0].entries[0].match == "a-*" && lists[0].entries[0].access == EndpointRule.closed.access)
+    }
+
+    @Test func overlappingPortsCostOneRange() {
+        #expect(TenantClaims.merged((1_024...3_000).map { $0...65_535 } + [80...80]) == [80...80, 1_024...65_535])
+    }
+}
