@@ -374,7 +374,7 @@ final class Node {
             pumpBytesCopied: loop.pumpBytesCopied, pumpBytesSpliced: loop.pumpBytesSpliced,
             pipeShortages: loop.pipeShortages, pumps: loop.pumps, pipes: loop.pipes)
         counters.set(.loopTurn, self.loop.turnTimes.counts)
-        usage.update()
+        usage.update(tenants: setup.config.upstream.tenants.map(\.id))
         parts.state.refresh()
         status.sample()
         publisher?.schedule(after: Self.publishEvery)

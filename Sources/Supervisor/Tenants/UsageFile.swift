@@ -30,12 +30,18 @@ final class UsageFile {
         file.merge = { [unowned self] in merge($0) }
         file.contents = { [unowned self] in
             let totals = memory.totals
-            return TenantUsage.file(totals).updating(totals.isEmpty ? [] : [JSONMember("writer", writer)]).documentBytes
+            let retired: JSONValue? = memory.retired.isEmpty ? nil : TenantUsage.file(Array(memory.retired.values))
+            return TenantUsage.file(totals).updating(fields: ["writer": totals.isEmpty ? nil : writer, "retired": retired]).documentBytes
         }
         file.refresh()
     }
 
-    /// Saves the totals if they have changed.
+    /// Saves the totals if they have changed. `tenants`: those in effect.
+    func update(tenants: @autoclosure () -> [String]) {
+        if memory.makeRoom(keeping: tenants()) { file.save() }
+        update()
+    }
+
     func update() {
         let totals = memory.totals
         guard totals != saved else { return }
@@ -66,7 +72,10 @@ final class UsageFile {
             memory.add(rest)
             return .merged
         }
-        // Right after an upgrade, the file is an earlier state of the memory.
+        // Right after an upgrade, the file is an earlier state of the memory. An upgrade hands over only the shared part.
+        if saved == nil, base == nil, memory.retired.isEmpty {
+            for usage in TenantUsage.read(file: json["retired"] ?? .null) ?? [] { memory.retire(usage) }
+        }
         let isEarlier: Bool = saved == nil && Self.growth(from: stored, to: memory.totals) != nil
         return isEarlier ? .merged : .incomplete("replacing the usage totals in the new state folder")
     }

@@ -12,9 +12,13 @@ final class UsageMemory {
     private let region: TrafficRegion
     /// Whether the previous program had a file for the totals.
     private(set) var hadFile = false
+    /// The totals that have no slot in the shared memory, by tenant.
+    private(set) var retired: [String: TenantUsage] = [:]
 
-    /// Twice as many tenants as there may be at once, so that removed ones keep their totals for a while.
+    /// Twice as many tenants as there may be at once.
     private static let tenantsMax = 8_192
+    /// Beyond this many slots, removed tenants give theirs up.
+    private static let crowdedCount = 5_120
 
     /// For workers and the next program.
     var descriptor: Int32 { memory.descriptor }
@@ -41,19 +45,51 @@ final class UsageMemory {
     }
 
     /// The totals of all tenants, sorted by name.
-    var totals: [TenantUsage] { region.read().compactMap { TenantUsage($0) } }
+    var totals: [TenantUsage] {
+        if retired.isEmpty { return shared }
+        let all = retired.merging(shared.map { ($0.tenant, $0) }) { $0.adding($1) }
+        return all.values.sorted { $0.tenant < $1.tenant }
+    }
+
+    private var shared: [TenantUsage] { region.read().compactMap { TenantUsage($0) } }
 
     /// Sets a tenant's totals to zero.
     func reset(_ tenant: String) {
-        let place = region.place(of: TenantUsage.key(Array(tenant.utf8)).span, now: SystemClock.now.nanoseconds / 1_000_000_000)
-        for column in TrafficColumn.allCases { region.set(place, column, 0) }
+        retired[tenant] = nil
+        region.release(TenantUsage.key(Array(tenant.utf8)).span)
     }
 
     func add(_ usage: [TenantUsage]) {
         let now = SystemClock.now.nanoseconds / 1_000_000_000
         for one in usage {
-            let place = region.place(of: TenantUsage.key(Array(one.tenant.utf8)).span, now: now)
+            let place = region.place(of: TenantUsage.key(Array(one.tenant.utf8)).span, now: now, evictsIdle: false)
+            guard region.isOwn(place) else {
+                retire(one)
+                continue
+            }
             for column in TrafficColumn.allCases { region.add(place, column, one[column]) }
         }
+    }
+
+    func retire(_ usage: TenantUsage) { retired[usage.tenant] = retired[usage.tenant]?.adding(usage) ?? usage }
+
+    /// Frees slots for new tenants. Only the supervisor does that, because it can keep the totals. Returns whether it was needed.
+    func makeRoom(keeping current: @autoclosure () -> [String]) -> Bool {
+        let entries = shared
+        guard entries.count > Self.crowdedCount else { return false }
+        let kept = Set(current())
+        for entry in entries where !kept.contains(entry.tenant) {
+            retire(entry)
+            region.release(TenantUsage.key(Array(entry.tenant.utf8)).span)
+        }
+        return true
+    }
+}
+
+extension TenantUsage {
+    fileprivate func adding(_ other: TenantUsage) -> TenantUsage {
+        var sum = self
+        sum.values = zip(values, other.values).map { $0 &+ $1 }
+        return sum
     }
 }
