@@ -108,6 +108,8 @@ final class TestCluster {
         ]
         if !config.log.subsystems.isEmpty { words += ["--log.subsystems", config.log.subsystems.joined(separator: ",")] }
         words += ["--cluster.join", join?.description ?? ""]
+        // The machine's own node has nothing to do with this cluster.
+        if !passed.contains(where: { $0.name == "server.state-dir" }) { words += ["--server.state-dir", ""] }
         var description = ProcessDescription(path: program, arguments: words, environment: ProgramEnvironment.strings)
         description.diesWithParent = true
         member.child = try ChildProcess.spawn(loop, description) { [unowned self] status in ended(member, status) }

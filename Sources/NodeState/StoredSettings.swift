@@ -30,7 +30,7 @@ package struct StoredSettings {
         file = try ServerConfig.file(invocation, FileContents.read)
         given = try SettingValues(invocation, file: file, environment: environment)
         let isNamed = !given["server.state_dir"].isEmpty
-        // Someone who describes another server does not mean the node in the default folder.
+        // Someone who describes a server may not mean the node in the default folder. See `refuseIgnoredNode`.
         let isPlain = file == nil && given.removing(["log", "server"]).texts.isEmpty
         let usesDefault = isPlain || !given["server.domain"].isEmpty || environment["STATE_DIRECTORY"] != nil
         let path = isNamed ? given["server.state_dir"] : usesDefault ? DomainDefaults.stateFolder(environment: environment) : ""
@@ -41,6 +41,18 @@ package struct StoredSettings {
         if shared.texts.isEmpty, !node["cluster.join"].isEmpty, own["server.domain"].isEmpty, hasClusterKey {
             throw ConfigError("\(folder)/\(Self.sharedName): is missing or empty; move the folder away, and join the cluster again")
         }
+    }
+
+    /// Throws if a start would pass over the node in the default folder, and so open that node's ports without its guards.
+    package func refuseIgnoredNode() throws(ConfigError) {
+        guard folder.isEmpty, given.texts["server.state_dir"] == nil else { return }
+        let usual = DomainDefaults.stateFolder(environment: environment)
+        guard [Self.nodeName, Self.sharedName].contains(where: { FileAccess.owner(of: "\(usual)/\($0)") != nil }) else { return }
+        throw ConfigError(
+            """
+            server.state_dir: \(usual) holds a node; to start it with these settings, add --server.state-dir \(usual). \
+            For a separate server, name another folder, or "" for none
+            """)
     }
 
     /// A folder that this user can't enter belongs to somebody else's server.

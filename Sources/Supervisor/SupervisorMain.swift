@@ -18,7 +18,7 @@ enum SupervisorMain {
             switch try parser.parse(Array(ProgramEnvironment.arguments.dropFirst()), home: HomeFolder(ProgramEnvironment.variables)) {
             case .show(let text): say(text, on: 1)
             case .run(let invocation):
-                var config = try DomainState.load(invocation)
+                var config = try DomainState.load(invocation, isStart: true)
                 try RevocationList.restore(into: &config)
                 var tenants = TenantFolder()
                 _ = tenants.refresh(

@@ -160,6 +160,9 @@ class Program:
                 before_exec()
         # With preexec_fn, Python copies this whole process for each program. setpriv costs a tenth of that.
         is_plain = not (descriptors_max or before_exec or environment)
+        if self.arguments[1:2] == ["server"] and "HOME" not in (environment or {}):
+            # This machine may have a node in the default state folder.
+            environment = {"XDG_STATE_HOME": "/proc/no-state", **(environment or {})}
         self.process = subprocess.Popen(DIES_WITH_US * is_plain + self.arguments, stdin=stdin or subprocess.DEVNULL, stdout=self.stdout_file,
                                         stderr=subprocess.PIPE, pass_fds=inherits, env={**ENVIRONMENT, **(environment or {})},
                                         preexec_fn=None if is_plain else prepare)

@@ -10,8 +10,9 @@ import PikoServerSettings
 /// The files of `DomainFiles`.
 enum DomainState {
     /// Reads the configuration. An existing key is never replaced. `formerFolder`: the running server's state folder.
-    static func load(_ invocation: Invocation, formerFolder: String = "") throws(ConfigError) -> ServerConfig {
+    static func load(_ invocation: Invocation, formerFolder: String = "", isStart: Bool = false) throws(ConfigError) -> ServerConfig {
         let stored = try StoredSettings(invocation, environment: ProgramEnvironment.variables)
+        if isStart { try stored.refuseIgnoredNode() }
         // The service's user can write these settings, and they can name a program to run.
         if !stored.node.texts.isEmpty || !stored.shared.texts.isEmpty { try refuseServiceFolder(stored.folder) }
         for name in [StoredSettings.nodeName, StoredSettings.sharedName] where !formerFolder.isEmpty {

@@ -19,6 +19,8 @@ final class RecordStore: ReplicaHost {
     struct Standing: Equatable {
         var progress = Progress.catchingUp
         var hasMetPeer = false
+        /// The node has a cluster's keys, but has never had its records. It would admit revoked tokens, so it serves nobody.
+        var lacksFirstCopy = false
         var peers: [String] = []
         var olderNodes: [String] = []
         var unreachable: [String] = []

@@ -4,6 +4,7 @@ import PikoBase
 import PikoControl
 import PikoGossip
 import PikoJSON
+import PikoNodeState
 import PikoReactor
 import PikoRecords
 import PikoServerSettings
@@ -113,12 +114,20 @@ final class RecordsFeature: NodeFeature, OperationSource {
             }
         }
         store.replica.setPeers(digests)
-        standing.progress = progress(standing)
+        standing.lacksFirstCopy = lacksFirstCopy
+        standing.progress = standing.lacksFirstCopy ? .catchingUp : progress(standing)
         store.standing = standing
         if standing.progress != .catchingUp { store.holdsReadiness = false }
         if standing.progress == .catchingUp || !store.replica.isSettled { follower.schedule(after: Replica.tickInterval) }
         rememberPeers()
         announceSoon()
+    }
+
+    /// `invite-node` writes records of settings before it prints a token, so every copy has them.
+    private var lacksFirstCopy: Bool {
+        guard store.progress == .catchingUp, store.map.count(of: .settings) == 0, !parts.state.path().isEmpty else { return false }
+        guard !lifecycle.setup.config.cluster.join.isEmpty else { return false }
+        return [StoredSettings.clusterKeyName, StoredSettings.sharedName].allSatisfy { !FileAccess.isMissing("\(parts.state.path())/\($0)") }
     }
 
     private func progress(_ standing: RecordStore.Standing) -> RecordStore.Progress {
@@ -174,6 +183,7 @@ final class RecordsFeature: NodeFeature, OperationSource {
 
     /// The next program reads the records from the disk.
     func objection(toProgram report: JSONValue) -> String? {
+        if store.standing.lacksFirstCopy { return RecordsReport.noFirstCopy }
         guard store.log.isBehind, let failure = store.log.failure else { return nil }
         return "some records are only in memory, and an upgrade would lose them: \(failure)"
     }

@@ -15,6 +15,10 @@ final class RecordsReport {
     private var since: [String: UInt64] = [:]
     private var hasMentionedKey = false
 
+    static let noFirstCopy = """
+        this node has never had the cluster's records, so it serves nobody; let it reach another node's gossip port by TCP and UDP, \
+        or restore a backup
+        """
     /// Gossip notices a dead node sooner, and reports it itself.
     private static let peerPatienceSeconds: UInt64 = 5
 
@@ -59,6 +63,10 @@ final class RecordsReport {
         if let failure = store.keyring.failure { add("key", .critical, "cannot use the records key: \(failure)") }
         if !map.isEmpty, let advice = keyAdvice {
             add("no key", .warning, "only the gossip key, which workers also hold, protects the cluster's records; \(advice)")
+        }
+        let isPulling = store.replica.peers.contains { !$0.wasPulled && $0.failure == nil }
+        if store.standing.lacksFirstCopy, calls.cluster()?.join.holdsReadiness == false, !isPulling {
+            add("first copy", .critical, Self.noFirstCopy)
         }
         if store.progress == .isolated {
             let advice = knownPeers.addresses.isEmpty ? "check cluster.join" : "if it is the only node now, remove \(knownPeers.path)"

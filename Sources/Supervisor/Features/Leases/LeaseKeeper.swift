@@ -239,7 +239,8 @@ final class LeaseKeeper: NodeFeature, OperationSource {
         if config.stateFolder.isEmpty { return .noStateFolder }
         if !hasKey, !others.isEmpty || !config.cluster.join.isEmpty { return .noClusterKey }
         if !oldNodes.names.isEmpty { return .oldNode }
-        if cluster()?.join.state != .joined || others.contains(where: { $0.status == .active && $0.version.isEmpty }) { return .joining }
+        if cluster()?.join.holdsReadiness != false { return .joining }
+        if others.contains(where: { $0.status == .active && $0.version.isEmpty }) { return .joining }
         if lifecycle.isFrozen { return .upgrading }
         return store.file.failure == nil ? nil : .cannotSave
     }

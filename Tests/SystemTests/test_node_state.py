@@ -1,0 +1,48 @@
+"""A node serves with its state, or not at all."""
+# ruff: noqa: F811
+
+from concurrent.futures import ThreadPoolExecutor
+
+from peer.http1 import wait_until
+from programs import BIN, Program
+from support.domain import piko
+from support.joined import DEADLINE, joined  # noqa: F401
+
+
+def test_no_flag_makes_a_server_ignore_the_node_in_the_default_folder(joined, program, tmp_path):
+    (tmp_path / "piko").symlink_to(joined(2).nodes[1].state)
+    (tmp_path / "own.yaml").write_text("grace_period: 1s")
+    home = {"XDG_STATE_HOME": str(tmp_path)}
+    ports = [f"--{port}.bind-addr=127.0.0.1:0" for port in ("proxy", "upstream", "admin", "cluster.gossip")]
+    for flags in ports, [*ports, "--config.path", tmp_path / "own.yaml"]:
+        done = piko("server", *flags, environment=home)
+        assert done.returncode == 1 and f"add --server.state-dir {tmp_path}/piko" in done.stderr, done
+    separate = ["--server.state-dir", "", "--server.workers", 1, "--server.control-socket", tmp_path / "s"]
+    program("server", *ports, *separate, environment=home).wait_log("server ready")
+
+
+def test_a_joined_node_without_records_serves_nobody(joined):
+    cluster = joined(2)
+    first, second = cluster.nodes
+    for node in cluster.nodes:
+        node.server.kill()
+    (second.state / "records").unlink()
+    second.server = Program([BIN / "piko", "server", "--server.state-dir", second.state, "--cluster.ready-timeout", "100ms"])
+    second.server.wait_log("server ready")
+    with ThreadPoolExecutor() as pool:
+        visit = pool.submit(second.get, "ada")
+        wait_until(lambda: "serves nobody" in str(second.status("problems")), DEADLINE, second.server.tail, 0.1)
+        second.server.expected_errors.append("not upgraded")
+        assert "serves nobody" in second.run("upgrade").stderr
+        assert second.ask_admin("/ready").status == 503 and not visit.done()
+        first.start(*cluster.first_words)
+        assert visit.result().status == 502
+
+
+def test_a_ready_node_grants_claims_while_its_peers_are_gone(joined, program, service):
+    first, second = joined(2).nodes
+    ada = first.invite("ada", "--host", "shop.example.test")
+    for node in first, second:
+        node.server.kill()
+    second.start("--server.state-dir", second.state, "--cluster.ready-timeout", "100ms")
+    program("agent", "http", "ada", service().port, *second.agent_flags(ada), "--host", "shop.example.test").wait_log("^connected")
