@@ -127,7 +127,7 @@ public struct TenantChanges: Sendable {
     fileprivate(set) var keys: [String] = []
 
     public init(from old: [TenantConfig], to new: [TenantConfig]) {
-        if old == new { return }
+        let (old, new) = Array.withoutCommonEnds(old, new, by: ==)
         var left = Dictionary(old.map { ($0.id, $0) }) { first, _ in first }
         for tenant in new {
             let before = left.removeValue(forKey: tenant.id)

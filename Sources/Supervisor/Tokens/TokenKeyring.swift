@@ -46,6 +46,9 @@ final class TokenKeyring {
             if other.problem == nil { files = other.files }
         }
 
+        /// For the next keyring. Keys that are only text never change, so keyrings share them.
+        var kept: Port { hasFiles || !auth.jwks.endpoint.isEmpty ? Port(copying: self) : self }
+
         var path: String { port.path }
 
         var hasFiles: Bool {
@@ -59,15 +62,19 @@ final class TokenKeyring {
     /// The keys of the configuration, whose files were read; a key set's is read here. `known`: the current keyring. Where `isKnown` is true and
     /// the settings are the same, its keys are newer than the text in the configuration: files may have changed since.
     init(_ config: ServerConfig, after known: TokenKeyring? = nil, where isKnown: (TokenPort) -> Bool = { _ in false }) {
-        let before = Dictionary((known?.ports ?? []).map { ($0.port, $0) }) { first, _ in first }
+        func stays(_ old: Port, _ new: (port: TokenPort, auth: AuthConfig)) -> Bool {
+            old.port == new.port && old.auth == new.auth && (old.problem == nil || !old.sources.isEmpty) && isKnown(new.port)
+        }
+        let all = known?.ports ?? []
+        let (old, new) = Array.withoutCommonEnds(all, config.tokenPorts, by: stays)
+        let before = Dictionary(old.map { ($0.port, $0) }) { first, _ in first }
         var fresh: [Port] = []
-        ports = config.tokenPorts.map { port, auth in
-            if let same = before[port], same.auth == auth, same.problem == nil || !same.sources.isEmpty, isKnown(port) {
-                return Port(copying: same)
-            }
-            fresh.append(Port(port, auth))
+        let middle = new.map { wanted in
+            if let same = before[wanted.port], stays(same, wanted) { return same.kept }
+            fresh.append(Port(wanted.port, wanted.auth))
             return fresh[fresh.count - 1]
         }
+        ports = all[..<old.startIndex].map(\.kept) + middle + all[old.endIndex...].map(\.kept)
         for port in fresh {
             do throws(ConfigError) {
                 port.sources = try Self.sources(port, port.auth, log: nil)
@@ -100,8 +107,9 @@ final class TokenKeyring {
 
     /// Ports whose keys differ from those of the previous keyring.
     func changes(since before: TokenKeyring) -> Set<TokenPort> {
-        let old = Dictionary(before.ports.map { ($0.port, $0.sources) }) { first, _ in first }
-        return Set(ports.filter { old[$0.port] != $0.sources }.map(\.port))
+        let (former, current) = Array.withoutCommonEnds(before.ports, ports) { $0.port == $1.port && $0.sources == $1.sources }
+        let old = Dictionary(former.map { ($0.port, $0.sources) }) { first, _ in first }
+        return Set(current.filter { old[$0.port] != $0.sources }.map(\.port))
     }
 
     /// The URL of the key set of a port's tokens; nil: it is not fetched.
@@ -221,11 +229,12 @@ extension TokenPort {
 extension ServerConfig {
     /// The ports, and the tenants at them, that ask for tokens.
     var tokenPorts: [(port: TokenPort, auth: AuthConfig)] {
-        var ports = PortSettings.table(self).map { (port: TokenPort($0.kind), auth: $0.auth) }
+        var ports = PortSettings.table(self).map { (port: TokenPort($0.kind), auth: $0.auth) }.filter(\.auth.isEnabled)
+        ports.reserveCapacity(ports.count + 2 * upstream.tenants.count)
         for tenant in upstream.tenants {
-            ports.append((TokenPort(.upstream, tenant: tenant.id), tenant.auth))
-            ports.append((TokenPort(.proxy, tenant: tenant.id), tenant.proxyAuth))
+            if tenant.auth.isEnabled { ports.append((TokenPort(.upstream, tenant: tenant.id), tenant.auth)) }
+            if tenant.proxyAuth.isEnabled { ports.append((TokenPort(.proxy, tenant: tenant.id), tenant.proxyAuth)) }
         }
-        return ports.filter(\.auth.isEnabled)
+        return ports
     }
 }
