@@ -81,7 +81,8 @@ final class AdminConnection: HTTPConnection, TrackedConnection {
     }
 
     func refuseCall() {
-        _ = HeldBody.cancel(self)
+        // Waiting for the rest of the body would keep its memory.
+        if HeldBody.cancel(self) { finishSoon() }
         if isRouting { respondError(status: 429, "too many API requests at once; try again") }
     }
 
