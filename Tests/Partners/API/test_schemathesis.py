@@ -22,7 +22,13 @@ def test_no_request_causes_a_server_error(team, program, service, tmp_path):
     agent = nodes[1].agent(program, invite, "http", "bob", service().port, "--host", "bob.example.com")
     document = api("GET", "openapi.json")
     # The nodes must not fetch generated URLs.
-    del document["components"]["schemas"]["Auth"]["properties"]["jwks"]["properties"]["endpoint"]
+    for schema in "TenantSettings", "TenantChange":
+        for section in "auth", "proxy_auth":
+            del document["components"]["schemas"][schema]["properties"][section]["properties"]["jwks"]["properties"]["endpoint"]
+    # Otherwise few requests would name something that exists.
+    for path, item in document["paths"].items():
+        for operation in item.values() if "{name}" in path else ():
+            operation["parameters"][0]["schema"]["examples"] = ["ada" if path.startswith("/users") else "acme"]
     (tmp_path / "openapi.json").write_text(json.dumps(document))
     command = [Path(sys.executable).with_name("schemathesis"), "run", "openapi.json", "--url", f"{api.url}/api/v1", "--checks", CHECKS]
     command += ["--header", f"Authorization: Bearer {api.credential}", "--phases", "examples,coverage,fuzzing"]

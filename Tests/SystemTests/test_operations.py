@@ -1,0 +1,223 @@
+"""Every entrance of a change gives the same state, the same refusal and one audit line. The page calls the admin port."""
+
+import json
+import signal
+
+import pytest
+
+from peer.http1 import wait_until
+from support.api import Api, admin_of
+from support.domain import DEADLINE, piko
+from support.users import Team
+
+NAME = "NAME"
+
+
+@pytest.fixture(scope="module")
+def nodes(tmp_path_factory):
+    team = Team(tmp_path_factory.mktemp("operations"))
+    yield team.add(), team.add()
+    team.stop()
+
+
+@pytest.fixture(scope="module")
+def api(nodes):
+    return admin_of(nodes[0])
+
+
+def entrances(node, api, route, *commands):
+    """For each way to make a change, a function that takes a name and returns the refusal or None."""
+
+    def named(name):
+        return json.loads(json.dumps(route).replace(NAME, name))
+
+    def admin_port(name):
+        return json.loads(api.send(*named(name)).body).get("error")
+
+    def control_socket(name):
+        method, path, body = named(name)
+        return node.ask(command="api", method=method, target=f"/api/v1/{path}", body=body)["body"].get("error")
+
+    def command(line, *flags):
+        def run(name):
+            done = piko(*line.replace(NAME, name).split(), *flags, environment={"PIKO_ADMIN_KEY": api.credential})
+            return done.stderr.strip().removeprefix("piko: ").removeprefix(f"{node.control[1]}: ") if done.returncode else None
+
+        return run
+
+    found = [admin_port, control_socket]
+    for line in commands:
+        found.append(command(line, *(["--server.state-dir", node.state] if line.startswith("server invite") else node.control)))
+        if line.startswith(("users", "tenants")):
+            found.append(command(line, "--server.url", api.url))
+    return found
+
+
+def audited(node, change, *arguments):
+    """The change's result and audit lines. Two changes without effect mark their start and end in the log."""
+
+    def fence():
+        count = len(node.server.logged("^audit$", action="node.drain"))
+        node.ask(command="drain", off=True)
+        wait_until(lambda: len(node.server.logged("^audit$", action="node.drain")) > count, DEADLINE)
+        return node.server.logged("^audit")
+
+    start = len(fence())
+    return change(*arguments), fence()[start:-1]
+
+
+def state(api, name):
+    found = [json.loads(api.send("GET", path).body) for path in (f"users/{name}", f"tenants/t{name}")]
+    found += [one for one in api("GET", f"revocations?search=t{name}")["items"] if one["sub"]]
+    varying = ("id", "created", "expires", "revision")
+    return json.dumps([{key: value for key, value in one.items() if key not in varying} for one in found]).replace(name, NAME)
+
+
+INVITE = "invite NAME --host b.NAME.test --reach db --max-endpoints 3"
+GRANTS = {"hosts": ["b.NAME.test"], "reach": ["db"], "max_endpoints": 3}
+CHANGES = [
+    ("user.invite", ("POST", "users/NAME/invites", GRANTS), f"users {INVITE}", f"server {INVITE}"),
+    ("user.change", ("PATCH", "users/NAME", {"hosts": [], "note": "n"}), "users change NAME --host= --note n"),
+    ("user.change", ("PATCH", "users/NAME", {"suspended": True}), "users suspend NAME"),
+    ("user.revoke", ("DELETE", "users/NAME", None), "users revoke NAME", "server invite --revoke NAME"),
+    ("tenant.change", ("PATCH", "tenants/tNAME", {"domains": ["tNAME.test"]}), "tenants put tNAME --domain tNAME.test"),
+    ("tenant.change", ("PATCH", "tenants/tNAME", {"suspended": True}), "tenants suspend tNAME"),
+    ("tenant.put", ("PUT", "tenants/tNAME", {"note": "n"}), "tenants put tNAME --note n"),
+    ("tenant.token", ("POST", "tenants/tNAME/tokens", {"role": "client"}), "tenants token tNAME --client"),
+    ("token.revoke", ("POST", "revocations", {"sub": "a", "tenant": "tNAME"}), "tenants revoke tNAME --sub a"),
+    ("tenant.remove", ("DELETE", "tenants/tNAME", None), "tenants remove tNAME"),
+]
+
+
+def test_each_entrance_gives_the_same_state_and_one_audit_line(nodes, api):
+    far = admin_of(nodes[1])
+    for row, (action, *ways) in enumerate(CHANGES):
+        states = set()
+        for number, change in enumerate(entrances(nodes[0], api, *ways)):
+            name = f"row{row}way{number}"
+            if action.startswith("user"):
+                api("PUT", f"users/{name}", {"hosts": [f"a.{name}.test"]})
+            elif action != "tenant.put":
+                api("PUT", f"tenants/t{name}", {})
+            before = state(far, name)
+            refusal, lines = audited(nodes[0], change, name)
+            assert (refusal, [line["action"] for line in lines]) == (None, [action]), (ways, number)
+            assert name in lines[0].get("object", lines[0].get("detail"))
+            assert state(far, name) != before or action == "tenant.token"
+            states.add(state(far, name))
+        assert len(states) == 1, states
+    assert far("GET", "users/row0way0")["hosts"] == ["a.row0way0.test", "b.row0way0.test"]
+
+
+def test_each_entrance_releases_a_claim_and_forgets_a_device(nodes, api, program, service):
+    node = nodes[0]
+    releases = entrances(node, api, ("DELETE", "claims/NAME.test", None), "server release --host NAME.test")
+    forgets = entrances(node, api, ("DELETE", "devices/NAME@127.0.0.1", None), "fleet forget NAME@127.0.0.1")
+    for number, (release, forget) in enumerate(zip(releases, forgets, strict=True)):
+        name = f"claimant{number}"
+        invite = api("PUT", f"users/{name}", {"hosts": [f"{name}.test"]})["invite"]["token"]
+        agent = node.agent(program, invite, "http", name, service().port, "--host", f"{name}.test")
+        wait_until(lambda: api.names("devices?search=claimant"), DEADLINE)
+        agent.stop()
+        wait_until(lambda: api.names("devices?state=offline&search=claimant"), DEADLINE)
+        for change, expected in (release, ("claim.release", f"{name}.test")), (forget, ("device.forget", f"{name}@127.0.0.1")):
+            refusal, lines = audited(node, change, name)
+            assert (refusal, [(line["action"], line["object"]) for line in lines]) == (None, [expected])
+        assert api.names("claims?search=claimant") == api.names("devices?search=claimant") == []
+    assert len({release("nobody") for release in releases}) == 1
+
+
+def test_changes_of_the_node_have_an_audit_line(nodes):
+    node = nodes[0]
+    for request, actions in [
+        ({"command": "reload"}, ["node.reload"]),
+        ({"command": "disconnect", "sub": "nobody"}, ["connections.close"]),
+        ({"command": "disconnect", "sub": 1}, []),
+        ({"command": "certificates", "retry": True}, ["certificates.renew"]),
+        ({"command": "certificates"}, []),
+    ]:
+        assert [line["action"] for line in audited(node, lambda members: node.ask(**members), request)[1]] == actions
+    node.server.send_signal(signal.SIGHUP)
+    node.server.wait_log("^audit$", action="node.reload", author="signal")
+
+
+@pytest.mark.parametrize(
+    "name, field, value, flag",
+    [
+        ("kept", "hosts", ["a_b!"], "--host a_b!"),
+        ("kept", "hosts", ["taken.test"], "--host taken.test"),
+        ("kept", "ports", ["0"], "--port 0"),
+        ("kept", "reach", ["acme/db"], "--reach acme/db"),
+        ("kept", "max_endpoints", 0, "--max-endpoints 0"),
+        ("list", "name", None, ""),
+        ("www", "name", None, ""),
+    ],
+)
+def test_bad_input_gets_the_same_refusal(nodes, api, name, field, value, flag):
+    api("PUT", "users/kept", {})
+    api("PUT", "users/taker", {"hosts": ["taken.test"]})
+    before = state(api, name)
+    route = ("POST", "users/NAME/invites", {field: value} if flag else {})
+    ways = entrances(nodes[0], api, route, f"users invite NAME {flag}", f"server invite NAME {flag}")
+    refusals, lines = audited(nodes[0], lambda: {change(name) for change in ways})
+    assert len(refusals) == 1, refusals
+    assert refusals.pop().startswith(f"{field}: ")
+    assert (lines, state(api, name)) == ([], before)
+
+
+def test_a_change_without_effect_is_refused_or_warns(nodes, api, program, service):
+    api("PUT", "tenants/acme", {})
+    assert api("POST", "revocations", {"sub": "berlin", "tenant": "ACME"}, status=404)["field"] == "tenant"
+    made = api("POST", "tenants/acme/tokens", {"sub": "berlin"})
+    agent = nodes[1].agent(program, made["token"], "http", "web", service().port, "--connect.tenant-id", "acme")
+    wait_until(lambda: api.names("devices?tenant=acme"), DEADLINE)
+    agent.stop()
+    assert "warning: no known user or agent has the sub berlim" in piko("tenants", "revoke", "acme", "--sub=berlim", *nodes[0].control).stderr
+    for entry in {"sub": "berlin"}, {"jti": made["jti"]}:
+        assert "warnings" not in api("POST", "revocations", {**entry, "tenant": "acme"})
+    assert api("POST", "tenants/acme/tokens", {"sub": "berlin"}, status=409)["field"] == "sub"
+    assert "warnings" not in api("POST", "users/alex/invites", {})
+    for done in piko("users", "invite", "alex", *nodes[0].control), nodes[1].run_invite("alex"):
+        assert done.returncode == 0 and "alex already exists" in done.stderr
+
+
+def test_the_audit_log_has_all_of_a_long_change(nodes, api):
+    api("PUT", "users/long", {})
+    change = {"note": '"\\é' * 250, "reach": [f"{number}{'x' * 250}" for number in range(64)]}
+    _, lines = audited(nodes[0], api, "PATCH", "users/long", change)
+    assert [line["fields"] for line in lines if line["msg"] == "audit"] == [["reach", "note"]]
+    assert json.loads("".join(line["detail"] for line in lines)) == change
+
+
+def test_refused_keys_are_logged_at_a_bounded_rate(nodes, api):
+    for _ in range(50):
+        Api(api.address, api.credential + "x")("GET", "access", status=401)
+    nodes[0].server.wait_log("admin key refused", client="127.0.0.1")
+    assert len(nodes[0].server.logged("admin key refused")) < 25 and api.credential not in nodes[0].server.log
+
+
+@pytest.mark.parametrize(
+    "rule",
+    [
+        {"match": "web", "request_headers": {"set": {"X-Key": "hush-hush"}}},
+        {"match": "web", "response_headers": {"set": ["X-Key: hush-hush"]}},
+        {"match": "web", "request_headers.set": ["X-Key: hush-hush"]},
+        "match=web&request_headers.set=X-Key:%20hush-hush",
+    ],
+)
+def test_header_values_are_masked_and_kept(nodes, api, rule):
+    first = api("PUT", "tenants/ruled", {"endpoints": [rule]})
+    assert "hush" not in json.dumps(first) + nodes[0].server.log
+    assert api("PUT", "tenants/ruled", first["settings"])["revision"] == api("PATCH", "tenants/ruled", {})["revision"] == first["revision"]
+    moved = json.loads(json.dumps(first["settings"]).replace("web", "other"))
+    assert api("PUT", "tenants/ruled", moved, status=400)["field"] == "endpoints"
+
+
+@pytest.mark.parametrize("path, settings", [("users/back", {"reach": ["db"]}), ("tenants/again", {"limits": {"max_streams": 5}})])
+def test_what_get_returns_can_be_put(api, path, settings):
+    api("PUT", path, settings)
+    read = api("GET", path)
+    assert api("PUT", path, read)["revision"] == read["revision"]
+    assert api("PUT", path, {**read, "note": "edited"})["note"] == "edited"
+    assert api("PUT", path, {**read, "nite": "typo"}, status=400)["field"] == "nite"
+    assert api("PUT", path, read)["revision"] == read["revision"]
