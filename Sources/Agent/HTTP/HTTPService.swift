@@ -172,6 +172,14 @@ final class HTTPService: TunnelService, ChecksVisitors {
         }
     }
 
+    override func retryService() {
+        guard trial == nil else { return }
+        trial = dial { [unowned self] result in
+            trial = nil
+            if case .success(let upstream) = result { upstream.giveUp() }
+        }
+    }
+
     /// A new connection to the service.
     fileprivate func dial(completion: @escaping (Result<HTTPUpstream, DialError>) -> Void) -> ChannelDial {
         connect(tls: tls) { [pool, moves] result in completion(result.map { ServiceUpstream($0, pool: pool, moves: moves) }) }

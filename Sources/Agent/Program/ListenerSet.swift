@@ -277,6 +277,7 @@ final class ListenerSet {
         entry.watch.isConnected = { [weak entry] in entry?.isConnected == true }
         group.finished = { [unowned self, unowned entry] in self.ended(entry) }
         group.observe { [unowned self, weak entry] event in if let entry { self.note(event, of: entry) } }
+        entry.service.isReported = !listener.health.isEnabled
         // A replay can keep the service alive after its listener has ended.
         entry.service.reachabilityChanged = { [weak self, weak entry] in if let entry { self?.noteReachability(of: entry) } }
         if listener.health.isEnabled { entry.health = makeHealthCheck(listener, context.target(secure, host: listener.address.host), entry) }
@@ -290,6 +291,7 @@ final class ListenerSet {
 
     private func noteReachability(of entry: Entry) {
         if entry.service.isUnreachable { unreachable.insert(entry.endpoint) } else { unreachable.remove(entry.endpoint) }
+        for tunnel in entry.tunnels { tunnel.serviceChanged() }
         changed()
     }
 

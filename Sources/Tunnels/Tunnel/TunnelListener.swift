@@ -29,7 +29,7 @@ package final class TunnelListener {
     private let loop: Loop
     /// The server that the next attempt goes to.
     private var connector: ServerConnector
-    private let service: TunnelService
+    let service: TunnelService
     let logger: Logger
     private let retiredSessionsMax: Int
     private let transport: TransportChoice
@@ -305,6 +305,8 @@ package final class TunnelListener {
         if let addresses = claims?.addresses, !addresses.isEmpty { report(.claimed(addresses: addresses)) }
         report(.connected(server: sessionServer, isDirect: isDirect, publicURL: connection.upgraded.publicURL))
     }
+
+    package func serviceChanged() { current?.serviceReport?.serviceChanged() }
 
     private func tellHealth() {
         guard let current else { return }

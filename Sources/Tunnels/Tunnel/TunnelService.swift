@@ -49,6 +49,8 @@ open class TunnelService {
     package private(set) final var isUnreachable = false
     /// Why, if that is known.
     package private(set) final var unreachableReason = ""
+    /// Whether the server hears of that. A service with health checks reports those instead.
+    package final var isReported = false
     /// Told when that changes.
     package final var reachabilityChanged: () -> Void = {}
 
@@ -62,6 +64,9 @@ open class TunnelService {
 
     /// Connects to the service once and hangs up, to find out whether it is there.
     open func tryService() {}
+
+    /// The same without a warning, for a service that was unreachable.
+    open func retryService() {}
 
     /// Serves a new stream.
     open func serve(_ stream: consuming IncomingStream) {}

@@ -31,6 +31,7 @@ final class TunnelSession: MuxSessionDelegate, StreamOwner {
     private let loop: Loop
     private var mux: MuxSession?
     private var line: SessionLine?
+    private(set) var serviceReport: ServiceReport?
     private var certificates: CertificateWatch?
     private var connections: [ObjectIdentifier: any DrainableConnection] = [:]
     private var settle: CallbackTimer?
@@ -59,6 +60,7 @@ final class TunnelSession: MuxSessionDelegate, StreamOwner {
             let line = SessionLine(mux, connection, secondsLeft: secondsLeft, pool: listener.pool)
             self.line = line
             keeper.sessionBegan(line)
+            if listener.service.isReported { serviceReport = ServiceReport(line, service: listener.service) }
         }
         if let delay = connection.upgraded.certificateDelay {
             let line = line ?? SessionLine(mux, connection, secondsLeft: 0, pool: nil)
@@ -96,6 +98,7 @@ final class TunnelSession: MuxSessionDelegate, StreamOwner {
         isRetired = true
         line?.end()
         certificates = nil
+        serviceReport = nil
         if isOriginal { return closeWhenIdle(until: loop.now + Self.idleWait) }
         settle = CallbackTimer(loop) { [unowned self] in
             isTimeOver = true
@@ -205,6 +208,7 @@ final class TunnelSession: MuxSessionDelegate, StreamOwner {
         mux = nil
         line?.end()
         certificates = nil
+        serviceReport = nil
         connections = [:]
         listener.sessionEnded(self, error: error, failure: session.failure)
     }

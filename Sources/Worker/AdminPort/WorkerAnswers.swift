@@ -54,7 +54,7 @@ final class WorkerAnswers {
             // One that ended before it is its turn is told of as it was.
             parts = tunnels.open.prefix(ControlLimits.tunnelsToldMax).map { tunnel in { [unowned self] in .object(members(of: tunnel)) } }
         case "upstream/impaired":
-            let impaired = tunnels.open.filter { $0.place.flatMap(agents.load).map(service) ?? "ok" != "ok" }
+            let impaired = tunnels.open.filter { service(of: $0) != "ok" }
             parts = impaired.prefix(ControlLimits.tunnelsToldMax).map { tunnel in { [unowned self] in .object(members(of: tunnel)) } }
         case _ where question.hasPrefix(AdminRoute.tunnelsOfEndpoint):
             let name = question.utf8.dropFirst(AdminRoute.tunnelsOfEndpoint.count)
@@ -109,11 +109,13 @@ final class WorkerAnswers {
         guard let place = tunnel.place, let load = agents.load(place) else { return [] }
         return [
             JSONMember("agent_id", .string(AgentTable.text(place.agent))), JSONMember("running", .integer(Int64(clamping: load.running))),
-            JSONMember("service", .string(service(load))),
+            JSONMember("service", .string(service(of: tunnel))),
         ]
     }
 
-    private func service(_ load: AgentLoad) -> String {
+    private func service(of tunnel: Tunnel) -> String {
+        guard let load = tunnel.place.flatMap(agents.load) else { return "ok" }
+        if let reported = tunnel.serviceDownAt, loop.now - reported < .seconds(60) { return "unreachable" }
         // A pause may last only a second. Keep showing the failure for a minute, unless the service has answered since.
         let hasFailed = load.pausedUntil != 0 && load.pausedUntil &+ 60_000_000_000 > loop.now.nanoseconds
         return load.traits.contains(.unhealthy) ? "unhealthy" : hasFailed ? "unreachable" : "ok"

@@ -70,6 +70,8 @@ final class Tunnel: MuxSessionDelegate {
     let origin: TunnelOrigin
     /// Until when its time is in the tenant's totals; nil: it doesn't serve yet.
     var countedUntil: Instant?
+    /// When the agent last said that it can't reach its service.
+    var serviceDownAt: Instant?
     /// Whether its agent was asked to connect anew for the sake of balance.
     var wasShed = false
     /// When its token ends, and the tunnel with it: seconds since 1970; nil: never.

@@ -56,6 +56,9 @@ final class AgentCalls {
         switch call["call"]?.string {
         case "renew": return renew(tunnel, with: Array((call["token"]?.string ?? "").utf8))
         case "certificates": return AddressReport(tunnel, port).json
+        case "service":
+            tunnel.serviceDownAt = call["reachable"] == .bool(false) ? port.context.loop.now : nil
+            return .object([])
         case "report":
             let report = DeviceReport.members(of: call, isEnrolled: port.authentications.isDevice(tunnel))
             if report != caller.report { inventory.markChanged(tunnel) }
