@@ -52,8 +52,3 @@ enum ClusterNodes {
         return answers
     }
 }
-
-extension JSONValue {
-    /// "TENANT/ENDPOINT" or "ENDPOINT" of an entry in a status list.
-    var endpointName: String { (self["tenant"]?.string.map { "\($0)/" } ?? "") + text("endpoint") }
-}

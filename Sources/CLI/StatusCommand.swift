@@ -34,9 +34,9 @@ enum StatusCommand {
         if command == .serverStatusClusterSummary { return try ClusterSummary.ask(config) }
         if command == .serverStatus { return try StatusOverview.ask(config) }
         if command == .serverUsage { return try ClusterUsage.ask(config, warnings: &warnings) }
-        if command == .serverStatusEndpoints { return try ClusterEndpoints.ask(config, warnings: &warnings) }
-        if command == .serverStatusProblems { return .array(try ClusterProblems.look(config).problems) }
-        if command == .serverStatusFailures { return .array(ClusterFailures.merge(try ClusterNodes.ask(path, config, warnings: &warnings))) }
+        if command == .serverStatusEndpoints { return try HealthCommands.endpoints(config, warnings: &warnings) }
+        if command == .serverStatusProblems { return .array(try HealthCommands.problems(config).problems) }
+        if command == .serverStatusFailures { return try HealthCommands.failures(config, warnings: &warnings) }
         return select(try get(path, config), config)
     }
 
@@ -47,9 +47,9 @@ enum StatusCommand {
         case .serverStatusRoutes: return "/status/routes"
         case .serverStatusGossipNodes: return "/status/gossip/nodes"
         case .serverStatusGossipNode: return "/status/gossip/nodes/\(try name(invocation.arguments[0]))"
-        case .serverStatusEndpoints: return ClusterEndpoints.path
-        case .serverStatusFailures: return ClusterFailures.path
-        case .serverStatusProblems: return ClusterProblems.path
+        case .serverStatusEndpoints: return HealthCommands.endpointsPath
+        case .serverStatusFailures: return HealthCommands.failuresPath
+        case .serverStatusProblems: return HealthCommands.problemsPath
         case .serverStatusNode: return "/status/node"
         case .serverStatusWorkers: return "/status/workers"
         case .serverStatusPorts: return "/status/ports"
@@ -110,7 +110,7 @@ enum StatusCommand {
         guard let node = config.forward.isEmpty ? asked : config.forward else {
             return CommandFailure("status 404: this is not the admin port of a server (8002 by default)")
         }
-        let isNew = [ClusterEndpoints.path, ClusterFailures.path, "/status/usage", "/status/ports", "/status/devices"].contains(path)
+        let isNew = [HealthCommands.endpointsPath, HealthCommands.failuresPath, "/status/usage", "/status/ports", "/status/devices"].contains(path)
         let orOld = isNew ? ", or its version is too old for this command" : ""
         return CommandFailure("status 404: no such node \"\(node)\" in this cluster\(orOld); list them: piko server status cluster nodes")
     }

@@ -9,7 +9,7 @@ enum StatusOverview {
 
     static func ask(_ config: StatusConfig) throws(CommandFailure) -> JSONValue {
         let summary = try ClusterSummary.ask(config)
-        let (problems, endpoints) = try ClusterProblems.look(config)
+        let (problems, endpoints) = try HealthCommands.problems(config)
         let nodes = summary["nodes"]?.array ?? []
         return JSONValue(fields: [
             "nodes": counts(nodes, by: "status"), "versions": counts(nodes, by: "version"), "endpoints": counts(endpoints, by: "state"),

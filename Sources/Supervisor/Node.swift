@@ -95,7 +95,7 @@ final class Node {
         readiness: readiness,
         problems: ProblemWatch(
             parts, lifecycle: lifecycle, memory: memory, registry: registry, pool: pool, oldNodes: oldNodes, features: features),
-        features: features, cluster: currentCluster)
+        features: features, cluster: currentCluster, userOfEndpoint: owners.userName(ofEndpoint:))
     private lazy var disconnects = DisconnectService(
         log: log, lifecycle: lifecycle, processes: processes, inquiries: inquiries, cluster: currentCluster)
     private(set) lazy var commands: APIRouter = APIRouter(parts, lifecycle: lifecycle) { [unowned self] in operationSources }

@@ -2,12 +2,15 @@
 
 import json
 import signal
+import socket
 
 import pytest
 
 from peer.http1 import wait_until
 from support.api import Api, admin_of
-from support.domain import DEADLINE, piko
+from support.domain import DEADLINE, piko, succeeds
+from support.ports import free_port
+from support.terminal import Terminal
 from support.users import Team
 
 NAME = "NAME"
@@ -221,3 +224,32 @@ def test_what_get_returns_can_be_put(api, path, settings):
     assert api("PUT", path, {**read, "note": "edited"})["note"] == "edited"
     assert api("PUT", path, {**read, "nite": "typo"}, status=400)["field"] == "nite"
     assert api("PUT", path, read)["revision"] == read["revision"]
+
+
+def test_the_page_and_the_commands_get_the_same_verdicts(nodes, api, program, service):
+    """A dead service is a problem before any request. A closed share and a stranger's guess are none."""
+    invite = api("PUT", "users/sharer", {})["invite"]["token"]
+    port = free_port()
+    nodes[1].agent(program, invite, "http", "sharer-closed", service().port).stop()
+    flags = [*nodes[1].agent_flags(), "--connect.token", invite.split("~")[0], "--log.format", "plain"]
+    agent = Terminal("agent", "http", "sharer-dead", port, *flags)
+    assert nodes[0].get("www").status == 502
+    expected = {"sharer-dead": ("impaired", "warning"), "sharer-closed": ("offline", None), "www": ("unknown", None)}
+
+    def for_page():
+        verdicts = sorted((one for node in nodes for one in node.status("health")), key=lambda one: -one["rank"])
+        return {one["endpoint"]: (one["state"], one["severity"]) for one in verdicts if one["endpoint"] in expected}
+
+    def listed(what):
+        return json.loads(succeeds("server", "status", what, "--output", "json", "--server.url", api.url))
+
+    try:
+        wait_until(lambda: for_page() == expected, DEADLINE, for_page)
+        severities = {one["subject"].split()[1]: one["severity"] for one in listed("problems")}
+        states = {one["endpoint"]: one["state"] for one in listed("endpoints")}
+        assert {name: (states[name], severities.get(name)) for name in expected} == expected
+        with socket.create_server(("127.0.0.1", port)):
+            wait_until(lambda: "sharer-dead" not in for_page(), 2 * DEADLINE, "the service's return, without a request")
+    finally:
+        agent.process.kill()
+        agent.process.wait()

@@ -402,16 +402,16 @@ def test_each_cause_is_shown(new_node, browser):
             return program
         service = start(BIN / "piko-demo-service", "--listen", "127.0.0.1:0")
         address = browser.wait(lambda: re.findall(r"127\.0\.0\.1:\d+", service.output), "the service's port")[0]
-        for name, target in (("slow", address), ("half", address), ("half", "127.0.0.1:9")):
+        for name, target in (("slow", address), ("busy", address), ("half", address), ("half", "127.0.0.1:9")):
             agent = start(BIN / "piko", "agent", "http", name, target, "--connect.url", node.upstream_url, "--connect.token", jwt.encode({}, SECRET))
             agent.wait_log("connected")
         browser.wait(lambda: ask("half") and agent.logged("service unreachable"), "a request at the agent without a service")
         assert ask("slow", target="/slow/9000") == 504 and ask("shop", exp=1) == 401
         assert ask("x", node.upstream, "/piko/v1/upstream/till", exp=1) == 401
-        browser.wait(lambda: ask("slow", sub="a", piko={"limits": {"max_request_rate": 1}}) == 429, "the limit")
+        browser.wait(lambda: ask("busy", sub="a", piko={"limits": {"max_request_rate": 1}}) == 429, "the limit")
         browser.get(page_of(node))
-        for text in ("slowthe service didn't answer in time", "shoprequests are rejected: the token has expired", "tillan agent at 127.0.0.1:",
-                     "is rejected: the token has expired", "max_request_rate", "half1 of 2 agents can't reach the service (agent 127.0.0.1:"):
+        for text in ("slowthe service didn't answer in time", "shopthe token has expired",
+                     "tillagent rejected: the token has expired", "max_request_rate", "half1 of 2 agents (127.0.0.1:"):
             browser.wait(lambda: text in browser.text("#problems"), text)
         browser.get("about:blank")
 
@@ -437,7 +437,7 @@ def test_outage(page, cluster):
     traffic = Traffic(cluster, [*ENDPOINTS, "legacy-crm", "payments", "chekout"], 7)
     try:
         expected = {"legacy-crm": ("bad", "the agent can't connect to its service"), "payments": ("bad", "no agent serves this endpoint"),
-                    "chekout": ("warning", "clients ask for this endpoint, but no agent has served it. An agent serves the similar name checkout")}
+                    "chekout": ("warning", "no agent serves this endpoint; an agent serves the similar name checkout")}
         page.wait(lambda: problems(page) == expected, lambda: problems(page))
         assert page.text("#state") == "2 problems" and page.find_element(By.ID, "mark").get_attribute("class") == "mark bad"
         # The failing ones come first, with their share of errors.

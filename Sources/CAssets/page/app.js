@@ -4,17 +4,16 @@
 
 import { api, ask, askIfKnown, session, takeKey } from "./client.js";
 import { drawEndpoint, endpointTables } from "./endpoints.js";
-import { WEIGHTS, endpointKey, findProblems, judgeEndpoint, mergeFailures, mergeReports, summarize } from "./health.js";
+import { WEIGHTS, endpointKey, findProblems, mergeFailures, mergeReports, mergeVerdicts, summarize, verdictsOfOlderNode } from "./health.js";
 import { deviceTable, portTable, routeTable } from "./lists.js";
 import { tenantTable, userTable } from "./people.js";
 import { Chart, Table, age, bytes, count, day, element, latency, listed, number, percent, rate, setLink, setText } from "./tables.js";
 import { currentView, linkTo, showView } from "./views.js";
 
 const EVERY = 2000;              // between two rounds
-const TOLD_EVERY = 10_000;       // for what changes seldom and is long: tunnels and routes
+const TOLD_EVERY = 10_000;       // for what changes seldom and is long: routes and certificates
 const FADING = 0.85;             // per reading: an error share covers about the last 15 seconds
 const NODES_MAX = 64;            // nodes that are asked
-const TUNNELS_MAX = 5000;        // tunnels of an older node that are read
 const $ = (id) => document.getElementById(id);
 
 const nodes = new Map();         // by name
@@ -63,12 +62,6 @@ function difference(now, before) {
     workers: new Map(now.workers.map((worker) =>
       [worker.pid, workers.has(worker.pid) ? perSecond(worker.cpu_seconds, workers.get(worker.pid), seconds) : null])),
   };
-}
-
-/** The tunnels whose agents can't reach their service. Older nodes only list all tunnels. */
-async function askImpaired(name, upstreams) {
-  const answer = await askIfKnown("upstream/impaired", name, null) ?? (upstreams <= TUNNELS_MAX ? await ask("upstream/tunnels", name) : null);
-  return answer?.tunnels ?? [];
 }
 
 /** The endpoints of a node. Older nodes list agents and traffic apart, without causes. */
@@ -132,16 +125,14 @@ async function read(node) {
     node.rates = difference(now, node.now);
     node.now = now;
     // A long list is read less often: every ten seconds for 10,000 endpoints.
-    if (!node.traffic || performance.now() - node.trafficTime > node.traffic.size) readEndpoints(node, await askEndpoints(name));
+    if (!node.traffic || performance.now() - node.trafficTime > node.traffic.size) {
+      const entries = await askEndpoints(name);
+      readEndpoints(node, entries);
+      node.verdicts = await askIfKnown("health", name, null) ?? verdictsOfOlderNode(entries);
+    }
     node.failures = (await askIfKnown("failures", name, { failures: [] })).failures;
     node.reports = (await askIfKnown("problems", name, { problems: [] })).problems;
     readHistory(node, await askIfKnown("history", name, { samples: [] }));
-    const time = performance.now();
-    if (node.told !== `${now.endpoints} ${now.upstreams}` || time - node.toldTime > TOLD_EVERY) {
-      node.tunnels = await askImpaired(name, now.upstreams);
-      node.told = `${now.endpoints} ${now.upstreams}`;
-      node.toldTime = time;
-    }
     node.problem = "";
   } catch (error) {
     // A refusal of this page's token shows in the next round: the list of nodes is asked for first.
@@ -192,7 +183,7 @@ async function round() {
     clusterProblem = members.length > NODES_MAX ? `The cluster has ${members.length} nodes; the first ${NODES_MAX} are shown.` : "";
     for (const id of nodes.keys()) if (!members.some((one) => one.id === id)) nodes.delete(id);
     for (const one of members.slice(0, NODES_MAX)) {
-      const node = nodes.get(one.id) ?? { failures: [], reports: [], recent: [], tunnels: [], trafficRates: new Map(), problem: "" };
+      const node = nodes.get(one.id) ?? { failures: [], reports: [], recent: [], verdicts: [], trafficRates: new Map(), problem: "" };
       nodes.set(one.id, Object.assign(node, one));
     }
     $("content").hidden = false;
@@ -267,7 +258,7 @@ function showProblems(all) {
     setText(line.children[0], one.subject);
     setLink(line.children[0], problemLink(one));
     setText(line.children[3], one.names?.size > 1 ? listed([...one.names], 4) : "");
-    setText(line.children[1], one.names?.size > 1 ? one.text.replace("this endpoint", "them").replace("served it", "served them") : one.text);
+    setText(line.children[1], one.names?.size > 1 ? one.text.replace("this endpoint", "them") : one.text);
     const share = one.share > 0 ? `${percent(one.share)} of requests fail` : "";
     const since = one.since === null || one.since === undefined ? "" : `since ${clock(one.since)} (${age(one.since)})`;
     setText(line.children[2], [share, since].filter(Boolean).join(", "));
@@ -406,12 +397,12 @@ const tables = {
 };
 
 /** Each endpoint at all nodes together, with its state. */
-function endpointRows(all, failures, reports) {
+function endpointRows(all, verdicts) {
   const rows = new Map();
   for (const node of all) {
     for (const [key, traffic] of node.trafficRates) {
       if (!rows.has(key)) {
-        rows.set(key, { key, tenant: traffic.entry.tenant, holders: [], agents: 0, impaired: [], recentRequests: 0, recentErrors: 0, requests: 0, errors: 0, bytesIn: 0, bytesOut: 0, count: 0, seconds: 0, total: 0, totalErrors: 0, offlineAgo: null, lastFailure: null });
+        rows.set(key, { key, tenant: traffic.entry.tenant, holders: [], agents: 0, recentRequests: 0, recentErrors: 0, requests: 0, errors: 0, bytesIn: 0, bytesOut: 0, count: 0, seconds: 0, total: 0, totalErrors: 0 });
       }
       const row = rows.get(key);
       const entry = traffic.entry;
@@ -419,20 +410,15 @@ function endpointRows(all, failures, reports) {
       row.totalErrors += entry.errors;
       row.agents += entry.agents ?? 0;
       if (entry.agents) row.holders.push(node);
-      if (entry.last_failure && !(row.lastFailure?.time > entry.last_failure.time)) row.lastFailure = entry.last_failure;
-      if (entry.lost_node) row.lostNode = entry.lost_node;
-      if (entry.offline_since) row.offlineAgo = Math.min(row.offlineAgo ?? Infinity, Math.max(0, (Date.parse(node.now.now) - Date.parse(entry.offline_since)) / 1000));
     }
   }
-  for (const tunnel of all.flatMap((node) => node.tunnels.map((one) => ({ ...one, node: node.id })))) {
-    const row = rows.get(endpointKey(tunnel));
-    if (row && !tunnel.going_away && (tunnel.service ?? "ok") !== "ok") row.impaired.push(`${tunnel.agent_addr} at ${tunnel.node}`);
-  }
-  const failed = new Set(failures.map((one) => one.key));
   for (const row of rows.values()) {
     row.nodes = row.holders.map((node) => node.id);
     row.mean = row.count ? row.seconds / row.count : null;
-    Object.assign(row, judgeEndpoint(row, failed.has(row.key) ? failures : [], reports));
+    const usual = { state: row.agents ? "serving" : "idle", mark: row.agents ? "good" : "", text: "", since: null };
+    Object.assign(row, verdicts.get(row.key) ?? usual);
+    // The share is unknown (null) until the page has seen a request.
+    row.share = !WEIGHTS[row.mark] && !row.errors ? 0 : row.recentRequests ? Math.min(1, row.recentErrors / row.recentRequests) : null;
   }
   return [...rows.values()];
 }
@@ -480,7 +466,8 @@ function draw() {
   const measured = answering.filter((node) => node.rates);
   const failures = mergeFailures(answering.map((node) => ({ node: node.id, now: node.now.now, failures: node.failures })));
   const reports = mergeReports(answering.map((node) => ({ node: node.id, now: node.now.now, problems: node.reports })));
-  const endpoints = endpointRows(answering, failures, reports);
+  const verdicts = mergeVerdicts(answering.map((node) => ({ now: node.now.now, verdicts: node.verdicts })));
+  const endpoints = endpointRows(answering, verdicts);
   const lacksNodes = Boolean(clusterProblem) || all.some((node) => node.problem);
   for (const row of endpoints) row.lacksNodes = lacksNodes;
   const tunnels = sum(answering, (node) => node.now.upstreams);
@@ -519,7 +506,7 @@ function draw() {
   setText($("reloads"), reloads.join(" "));
 
   setText($("notes"), clusterProblem);
-  const problems = findProblems(endpoints, failures, all, reports);
+  const problems = findProblems(endpoints, verdicts, all, reports);
   showProblems(problems);
   say(...summarize(problems, endpoints, all.length));
   setText($("updated"), new Date().toLocaleTimeString("en-GB"));

@@ -1,11 +1,12 @@
 // The list of endpoints, and the view of one. Addresses, owners and guards come from tunnels, which are read only for the endpoints in sight.
 
-import { askIfKnown } from "./client.js";
+import { ask, askIfKnown } from "./client.js";
 import { WEIGHTS, endpointKey } from "./health.js";
 import { Table, age, bytes, latency, listed, number, percent, plural, rate, setFacts, setText } from "./tables.js";
 import { currentView, linkTo } from "./views.js";
 
 const KEPT = 10_000;             // how long an endpoint's tunnels are shown before they are read again
+const TUNNELS_MAX = 5000;        // an older node only lists all its tunnels
 const $ = (id) => document.getElementById(id);
 const muted = (condition) => condition ? "muted" : "";
 const unique = (list) => [...new Set(list)];
@@ -16,7 +17,8 @@ const profile = (row) => profiles.get(row.key) ?? { tunnels: [], addresses: [] }
 
 async function askTunnels(key, node) {
   const name = node.isAlone ? null : node.id;
-  const { tunnels } = await askIfKnown(`upstream/tunnels/${encodeURIComponent(key)}`, name, { tunnels: node.tunnels });
+  const { tunnels } = await askIfKnown(`upstream/tunnels/${encodeURIComponent(key)}`, name, null)
+    ?? (node.now.upstreams <= TUNNELS_MAX ? await ask("upstream/tunnels", name) : { tunnels: [] });
   return tunnels.filter((one) => endpointKey(one) === key)
     .map((one) => ({ ...one, node: node.id, age: (Date.parse(node.now.now) - Date.parse(one.since)) / 1000 }));
 }

@@ -43,6 +43,20 @@ extension Bool: FieldValue {
     package static func schema(for field: Field, in schemas: inout Schemas) -> JSONValue { Schemas.type("boolean") }
 }
 
+extension Double: FieldValue {
+    package init(json: JSONValue, for field: Field) throws(Refusal) {
+        switch json {
+        case .number(let number): self = number
+        case .integer(let number): self = Double(number)
+        default: throw field.refusal("must be a number")
+        }
+    }
+
+    package var json: JSONValue { .number(self) }
+
+    package static func schema(for field: Field, in schemas: inout Schemas) -> JSONValue { Schemas.type("number") }
+}
+
 extension Int: FieldValue {}
 extension UInt64: FieldValue {}
 

@@ -2,14 +2,14 @@
 
 import PikoBase
 import PikoControl
-import PikoJSON
+import PikoDocuments
 import PikoMemory
 import PikoReactor
 import PikoTelemetry
 
 enum EndpointReport {
-    /// What `/status/endpoints` answers.
-    static func json(_ registry: Registry, _ traffic: NamedTraffic?, now: Instant) -> JSONValue {
+    /// `user` names an endpoint's invited user.
+    static func entries(_ registry: Registry, _ traffic: NamedTraffic?, now: Instant, user: (String) -> String?) -> [EndpointEntry] {
         let routes = registry.routes
         var endpoints: [ExactName: EndpointState] = [:]
         for entry in routes.endpoints { endpoints[entry.name, default: EndpointState()].agents = entry.value }
@@ -31,9 +31,14 @@ enum EndpointReport {
             endpoints[name, default: EndpointState()].traffic = entry
         }
         let sorted = endpoints.sorted { $0.key.text < $1.key.text }
-        return .array(
-            sorted.map { $0.value.json(name: $0.key.text, now: SystemClock.unixNanoseconds) }
-                + (others.map { [EndpointState(traffic: $0).json(name: "other", now: SystemClock.unixNanoseconds)] } ?? []))
+        let time = SystemClock.unixNanoseconds / 1_000_000_000
+        var entries = sorted.map { name, state in
+            var entry = state.entry(name: name.text, unixSeconds: time)
+            if entry.state == .offline { entry.user = user(name.text) }
+            return entry
+        }
+        if let others { entries.append(EndpointState(traffic: others).entry(name: "other", unixSeconds: time)) }
+        return entries
     }
 }
 
@@ -49,35 +54,26 @@ private struct EndpointState {
     /// For so many seconds after a failure the endpoint is called failing.
     private static let failingSeconds: UInt64 = 60
 
-    /// `now`: nanoseconds since 1970.
-    func json(name: String, now: UInt64) -> JSONValue {
-        let slash = name.firstIndex(of: "/")
-        var members = [JSONMember("endpoint", .string(slash.map { String(name[name.index(after: $0)...]) } ?? name))]
-        if let slash { members.append(JSONMember("tenant", .string(String(name[..<slash])))) }
+    func entry(name: String, unixSeconds now: UInt64) -> EndpointEntry {
         func number(_ column: TrafficColumn) -> UInt64 { traffic?[column] ?? 0 }
         let failure = number(.lastFailure)
-        let isFailing = failure > 0 && now / 1_000_000_000 < (failure >> 8) &+ Self.failingSeconds
-        let state = offlineSince != nil ? "offline" : isFailing ? "failing" : agents > 0 ? "serving" : "elsewhere"
-        members += [
-            JSONMember("state", .string(state)), JSONMember("agents", .integer(Int64(clamping: agents))),
-            JSONMember("requests", .integer(Int64(clamping: traffic?.requests ?? 0))),
-            JSONMember("errors", .integer(Int64(clamping: number(.status5xx) &+ number(.cutResponses)))),
-            JSONMember("seconds", .number(Double(number(.nanoseconds)) / 1e9)),
-            JSONMember("connections", .integer(Int64(clamping: number(.connections)))),
-            JSONMember("bytes_in", .integer(Int64(clamping: number(.bytesIn)))),
-            JSONMember("bytes_out", .integer(Int64(clamping: number(.bytesOut)))),
-        ]
-        if let offlineSince { members.append(JSONMember("offline_since", .string(Timestamp.text(unixNanoseconds: offlineSince)))) }
-        if let lostNode { members.append(JSONMember("lost_node", .string(lostNode))) }
+        let failedAt = failure >> 8
+        let isFailing = failure > 0 && now < failedAt &+ Self.failingSeconds
+        var entry = EndpointEntry()
+        entry.name = ReportedName(whole: name)
+        entry.state = offlineSince != nil ? .offline : isFailing ? .failing : agents > 0 ? .serving : .elsewhere
+        entry.agents = agents
+        entry.requests = traffic?.requests ?? 0
+        entry.errors = number(.status5xx) &+ number(.cutResponses)
+        entry.seconds = Double(number(.nanoseconds)) / 1e9
+        entry.connections = number(.connections)
+        entry.bytesIn = number(.bytesIn)
+        entry.bytesOut = number(.bytesOut)
+        entry.offlineSince = offlineSince.map(Timestamp.text(unixNanoseconds:))
+        entry.lostNode = lostNode
         if failure > 0, let cause = FailureCause(rawValue: UInt8(truncatingIfNeeded: failure)) {
-            members.append(
-                JSONMember(
-                    "last_failure",
-                    .object([
-                        JSONMember("cause", .string("\(cause.name)")), JSONMember("text", .string("\(cause.text)")),
-                        JSONMember("time", .string(Timestamp.text(unixSeconds: failure >> 8))),
-                    ])))
+            entry.lastFailure = EndpointEntry.LastFailure(cause, at: DateTime(unixSeconds: failedAt))
         }
-        return .object(members)
+        return entry
     }
 }

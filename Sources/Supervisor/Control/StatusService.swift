@@ -3,6 +3,8 @@
 import PikoBase
 import PikoConfig
 import PikoControl
+import PikoDocuments
+import PikoHelperJobs
 import PikoJSON
 import PikoMemory
 import PikoReactor
@@ -22,13 +24,16 @@ final class StatusService: OperationSource {
     private let problems: ProblemWatch
     private let features: [any NodeFeature]
     private let cluster: () -> Cluster?
+    private let userOfEndpoint: (String) -> String?
     private var history = LoadHistory()
     private var online = OnlineSearch()
 
     init(
         _ parts: NodeParts, lifecycle: Lifecycle, identity: NodeIdentity, memory: NodeMemory, traffic: NamedTraffic?, registry: Registry,
-        inquiries: Inquiries, readiness: Readiness, problems: ProblemWatch, features: [any NodeFeature], cluster: @escaping () -> Cluster?
+        inquiries: Inquiries, readiness: Readiness, problems: ProblemWatch, features: [any NodeFeature], cluster: @escaping () -> Cluster?,
+        userOfEndpoint: @escaping (String) -> String?
     ) {
+        self.userOfEndpoint = userOfEndpoint
         self.parts = parts
         self.lifecycle = lifecycle
         self.identity = identity
@@ -52,7 +57,8 @@ final class StatusService: OperationSource {
             Operation(status: .node) { [self] in .object(status) },
             Operation(status: .ports) { [self] in PortReport.json(lifecycle.setup.config, parts.ports, registry.routes) },
             Operation(status: .traffic) { [self] in trafficReport },
-            Operation(status: .endpoints) { [self] in EndpointReport.json(registry, traffic, now: parts.loop.now) },
+            Operation(status: .endpoints) { [self] in endpoints.json },
+            Operation(status: .health) { [self] _, reply in judgeEndpoints(reply) },
             Operation(status: .usage) { [self] in usageReport },
             Operation(status: .online) { [self] path, reply in reply(online.report(at: path, registry.routes)) },
             Operation(status: .history) { [self] in
@@ -83,6 +89,33 @@ final class StatusService: OperationSource {
                 ask("connections", "connections", [], isShort: isShort, reply)
             },
         ]
+    }
+
+    private var endpoints: [EndpointEntry] { EndpointReport.entries(registry, traffic, now: parts.loop.now, user: userOfEndpoint) }
+
+    /// The verdicts on the endpoints that are neither serving nor idle, by this node's own reports.
+    private func judgeEndpoints(_ reply: @escaping (Report) -> Void) {
+        var reports = NodeReports()
+        var questions = [("failures", "failures"), ("problems", "problems"), (StatusRoute.impairedTunnels.rawValue, "tunnels")]
+        func askNext() {
+            guard let (question, list) = questions.popLast() else { return reply(Report(verdicts(by: reports).json)) }
+            ask(question, list, []) { report in
+                guard report.status == 200 else { return reply(report) }
+                reports.read((try? JSONValue.parse(report.body.span, bytesMax: Report.bodyBytesMax)) ?? .null)
+                askNext()
+            }
+        }
+        askNext()
+    }
+
+    private func verdicts(by workers: NodeReports) -> [Verdict] {
+        var reports = workers
+        reports.endpoints = endpoints
+        let remote = registry.routes.remote
+        let elsewhere = Dictionary(remote.reachableEndpoints.map { ($0, UInt64(remote.listeners(of: $0))) }, uniquingKeysWith: +)
+        let now = UnixTime(nanoseconds: SystemClock.unixNanoseconds)
+        let judged = ClusterHealth([reports], agentsElsewhere: elsewhere).endpoints
+        return judged.filter { $0.state != .serving && $0.state != .idle }.map { $0.verdict(at: now) }
     }
 
     /// A report with what the workers answer as its member `name`. `isShort`: they may have more than they tell.

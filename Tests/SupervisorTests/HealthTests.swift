@@ -1,0 +1,45 @@
+// The verdict on an endpoint, for each kind of report.
+
+import PikoDocuments
+import PikoHelperJobs
+import PikoJSON
+import PikoTelemetry
+import Testing
+
+@Suite struct HealthTests {
+    private static let lately = #""offline_since":"1970-01-01T00:59:00Z""#
+    private static let longAgo = #""offline_since":"1970-01-01T00:00:01Z""#
+
+    /// The endpoint, the members of its entry and of its failure, and the verdict. Another node serves "checkout".
+    private static let rows: [(name: String, entry: String, failure: String, verdict: String)] = [
+        ("a", #""agents":1"#, "", "serving"),
+        ("a", #""agents":1,"state":"failing""#, #""cause":"service_error","count":2"#, "failing warning"),
+        ("a", #""agents":1,"state":"failing""#, #""cause":"service_error","count":3"#, "failing critical"),
+        ("a", #""agents":1"#, #""cause":"token_expired""#, "rejecting warning"),
+        ("a", #""agents":1"#, #""cause":"login_required""#, "rejecting"),
+        ("a", lately, "", "offline warning"),
+        ("a", longAgo, "", "offline"),
+        ("a", longAgo, #""cause":"no_agent","count":1"#, "offline critical"),
+        ("a", lately + #","user":"a""#, "", "offline"),
+        ("a", lately + #","user":"a""#, #""cause":"no_agent","count":9"#, "offline warning"),
+        ("a", lately + #","user":"a","lost_node":"b""#, "", "offline critical"),
+        ("www", "", #""cause":"no_agent","count":9"#, "unknown"),
+        ("www", "", #""cause":"token_missing","port":"upstream""#, "unknown warning"),
+        ("chekout", "", #""cause":"no_agent""#, "unknown warning"),
+        ("checkout", "", #""cause":"request_limit""#, "rejecting warning"),
+    ]
+
+    @Test(arguments: rows.indices) func judges(index: Int) throws {
+        let row = Self.rows[index]
+        func objects(_ members: String) -> [JSONValue] {
+            JSONValue(document: Array(#"{"endpoint":"\#(row.name)","ongoing":true,\#(members)}"#.utf8)).map { [$0] } ?? []
+        }
+        var reports = NodeReports()
+        if !row.entry.isEmpty { reports.endpoints = objects(row.entry).map { EndpointEntry($0) } }
+        if !row.failure.isEmpty { reports.failures = objects(row.failure).map { FailureEntry($0) } }
+        let health = ClusterHealth([reports], agentsElsewhere: ["checkout": 1])
+        let verdict = try #require(health.endpoints.first).verdict(at: UnixTime(seconds: 3_600))
+        let words = [verdict.state.rawValue, verdict.severity?.rawValue].compactMap { $0 }
+        #expect(words.joined(separator: " ") == row.verdict)
+    }
+}
