@@ -110,7 +110,7 @@ final class Node {
             ExplainOperation(registry: registry, inquiries: inquiries),
             ApplyOperations(parts: parts, editor: editor, shared: sharedSettings),
             tenants,
-            RevocationOperations(store: owners, hasTenant: tenants.exists, findAgent: fleet.findAgent),
+            RevocationOperations(store: owners, hasTenant: tenants.exists, agents: fleet.agents),
             NodeOperations(
                 lifecycle: lifecycle, readiness: readiness, reloader: reloader, upgrader: upgrader, disconnects: disconnects,
                 selfChecker: SelfChecker(parts)),

@@ -22,8 +22,7 @@ function showDevice(device) {
   const revoke = () => confirmChange({
     title: `Revoke ${key}?`, verb: "Revoke", done: `Revoked ${key}.`, isDangerous: true,
     effect: () => `This closes the device's tunnels (${listed(device.endpoints, 10) || "none"}) and locks it out. You can't undo this.`,
-    // An enrolled device's name comes from its key, so "*" ends no other device.
-    send: () => api("POST", "revocations", { sub: device.name, tenant: device.tenant || "*" }),
+    send: () => api("POST", `devices/${encodeURIComponent(device.name)}/revocation?${new URLSearchParams(tenant)}`),
   });
   showDetails(key, {
     "Status": device.state, "Last seen": lastSeen(device), "Endpoints": listed(device.endpoints, 50), "Labels": labels(device), "Host": device.host,

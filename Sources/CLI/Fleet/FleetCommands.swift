@@ -7,12 +7,12 @@ enum FleetCommands {
     static let fleet = CommandSpec(
         name: "fleet", summary: "Enrol, list and configure devices.",
         details: """
-            Manages agents on many devices, across the whole cluster (docs/edge.md). diagnose, apply and forget need an admin token from \
-            piko token create --manage-fleet, or the control socket.
+            Manages agents on many devices, across the whole cluster (docs/edge.md). On a server's machine, root needs no token. Elsewhere, \
+            diagnose, apply and forget need one from piko token create --manage-fleet, and revoke needs an admin key.
             """,
-        subcommands: [key, list, show, diagnose, apply, forget])
+        subcommands: [key, list, show, diagnose, apply, forget, DeviceRevocation.command])
 
-    private static let device = ArgumentSpec(name: "DEVICE", help: "The device's name, as piko fleet list shows it.")
+    static let device = ArgumentSpec(name: "DEVICE", help: "The device's name, as piko fleet list shows it.")
 
     private static func flags(_ settings: [Setting<FleetToolConfig>] = []) -> [FlagSpec] {
         (settings + FleetToolConfig.common).map { FlagSpec(SettingKey($0, default: $0.texts(FleetToolConfig()))) }
@@ -57,7 +57,7 @@ enum FleetCommands {
 
     private static let forget = CommandSpec(
         name: "forget", summary: "Remove an offline device from the list.",
-        details: "Removes a device from every node's list. It is listed again if it returns; to lock it out, revoke it.",
+        details: "Removes a device from every node's list. It is listed again if it returns; to lock it out, use piko fleet revoke.",
         command: .fleetForget, arguments: [device], flags: flags(),
         examples: [ExampleSpec("piko fleet forget pump-k7d2m9xq4hw8rt3ncb5f", "Forget a device that was scrapped:")])
 }

@@ -54,6 +54,7 @@ struct ManageCommand {
         switch invocation.path.dropLast().last {
         case _ where command.verb == "explain": return try RuleCommands.explain(command)
         case "rules": return try RuleCommands.run(command)
+        case "fleet": return try DeviceRevocation.run(command)
         case "users": return try UserCommands.run(command)
         case "tenants": return try TenantCommands.run(command)
         default: return try AdminKeyCommands.run(command)

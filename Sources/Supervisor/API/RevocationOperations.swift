@@ -13,11 +13,17 @@ protocol RevocationStore {
     func revoke(_ entry: Revocation, _ done: @escaping (WriteOutcome) -> Void) throws(Refusal)
 }
 
+/// The agents that the cluster has seen.
+protocol AgentDirectory {
+    func findAgent(lockedOutBy entry: Revocation, _ done: @escaping (Bool) -> Void)
+    /// Refuses the call unless it names a device.
+    func find<Input, Answer>(_ call: Call<Input, Answer>, found: @escaping (_ key: String, DeviceDocument) -> Void)
+}
+
 struct RevocationOperations: OperationSource {
     let store: any RevocationStore
     let hasTenant: (String) -> Bool
-    /// Tells whether any node has seen an agent that the entry locks out.
-    let findAgent: (Revocation, _ done: @escaping (Bool) -> Void) -> Void
+    let agents: any AgentDirectory
 
     var operations: [Operation] {
         [
@@ -26,7 +32,10 @@ struct RevocationOperations: OperationSource {
                 "List the revoked tokens and subjects.", run: list),
             Operation(
                 "revokeToken", .post("revocations"), audit: "token.revoke",
-                "Revoke a token or a subject for good. A device's name is the subject of its tokens.", run: revoke),
+                "Revoke a token or a subject for good.", run: revoke),
+            Operation(
+                "revokeDevice", .post("devices/{name}/revocation"), audit: "device.revoke", parameters: [Parameter("tenant")],
+                "Lock an enrolled device out for good.", run: revokeDevice),
         ]
     }
 
@@ -57,12 +66,26 @@ struct RevocationOperations: OperationSource {
         }
     }
 
+    /// A device's name is the subject of its tokens. It comes from the device's key, so no other device has it.
+    private func revokeDevice(_ call: Call<NoInput, RevocationDocument>) {
+        agents.find(call) { key, device in
+            do throws(Refusal) {
+                guard device.view.isEnrolled else { throw Refusal(.conflict, "\(key) is not enrolled; revoke its token or its user") }
+                let entry = Revocation(.subject, device.view.name, tenant: device.view.tenant ?? "")
+                let answer = Self.document(entry, isFinal: true)
+                try store.revoke(entry) { call.reply(answer, isNew: true, audit: AuditEntry(detail: key), after: $0) }
+            } catch {
+                call.refuse(error)
+            }
+        }
+    }
+
     private func findHolder(of entry: Revocation, _ done: @escaping (Bool) -> Void) {
         if entry.tenant.isEmpty, let user = store.user(named: String(entry.value.prefix { $0 != "-" })) {
             let values = entry.part == .id ? user.invites.map(\.id) : [user.name]
             if values.contains(entry.value) { return done(true) }
         }
-        findAgent(entry, done)
+        agents.findAgent(lockedOutBy: entry, done)
     }
 
     private static func document(_ entry: Revocation, isFinal: Bool) -> RevocationDocument {

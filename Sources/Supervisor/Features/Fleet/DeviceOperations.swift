@@ -11,7 +11,7 @@ import PikoJSON
 import PikoOwners
 import PikoServerSettings
 
-struct DeviceOperations: OperationSource {
+struct DeviceOperations: OperationSource, AgentDirectory {
     /// A list in the making.
     private struct Search {
         let call: Call<NoInput, Page<DeviceDocument>>
@@ -119,7 +119,7 @@ struct DeviceOperations: OperationSource {
         }
     }
 
-    private func find<Input, Answer>(_ call: Call<Input, Answer>, found: @escaping (_ key: String, DeviceDocument) -> Void) {
+    func find<Input, Answer>(_ call: Call<Input, Answer>, found: @escaping (_ key: String, DeviceDocument) -> Void) {
         let tenant = call.query["tenant"] ?? ""
         let key = VisibleText.escaping((tenant.isEmpty ? "" : tenant + "/") + call.name)
         fetch([key], from: facts.liveNodes) { devices, _ in

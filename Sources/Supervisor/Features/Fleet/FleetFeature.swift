@@ -71,7 +71,7 @@ final class FleetFeature: NodeFeature, OperationSource {
         return devices.operations + reports + [Operation(command: "devices", answer: command)]
     }
 
-    func findAgent(lockedOutBy entry: Revocation, _ done: @escaping (Bool) -> Void) { devices.findAgent(lockedOutBy: entry, done) }
+    var agents: any AgentDirectory { devices }
 
     var problems: [Problem] { duplicates.problems }
 
