@@ -157,6 +157,29 @@ def test_invite_change_suspend_and_revoke(team: Team, browser: Any, program: Any
     browser.wait(lambda: not far.admits(invite, "ada") and not far.status("upstream/endpoints"), "the user's end")
 
 
+def test_protect_an_endpoint(team: Team, browser: Any, program: Any) -> None:
+    far, near = team.add(), team.add()
+    (team.folder / "wiki").mkdir()
+    far.agent(program, far.invite("ada"), "http", "ada-wiki", team.folder / "wiki")
+    assert far.get("ada-wiki").status == 200
+    browser.expected = ["status of 400"]
+    open_as_admin(browser, near)
+    browser.show("endpoint?name=ada-wiki")
+    browser.wait(lambda: "Who gets in" in browser.text("#endpoint-facts"), lambda: browser.text("#endpoint-facts"))
+    press(browser, "Protect")
+    fill(browser, allow_ip="the office")
+    press(browser, "Protect")
+    browser.wait(lambda: browser.find_elements(By.CSS_SELECTOR, "[name=allow_ip][aria-invalid]"), "the field at fault")
+    fill(browser, allow_ip="203.0.113.0/24")
+    press(browser, "Protect")
+    browser.wait(lambda: far.get("ada-wiki").status == near.get("ada-wiki").status == 403, "a stranger's refusal")
+    browser.wait(lambda: "203.0.113.0/24 (at https" in browser.text("#endpoint-facts"), lambda: browser.text("#endpoint-facts"))
+    assert_fits(browser, "protected")
+    press(browser, "Remove rule", "Remove")
+    browser.wait(lambda: far.get("ada-wiki").status == 200, "the rule's end")
+    assert [line["action"] for line in near.server.logged("^audit$", object="ada-wiki")] == ["rule.add", "rule.remove"]
+
+
 def test_tenants_devices_and_the_end_of_a_key(team: Team, browser: Any, program: Any) -> None:
     store_devices([team.folder / "node0/state"], 1)
     node = team.add()

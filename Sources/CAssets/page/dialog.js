@@ -10,6 +10,9 @@ dialog.addEventListener("cancel", (event) => { if (isSending) event.preventDefau
 // A secret must not stay in the document.
 dialog.addEventListener("close", () => { if (!dialog.open) dialog.replaceChildren(); });
 
+/** The items of a list in a form. */
+export const words = (text) => text.split(/[\s,]+/).filter(Boolean);
+
 const button = (text, onclick, className = "") => element("button", { type: "button", onclick, className }, text);
 const buttons = (close, ...others) => element("div", { className: "buttons" }, button(close, () => dialog.close()), ...others);
 
@@ -78,7 +81,7 @@ export function confirmChange({ title, verb, fields = [], effect, send, done, se
     setSending(true);
     try {
       const answer = await send(values());
-      const warning = shortfall(answer.nodes);
+      const warning = [shortfall(answer.nodes), ...(answer.warnings ?? []).map((text) => `Warning: ${text}.`)].join(" ").trim();
       if (secret) showSecret(secret(answer), warning);
       else if (warning) open(done, element("p", { className: "bad" }, warning), buttons("Close"));
       else dialog.close();

@@ -1,6 +1,7 @@
 // The list of endpoints, and the view of one. Addresses, owners and guards come from tunnels, which are read only for the endpoints in sight.
 
-import { ask, askIfKnown } from "./client.js";
+import { api, ask, askIfKnown } from "./client.js";
+import { confirmChange, words } from "./dialog.js";
 import { WEIGHTS, endpointKey } from "./health.js";
 import { Table, age, bytes, latency, listed, number, percent, plural, rate, setFacts, setText } from "./tables.js";
 import { currentView, linkTo } from "./views.js";
@@ -120,6 +121,54 @@ const tunnels = new Table($("tunnels"), "Tunnels: the agents' connections", [
 
 export const endpointTables = { endpoints: list, traffic, addresses, tunnels };
 
+/** What the API says about the endpoint in view: { key, url, due, explanation, rule }. */
+let guarded = {};
+
+async function readGuards(key, url) {
+  if (guarded.key === key && guarded.url === url && performance.now() < guarded.due) return;
+  const reading = { ...(guarded.key === key && guarded), key, url, due: performance.now() + KEPT };
+  guarded = reading;
+  // An older node lacks these routes, and a visitor may not read them.
+  const read = (path, query) => api("GET", `${path}?${new URLSearchParams(query)}`).catch(() => null);
+  const [explanation, rules] = await Promise.all([url && read("explain", { url }), read("rules", { search: key, limit: 1000 })]);
+  reading.explanation = explanation;
+  reading.rule = rules?.items.find((one) => one.source === "rule" && one.match.toLowerCase() === key.toLowerCase());
+  drawEndpoint();
+}
+
+document.addEventListener("changed", () => {
+  guarded.due = 0;
+  profile(guarded).due = performance.now();
+  drawEndpoint();
+});
+
+$("protect").addEventListener("click", () => {
+  const { key } = guarded;
+  confirmChange({
+    title: `Protect ${key}`, verb: "Protect", done: `Protected ${key}.`,
+    fields: [
+      { name: "allow_ip", label: "Addresses", hint: "Addresses or networks, such as 203.0.113.0/24." },
+      { name: "allow_email", label: "People", hint: "Email addresses. Visitors must log in." },
+      { name: "allow_domain", label: "Email domains", hint: "Anyone who logs in with an address there." },
+      { name: "require_token", label: "Token", choices: [["", "no change"], ["yes", "required"]] },
+    ],
+    effect: () => "All nodes refuse other visitors. An existing rule keeps its guards, and its lists grow.",
+    send: (values) => api("POST", "rules", {
+      match: key, allow_ip: words(values.allow_ip), allow_email: words(values.allow_email), allow_domain: words(values.allow_domain),
+      require_token: Boolean(values.require_token),
+    }),
+  });
+});
+
+$("unprotect").addEventListener("click", () => {
+  const { match, summary } = guarded.rule;
+  confirmChange({
+    title: `Remove the rule for ${match}?`, verb: "Remove", done: `Removed the rule for ${match}.`, isDangerous: true,
+    effect: () => `This rule demands ${summary}. Other rules stay.`,
+    send: () => api("DELETE", `rules/${encodeURIComponent(match)}`),
+  });
+});
+
 /** Draws the view of one endpoint, if the URL names it. */
 export function drawEndpoint() {
   const { name, query } = currentView();
@@ -128,9 +177,15 @@ export function drawEndpoint() {
   const row = list.rows.find((one) => one.key === key);
   if (row) readProfiles([row], drawEndpoint);
   const known = profile({ key });
+  readGuards(key, known.addresses.find(({ url }) => /:\/\/[^:*]/.test(url))?.url);
+  const { explanation, rule } = guarded;
+  // An agent chooses its endpoint's name, and a rule would read a * in it as a pattern.
+  $("protect").hidden = key.includes("*");
+  $("unprotect").hidden = !rule;
   setText($("endpoint-title"), key);
   setFacts($("endpoint-facts"), !row ? { "State": "no node lists this endpoint" } : {
     "State": row.state + (row.since === null ? "" : ` for ${age(row.since)}`), "Cause": row.text, "Kind": known.kind, "Owner": owner(row), "Access": accessText(row),
+    "Who gets in": explanation && `${explanation.summary} (at ${explanation.url})`, "Notes": explanation?.notes.join("; "), "Rule": rule?.summary,
     "Access checked at": listed(unique(known.tunnels.map((one) => one.node)), 5),
     "Requests": `${rate(row.requests)} a second; ${number(row.total)} in all, with ${plural(row.totalErrors, "error")}`,
     "Traffic": `${bytes(row.bytesOut)}/s to clients, ${bytes(row.bytesIn)}/s from clients`,

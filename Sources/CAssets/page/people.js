@@ -1,12 +1,11 @@
 // Users and tenants: their lists, and the changes that an admin can make.
 
 import { api } from "./client.js";
-import { confirmChange, showDetails } from "./dialog.js";
+import { confirmChange, showDetails, words } from "./dialog.js";
 import { ApiTable, ago, day, listed, plural, stateColumn } from "./tables.js";
 import { linkTo } from "./views.js";
 
 const $ = (id) => document.getElementById(id);
-const words = (text) => text.split(/[\s,]+/).filter(Boolean);
 const pathOf = (list, { name }) => `${list}/${encodeURIComponent(name)}`;
 /** Fails if somebody else has changed the row since it was shown. */
 const update = (method, list, row, body, suffix = "") => api(method, pathOf(list, row) + suffix, body, { "If-Match": `"${row.revision}"` });

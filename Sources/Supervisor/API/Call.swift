@@ -53,6 +53,7 @@ struct Call<Input: FieldValue, Answer: FieldValue> {
     var query: [String: String] { context.request.query }
     var caller: Caller { context.request.caller }
     var now: UnixTime { context.now }
+    var isConditional: Bool { context.request.ifMatch != nil }
 
     /// A script whose file is missing sends no body. That must not reset anything.
     func requireBody() throws(Refusal) {

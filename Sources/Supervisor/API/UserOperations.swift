@@ -118,7 +118,8 @@ struct UserOperations: OperationSource {
         try call.checkConditions(revision: store.user(named: call.name)?.revision)
         try issue(InviteOrder(for: call.name, lasting: call.input.lifetime.duration), call.input.change) { invite, warnings, outcome in
             var answer = invite.document
-            answer.receipt.warnings = warnings
+            // Whoever names a revision knows the user.
+            answer.receipt.warnings = call.isConditional ? nil : warnings
             call.reply(answer, isNew: true, audit: invite.auditEntry(call.input.json), after: outcome)
         }
     }
