@@ -19,7 +19,8 @@ NAME = "NAME"
 @pytest.fixture(scope="module")
 def nodes(tmp_path_factory):
     team = Team(tmp_path_factory.mktemp("operations"))
-    yield team.add(), team.add()
+    (team.folder / "fleet.key").write_text(succeeds("token", "key"))
+    yield [team.add("--fleet.key-file", team.folder / "fleet.key") for _ in range(2)]
     team.stop()
 
 
@@ -130,6 +131,22 @@ def test_each_entrance_releases_a_claim_and_forgets_a_device(nodes, api, program
     assert len({release("nobody") for release in releases}) == 1
 
 
+def test_each_entrance_revokes_a_device(nodes, api, program, service, tmp_path):
+    api("PUT", "tenants/pumps", {})
+    (tmp_path / "token").write_text(api.token("pumps", role="enrolment"))
+    flags = [*nodes[1].agent_flags(), "--connect.tenant-id", "pumps", "--enrol.token-file", tmp_path / "token"]
+    ways = entrances(nodes[0], api, ("POST", "devices/NAME/revocation?tenant=pumps", None), "fleet revoke NAME --tenant-id pumps")
+    for number, revoke in enumerate(ways):
+        device = program("agent", "http", "{device}", service().port, *flags, "--state-dir", tmp_path / str(number))
+        device.expected_errors.append("revoked")
+        (name,) = wait_until(lambda: api.names("devices?tenant=pumps&state=online"), DEADLINE)
+        assert audited(nodes[0], revoke, "typo") == ("no device is called pumps/typo", [])
+        refusal, lines = audited(nodes[0], revoke, name)
+        assert (refusal, [(line["action"], line["object"]) for line in lines]) == (None, [("device.revoke", name)])
+        wait_until(lambda: not api.names("devices?tenant=pumps&state=online"), DEADLINE)
+        device.kill()
+
+
 def test_changes_of_the_node_have_an_audit_line(nodes):
     node = nodes[0]
     for request, actions in [
@@ -175,6 +192,7 @@ def test_a_change_without_effect_is_refused_or_warns(nodes, api, program, servic
     agent = nodes[1].agent(program, made["token"], "http", "web", service().port, "--connect.tenant-id", "acme")
     wait_until(lambda: api.names("devices?tenant=acme"), DEADLINE)
     agent.stop()
+    api("POST", "devices/berlin@127.0.0.1/revocation?tenant=acme", status=409)
     assert "warning: no known user or agent has the sub berlim" in piko("tenants", "revoke", "acme", "--sub=berlim", *nodes[0].control).stderr
     for entry in {"sub": "berlin"}, {"jti": made["jti"]}:
         assert "warnings" not in api("POST", "revocations", {**entry, "tenant": "acme"})
