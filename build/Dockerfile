@@ -12,7 +12,7 @@ ARG DEBIAN_IMAGE=docker.io/library/debian:bookworm-slim
 # ---- Programs, with the Swift runtime in them ----
 FROM ${SWIFT_IMAGE} AS build
 RUN export DEBIAN_FRONTEND=noninteractive && apt-get update -qq \
-    && apt-get install -y -qq --no-install-recommends 'libssl-dev=3.0.*' \
+    && apt-get install -y -qq --no-install-recommends 'libssl-dev=3.0.*' 'liburing-dev=2.3-*' \
     && rm -rf /var/lib/apt/lists/*
 WORKDIR /src
 # .dockerignore lets in only what the build reads: of Tests the targets, which the package wants to be there.
@@ -54,6 +54,8 @@ COPY --from=build /symbols /
 
 FROM scratch AS base
 COPY --from=root /image /
+# The programs contain liburing.
+COPY --from=build /usr/share/doc/liburing-dev/copyright /usr/share/doc/liburing/copyright
 ENV PATH=/usr/bin
 WORKDIR /
 USER 10001:10001

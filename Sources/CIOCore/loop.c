@@ -69,6 +69,7 @@ static int backend_choose(cio_loop *loop, const struct cio_loop_options *options
     char why[200] = "asked for";
     int result;
     if (options->backend != CIO_BACKEND_EPOLL) {
+#ifdef CIO_LIBURING
         loop->backend = &backend_uring;
         result = backend_uring.create(loop, options, why, sizeof why);
         if (result == 0) {
@@ -79,6 +80,11 @@ static int backend_choose(cio_loop *loop, const struct cio_loop_options *options
             snprintf(reason, reason_size, "io_uring can't be used: %s", why);
             return result;
         }
+#else
+        /* script/release looks for the first words. */
+        snprintf(why, sizeof why,
+                 "this build has no io_uring; install liburing-dev 2.3 or later, and build again with PIKO_LIBURING=1");
+#endif
     }
     loop->backend = &backend_epoll;
     char trouble[200] = "";

@@ -79,6 +79,8 @@ public final class Loop {
     public let backendDescription: String
     /// `.ioUring` or `.epoll`.
     public let backend: BackendChoice
+    /// Set if io_uring was asked for, and epoll runs because the build has no liburing.
+    public let backendWarning: String?
     /// The time, read once a turn.
     #if !DEBUG
         @safe @exclusivity(unchecked)
@@ -134,8 +136,10 @@ public final class Loop {
             throw SystemError(code: -result, call: reason.hasSuffix(text) ? String(reason.dropLast(text.count)) : reason)
         }
         unsafe core = made
-        self.backend = unsafe cio_loop_backend(made) == CIO_BACKEND_IO_URING.rawValue ? .ioUring : .epoll
+        let hasRing = unsafe cio_loop_backend(made) == CIO_BACKEND_IO_URING.rawValue
+        self.backend = hasRing ? .ioUring : .epoll
         backendDescription = reason
+        backendWarning = backend == .ioUring && !hasRing ? "using \(reason)" : nil
         now = Instant(nanoseconds: cio_clock_monotonic())
         unsafe events = .allocate(capacity: Loop.eventsMax)
     }

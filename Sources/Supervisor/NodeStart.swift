@@ -182,6 +182,7 @@ enum NodeStart {
             $0.field("io_backend", loop.backendDescription)
             if loop.backend == .epoll, let hint = Hints.hint(for: "io_uring: \(loop.backendDescription)") { $0.field("hint", hint) }
         }
+        if let warning = loop.backendWarning { log.warn(.server, "io_uring is unavailable") { $0.field("hint", warning) } }
     }
 
     private static func watchSignals(

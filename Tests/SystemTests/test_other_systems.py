@@ -1,4 +1,4 @@
-"""What differs on other machines: the C library, preloaded libraries, kernel headers, and a clock that jumps."""
+"""What differs on other machines: the C library, preloaded libraries, liburing, and a clock that jumps."""
 
 import re
 import subprocess
@@ -27,11 +27,14 @@ def test_a_preloaded_library_and_a_clock_step(new_node, real_agent, service, end
     assert request(node.proxy, host=host).status == 502
 
 
-def test_the_core_builds_without_io_uring_names_that_came_after_linux_5_15(tmp_path):
-    newer = r"IORING_\w*(SUBMIT_ALL|TASKRUN|SINGLE_ISSUER|MULTISHOT|ASYNC_CANCEL_|RECVSEND|PBUF|SOCK_NONEMPTY|_ZC)|io_uring_buf"
+def test_the_core_builds_without_liburing_and_then_uses_epoll(tmp_path):
     (tmp_path / "linux").mkdir()
-    (tmp_path / "linux/io_uring.h").write_text(re.sub(newer, r"HIDDEN_\g<0>", Path("/usr/include/linux/io_uring.h").read_text()))
-    core = ROOT / "Sources/CIOCore"
-    done = subprocess.run(["clang", "-D_GNU_SOURCE", "-fsyntax-only", "-isystem", tmp_path, "-I", core / "include", *core.glob("*.c")],
-                          capture_output=True, text=True)
-    assert done.returncode == 0, done.stderr
+    for header in ("liburing.h", "linux/io_uring.h"):
+        (tmp_path / header).write_text("#error this header is missing or too old")
+    core, probe = ROOT / "Sources/CIOCore", tmp_path / "probe"
+    flags = ["-D_GNU_SOURCE", "-Wall", "-Wextra", "-Werror", "-isystem", tmp_path, "-I", core / "include"]
+    subprocess.run(["clang", *flags, *core.glob("*.c"), Path(__file__).parent / "tools/ask_for_io_uring.c", "-o", probe], check=True)
+    said = subprocess.check_output([probe], text=True)
+    assert said.startswith("epoll: ") and "install liburing-dev" in said
+    refused_words = re.search(r"grep -qaF '(.*?)'", (ROOT / "script/release").read_text())[1]
+    assert refused_words.encode() in probe.read_bytes()

@@ -97,6 +97,7 @@ final class ProgramContext {
             $0.field("version", BuildInfo.version)
             $0.field("io_backend", loop.backendDescription)
         }
+        if let warning = loop.backendWarning { logger.warn(.main, "io_uring is unavailable") { $0.field("hint", warning) } }
         standardError?.collector = TurnSink(loop)
         loop.run()
         standardError?.collector = nil

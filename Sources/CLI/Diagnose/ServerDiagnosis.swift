@@ -88,7 +88,7 @@ struct ServerDiagnosis {
         let wanted = config.server.ioBackend
         do throws(SystemError) {
             let loop = try Loop(backend: .ioUring)
-            report.add("io_uring", .ok, loop.backendDescription)
+            report.add("io_uring", loop.backendWarning == nil ? .ok : .warn, loop.backendWarning ?? loop.backendDescription)
         } catch {
             var found = error.description
             if let disabled = KernelFile.text("/proc/sys/kernel/io_uring_disabled"), Self.line(disabled) != "0" {

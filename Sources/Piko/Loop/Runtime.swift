@@ -37,6 +37,11 @@ final class Runtime: @unchecked Sendable {
         } catch {
             throw PikoError(error)
         }
+        // The one use of stderr: whoever sets the variable may see no events.
+        if let warning = context.loop.backendWarning {
+            let line: [UInt8] = Array("Piko: PIKO_IO_BACKEND: \(warning)\n".utf8)
+            _ = InheritedOutput.writeReady(descriptor: 2, bytes: line.span)
+        }
         waker = context.loop.waker
         // Where netlink is forbidden, keep-alive pings notice a changed address later.
         network = try? NetworkWatch(loop) { [unowned self] in TunnelGroup.networkChanged(Array(groups.values)) }
