@@ -1,7 +1,7 @@
 /* The clients and the service of perf/udp.
  *
  *   udp service                                  prints its port, and echoes
- *   udp PORT BYTES RATE BURST SECONDS CLIENTS    prints the datagrams sent and answered, and the mean round trip in microseconds
+ *   udp PORT BYTES RATE BURST SECONDS CLIENTS    prints the datagrams sent and answered, and the median round trip in microseconds
  */
 #include <arpa/inet.h>
 #include <stdint.h>
@@ -47,6 +47,11 @@ static void watch(int poller, int descriptor) {
     require(epoll_ctl(poller, EPOLL_CTL_ADD, descriptor, &event) == 0, "epoll_ctl");
 }
 
+static int ascending(const void *left, const void *right) {
+    int64_t first = *(const int64_t *)left, second = *(const int64_t *)right;
+    return (first > second) - (first < second);
+}
+
 int main(int count, char **words) {
     struct sockaddr_in address = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
     if (count == 2 && strcmp(words[1], "service") == 0) serve(address);
@@ -64,16 +69,17 @@ int main(int count, char **words) {
     struct timespec period = {.tv_nsec = 1000000000l * burst / rate};
     timerfd_settime(timer, 0, &(struct itimerspec){period, period}, NULL);
     watch(poller, timer);
-    long total = (long)(atof(words[5]) * (double)rate), sent = 0, answered = 0, waited = 0;
+    long total = (long)(atof(words[5]) * (double)rate), sent = 0, answered = 0;
+    int64_t *waits = calloc((size_t)total + 1, sizeof *waits);
+    require(waits != NULL, "calloc");
     struct epoll_event events[64];
     for (int ready; answered < total && (ready = epoll_wait(poller, events, 64, 300)) > 0;) {
         for (int index = 0; index < ready; index++) {
             int descriptor = events[index].data.fd;
             ssize_t length = read(descriptor, message, sizeof message);
             if (descriptor != timer) {
-                require(length == bytes && message[0] == descriptor, "checking an answer");
-                answered++;
-                waited += now() - message[1];
+                require(length == bytes && message[0] == descriptor && answered < sent, "checking an answer");
+                waits[answered++] = now() - message[1];
                 continue;
             }
             for (long due = message[0] * burst; due > 0 && sent < total; due--) {
@@ -84,6 +90,7 @@ int main(int count, char **words) {
             if (sent == total) close(timer);
         }
     }
-    printf("%ld %ld %ld\n", sent, answered, answered > 0 ? waited / answered / 1000 : 0);
+    qsort(waits, (size_t)answered, sizeof *waits, ascending);
+    printf("%ld %ld %.1f\n", sent, answered, (double)waits[answered / 2] / 1000);
     return 0;
 }
