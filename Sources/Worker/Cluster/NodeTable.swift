@@ -108,6 +108,8 @@ final class NodeTable {
     static let idleTime = Duration.seconds(30)
     /// Connections to one node that are asked for at the same time.
     static let dialsMax = 64
+    /// Beyond so many to all nodes, each node gets one at a time, because the supervisor refuses more than 512.
+    private static let allDialsMax = 256
     /// The supervisor answers sooner; unless it was replaced meanwhile.
     static let answerTime = Duration.seconds(6)
     /// How long a node is avoided that refused a connection, and a connection may take before its node is. Where it took longer
@@ -276,7 +278,7 @@ final class NodeTable {
     }
 
     private func dial(_ node: PeerNode) {
-        while node.dialing < min(node.waiting.count, Self.dialsMax) { dialOnce(node) }
+        while node.dialing < min(node.waiting.count, dials.count < Self.allDialsMax ? Self.dialsMax : 1) { dialOnce(node) }
     }
 
     private func dialOnce(_ node: PeerNode) {
@@ -313,11 +315,9 @@ final class NodeTable {
         guard let node = dials.removeValue(forKey: request)?.node else { return channel.abort() }
         node.dialing -= 1
         node.dialingSince = node.dialing == 0 ? nil : loop.now
-        if let taker = takers.removeValue(forKey: request) {
-            // A waiting request may have counted on this dial.
-            dial(node)
-            return taker(channel)
-        }
+        // More requests may wait than could be dialled for at once.
+        defer { dial(node) }
+        if let taker = takers.removeValue(forKey: request) { return taker(channel) }
         guard !node.isGone else { return channel.abort() }
         telemetry.nodeConnectionOpened()
         node.doubtedUntil = Instant(nanoseconds: 0)
