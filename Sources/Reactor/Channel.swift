@@ -43,6 +43,12 @@ open class Channel {
     /// wrap around.
     open var acknowledgedMark: UInt64? { nil }
 
+    /// The `acknowledgedMark` that stands for all bytes that the kernel has taken; nil: the channel can't tell exactly.
+    open var sentMark: UInt64? { nil }
+
+    /// Whether a socket carries this channel alone. If that socket dies in silence, only the channel's user can notice.
+    open var hasOwnSocket: Bool { false }
+
     /// Nil: the channel can't tell.
     open var sendState: SendState? { nil }
 

@@ -1,8 +1,6 @@
 """`piko forward` has a connection to the server ready for whoever comes next."""
 
-import ctypes
 import socket
-import struct
 import threading
 
 import pytest
@@ -11,6 +9,7 @@ from peer import agent as agents
 from peer.http1 import Connection, wait_until
 from programs import SLOW
 from support.forward import echoes
+from support.middlebox import lose_packets
 
 
 class Way:
@@ -91,13 +90,6 @@ def test_a_client_does_not_notice_that_it_was_dead(way, tunnel, node, real_forwa
     way.dying, way.last_words = 0, last_words
     assert echoes(forward, b"hello")
     assert way.sent[0].startswith(b"GET ")
-
-
-def lose_packets(connection):
-    """The socket acknowledges nothing from now on, as if a NAT had forgotten it."""
-    attach_filter = 26
-    drop_all = ctypes.create_string_buffer(struct.pack("HBBI", 0x06, 0, 0, 0))
-    connection.setsockopt(socket.SOL_SOCKET, attach_filter, struct.pack("HP", 1, ctypes.addressof(drop_all)))
 
 
 @pytest.mark.parametrize("early_data", [False, True])

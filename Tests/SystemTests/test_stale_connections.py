@@ -3,11 +3,15 @@
 import asyncio
 import os
 import signal
+import time
+
+import pytest
 
 from peer import agent as agents
 from peer import http1
 from peer.http1 import request, wait_until
-from programs import SLOW
+from programs import SLOW, metric
+from support.middlebox import Middlebox
 
 
 def test_request_outlives_many_dead_connections(new_node, real_agent, service, endpoint, host):
@@ -63,3 +67,17 @@ def test_requests_outlive_an_agent_that_is_killed(new_node, real_agent, service,
         agent.kill()
         agent = real_agent(node.upstream, "http", endpoint, target.port)
         assert [client.read_response("GET").status for client in clients] == [200] * 4
+
+
+@pytest.mark.also_tls
+@pytest.mark.parametrize("transport", ["direct"])
+def test_a_request_outlives_data_connections_that_a_router_forgot(new_node, real_agent, service, peers, endpoint, host):
+    node = new_node(workers=1, arguments=["--grace-period", "1s"])
+    with Middlebox(peers, node.upstream) as router, http1.Connection(node.proxy, timeout=20 * SLOW) as client:
+        real_agent(router.address, "http", endpoint, service().port, "--connect.transport", "direct", "--grace-period", "1s")
+        wait_until(lambda: client.request(host=host).status == 200 and metric(node, "piko_direct_streams_total") > 2, 20 * SLOW)
+        time.sleep(5.5)     # only connections that were idle for five seconds are watched
+        router.forget(router.connections[1:])
+        retries = metric(node, "piko_proxy_request_retries_total")
+        assert client.request(host=host).status == 200
+        assert metric(node, "piko_proxy_request_retries_total") > retries

@@ -42,7 +42,7 @@ open class HTTPUpstream: ChannelDelegate {
     /// Whether it had been idle for so long that it may have died unnoticed.
     fileprivate final var isDoubtful = false
     /// What had gone out before the request.
-    private final var sentBefore: UInt64 = 0
+    private final var sentBefore: UInt64?
     /// What the peer had acknowledged before the request that goes out on a doubtful connection; nil: no doubt.
     private final var acknowledgedBefore: UInt64?
 
@@ -86,25 +86,25 @@ open class HTTPUpstream: ChannelDelegate {
     final func beginExchange(_ limits: HeadLimits) -> Bool {
         parser.beginExchange(limits)
         acknowledgedBefore = nil
-        if let stream = channel as? Stream { sentBefore = stream.takenBytes }
-        guard isDoubtful, let stream = channel as? Stream else { return false }
+        sentBefore = channel.sentMark
+        guard isDoubtful, channel.hasOwnSocket else { return false }
         isDoubtful = false
-        acknowledgedBefore = stream.acknowledgedBytes
+        acknowledgedBefore = channel.acknowledgedMark
         return acknowledgedBefore != nil
     }
 
     /// Whether the peer's kernel has acknowledged nothing of the request on a doubtful connection.
     final var isUnanswered: Bool {
-        guard let before = acknowledgedBefore, let stream = channel as? Stream else { return false }
-        acknowledgedBefore = nil
-        return stream.acknowledgedBytes == before
+        guard let before = acknowledgedBefore.take(), let acknowledged = channel.acknowledgedMark else { return false }
+        // With kernel TLS, the mark falls a little with each unacknowledged record.
+        return Int64(bitPattern: acknowledged &- before) <= 0
     }
 
     /// Whether the peer's kernel has acknowledged nothing of the request: then nobody has read any of it. So it is when the peer closed a
     /// kept connection just as the request went out.
     final var hasTakenNothing: Bool {
         if let stream = channel as? HTTP2Channel { return stream.wasRefused }
-        guard let acknowledged = (channel as? Stream)?.acknowledgedBytes else { return false }
+        guard let sentBefore, let acknowledged = channel.acknowledgedMark else { return false }
         return acknowledged <= sentBefore
     }
 
