@@ -6,6 +6,7 @@
 #include <endian.h>
 #include <errno.h>
 #include <netinet/in.h>
+#include <netinet/udp.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/epoll.h>
@@ -15,6 +16,9 @@
 #define SLOT_BYTES (65536u + 1344u)
 #define OUTPUT_BYTES (4u * 65536u)
 #define SOCKET_BUFFER_BYTES (2 * 1024 * 1024)
+/* What the kernel takes as one datagram to be cut. */
+#define RUN_BYTES_MAX 65000u
+#define RUN_COUNT_MAX 64u
 #define MAPPED_IPV4 0xffff00000000ull
 
 struct envelope {
@@ -141,9 +145,44 @@ void cio_batch_address(cio_batch *batch, struct cio_path path, bool is_ipv6) {
     }
 }
 
+static bool are_alike(const struct msghdr *one, const struct msghdr *other) {
+    if (one->msg_iov->iov_len != other->msg_iov->iov_len) return false;
+    if (one->msg_namelen != other->msg_namelen || one->msg_controllen != other->msg_controllen) return false;
+    if (one->msg_name == NULL) return true;
+    return memcmp(one->msg_name, other->msg_name, one->msg_namelen) == 0 &&
+           memcmp(one->msg_control, other->msg_control, one->msg_controllen) == 0;
+}
+
+/* How many datagrams at the front have one size and one path. They are neighbours in `output`. */
+static uint32_t run_length(const struct mmsghdr *messages, uint32_t count) {
+    size_t size = messages->msg_hdr.msg_iov->iov_len;
+    if (size == 0) return 1;
+    if (count > RUN_COUNT_MAX) count = RUN_COUNT_MAX;
+    uint32_t run = 1;
+    while (run < count && (run + 1) * size <= RUN_BYTES_MAX && are_alike(&messages->msg_hdr, &messages[run].msg_hdr)) run++;
+    return run;
+}
+
+/* Sends a run as one datagram, which the kernel or the network card cuts. That fails above the path's MTU, and on some devices. */
+static bool send_run(int descriptor, struct msghdr header, uint32_t run) {
+    uint64_t control[8] = {0};
+    uint16_t size = (uint16_t)header.msg_iov->iov_len;
+    struct iovec whole = {.iov_base = header.msg_iov->iov_base, .iov_len = (size_t)size * run};
+    size_t used = CMSG_ALIGN(header.msg_controllen);
+    if (used > 0) memcpy(control, header.msg_control, header.msg_controllen);
+    header.msg_control = (uint8_t *)control + used;
+    control_write(&header, SOL_UDP, UDP_SEGMENT, &size, sizeof size);
+    header.msg_control = control;
+    header.msg_controllen += used;
+    header.msg_iov = &whole;
+    return sendmsg(descriptor, &header, MSG_DONTWAIT | MSG_NOSIGNAL) >= 0;
+}
+
 /* Most batches for a service have one datagram, which is cheaper without a message header. */
 static int send_some(int descriptor, struct mmsghdr *messages, uint32_t count) {
     const struct msghdr *first = &messages->msg_hdr;
+    uint32_t run = run_length(messages, count);
+    if (run > 1 && send_run(descriptor, *first, run)) return (int)run;
     if (count > 1 || first->msg_name != NULL) return sendmmsg(descriptor, messages, count, MSG_DONTWAIT | MSG_NOSIGNAL);
     return send(descriptor, first->msg_iov->iov_base, first->msg_iov->iov_len, MSG_DONTWAIT | MSG_NOSIGNAL) < 0 ? -1 : 1;
 }

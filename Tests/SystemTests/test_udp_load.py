@@ -34,6 +34,14 @@ def pair(clusters, real_agent, echo, transport):
     return entrance, holder, agent, port
 
 
+def test_runs_of_equal_datagrams_keep_their_boundaries_and_owners(pair):
+    """Such runs are sent as one, for the kernel to cut."""
+    for clients in (1, 2):
+        crowd = Crowd(pair[3], clients)
+        for sizes in ([1200] * 20, [8] * 70, [0] * 3, [100, 100, 50, 50, 100], [30_000] * 3):
+            wait_until(lambda crowd=crowd, sizes=sizes: crowd.exchange(sizes) or set(sizes) <= crowd.sizes, 20 * SLOW, "answers")
+
+
 def test_each_client_gets_its_own_datagrams_whole(pair, echo):
     crowd = Crowd(pair[3], 1000, seed=int(os.environ.get("PIKO_SEED", "1")))
     for _ in range(scaled(2000, 125)):
