@@ -163,7 +163,8 @@ static void stream_receive(cio_loop *loop, struct slot *slot) {
         }
         size_t room;
         size_t most = loop->receive_buffer_bytes > RECEIVE_MOST ? loop->receive_buffer_bytes : RECEIVE_MOST;
-        if (slot->output.expects_body) most = HEAD_BYTES;
+        uint32_t limit = receive_bytes_max(loop, slot);
+        if (limit != 0) most = limit;
         uint8_t *bytes = receive_area_room(&loop->area, RECEIVE_LEAST, most, &room);
         if (bytes == NULL) return;
         ssize_t length;

@@ -186,6 +186,7 @@ struct slot {
             uint64_t upload_until; /* until then, a refused upload prolongs the lingering */
             uint64_t acknowledged; /* by the peer, when a lingering stream last looked */
             struct cio_stream_totals totals;
+            uint64_t large_at, sent_at_receive; /* the time of its last large receive, and `totals.sent` at its last one */
             /* The pump that takes from this stream, and the one that gives to it: index + 1, 0 for none. */
             uint32_t pump_from, pump_to;
             bool expects_body; /* the next receive takes HEAD_BYTES at most */
@@ -272,6 +273,17 @@ struct resolve_result;
 struct epoll_state;
 struct uring_state;
 
+struct fair_turns {
+    uint64_t counted_at; /* the turn of `transfers` */
+    uint32_t transfers;
+    uint64_t crowded_until, neighbour_until;
+};
+
+/* The stream has received bytes for the caller (fair_turns.c). */
+void fair_turns_note(cio_loop *loop, struct slot *slot, size_t length);
+/* The most that the stream may receive in its next turn; 0: no special limit. */
+uint32_t receive_bytes_max(const cio_loop *loop, const struct slot *slot);
+
 struct cio_loop {
     const struct backend *backend;
     struct slot *slots; /* handles_max of them, touched only as far as `slots_used` */
@@ -294,6 +306,7 @@ struct cio_loop {
     uint64_t output_bytes_max;
 
     size_t receive_buffer_bytes;
+    struct fair_turns fair_turns;
     int wake_descriptor; /* eventfd */
     struct resolver *resolver;
     struct resolve_result *results; /* given to the caller in the last turn */

@@ -392,6 +392,7 @@ bool stream_received(cio_loop *loop, struct slot *slot, uint8_t *data, size_t le
         data += taken;
         length -= taken;
     }
+    fair_turns_note(loop, slot, length);
     struct cio_event *event = event_add(loop, slot, CIO_EVENT_DATA, 0);
     event->data = data;
     event->length = (uint32_t)length;

@@ -11,7 +11,7 @@ import Testing
 
 /// The backends this machine has. epoll is always there; io_uring may be refused (a container's filter, memlock).
 let backends: [BackendChoice] = {
-    let hasRing = (try? Loop(backend: .ioUring)) != nil
+    let hasRing = (try? Loop(backend: .ioUring))?.backend == .ioUring
     return hasRing ? [.epoll, .ioUring] : [.epoll]
 }()
 

@@ -1,0 +1,35 @@
+// Many transfers in one loop receive only a little in each turn while a neighbour sends small messages.
+
+import Glibc
+import PikoReactor
+import Testing
+
+extension ReactorTests {
+    @Suite struct FairTurnTests {
+        private static let recordBytes = 16_406
+
+        @Test(arguments: backends) func transfersYieldOnlyWhileANeighbourIsThere(backend: BackendChoice) throws {
+            let loop = try Loop(backend: backend)
+            let readers = (0..<11).map { _ in Recorder() }
+            let pairs = try readers.map { try connectedToPlain(loop, $0) }
+            for (stream, _) in pairs { stream.resumeReading() }
+            let piece = [UInt8](repeating: 1, count: 60_000)
+
+            /// What each transfer got in the last turn. Sends more for the next one.
+            func received(withNeighbour: Bool) -> [Int] {
+                let counts = readers.dropFirst().map(\.bytes.count)
+                for reader in readers { reader.bytes = [] }
+                for (_, sender) in pairs.dropFirst() { _ = send(sender, piece, piece.count, Int32(MSG_DONTWAIT)) }
+                if withNeighbour { _ = send(pairs[0].1, piece, 1, Int32(MSG_DONTWAIT)) }
+                return counts
+            }
+
+            pump(loop, "short turns") { received(withNeighbour: true).allSatisfy { $0 == Self.recordBytes } }
+            pump(loop, "long turns") { received(withNeighbour: false).count { $0 > Self.recordBytes } >= 8 }
+            for (stream, sender) in pairs {
+                stream.abort()
+                close(sender)
+            }
+        }
+    }
+}
