@@ -1,9 +1,10 @@
 // The load of `perf/run production`: kept TLS connections, a browser's headers, and a random endpoint for each request.
 //
-//     browsers PORT http1|http2 CONNECTIONS ENDPOINTS SECONDS RATE
+//     browsers PORT http1|http2 CONNECTIONS ENDPOINTS SECONDS RATE [PREFIX DOMAIN]
 //
 // With a RATE above 0, the connections take turns to send that many requests per second. Each keeps to the endpoint of its SNI.
 // Each connection runs one request at a time, for e0.example, e1.example and so on. Every status, length and body is checked.
+// PREFIX and DOMAIN replace "e" and "example".
 // It prints "begin" and "end" around the measurement, then one JSON object. Its connections stay open until its input ends.
 #include "pattern.h"
 
@@ -37,7 +38,7 @@ static const char *const headers[HEADER_COUNT][2] = {
 
 struct client {
     SSL *tls;
-    char host[32];
+    char host[64];
     bool is_waiting;
     double sent_at;
     uint32_t requests;
@@ -46,6 +47,7 @@ struct client {
 };
 
 static bool is_http2;
+static const char *prefix = "e", *domain = "example";
 static int endpoints, connections, rate;
 static struct client *clients;
 static char header_lines[1024];
@@ -106,7 +108,7 @@ static void send_http2(struct client *client, const char *host) {
 
 static void send_request(struct client *client) {
     char *host = client->host, text[2048];
-    if (rate == 0) snprintf(host, sizeof client->host, "e%ld.example", random() % endpoints);
+    if (rate == 0) snprintf(host, sizeof client->host, "%s%ld.%s", prefix, random() % endpoints, domain);
     client->is_waiting = true;
     client->sent_at = now();
     client->body = 0;
@@ -181,7 +183,7 @@ static void open_client(struct client *client, SSL_CTX *context, int port, int p
     require(connect(descriptor, (struct sockaddr *)&address, sizeof address) == 0, "cannot connect");
     client->tls = SSL_new(context);
     SSL_set_fd(client->tls, descriptor);
-    snprintf(client->host, sizeof client->host, "e%ld.example", (client - clients) % endpoints);
+    snprintf(client->host, sizeof client->host, "%s%ld.%s", prefix, (client - clients) % endpoints, domain);
     if (rate > 0) SSL_set_tlsext_host_name(client->tls, client->host);
     require(SSL_connect(client->tls) == 1, "a handshake failed");
     if (is_http2) {
@@ -215,7 +217,11 @@ static int compare(const void *one, const void *other) {
 }
 
 int main(int count, char **words) {
-    require(count == 7, "usage: browsers PORT http1|http2 CONNECTIONS ENDPOINTS SECONDS RATE");
+    require(count == 7 || count == 9, "usage: browsers PORT http1|http2 CONNECTIONS ENDPOINTS SECONDS RATE [PREFIX DOMAIN]");
+    if (count == 9) {
+        prefix = words[7];
+        domain = words[8];
+    }
     is_http2 = strcmp(words[2], "http2") == 0;
     endpoints = atoi(words[4]);
     connections = atoi(words[3]);

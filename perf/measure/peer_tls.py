@@ -8,11 +8,11 @@ CIPHER = "TLS_AES_128_GCM_SHA256"
 
 
 def make_certificate(folder: Path) -> Path:
-    """Makes a certificate for localhost and 127.0.0.1, unless it exists. Its key is in the same file."""
+    """Makes a certificate for localhost, the domain piko.localhost and 127.0.0.1, unless it exists. Its key is in the same file."""
     path = folder / "hop.pem"
     if not path.exists():
         command = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -days 30 -subj /CN=localhost".split()
-        command += ["-addext", "subjectAltName=DNS:localhost,IP:127.0.0.1", "-keyout", "-"]
+        command += ["-addext", "subjectAltName=DNS:localhost,DNS:piko.localhost,DNS:*.piko.localhost,IP:127.0.0.1", "-keyout", "-"]
         path.write_bytes(subprocess.run(command, check=True, capture_output=True).stdout)
     return path
 
