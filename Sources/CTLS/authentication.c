@@ -37,6 +37,10 @@ bool ctls_hmac_finish(ctls_hmac *state, uint8_t *mac) {
     return EVP_MAC_final(state, mac, &made, CTLS_SHA256_BYTES) == 1 && made == CTLS_SHA256_BYTES;
 }
 
+bool ctls_hmac_restart(ctls_hmac *state, const uint8_t *key, size_t key_length) {
+    return state != NULL && EVP_MAC_init(state, key, key_length, NULL) == 1;
+}
+
 void ctls_hmac_free(ctls_hmac *state) {
     EVP_MAC_CTX_free(state);
 }

@@ -1,12 +1,12 @@
 /* TLS 1.3 with an external pre-shared key (RFC 8446 section 2.2): see include/ctls_psk.h. */
 #include "ctls_psk.h"
+#include "tls.h"
 
 #include <openssl/err.h>
 #include <openssl/ssl.h>
 #include <string.h>
 
-struct ctls_psk {
-    SSL *ssl;
+struct shared_keys {
     size_t chosen;
     size_t count;
     struct {
@@ -14,6 +14,16 @@ struct ctls_psk {
         uint8_t key[CTLS_PSK_BYTES];
     } keys[];
 };
+
+struct ctls_psk {
+    SSL *ssl;
+    struct shared_keys *keys;
+};
+
+/* Where a connection of OpenSSL has its keys. */
+static int keys_index = -1;
+
+static void keys_index_create(void) { keys_index = SSL_get_ex_new_index(0, NULL, NULL, NULL, NULL); }
 
 static SSL_SESSION *session_of_key(SSL *ssl, const uint8_t *key) {
     static const unsigned char aes_128_gcm_sha256[] = {0x13, 0x01};
@@ -29,22 +39,57 @@ static SSL_SESSION *session_of_key(SSL *ssl, const uint8_t *key) {
 
 static int offer_key(SSL *ssl, const EVP_MD *digest, const unsigned char **identity, size_t *length, SSL_SESSION **offered) {
     (void)digest;
-    const ctls_psk *session = SSL_get_app_data(ssl);
-    *identity = session->keys[0].identity;
+    const struct shared_keys *shared = SSL_get_ex_data(ssl, keys_index);
+    *identity = shared->keys[0].identity;
     *length = CTLS_PSK_BYTES;
-    *offered = session_of_key(ssl, session->keys[0].key);
+    *offered = session_of_key(ssl, shared->keys[0].key);
     return *offered != NULL;
 }
 
+/* After an unknown identity, a server without a certificate fails the handshake. */
 static int find_key(SSL *ssl, const unsigned char *identity, size_t length, SSL_SESSION **found) {
-    ctls_psk *session = SSL_get_app_data(ssl);
+    struct shared_keys *shared = SSL_get_ex_data(ssl, keys_index);
     *found = NULL;
-    for (size_t index = 0; index < session->count && length == CTLS_PSK_BYTES && *found == NULL; index++) {
-        if (CRYPTO_memcmp(identity, session->keys[index].identity, length) != 0) continue;
-        session->chosen = index;
-        *found = session_of_key(ssl, session->keys[index].key);
+    for (size_t index = 0; index < shared->count && length == CTLS_PSK_BYTES && *found == NULL; index++) {
+        if (CRYPTO_memcmp(identity, shared->keys[index].identity, length) != 0) continue;
+        shared->chosen = index;
+        *found = session_of_key(ssl, shared->keys[index].key);
     }
-    return *found != NULL;
+    return 1;
+}
+
+void shared_keys_free(struct shared_keys *keys) {
+    if (keys != NULL) OPENSSL_clear_free(keys, sizeof *keys + keys->count * sizeof keys->keys[0]);
+}
+
+/* Gives the connection a copy of the keys, which the caller frees after it. NULL on failure. */
+static struct shared_keys *shared_keys_attach(SSL *ssl, const uint8_t *keys, size_t count) {
+    static CRYPTO_ONCE once = CRYPTO_ONCE_STATIC_INIT;
+    if (count == 0 || CRYPTO_THREAD_run_once(&once, keys_index_create) != 1 || keys_index < 0) return NULL;
+    struct shared_keys *shared = OPENSSL_zalloc(sizeof *shared + count * sizeof shared->keys[0]);
+    if (shared == NULL) return NULL;
+    shared->count = count;
+    memcpy(shared->keys, keys, count * sizeof shared->keys[0]);
+    if (SSL_set_ex_data(ssl, keys_index, shared) != 1) {
+        shared_keys_free(shared);
+        return NULL;
+    }
+    /* Without the key exchange, the pre-shared key would decrypt a capture. The system's configuration may allow that. */
+    SSL_clear_options(ssl, SSL_OP_ALLOW_NO_DHE_KEX);
+    SSL_set_psk_use_session_callback(ssl, offer_key);
+    SSL_set_psk_find_session_callback(ssl, find_key);
+    return shared;
+}
+
+void ctls_session_offer_link(ctls_session *session, const uint8_t *keys, size_t count) {
+    if (session->offers_link) return;
+    session->offers_link = true;
+    session->shared_keys = shared_keys_attach(session->ssl, keys, count);
+    if (session->context->is_server) return;
+    /* A server would prefer a kept ticket to the key. */
+    if (session->shared_keys != NULL) (void)SSL_set_session(session->ssl, NULL);
+    /* If this fails, the client offers HTTP/1.1 alone. */
+    (void)SSL_set_alpn_protos(session->ssl, (const unsigned char *)ALPN_NODE, sizeof ALPN_NODE - 1);
 }
 
 static SSL_CTX *context;
@@ -56,25 +101,19 @@ static void context_create(void) {
         SSL_CTX_free(made);
         return;
     }
-    /* Without the key exchange, the pre-shared key would decrypt a capture. The system's configuration may allow that. */
-    SSL_CTX_clear_options(made, SSL_OP_ALLOW_NO_DHE_KEX);
     SSL_CTX_set_session_cache_mode(made, SSL_SESS_CACHE_OFF);
-    SSL_CTX_set_psk_use_session_callback(made, offer_key);
-    SSL_CTX_set_psk_find_session_callback(made, find_key);
     context = made;
 }
 
 ctls_psk *ctls_psk_create(bool is_server, const uint8_t *keys, size_t count) {
     static CRYPTO_ONCE once = CRYPTO_ONCE_STATIC_INIT;
     if (count == 0 || CRYPTO_THREAD_run_once(&once, context_create) != 1 || context == NULL) return NULL;
-    ctls_psk *session = OPENSSL_zalloc(sizeof *session + count * sizeof session->keys[0]);
+    ctls_psk *session = OPENSSL_zalloc(sizeof *session);
     if (session == NULL) return NULL;
-    session->count = count;
-    memcpy(session->keys, keys, count * sizeof session->keys[0]);
     session->ssl = SSL_new(context);
     if (session->ssl != NULL) SSL_set_bio(session->ssl, BIO_new(BIO_s_mem()), BIO_new(BIO_s_mem()));
-    if (session->ssl == NULL || SSL_get_rbio(session->ssl) == NULL || SSL_get_wbio(session->ssl) == NULL ||
-        SSL_set_app_data(session->ssl, session) != 1) {
+    if (session->ssl != NULL) session->keys = shared_keys_attach(session->ssl, keys, count);
+    if (session->keys == NULL || SSL_get_rbio(session->ssl) == NULL || SSL_get_wbio(session->ssl) == NULL) {
         ctls_psk_free(session);
         return NULL;
     }
@@ -91,11 +130,12 @@ ctls_psk *ctls_psk_create(bool is_server, const uint8_t *keys, size_t count) {
 void ctls_psk_free(ctls_psk *session) {
     SSL_free(session->ssl);
     ERR_clear_error();
-    OPENSSL_clear_free(session, sizeof *session + session->count * sizeof session->keys[0]);
+    shared_keys_free(session->keys);
+    OPENSSL_free(session);
 }
 
 long ctls_psk_proven_key(const ctls_psk *session) {
-    return SSL_is_init_finished(session->ssl) && SSL_session_reused(session->ssl) == 1 ? (long)session->chosen : -1;
+    return SSL_is_init_finished(session->ssl) && SSL_session_reused(session->ssl) == 1 ? (long)session->keys->chosen : -1;
 }
 
 bool ctls_psk_feed(ctls_psk *session, const uint8_t *bytes, size_t length) {

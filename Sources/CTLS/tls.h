@@ -59,6 +59,8 @@ struct ctls_session {
     void *sink_user;
     bool is_established;
     bool offers_http2;
+    bool offers_link;
+    struct shared_keys *shared_keys; /* NULL: only certificates prove a peer */
     bool finish_waits; /* the alert of the end waits for room in the socket */
 };
 
@@ -66,6 +68,12 @@ struct ctls_session {
 #define ALPN_PROTOCOLS ((const unsigned char *)"\002h2\010http/1.1")
 #define ALPN_HTTP2_BYTES 3u
 #define ALPN_BYTES 12u
+/* What a node offers to another one. The link alone is the first ALPN_LINK_BYTES. */
+#define ALPN_NODE "\013" CTLS_LINK_PROTOCOL "\010http/1.1"
+#define ALPN_LINK_BYTES 12u
+
+/* Wipes and frees them (psk.c). */
+void shared_keys_free(struct shared_keys *keys);
 
 /* Lets the session read lent bytes (tls_wire.c). False: no memory. */
 bool wire_attach(ctls_session *session);

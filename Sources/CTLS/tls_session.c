@@ -75,6 +75,7 @@ void ctls_session_free(ctls_session *session) {
     if (session->ssl != NULL && session->text == NULL) SSL_set_shutdown(session->ssl, SSL_SENT_SHUTDOWN | SSL_RECEIVED_SHUTDOWN);
     SSL_free(session->ssl);
     ERR_clear_error();
+    shared_keys_free(session->shared_keys);
     free(session->name);
     free(session->text);
     free(session);
@@ -233,6 +234,12 @@ void ctls_session_offer_http2(ctls_session *session) {
     session->offers_http2 = true;
     /* If this fails, the client offers HTTP/1.1 alone. */
     if (!session->context->is_server) (void)SSL_set_alpn_protos(session->ssl, ALPN_PROTOCOLS, ALPN_BYTES);
+}
+
+bool ctls_session_binding(ctls_session *session, uint8_t *binding) {
+    static const char label[] = "EXPORTER-Channel-Binding";
+    return SSL_version(session->ssl) >= TLS1_3_VERSION &&
+           SSL_export_keying_material(session->ssl, binding, CTLS_BINDING_BYTES, label, sizeof label - 1, NULL, 0, 0) == 1;
 }
 
 void ctls_session_protocol(const ctls_session *session, const uint8_t **name, unsigned *length) {

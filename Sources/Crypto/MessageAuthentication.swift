@@ -33,13 +33,34 @@ public struct MessageAuthentication: Sendable {
 
     /// Whether `code` is the beginning of the bytes' code, by a comparison whose time tells nothing. A code of less than 16
     /// bytes proves nothing.
-    public func isValid(_ code: Span<UInt8>, for bytes: Span<UInt8>) -> Bool {
-        guard code.count >= 16, code.count <= Self.codeBytes else { return false }
-        let wanted = self.code(for: bytes)
+    public func isValid(_ code: Span<UInt8>, for bytes: Span<UInt8>) -> Bool { Self.matches(code, self.code(for: bytes)) }
+
+    fileprivate static func matches(_ code: Span<UInt8>, _ wanted: [UInt8]) -> Bool {
+        guard code.count >= 16, code.count <= wanted.count else { return false }
         return unsafe code.withUnsafeBufferPointer { code in
             unsafe wanted.withUnsafeBufferPointer { wanted in
                 unsafe ctls_equal(code.baseAddress, wanted.baseAddress, code.count)
             }
         }
     }
+}
+
+/// The same for a key that every request uses. It keeps libcrypto's state, and so belongs to one thread.
+public struct FrequentAuthentication {
+    private let key: [UInt8]
+    private let state: RunningCode
+
+    public init(key: [UInt8]) {
+        precondition(!key.isEmpty, "a key of no bytes proves nothing")
+        self.key = key
+        state = RunningCode(key: key)
+    }
+
+    public func code(for bytes: Span<UInt8>) -> [UInt8] {
+        state.restart(key: key)
+        state.add(bytes)
+        return state.finish() ?? MessageAuthentication(key: key).code(for: bytes)
+    }
+
+    public func isValid(_ code: Span<UInt8>, for bytes: Span<UInt8>) -> Bool { MessageAuthentication.matches(code, self.code(for: bytes)) }
 }

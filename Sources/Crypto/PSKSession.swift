@@ -2,6 +2,21 @@
 
 internal import PikoCTLS
 
+/// The identity and the key that TLS uses for each secret.
+package struct PreSharedKeys {
+    private(set) var bytes: [UInt8] = []
+    let count: Int
+
+    package init(secrets: [[UInt8]]) {
+        count = secrets.count
+        for secret in secrets {
+            for purpose in ["piko psk identity", "piko psk key"] {
+                bytes += MessageAuthentication(key: secret).code(for: purpose.utf8Span.span)
+            }
+        }
+    }
+}
+
 /// One side of a connection. It does no I/O.
 @safe
 package final class PSKSession {
@@ -11,13 +26,8 @@ package final class PSKSession {
     /// A server accepts any of the secrets, and a client proves the first. Nil: a secret is missing, or OpenSSL refuses.
     package init?(isServer: Bool, secrets: [[UInt8]]) {
         guard !secrets.contains(where: \.isEmpty) else { return nil }
-        var keys: [UInt8] = []
-        for secret in secrets {
-            for purpose in ["piko psk identity", "piko psk key"] {
-                keys += MessageAuthentication(key: secret).code(for: purpose.utf8Span.span)
-            }
-        }
-        guard let made = unsafe ctls_psk_create(isServer, keys, secrets.count) else { return nil }
+        let keys = PreSharedKeys(secrets: secrets)
+        guard let made = unsafe ctls_psk_create(isServer, keys.bytes, keys.count) else { return nil }
         unsafe core = made
         if !isServer { _ = unsafe ctls_psk_read(core, &piece, 1) }
     }

@@ -15,6 +15,9 @@ public final class RunningCode {
 
     deinit { unsafe ctls_hmac_free(state) }
 
+    /// Forgets the bytes so far.
+    func restart(key: [UInt8]) { isIntact = unsafe ctls_hmac_restart(state, key, key.count) }
+
     public func add(_ bytes: Span<UInt8>) {
         guard isIntact else { return }
         isIntact = unsafe bytes.withUnsafeBufferPointer { unsafe ctls_hmac_add(state, $0.baseAddress, $0.count) }

@@ -41,6 +41,17 @@ public final class TLSSession {
     /// Offers HTTP/2 before HTTP/1.1 (ALPN). Call it before the handshake.
     public func offerHTTP2() { unsafe ctls_session_offer_http2(core) }
 
+    /// Offers a link between nodes before HTTP (ALPN). With `keys`, a peer that shares one needs no certificate. Call it before the handshake.
+    package func offerLink(_ keys: PreSharedKeys?) { unsafe ctls_session_offer_link(core, keys?.bytes ?? [], keys?.count ?? 0) }
+
+    package var agreedOnLink: Bool { agreedProtocol == CTLS_LINK_PROTOCOL }
+
+    /// Bytes that only the two ends of this connection know. Nil before TLS 1.3.
+    package var binding: [UInt8]? {
+        var bytes = [UInt8](repeating: 0, count: Int(CTLS_BINDING_BYTES))
+        return unsafe ctls_session_binding(core, &bytes) ? bytes : nil
+    }
+
     /// From now on, records go to `take`, and the socket is not used again.
     public func leaveSocket(for take: @escaping (Span<UInt8>) -> Void) {
         sink = take

@@ -76,6 +76,9 @@ open class Channel {
 
     // Of channels that are sockets; the others do nothing.
 
+    /// Bytes that the kernel has not taken yet.
+    open var pendingBytes: Int { 0 }
+
     /// The stream that a pump may write to in place of this channel.
     open var pumpTarget: Stream? { nil }
 

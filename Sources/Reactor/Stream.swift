@@ -183,7 +183,7 @@ public final class Stream: Channel {
     }
 
     /// Bytes that were written or pumped to this stream and that the kernel has not taken yet.
-    public var pendingBytes: Int { unsafe cio_stream_pending(loop.core, handle) }
+    override public var pendingBytes: Int { unsafe cio_stream_pending(loop.core, handle) }
 
     /// Bytes that were written or pumped to this stream and that the kernel has taken.
     public var takenBytes: UInt64 { totals.sent }

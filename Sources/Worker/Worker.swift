@@ -60,6 +60,7 @@ final class Worker {
         routes = RouteTable(worker: setup.worker)
         waitingRoom = WaitingRoom(config.proxy)
         nodes = NodeTable(loop, config, telemetry: telemetry, tls: tls, supervisor: supervisor)
+        nodes.links.use(clusterKeys: setup.clusterKeys)
         questions = AdminQuestions(loop, supervisor)
         siblings = SiblingTable(loop, telemetry: telemetry, routes: routes, receiver: self)
         routes.isLinked = { [unowned siblings = siblings!] in siblings.isLinked($0) }
@@ -77,7 +78,7 @@ final class Worker {
             entrances: entrances)
         retirement = Retirement(
             loop, worker: setup.worker, telemetry: telemetry, tls: tls, siblings: siblings, succession: succession, entrances: entrances,
-            tunnels: tunnels, data: data, connections: connections, admission: admission, supervisor: supervisor)
+            tunnels: tunnels, data: data, connections: connections, links: nodes.links, admission: admission, supervisor: supervisor)
         retirement.migration.mayReset = config.proxy.reconnectWait > .zero
         drain = Drain(
             loop, admission: admission, routes: routes, nodes: nodes, entrances: entrances, tunnels: tunnels, connections: connections,
@@ -170,6 +171,7 @@ final class Worker {
         let hopProof = HopProof(keys: setup.clusterKeys, nodeID: setup.nodeID)
         ports.proxy.hopProof = hopProof
         ports.admin.hopProof = hopProof
+        nodes.links.use(clusterKeys: setup.clusterKeys)
     }
 
     private func accessChanged() {

@@ -25,6 +25,11 @@ final class WorkerTLS {
     private var nodeContext: TLSContext?
     /// The name that other nodes' certificates must be for; empty: their address.
     private(set) var nodeName = ""
+    var linkKeys = LinkKeys(clusterKeys: [])
+    /// Whether the operator has said how nodes verify each other. The cluster key then replaces no certificate.
+    private var requiresCertificates = false
+    /// For links that the key alone proves.
+    private lazy var bareContext = try? TLSContext(server: [], name: "link")
     private var settings: [PortTLS] = []
     let automatic = AutomaticCertificates()
     /// What the contexts of automatic certificates share with their port.
@@ -58,6 +63,23 @@ final class WorkerTLS {
     func configure(_ config: ServerConfig) {
         nodeName = config.proxy.nodeTLS.serverName
         settings = PortSettings.table(config).map(\.tls)
+        let files = [config.proxy.nodeTLS.rootAuthorities, config.proxy.nodeTLS.certificate, config.proxy.tls.clientAuthorities]
+        requiresCertificates = files.contains { !$0.isEmpty }
+    }
+
+    /// Whether requests to other nodes share links. Without TLS they don't, so that their bytes are spliced.
+    var usesLinks: Bool { !linkKeys.isEmpty && settings[ListenerKind.proxy.place].isEnabled }
+
+    /// Lets a new connection to or from a proxy port become a link.
+    func offerLink(on channel: TLSChannel, withKey: Bool = true) {
+        if usesLinks { channel.offerLink(withKey && !requiresCertificates ? linkKeys.preShared : nil) }
+    }
+
+    /// How another node's link begins at a port with automatic certificates. It waits for no order. Nil: like a client.
+    func beginningOfLink(name: String?) -> Beginning? {
+        guard usesLinks, !requiresCertificates else { return nil }
+        if case .secure(let context)? = beginning(.proxy, name: name, mayWait: false) { return .secure(context) }
+        return bareContext.map { .secure($0) }
     }
 
     /// How a connection that comes from outside begins.

@@ -26,6 +26,7 @@ private final class LinkUser: RelayLinkDelegate {
         return reuses
     }
 
+    func link(_ link: RelayLink, acceptsProof proof: Span<UInt8>) -> Bool { [UInt8](copying: proof) == [42] }
     func linkFellQuiet(_ link: RelayLink) {}
     func linkEnded(_ link: RelayLink, isMalformed: Bool) { wasMalformed = isMalformed }
 }
@@ -192,12 +193,115 @@ extension LinkChannel {
         }
     }
 
-    /// An unknown kind, an unknown side, a `begin` from the wrong side, an empty or long introduction, and no data after `begin`.
-    @Test(arguments: [(0, 0), (0, 8), (1, 2), (1, 0), (8, 0), (9, 2), (13, 4)] as [(Int, UInt8)])
+    /// Unknown kinds, a proof, an unknown side, a `begin` from the wrong side, an empty or long introduction, and no data after `begin`.
+    @Test(arguments: [(0, 0), (0, 9), (0, 8), (1, 2), (1, 0), (8, 0), (9, 2), (13, 4)] as [(Int, UInt8)])
     func aMalformedFrameEndsTheLink(place: Int, value: UInt8) throws {
         var bytes = Self.recorded
         bytes[place] = value
         let user = try feed([bytes])
         #expect(user.wasMalformed == true && user.accepted.isEmpty)
+    }
+}
+
+/// A connection to a node that is 80 ms away, and takes whatever is written.
+private final class DistantNode: Channel {
+    override var isWritable: Bool { true }
+
+    override var sendState: SendState? {
+        var state = SendState()
+        state.roundTrip = .milliseconds(80)
+        return state
+    }
+
+    func deliver(_ bytes: [UInt8]) {
+        var copy = bytes
+        var span = copy.mutableSpan
+        delegate?.channel(self, received: &span)
+    }
+}
+
+private func frame(_ kind: LinkFrame.Kind, slot: UInt16 = 0, _ payload: [UInt8] = [], length: Int? = nil) -> [UInt8] {
+    let header = LinkFrame(kind: kind, slot: slot, serial: 1, length: UInt32(length ?? payload.count)).encoded
+    return [UInt8](copying: header.span) + payload
+}
+
+private func request(slot: UInt16) -> [UInt8] { frame(.begin, slot: slot, [0]) + frame(.data, slot: slot, [63]) }
+
+@Suite struct NodeLinkTests {
+    private let node = DistantNode()
+    private let user = LinkUser()
+    private let link: RelayLink
+
+    init() { link = RelayLink(toNode: node, delegate: user) }
+
+    /// Writes until the channel is full, and returns the bytes.
+    private func fill(_ channel: LinkChannel) -> Int {
+        let piece = [UInt8](repeating: 0, count: 65_536)
+        var written = 0
+        while channel.isWritable {
+            channel.write(piece.span)
+            written += piece.count
+        }
+        return written
+    }
+
+    @Test(arguments: [[], [41], [42, 41]] as [[UInt8]]) func nothingIsServedWithoutAGoodProof(proofs: [UInt8]) {
+        node.deliver(proofs.flatMap { frame(.proof, [$0]) } + request(slot: 0))
+        #expect(user.wasMalformed == true && user.accepted.isEmpty)
+    }
+
+    @Test func aWindowGrowsOnlyByWhatTheReaderTakes() {
+        node.deliver(frame(.proof, [42]) + request(slot: 0))
+        var windows: [Int] = []
+        for _ in 0..<7 {
+            let written = fill(user.accepted[0].channel)
+            node.deliver(frame(.window, length: written))
+            windows.append(written / 1_024)
+        }
+        #expect(windows == [256, 512, 1_024, 2_048, 4_096, 8_192, 8_192])
+    }
+
+    @Test func grownWindowsShareABoundAndLeaveEveryoneAFirstWindow() {
+        node.deliver(frame(.proof, [42]))
+        for slot in 0..<UInt16(20) { node.deliver(request(slot: slot) + frame(.window, slot: slot, length: 1 << 30)) }
+        let written = user.accepted.map { fill($0.channel) }
+        #expect(written.reduce(0, +) == LinkWindows.excessBytesMax + 20 * LinkWindows.firstBytes)
+        #expect(written.last == LinkWindows.firstBytes && link.isCongested)
+        for (channel, _) in user.accepted { channel.abort() }
+        #expect(!link.isCongested && link.channelCount == 0)
+    }
+
+    @Test func aWriterThatIgnoresItsWindowLosesOnlyThatExchange() {
+        node.deliver(frame(.proof, [42]) + request(slot: 0) + request(slot: 1))
+        user.accepted[0].channel.delegate = ChannelDelegate()
+        user.accepted[0].channel.pauseReading()
+        let piece = frame(.data, [UInt8](repeating: 0, count: 1 << 20))
+        for _ in 0..<129 { node.deliver(piece) }
+        #expect(link.channelCount == 1 && user.accepted[1].user.failure == nil && user.wasMalformed == nil)
+    }
+
+    @Test func damagedFramesInAnyPiecesNeverTrapOrLeak() {
+        var random = SeededGenerator(seed: 1)
+        var survivors = 0
+        for _ in 0..<1_000 {
+            let node = DistantNode()
+            let user = LinkUser()
+            let link = RelayLink(toNode: node, delegate: user)
+            var bytes = frame(.proof, [42])
+            for _ in 0..<12 {
+                let slot = UInt16.random(in: 0..<3, using: &random)
+                let kinds: [LinkFrame.Kind] = [.window, .finish, .close, .reset, .last]
+                let other = frame(kinds[Int.random(in: 0..<5, using: &random)], slot: slot, length: Int(UInt32.max))
+                bytes += Bool.random(using: &random) ? request(slot: slot) : other
+            }
+            for _ in 0..<2 { bytes[Int.random(in: bytes.indices, using: &random)] ^= 1 << UInt8.random(in: 0..<8, using: &random) }
+            let cut = Int.random(in: bytes.indices, using: &random)
+            node.deliver(Array(bytes[..<cut]))
+            node.deliver(Array(bytes[cut...]))
+            if user.wasMalformed == nil { survivors += 1 }
+            link.abort()
+            #expect(link.channelCount == 0 && link.excessBytes == 0 && user.accepted.allSatisfy { $0.user.failure != nil })
+        }
+        #expect((100...900).contains(survivors))
     }
 }

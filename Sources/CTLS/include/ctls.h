@@ -23,6 +23,8 @@ typedef struct evp_mac_ctx_st ctls_hmac;
 ctls_hmac *ctls_hmac_begin(const uint8_t *key, size_t key_length);
 bool ctls_hmac_add(ctls_hmac *state, const uint8_t *bytes, size_t length);
 bool ctls_hmac_finish(ctls_hmac *state, uint8_t *mac);
+/* Begins the next message, at a fraction of the cost of a new state. */
+bool ctls_hmac_restart(ctls_hmac *state, const uint8_t *key, size_t key_length);
 void ctls_hmac_free(ctls_hmac *state);
 
 /* Whether both are equal, in a time that depends on the length only. */

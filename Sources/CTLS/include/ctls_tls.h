@@ -104,6 +104,16 @@ void ctls_session_leave_socket(ctls_session *session, ctls_sink sink, void *user
 
 /* Offers HTTP/2 before HTTP/1.1 (ALPN). Call it before the handshake. */
 void ctls_session_offer_http2(ctls_session *session);
+
+#define CTLS_LINK_PROTOCOL "piko-link/1"
+#define CTLS_BINDING_BYTES 32
+
+/* Offers a link between nodes before HTTP (ALPN). Call it before the handshake. `keys` holds `count` pre-shared keys as in ctls_psk.h,
+ * and may be empty. A client offers the first. If the server does not know it, the handshake goes on with certificates. */
+void ctls_session_offer_link(ctls_session *session, const uint8_t *keys, size_t count);
+
+/* Writes CTLS_BINDING_BYTES that only the two ends of this connection know (RFC 9266). False before TLS 1.3. */
+bool ctls_session_binding(ctls_session *session, uint8_t *binding);
 /* Goes on with the handshake: 0 when it is done, or enum ctls_result. */
 int ctls_session_handshake(ctls_session *session);
 /* Reads up to `length` bytes: how many (more than 0), or enum ctls_result. */

@@ -8,7 +8,6 @@ public import PikoReactor
 
 /// A two-way byte stream between two workers.
 public final class LinkChannel: Channel {
-    private static let windowBytes = 262_144
     /// The reader reports its progress in steps of this size, so a small exchange needs no report.
     private static let reportBytes = 65_536
     /// A writer may send this much while the link is congested.
@@ -30,6 +29,10 @@ public final class LinkChannel: Channel {
         /// Bytes that the peer has not reported as taken, and bytes that we have not.
         var inFlight = 0
         var unreported = 0
+        /// It grows on a long path, and stays so for the next exchange.
+        var window = LinkWindows.firstBytes
+        /// This channel's part of the link's `excessBytes`.
+        var excess = 0
         var isPaused = false
         var owesDrained = false
         var awaitsLink = false
@@ -60,6 +63,12 @@ public final class LinkChannel: Channel {
         state.serial = serial
         state.inFlight = 0
         state.unreported = 0
+        countExcess()
+    }
+
+    private func countExcess() {
+        let excess = state.isDead ? 0 : max(0, max(state.inFlight, state.unreported) - LinkWindows.firstBytes)
+        if excess != state.excess { link.excessBytes += excess - exchange(&state.excess, with: excess) }
     }
 
     private func frame(_ kind: LinkFrame.Kind, length: Int = 0) -> LinkFrame {
@@ -71,7 +80,7 @@ public final class LinkChannel: Channel {
     public override var isWritable: Bool {
         guard !state.isDead else { return false }
         if state.inFlight < Self.smallBytes { return true }
-        if state.inFlight < Self.windowBytes {
+        if state.inFlight < (link.excessBytes < LinkWindows.excessBytesMax ? state.window : LinkWindows.firstBytes) {
             if link.hasRoom { return true }
             if !exchange(&state.awaitsLink, with: true) { link.wakeWhenDrained(self) }
         }
@@ -87,6 +96,7 @@ public final class LinkChannel: Channel {
             introduction.removeAll()
         }
         state.inFlight += bytes.count
+        countExcess()
         link.send(frame(.data, length: bytes.count), bytes)
     }
 
@@ -115,11 +125,14 @@ public final class LinkChannel: Channel {
     private func die() {
         state.isDead = true
         delegate = nil
+        countExcess()
         link.remove(self)
     }
 
     private func report() {
+        defer { countExcess() }
         guard state.unreported >= Self.reportBytes, !state.isPaused, !state.isDead else { return }
+        link.reportCount &+= 1
         link.send(frame(.window, length: exchange(&state.unreported, with: 0)))
     }
 
@@ -128,12 +141,19 @@ public final class LinkChannel: Channel {
     func receive(_ bytes: inout MutableSpan<UInt8>) {
         guard !state.peerHasFinished else { return }
         state.unreported += bytes.count
+        guard state.unreported <= link.windows.unreadBytesMax else {
+            link.send(frame(.reset))
+            return fail(.protocolViolation)
+        }
         delegate?.channel(self, received: &bytes)
         report()
     }
 
     func peerTook(_ count: Int) {
         state.inFlight = max(0, state.inFlight - count)
+        state.window = min(state.window + count, link.windows.grownBytes)
+        link.reportCount &+= 1
+        countExcess()
         wake()
     }
 

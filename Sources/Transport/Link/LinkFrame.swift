@@ -12,6 +12,8 @@ struct LinkFrame: Equatable {
         case finish, close, reset
         /// The sender begins no more exchanges on this link.
         case last
+        /// Between nodes: the payload shows that the sender holds a key of the cluster.
+        case proof
     }
 
     static let bytes = 12
@@ -46,6 +48,6 @@ extension LinkFrame {
             serial |= UInt32(bytes[4 + place]) << UInt32(8 * place)
             length |= UInt32(bytes[8 + place]) << UInt32(8 * place)
         }
-        if kind == .begin, !isFromOpener || length == 0 || length > Self.introductionBytesMax { return nil }
+        if kind == .begin || kind == .proof, !isFromOpener || length == 0 || length > Self.introductionBytesMax { return nil }
     }
 }

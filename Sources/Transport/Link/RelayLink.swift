@@ -1,4 +1,4 @@
-// One socket between two workers that carries all their relayed requests, in both directions. See docs/dev/protocol-link.md.
+// One connection between two workers, of one node or of two, that carries many requests at once. See docs/dev/protocol-link.md.
 //
 // The frames of one turn leave in one system call. The link always reads, so a slow client delays nobody else.
 
@@ -11,10 +11,19 @@ public protocol RelayLinkDelegate: AnyObject {
     func link(_ link: RelayLink, accepted channel: LinkChannel, introduction: Span<UInt8>)
     /// An exchange begins where an earlier one ran. Return false if that channel's user can't serve it; `accepted` then follows.
     func link(_ link: RelayLink, reuses channel: LinkChannel, introduction: Span<UInt8>) -> Bool
+    /// Whether the payload of a `proof` frame is good. If not, the link ends as malformed.
+    func link(_ link: RelayLink, acceptsProof proof: Span<UInt8>) -> Bool
+    /// A channel has ended, and no other is open.
+    func linkBecameEmpty(_ link: RelayLink)
     /// The other worker begins no more exchanges.
     func linkFellQuiet(_ link: RelayLink)
     /// The link is over. Its channels fail next.
     func linkEnded(_ link: RelayLink, isMalformed: Bool)
+}
+
+extension RelayLinkDelegate {
+    public func link(_ link: RelayLink, acceptsProof proof: Span<UInt8>) -> Bool { false }
+    public func linkBecameEmpty(_ link: RelayLink) {}
 }
 
 /// A link and its channels.
@@ -27,7 +36,8 @@ public final class RelayLink: ChannelDelegate {
         case payload(LinkFrame)
     }
 
-    private let stream: Stream
+    private let carrier: Channel
+    /// Nil once the link is over.
     private var delegate: (any RelayLinkDelegate)?
     /// By slot: the channels that this side has opened, and those that the peer has.
     private var opened: [LinkChannel?] = []
@@ -47,27 +57,51 @@ public final class RelayLink: ChannelDelegate {
     private var hasSaidLast = false
     /// Whether the peer begins no more exchanges.
     public private(set) var isQuiet = false
+    /// Whether any frame but a proof ends the link.
+    private var awaitsProof = false
+    public private(set) var channelCount = 0
+    /// Counts the reports of progress in both directions. Only large transfers cause them.
+    public internal(set) var reportCount: UInt64 = 0
+    let windows: LinkWindows
+    /// What all channels together have in flight beyond their first windows.
+    var excessBytes = 0
 
-    /// Takes over the stream and starts to read it.
-    public init(_ stream: Stream, delegate: any RelayLinkDelegate) {
-        self.stream = stream
-        self.delegate = delegate
-        super.init()
-        stream.delegate = self
-        stream.resumeReading()
+    /// Takes over a socket to a sibling and starts to read it.
+    public convenience init(_ stream: Stream, delegate: any RelayLinkDelegate) { self.init(stream, windows: .siblings, delegate: delegate) }
+
+    /// The same for a connection to another node, whose first frame must be a proof.
+    public convenience init(toNode carrier: Channel, delegate: any RelayLinkDelegate) {
+        self.init(carrier, windows: LinkWindows(roundTrip: carrier.sendState?.roundTrip ?? .zero), delegate: delegate)
+        awaitsProof = true
+        (carrier as? TLSChannel)?.collectsWrites = true
     }
 
+    private init(_ carrier: Channel, windows: LinkWindows, delegate: any RelayLinkDelegate) {
+        self.carrier = carrier
+        self.windows = windows
+        self.delegate = delegate
+        super.init()
+        carrier.delegate = self
+        carrier.resumeReading()
+    }
+
+    /// Whether a new exchange would queue behind others, or could not grow its window.
+    public var isCongested: Bool { !carrier.isWritable || excessBytes > LinkWindows.excessBytesMax / 2 }
+
+    /// Whether `open` would find no slot.
+    public var isFull: Bool { freeSlots.isEmpty && opened.count == LinkFrame.slotsMax }
+
     /// Whether the kernel has taken every frame.
-    public var isFlushed: Bool { stream.pendingBytes == 0 }
+    public var isFlushed: Bool { carrier.pendingBytes == 0 }
 
     /// Whether the peer is so far behind that new exchanges should go another way. Queued frames stay when their client leaves.
-    public var isBacklogged: Bool { stream.pendingBytes > Self.backlogBytesMax }
+    public var isBacklogged: Bool { carrier.pendingBytes > Self.backlogBytesMax }
 
     private static let backlogBytesMax = 8_388_608
 
     /// A new channel, on which `begin` comes first. Nil if the link is full or ending.
     public func open() -> LinkChannel? {
-        guard stream.isAlive, !hasSaidLast else { return nil }
+        guard delegate != nil, !hasSaidLast else { return nil }
         if freeSlots.isEmpty, opened.count < LinkFrame.slotsMax {
             freeSlots.append(UInt16(opened.count))
             opened.append(nil)
@@ -75,6 +109,7 @@ public final class RelayLink: ChannelDelegate {
         guard let slot = freeSlots.popLast() else { return nil }
         let channel = LinkChannel(self, slot: slot, isOpener: true)
         opened[Int(slot)] = channel
+        channelCount += 1
         return channel
     }
 
@@ -83,9 +118,21 @@ public final class RelayLink: ChannelDelegate {
         if !exchange(&hasSaidLast, with: true) { send(LinkFrame(kind: .last)) }
     }
 
+    /// Sends 1 to 256 bytes for the peer's delegate to judge.
+    public func prove(_ proof: [UInt8]) { send(LinkFrame(kind: .proof, length: UInt32(proof.count)), proof.span) }
+
+    /// Ends the link after its queued frames. Open channels fail.
+    public func close() {
+        carrier.close()
+        release(isMalformed: false)
+    }
+
+    /// Ends the link at once.
+    public func abort() { end(isMalformed: false) }
+
     // MARK: For channels
 
-    var hasRoom: Bool { stream.isWritable }
+    var hasRoom: Bool { carrier.isWritable }
 
     func wakeWhenDrained(_ channel: LinkChannel) { waiting.append(channel) }
 
@@ -96,21 +143,26 @@ public final class RelayLink: ChannelDelegate {
 
     func send(_ frame: LinkFrame, _ payload: Span<UInt8> = Span()) {
         let header = frame.encoded
-        stream.write(header.span)
-        if !payload.isEmpty { stream.write(payload) }
+        carrier.write(header.span)
+        if !payload.isEmpty { carrier.write(payload) }
     }
 
     func remove(_ channel: LinkChannel) {
-        guard channel.isOpener else { return accepted[Int(channel.slot)] = nil }
-        opened[Int(channel.slot)] = nil
-        freeSlots.append(channel.slot)
+        if channel.isOpener {
+            opened[Int(channel.slot)] = nil
+            freeSlots.append(channel.slot)
+        } else {
+            accepted[Int(channel.slot)] = nil
+        }
+        channelCount -= 1
+        if channelCount == 0 { delegate?.linkBecameEmpty(self) }
     }
 
     // MARK: From the socket
 
     public override func channel(_ channel: Channel, received bytes: inout MutableSpan<UInt8>) {
         var offset = 0
-        while offset < bytes.count, stream.isAlive {
+        while offset < bytes.count, delegate != nil {
             switch expecting {
             case .header:
                 offset += readHeader(bytes.span.extracting(offset...))
@@ -118,7 +170,7 @@ public final class RelayLink: ChannelDelegate {
                 let count = min(bytes.count - offset, Int(frame.length) - introduction.count)
                 introduction.append(bytes.span.extracting(offset..<offset + count))
                 offset += count
-                if introduction.count == frame.length { (expecting, isBeginning) = (.header, true) }
+                if introduction.count == frame.length { introduced(frame) }
             case .payload(var frame):
                 let count = min(bytes.count - offset, Int(frame.length))
                 frame.length -= UInt32(count)
@@ -149,8 +201,9 @@ public final class RelayLink: ChannelDelegate {
 
     private func handle(_ frame: LinkFrame?) {
         guard let frame, !isBeginning || frame.kind == .data && frame.isFromOpener else { return end(isMalformed: true) }
+        guard !awaitsProof || frame.kind == .proof else { return end(isMalformed: true) }
         switch frame.kind {
-        case .begin:
+        case .begin, .proof:
             introduction.removeAll()
             expecting = .introduction(frame)
         case .data: if frame.length > 0 { expecting = .payload(frame) }
@@ -162,6 +215,14 @@ public final class RelayLink: ChannelDelegate {
             isQuiet = true
             delegate?.linkFellQuiet(self)
         }
+    }
+
+    private func introduced(_ frame: LinkFrame) {
+        expecting = .header
+        guard frame.kind == .proof else { return isBeginning = true }
+        let proof = [UInt8](copying: introduction.span)
+        guard delegate?.link(self, acceptsProof: proof.span) == true else { return end(isMalformed: true) }
+        awaitsProof = false
     }
 
     /// Nil for a frame of an exchange that is over.
@@ -184,10 +245,12 @@ public final class RelayLink: ChannelDelegate {
                 return used.restart(serial: frame.serial)
             }
             used.fail(.reset)
+            guard self.delegate != nil else { return }
         }
         let channel = LinkChannel(self, slot: frame.slot, isOpener: false)
         channel.restart(serial: frame.serial)
         accepted[slot] = channel
+        channelCount += 1
         delegate.link(self, accepted: channel, introduction: text.span)
         if channel.delegate == nil { channel.abort() }
     }
@@ -201,7 +264,11 @@ public final class RelayLink: ChannelDelegate {
     public override func channelFailed(_ channel: Channel, error: ChannelError) { end(isMalformed: false) }
 
     private func end(isMalformed: Bool) {
-        stream.closeNow()
+        if let socket = carrier as? Stream { socket.closeNow() } else { carrier.abort() }
+        release(isMalformed: isMalformed)
+    }
+
+    private func release(isMalformed: Bool) {
         waiting = []
         // The delegate hears first, so that requests which are sent again don't take this link.
         delegate.take()?.linkEnded(self, isMalformed: isMalformed)

@@ -23,6 +23,8 @@ public struct ClientHello: Equatable, Sendable {
     public let serverName: String?
     /// Whether the client offers only the protocol acme-tls/1, as a CA does that validates a name (RFC 8737).
     public private(set) var isChallenge = false
+    /// Whether the client asks for a link between nodes.
+    public private(set) var isLink = false
 
     public init(serverName: String?) { self.serverName = serverName }
 
@@ -31,6 +33,7 @@ public struct ClientHello: Equatable, Sendable {
     public static let decodeError: [UInt8] = [21, 3, 3, 0, 2, 2, 50]
 
     private static let challengeProtocols: [UInt8] = [0, 11, 10] + "acme-tls/1".utf8
+    private static let linkProtocols = Array("\u{0}\u{15}\u{b}piko-link/1\u{8}http/1.1".utf8)
 
     /// `body`: the handshake message without its four header bytes.
     fileprivate init(body: Span<UInt8>) throws(ClientHelloError) {
@@ -46,6 +49,9 @@ public struct ClientHello: Equatable, Sendable {
             let range = try extensions.vector(2, body)
             if type == 16, range.count == Self.challengeProtocols.count {
                 isChallenge = [UInt8](copying: body.extracting(range)) == Self.challengeProtocols
+            }
+            if type == 16, range.count == Self.linkProtocols.count {
+                isLink = [UInt8](copying: body.extracting(range)) == Self.linkProtocols
             }
             var content = Vectors(range)
             guard type == 0 else { continue }

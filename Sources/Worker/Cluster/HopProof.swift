@@ -9,13 +9,13 @@ import PikoWire
 
 /// Makes and checks what goes with a request from node to node.
 struct HopProof {
-    private let keys: [MessageAuthentication]
+    private let keys: [FrequentAuthentication]
     let nodeID: String
     private let node: [UInt8]
 
     /// The first key signs, all verify.
     init(keys: [[UInt8]], nodeID: String) {
-        self.keys = keys.map { MessageAuthentication(key: $0) }
+        self.keys = keys.map { FrequentAuthentication(key: $0) }
         self.nodeID = nodeID
         node = NodeProof.fieldText(ofNode: nodeID)
     }

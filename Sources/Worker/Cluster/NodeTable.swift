@@ -1,7 +1,9 @@
 // The other nodes of the cluster, as the supervisor tells of them, and this worker's connections to their proxy ports: kept alive,
 // used for one request after another, bounded. The supervisor makes them: a worker can connect nowhere.
 //
-// A request takes an idle connection, or waits for the next one, dialled or come back. A dial that fails sends all that wait for
+// With TLS and a cluster key, a connection becomes a link, which many requests share (`NodeLink`).
+//
+// Otherwise a request takes an idle connection, or waits for the next one. A dial that fails sends all that wait for
 // that node elsewhere, and the node is avoided for a moment, so that not every request has to find out that it is gone before
 // gossip does. A node that gossip calls unreachable gets no requests.
 //
@@ -32,6 +34,9 @@ final class PeerNode {
     fileprivate(set) var address: SocketAddress?
     fileprivate let pool: UpstreamPool
     fileprivate var connections: [ObjectIdentifier: NodeUpstream] = [:]
+    let links = LinkPlaces<OutgoingLink>()
+    /// Whether its last connection did not become a link, because it runs an older version.
+    fileprivate var refusesLinks = false
     fileprivate var waiting = WaitingRequests()
     fileprivate var dialing = 0
     /// Since when connections are being made without one that was; nil: none is.
@@ -41,7 +46,7 @@ final class PeerNode {
     fileprivate var isGone = false
     /// When gossip last began to call it unreachable.
     fileprivate var lostAt: Instant?
-    fileprivate var proxyFault = NodeFault()
+    var proxyFault = NodeFault()
     fileprivate var adminFault = NodeFault()
 
     fileprivate init(_ id: String, _ status: NodeStatus, _ address: SocketAddress?, pool: UpstreamPool) {
@@ -86,6 +91,7 @@ final class NodeTable {
     private let telemetry: WorkerTelemetry
     private let tls: WorkerTLS
     private let supervisor: SupervisorLink
+    let links: NodeLinks
     private var idleTimeout = Duration.zero
     private var nodes: [String: PeerNode] = [:]
     /// Their addresses, with port 0.
@@ -125,6 +131,7 @@ final class NodeTable {
         self.telemetry = telemetry
         self.tls = tls
         self.supervisor = supervisor
+        links = NodeLinks(loop, tls: tls, telemetry: telemetry)
         watch = CallbackTimer(loop) { [unowned self] in dropLateDials() }
         configure(config)
     }
@@ -199,6 +206,7 @@ final class NodeTable {
             node.lostAt = loop.now
             leave(node)
             for connection in Array(node.connections.values) { connection.giveUp() }
+            links.giveUp(to: node)
             sendElsewhere(node)
             lost(node, false)
         }
@@ -208,6 +216,7 @@ final class NodeTable {
     private func leave(_ node: PeerNode) {
         for connection in node.connections.values { connection.retires = true }
         node.pool.close { _ in true }
+        for link in node.links.all { link.leave() }
     }
 
     // MARK: Choice
@@ -249,15 +258,22 @@ final class NodeTable {
 
     /// Gets the request a connection to the node: its `nodeConnected` follows, at once or later, or `nodeFailed`.
     /// `isRepeatable`: the request may be sent again, so that an old connection may be tried; `isFresh`: one was, in vain.
-    func connect(_ request: Router, to node: PeerNode, isRepeatable: Bool, isFresh: Bool) {
+    func connect(_ request: Router, to node: PeerNode, for endpoint: Endpoint, isRepeatable: Bool, isFresh: Bool) {
         guard node.status != .unreachable else { return request.nodeFailed(node) }
+        let choice = node.links.choose(for: endpoint.tenant.isEmpty ? endpoint.bytes : endpoint.tenant)
+        // The other links may lead to the worker that has just broken one.
+        if !(isFresh && node.links.hasRoom), let upstream = choice.link?.take() {
+            if choice.wantsAnother, node.dialing == 0, loop.now >= node.doubtedUntil { dialOnce(node) }
+            return request.nodeConnected(upstream, node)
+        }
         if !isFresh, let next = node.pool.next, isRepeatable || loop.now - next.idleSince < HTTPUpstream.doubtAfter,
             let idle = node.pool.take()
         {
             request.nodeConnected(idle, node)
             return
         }
-        guard node.connections.count + node.waiting.count < Self.connectionsMax else {
+        let hasRoom = node.connections.count + node.waiting.count < Self.connectionsMax
+        guard expectsLink(to: node) ? choice.wantsAnother || choice.link != nil : hasRoom else {
             telemetry.nodeConnectionRefused()
             request.nodeFailed(node)
             return
@@ -273,12 +289,16 @@ final class NodeTable {
     /// Makes a connection that the caller owns. Calls `done` once, at once or later; with nil if there is none.
     func open(to id: String, done: @escaping (Channel?) -> Void) {
         guard let node = nodes[id], node.status != .unreachable else { return done(nil) }
+        if let channel = node.links.all.first?.open() { return done(channel) }
         takers[nextDial] = done
         dialOnce(node)
     }
 
+    private func expectsLink(to node: PeerNode) -> Bool { tls.usesLinks && !node.refusesLinks }
+
     private func dial(_ node: PeerNode) {
-        while node.dialing < min(node.waiting.count, dials.count < Self.allDialsMax ? Self.dialsMax : 1) { dialOnce(node) }
+        let most = expectsLink(to: node) ? 1 : Self.dialsMax
+        while node.dialing < min(node.waiting.count, dials.count < Self.allDialsMax ? most : 1) { dialOnce(node) }
     }
 
     private func dialOnce(_ node: PeerNode) {
@@ -292,7 +312,7 @@ final class NodeTable {
 
     /// The supervisor made a connection.
     func dialed(_ request: UInt64, _ descriptor: consuming OwnedDescriptor) {
-        guard dials[request] != nil else { return }
+        guard let node = dials[request]?.node else { return }
         guard telemetry.descriptors.admits(descriptor.raw) else { return dialFailed(request, code: DialCode.notNow) }
         let channel: Channel
         do {
@@ -304,6 +324,8 @@ final class NodeTable {
         channel.limitUnsent()
         channel.setKeepAlive(idle: .seconds(10), interval: .seconds(5), count: 3, userTimeout: .zero)
         guard let secure = channel as? TLSChannel else { return connected(request, channel) }
+        // Without the key, connections to an older node resume their sessions.
+        tls.offerLink(on: secure, withKey: !node.refusesLinks)
         handshakes[request] = secure
         NodeHandshake.watch(secure) { [unowned self] failure in
             guard let channel = handshakes.removeValue(forKey: request) else { return }
@@ -317,7 +339,10 @@ final class NodeTable {
         node.dialingSince = node.dialing == 0 ? nil : loop.now
         // More requests may wait than could be dialled for at once.
         defer { dial(node) }
-        if let taker = takers.removeValue(forKey: request) { return taker(channel) }
+        let taker = takers.removeValue(forKey: request)
+        if let secure = channel as? TLSChannel, secure.facts?.agreedOnLink == true { return linked(node, over: secure, taker) }
+        node.refusesLinks = tls.usesLinks
+        if let taker { return taker(channel) }
         guard !node.isGone else { return channel.abort() }
         telemetry.nodeConnectionOpened()
         node.doubtedUntil = Instant(nanoseconds: 0)
@@ -327,6 +352,18 @@ final class NodeTable {
         } else {
             _ = node.pool.add(connection)
         }
+    }
+
+    private func linked(_ node: PeerNode, over carrier: TLSChannel, _ taker: ((Channel?) -> Void)?) {
+        node.refusesLinks = false
+        node.doubtedUntil = Instant(nanoseconds: 0)
+        let link = OutgoingLink(carrier, to: node, in: links)
+        let isKept = !node.isGone && node.links.add(link)
+        taker?(link.open())
+        for request in node.waiting.takeAll(for: .connection) {
+            if let upstream = link.take() { request.nodeConnected(upstream, node) } else { request.nodeFailed(node) }
+        }
+        if !isKept { link.leave() }
     }
 
     /// The supervisor could not connect. `code`: an errno or a `DialCode`.
@@ -344,6 +381,8 @@ final class NodeTable {
         node.dialing -= 1
         if node.dialing == 0 { node.dialingSince = nil }
         telemetry.nodeDialFailed()
+        // It may know the key by now.
+        if isTLS { node.refusesLinks = false }
         if let reason {
             noteFault(node, reason, isTLS: isTLS)
             node.doubtedUntil = loop.now + min(max(Self.doubtTime, (loop.now - since) * Self.doubtFactor), Self.doubtMax)
@@ -383,7 +422,7 @@ final class NodeTable {
         if node.status == .active { node.proxyFault.failed(node.id, .proxy, reason, isTLS: isTLS, at: loop.now, log: telemetry.log) }
     }
 
-    private static func certificateFailure(_ channel: Channel) -> String? {
+    static func certificateFailure(_ channel: Channel) -> String? {
         guard let reason = (channel as? TLSChannel)?.failure else { return nil }
         return reason.contains("certificate") || reason.contains("alert") ? reason : nil
     }

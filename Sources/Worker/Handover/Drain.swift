@@ -57,6 +57,7 @@ final class Drain {
         lastCall.schedule(after: Self.quiet)
         for connection in connections.all where connection.listener.carriesTraffic { connection.finishSoon(quiet: Self.quiet) }
         for client in connections.http2.values { client.goAway() }
+        nodes.links.leaveIncoming()
         // In a cluster agents have another node to go to, and other nodes may just be sending something.
         earliest = loop.now + (nodes.isEmpty ? Self.timeMin : Self.quiet)
         agentsLeaveBy = nodes.isEmpty ? loop.now : loop.now + Self.leaveTime
@@ -72,6 +73,7 @@ final class Drain {
         guard end != nil, connections.relayCount == 0, connections.http2.isEmpty,
             !connections.all.contains(where: { $0 is any EndpointClient })
         else { return }
+        nodes.links.leaveAll()
         let isEntering = lastCall.isScheduled && !entrances.isIdle
         guard !isEntering, retirement.isSent, loop.now >= earliest, tunnels.open.isEmpty || loop.now >= agentsLeaveBy else {
             again?.schedule(after: Self.step)

@@ -22,6 +22,7 @@ final class Retirement {
     private let tunnels: TunnelTable
     private let data: DataTable
     private let connections: ConnectionTable
+    private let links: NodeLinks
     private let admission: Admission
     private let supervisor: SupervisorLink
     let migration: AgentMigration
@@ -47,8 +48,8 @@ final class Retirement {
 
     init(
         _ loop: Loop, worker: UInt32, telemetry: WorkerTelemetry, tls: WorkerTLS, siblings: SiblingTable, succession: Succession,
-        entrances: Entrances, tunnels: TunnelTable, data: DataTable, connections: ConnectionTable, admission: Admission,
-        supervisor: SupervisorLink
+        entrances: Entrances, tunnels: TunnelTable, data: DataTable, connections: ConnectionTable, links: NodeLinks,
+        admission: Admission, supervisor: SupervisorLink
     ) {
         self.loop = loop
         self.worker = worker
@@ -60,6 +61,7 @@ final class Retirement {
         self.tunnels = tunnels
         self.data = data
         self.connections = connections
+        self.links = links
         self.admission = admission
         self.supervisor = supervisor
         migration = AgentMigration(loop, tunnels: tunnels, admission: admission, succession: succession)
@@ -91,6 +93,7 @@ final class Retirement {
         let keepsRelays = tunnels.keepsSessions
         for connection in connections.all where !(connection.isRelayed && keepsRelays) { connection.moveSoon() }
         for client in connections.http2.values { client.goAway() }
+        links.leaveIncoming()
         data.giveAll()
         moveSessions()
         check()
@@ -211,13 +214,14 @@ final class Retirement {
     }
 
     /// Whether connections that were closed have sent what was queued.
-    var isSent: Bool { loop.counters.handlesLingering == 0 && tls.engine.counters.closing == 0 && siblings.isFlushed }
+    var isSent: Bool { loop.counters.handlesLingering == 0 && tls.engine.counters.closing == 0 && siblings.isFlushed && links.isEmpty }
 
     /// Says that nothing is left, when that is so: once until it is parted, and once after that, whatever still comes. What
     /// is said twice before would be taken for the second.
     func check() {
         guard succession.isRetiring, !hasSaidDrained, isEmpty else { return }
         if isParting, !siblings.isQuiet { return }
+        links.leaveAll()
         // What was given away, and what was queued for those who left, has left this process before it ends.
         guard siblings.isFlushed, isSent else {
             flushed?.schedule(after: Self.flushAfter)

@@ -4,6 +4,7 @@ import PikoAuthentication
 import PikoBase
 import PikoConfig
 import PikoControl
+import PikoCrypto
 import PikoMemory
 import PikoReactor
 import PikoServerSettings
@@ -67,11 +68,14 @@ final class ProxyPort: Port {
 
     func connection(_ arrival: Arrival, over channel: Channel, input: consuming ByteBuffer) -> any TrackedConnection {
         let connection = ProxyConnection(self, arrival, channel: channel, input: input)
-        guard !config.http2.isDisabled, let secure = channel as? TLSChannel else { return connection }
-        secure.offerHTTP2()
-        // Once ALPN has chosen HTTP/2, anything but its preface is a connection error (RFC 9113 section 3.4).
+        guard let secure = channel as? TLSChannel else { return connection }
+        if !config.http2.isDisabled { secure.offerHTTP2() }
+        entrances.tls.offerLink(on: secure)
         secure.secured = { [unowned secure] in
-            if secure.agreedOnHTTP2, !connection.isDead { _ = connection.prefaceArrived() }
+            guard !connection.isDead else { return }
+            if secure.facts?.agreedOnLink == true { return IncomingLink.takeOver(secure, from: connection) }
+            // Once ALPN has chosen HTTP/2, anything but its preface is a connection error (RFC 9113 section 3.4).
+            if secure.agreedOnHTTP2 { _ = connection.prefaceArrived() }
         }
         return connection
     }

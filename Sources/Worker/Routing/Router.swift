@@ -253,7 +253,7 @@ final class Router {
         guard route.nodes.mayTryAnother, let node = port.nodes.choose(endpoint.remote, avoiding: route.nodes.tried)
         else { return advance(.nodesExhausted) }
         route.nodes.waiting = node
-        port.nodes.connect(self, to: node, isRepeatable: needs.isRepeatable, isFresh: route.nodes.wantsFresh)
+        port.nodes.connect(self, to: node, for: endpoint, isRepeatable: needs.isRepeatable, isFresh: route.nodes.wantsFresh)
         if route.nodes.waiting != nil { client.limitRouting() }
     }
 
@@ -264,6 +264,7 @@ final class Router {
         route.nodes.isReused = upstream.isReused
         route.way = .node(node.id)
         port.telemetry.remoteRequest(node)
+        OutgoingLink.beginExchange(on: upstream.channel)
         client.send(toNode: upstream)
     }
 

@@ -203,6 +203,9 @@ final class Reception {
     ) {
         guard takeRole(role, stream, arrival) else { return }
         guard tls.isAutomatic(role) else { return begin(stream, arrival, as: role, tls.beginning(role), hello?.serverName, input: input) }
+        if role == .proxy, let hello, hello.isLink, let beginning = tls.beginningOfLink(name: hello.serverName) {
+            return begin(stream, arrival, as: role, beginning, hello.serverName, input: input)
+        }
         chooseCertificate(stream, arrival, as: role, name: hello?.serverName, mayWait: waits.hasRoom, input: input)
     }
 

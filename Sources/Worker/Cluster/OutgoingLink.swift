@@ -1,0 +1,122 @@
+// The end of a link that sends this worker's requests to another node.
+
+import PikoBase
+import PikoControl
+import PikoMemory
+import PikoReactor
+import PikoTransport
+
+/// Lends channels to requests, and notices when the peer falls silent.
+final class OutgoingLink: NodeLink, PlacedLink {
+    private final class Upstream: HTTPUpstream {
+        private let link: OutgoingLink
+
+        init(_ channel: LinkChannel, of link: OutgoingLink) {
+            self.link = link
+            // The link was there before the request, so its failure says nothing about the node.
+            super.init(channel, pool: link.pool, isReused: true)
+            link.upstreams[ObjectIdentifier(self)] = self
+        }
+
+        override func ended() { link.upstreams[ObjectIdentifier(self)] = nil }
+    }
+
+    let node: PeerNode
+    private let pool: UpstreamPool
+    private var upstreams: [ObjectIdentifier: Upstream] = [:]
+    /// The link's `reportCount` when it was last looked at, and whether it had grown fast by then.
+    private var sample = (reports: UInt64(0), time: Instant(nanoseconds: 0), isBusy: false)
+    /// What the peer's kernel had acknowledged when `silence` was set.
+    private var acknowledged: UInt64 = 0
+    private lazy var silence = CallbackTimer(links.loop) { [unowned self] in checkSilence() }
+    private lazy var disuse = CallbackTimer(links.loop) { [unowned self] in checkUse() }
+
+    private static let silenceTime = Duration.seconds(3)
+    private static let disuseTime = Duration.seconds(3_600)
+    /// A link is busy if it has more than one report in this time, which is about 650 KB a second.
+    private static let sampleTime = Duration.milliseconds(100)
+
+    init(_ carrier: TLSChannel, to node: PeerNode, in links: NodeLinks) {
+        self.node = node
+        pool = UpstreamPool(links.loop, idleMax: 1_024, idleTimeout: NodeTable.idleTime)
+        super.init(carrier, in: links)
+        links.telemetry.nodeConnectionOpened()
+        sample.time = links.loop.now
+        disuse.schedule(after: Self.disuseTime)
+    }
+
+    /// Call it before each request to a node. The request's own head says who its client is.
+    static func beginExchange(on channel: Channel) { (channel as? LinkChannel)?.begin { $0.append(UInt8(0)) } }
+
+    /// A connection for one request; nil if the link is full.
+    func take() -> HTTPUpstream? {
+        noteUse()
+        return pool.take() ?? relay.open().map { Upstream($0, of: self) }
+    }
+
+    /// A channel for one exchange, which the caller owns.
+    func open() -> Channel? {
+        guard let channel = relay.open() else { return nil }
+        noteUse()
+        Self.beginExchange(on: channel)
+        return channel
+    }
+
+    func load() -> LinkLoad {
+        if relay.isFull, pool.count == 0 { return .full }
+        let elapsed = links.loop.now - sample.time
+        if elapsed >= Self.sampleTime {
+            let reports = Double(relay.reportCount &- sample.reports)
+            sample = (relay.reportCount, links.loop.now, reports > elapsed / Self.sampleTime)
+        }
+        return sample.isBusy || relay.isCongested ? .busy : .free
+    }
+
+    override func leave() {
+        node.links.remove(self)
+        pool.close()
+        super.leave()
+    }
+
+    /// Unanswered requests that may be repeated go another way. Running streams stay, because the path may come back.
+    func giveUp() {
+        leave()
+        for upstream in upstreams.values { upstream.giveUp() }
+        if relay.channelCount == 0 { relay.abort() }
+    }
+
+    private func noteUse() {
+        guard !silence.isScheduled else { return }
+        acknowledged = carrier.acknowledgedMark ?? 0
+        silence.schedule(after: Self.silenceTime)
+        disuse.schedule(after: Self.disuseTime)
+    }
+
+    private func checkSilence() {
+        if carrier.needsNewKeys { leave() }
+        guard carrier.awaitsPeer, let now = carrier.acknowledgedMark else { return }
+        if Int64(bitPattern: now &- acknowledged) > 0 { noteUse() } else { giveUp() }
+    }
+
+    private func checkUse() {
+        if relay.channelCount == 0 { leave() } else { disuse.schedule(after: Self.disuseTime) }
+    }
+
+    // MARK: From the link
+
+    override func link(_ link: RelayLink, acceptsProof proof: Span<UInt8>) -> Bool {
+        guard super.link(link, acceptsProof: proof) else { return false }
+        node.proxyFault.clear()
+        return true
+    }
+
+    override func linkEnded(_ link: RelayLink, isMalformed: Bool) {
+        super.linkEnded(link, isMalformed: isMalformed)
+        silence.cancel()
+        disuse.cancel()
+        links.telemetry.nodeConnectionClosed()
+        // In TLS 1.3, a node rejects our certificate only after our side of the handshake.
+        guard let reason = NodeTable.certificateFailure(carrier) else { return }
+        node.proxyFault.failed(node.id, .proxy, reason, isTLS: true, at: links.loop.now, log: links.telemetry.log)
+    }
+}

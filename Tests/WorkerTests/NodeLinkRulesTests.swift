@@ -1,0 +1,47 @@
+// Which link between nodes carries a request, and which proofs keep a link open.
+
+import Testing
+
+@testable import PikoWorker
+
+private final class Link: PlacedLink {
+    var state: LinkLoad
+
+    init(_ state: LinkLoad) { self.state = state }
+
+    func load() -> LinkLoad { state }
+}
+
+@Suite struct NodeLinkRulesTests {
+    private let places = LinkPlaces<Link>()
+
+    @Test func allOwnersShareTheFirstLinkWhileItIsFree() {
+        let first = Link(.free)
+        #expect(places.choose(for: [0]).wantsAnother && places.add(first))
+        for owner in 0..<UInt8(50) {
+            let choice = places.choose(for: [owner])
+            #expect(choice.link === first && !choice.wantsAnother)
+        }
+    }
+
+    @Test(arguments: [true, false]) func oneOwnerTakesOnlyHalfOfTheLinks(fillsThem: Bool) {
+        while places.choose(for: [0]).wantsAnother, places.add(Link(fillsThem ? .full : .busy)) {}
+        #expect(places.all.count == 4)
+        #expect((places.choose(for: [0]).link == nil) == fillsThem)
+        while places.add(Link(.free)) {}
+        // One owner in 35 has the same places.
+        let served = (1...UInt8(200)).count { places.choose(for: [$0]).link?.state == .free }
+        #expect(served > 150)
+    }
+
+    @Test func aProofHoldsForOneEndWhileItsKeyIsListed() throws {
+        let end = LinkKeys.End(binding: [1, 2, 3], isServer: false)
+        let keys = LinkKeys(clusterKeys: [[1], [2]])
+        let proof = try #require(keys.proof(of: end))
+        #expect(LinkKeys(clusterKeys: [[2], [1]]).accepts(proof, of: end))
+        #expect(!LinkKeys(clusterKeys: [[2]]).accepts(proof, of: end))
+        #expect(!keys.accepts(proof, of: end.other))
+        #expect(!keys.accepts(proof, of: LinkKeys.End(binding: [1, 2, 4], isServer: false)))
+        #expect(!keys.accepts(proof, of: LinkKeys.End(binding: nil, isServer: false)))
+    }
+}
