@@ -31,6 +31,10 @@ final class AgentDiagnosis {
     /// Whether the clocks were compared.
     private var hasClock = false
 
+    /// The upgrade request is padded by this much, so that it fills a packet.
+    private static let packetBytes = 1_500
+    private static let smallMTU = "the path may drop large packets: lower this machine's MTU, or set net.ipv4.tcp_mtu_probing=1"
+
     init(_ config: AgentConfig, environment: ProxyEnvironment, registers: Bool) throws(ProgramError) {
         self.config = config
         url = config.connect.url
@@ -234,10 +238,12 @@ final class AgentDiagnosis {
             return nil
         }
         return add(name) {
+            let deadline = SystemClock.now + probe.limit * 9 / 10
             let result = probe.secure(stream, target)
             let (lines, verdict, hint) = Self.chain(result.chain, now: Int64(SystemClock.unixNanoseconds / 1_000_000_000))
             guard let channel = result.channel else {
-                return (nil, .fail, ([result.failure] + lines).joined(separator: "\n"), "")
+                let hint = SystemClock.now < deadline ? "" : "check that this port speaks TLS; if it does, \(Self.smallMTU)"
+                return (nil, .fail, ([result.failure] + lines).joined(separator: "\n"), hint)
             }
             // What the handshake accepts is not for this to refuse: insecure_skip_verify takes everything.
             let text = ["\(result.version), \(result.cipher)"] + lines
@@ -287,7 +293,7 @@ final class AgentDiagnosis {
     }
 
     private func upgrade(
-        _ listener: ListenerConfig, _ channel: Channel, _ early: [UInt8]
+        _ listener: ListenerConfig, _ channel: Channel, _ early: [UInt8], isLarge: Bool = true
     ) -> (Upgraded?, Diagnosis.Verdict, String, String) {
         var request = UpgradeRequest(
             target: "\(url.pathPrefix)/piko/v1/upstream/\(listener.endpointID)", host: url.authority, webSocket: true)
@@ -295,12 +301,18 @@ final class AgentDiagnosis {
         if !config.connect.token.tenantID.isEmpty { request.fields.append("x-piko-tenant-id: \(config.connect.token.tenantID)") }
         if !token.isEmpty { request.fields.append("Authorization: Bearer \(token)") }
         request.hasDigest = config.connect.transport == .auto
+        if isLarge { request.fields.append("x-piko-padding: \(String(repeating: "x", count: Self.packetBytes))") }
         channel.setNoDelay()
         let (answer, date) = probe.upgrade(channel, early: early, request)
         if let date { compareClocks(date) }
         switch answer {
+        case .success(let upgraded) where !isLarge:
+            return (upgraded, .warn, "the server accepted a small request, but did not answer a large one", Self.smallMTU)
         case .success(let upgraded): return (upgraded, .ok, "the server accepted the tunnel", "")
         case .failure(let failure):
+            if case .timeout = failure, isLarge, let (again, early) = reachAgain() {
+                return upgrade(listener, again, early, isLarge: false)
+            }
             let text = Invite.explain(failure.text, token: token)
             return (nil, .fail, text, UpgradeHints.hint(.upstream, status: failure.status, message: text) ?? "")
         }
@@ -337,6 +349,14 @@ final class AgentDiagnosis {
 
     // MARK: A service
 
+    private func lookAtUDPService(_ name: String, _ found: [Destination]) {
+        for case .network(let address) in found where !probe.refusesDatagram(address) {
+            return report.add(name, .note, "\(address) did not refuse an empty datagram; UDP has no handshake that could show more")
+        }
+        let addresses = found.map(\.description).joined(separator: ", ")
+        report.add(name, .fail, "nothing receives UDP at \(addresses)", hint: "start the service, or check its port and protocol")
+    }
+
     private func lookAtService(_ listener: ListenerConfig, _ credentials: TLSContext?) {
         let name = "\(listener.endpointID): service"
         let address = listener.address
@@ -353,7 +373,7 @@ final class AgentDiagnosis {
                 return skip(rest, "its name can't be resolved")
             }
         }
-        if listener.protocol == .udp { return report.add(name, .note, "not checked, because UDP has no handshake") }
+        if listener.protocol == .udp { return lookAtUDPService(name, found) }
         guard let stream = connect(name, found) else { return skip(rest, "it can't be reached") }
         var channel: Channel = stream
         if let target = context.target(credentials, host: address.host) {

@@ -62,6 +62,16 @@ struct Probe {
         return (attempts, first?.take())
     }
 
+    /// Sends an empty datagram. Returns whether the address has refused it within half a second.
+    func refusesDatagram(_ address: SocketAddress) -> Bool {
+        guard let group = try? DatagramGroup(), let socket = try? group.connect(to: address, tag: 0) else { return true }
+        let batch = DatagramBatch()
+        batch.send(Span(), on: socket.raw)
+        guard batch.flush() == 0 else { return true }
+        wait(.milliseconds(500)) { false }
+        return batch.receive(from: socket.raw) == nil
+    }
+
     // MARK: Above TCP
 
     /// The tunnel through a proxy: what came with its answer.

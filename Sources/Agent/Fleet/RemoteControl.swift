@@ -128,10 +128,11 @@ final class RemoteControl {
 
     /// Connects to each listener's service once. `done` gets what is wrong with each, or nil.
     private func probe(_ listeners: [ListenerConfig], done: @escaping ([String?]) -> Void) {
-        if listeners.isEmpty { return done([]) }
         var problems = [String?](repeating: nil, count: listeners.count)
-        var left = listeners.count
-        for (index, listener) in listeners.enumerated() {
+        // UDP has no connection to try.
+        var left = listeners.count { $0.protocol != .udp }
+        if left == 0 { return done(problems) }
+        for (index, listener) in listeners.enumerated() where listener.protocol != .udp {
             _ = Dialer(loop: context.loop, resolver: context.resolver, to: listener.address).dial(timeout: .seconds(5)) { result in
                 switch result {
                 case .success(let stream): stream.close()
@@ -213,7 +214,7 @@ final class RemoteControl {
             if !identity.unsaved.isEmpty { lines.append("failed: state_dir: the device's identity is not saved; check the disk") }
             for (listener, unreached) in zip(all, problems) {
                 let problem = unreached ?? problem(of: listener.endpointID)
-                let good = "connected, and \(listener.address.settingText) accepts connections"
+                let good = listener.protocol == .udp ? "connected" : "connected, and \(listener.address.settingText) accepts connections"
                 lines.append("\(problem == nil ? "ok" : "failed"): \(listener.endpointID): \(problem ?? good)")
             }
             let failed = lines.filter { $0.hasPrefix("failed") }
