@@ -83,6 +83,7 @@ final class WorkerAnswers {
     private var problems: [Problem] {
         let waits = connections.all.compactMap { ($0 as? ProxyConnection).flatMap(StallWatch.Wait.init) }
         return nodes.problems(reporter: setup.nodeID) + telemetry.stalls.problems(waits, at: loop.now, unixSeconds: SystemClock.unixSeconds)
+            + PortMismatch.problems(connections)
     }
 
     private func members(of tunnel: Tunnel) -> [JSONMember] {
