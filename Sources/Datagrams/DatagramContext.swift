@@ -10,6 +10,8 @@ package final class DatagramContext {
     package let counters: Counters
     package let flowsMax: Int
     let batch = DatagramBatch()
+    /// No flow takes one of these as its source port, or a stopped service could not start again.
+    var servicePorts: Set<UInt16> = []
     var flowCount = 0 { didSet { counters.set(openFlows: flowCount) } }
 
     /// Each table may have this many flows, however full the others are.

@@ -27,12 +27,15 @@ package final class DatagramPort {
     #endif
     private var table = FlowTable()
     private var keys: FlowKeys?
+    private var drops = SocketDrops()
     private var lanes: [PortLane] = []
     private lazy var ticker = CallbackTimer(context.loop) { [unowned self] in tick() }
 
     package init(_ context: DatagramContext, socket: consuming OwnedDescriptor) throws(SystemError) {
         self.context = context
         isIPv6 = DatagramBatch.isIPv6(socket.raw)
+        // The socket's previous worker has counted these.
+        _ = drops.take(from: socket.raw)
         self.socket = socket
         source = try ReadinessSource(context.loop, readable: self.socket.raw) { [self] in receive() }
     }
@@ -62,6 +65,7 @@ package final class DatagramPort {
         let (batch, now, lanes) = (context.batch, context.now, lanes)
         let count = batch.receive(from: socket.raw) ?? 0
         context.count(.received, count)
+        if !ticker.isScheduled { ticker.schedule(after: .seconds(1)) }
         guard let keys else { return context.count(.noAgent, count) }
         for index in 0..<count {
             let path = batch.path(index)
@@ -128,7 +132,10 @@ package final class DatagramPort {
         for lane in lanes { lane.flush() }
     }
 
+    private func countDrops() { context.count(.socketFull, drops.take(from: socket.raw)) }
+
     private func tick() {
+        countDrops()
         let now = context.now
         endFlows { now >= $0.lastUsed + FlowTable.idleTime }
         for lane in lanes {
@@ -146,6 +153,7 @@ package final class DatagramPort {
     package func handOver() -> [UInt8] {
         source.take()?.close()
         ticker.cancel()
+        countDrops()
         context.flowCount -= table.count
         let saved = SavedFlows(agents: lanes.map(\.agent), flows: table.slots { _ in true }.map { table.flows[$0] })
         for lane in exchange(&lanes, with: []) { lane.finish() }

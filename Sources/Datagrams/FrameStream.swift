@@ -19,6 +19,7 @@ package final class FrameStream: ChannelDelegate {
     /// The frame that the peer has to begin with, until it has come.
     private var expected: (kind: Frame.Kind, then: (FrameStream, UInt64) -> Void)?
     private var hasSentEnd = false
+    private var heardAt: UInt64 = 0
     private var ended: ((FrameStream) -> Void)?
     private lazy var deadline = CallbackTimer(context.loop) { [unowned self] in abort() }
     private lazy var acknowledger = CallbackTimer(context.loop) { [unowned self] in acknowledge() }
@@ -26,7 +27,10 @@ package final class FrameStream: ChannelDelegate {
     /// Gets the datagrams, even after another stream has replaced this one.
     var lane: Lane?
 
-    private static let openTime = Duration.seconds(10)
+    static let openTime = Duration.seconds(10)
+    /// How late an acknowledgement may be: if nothing else arrives either, and at all.
+    private static let silenceMax = 3 * second
+    private static let delayMax = 15 * second
     private static let endTime = Duration.seconds(3)
     private static let acknowledgeTime = Duration.milliseconds(20)
     private static let acknowledgeBytes: UInt64 = 16_384
@@ -39,12 +43,20 @@ package final class FrameStream: ChannelDelegate {
     var isOpen: Bool { ended != nil }
     var wasGreeted: Bool { expected == nil }
 
+    /// Whether its path seems to be dead.
+    var isStalled: Bool {
+        let delay = window.delay(at: context.now)
+        return delay > Self.delayMax || min(delay, context.now - heardAt) > Self.silenceMax
+    }
+
     /// How many bytes of frames it takes now.
     var room: Int { channel.isWritable ? window.room(at: context.now) : 0 }
 
-    func start(early: Span<UInt8>, expecting kind: Frame.Kind, then: @escaping (FrameStream, UInt64) -> Void) {
+    func start(
+        early: Span<UInt8>, expecting kind: Frame.Kind, within time: Duration = openTime, then: @escaping (FrameStream, UInt64) -> Void
+    ) {
         expected = (kind, then)
-        deadline.schedule(after: Self.openTime)
+        deadline.schedule(after: time)
         channel.delegate = self
         channel.resumeReading()
         read(early)
@@ -103,6 +115,7 @@ package final class FrameStream: ChannelDelegate {
     // MARK: Receiving
 
     private func read(_ bytes: Span<UInt8>) {
+        heardAt = context.now
         let isValid = reader.read(bytes) { frame, payload in if isOpen { take(frame, payload) } }
         context.flush()
         guard isOpen else { return }

@@ -20,7 +20,6 @@ class Lane {
     private static let gapMax = 230 * millisecond
     /// A flow's first datagram may have to wait for several long round trips.
     private static let openingMax = 2 * second
-    private static let silenceMax = 15 * second
 
     init(_ context: DatagramContext, secret: UInt64) { (self.context, self.secret) = (context, secret) }
 
@@ -28,6 +27,7 @@ class Lane {
     func close(flow: UInt64) {}
     /// The peer asks for another stream in place of this one.
     func replace(_ old: FrameStream) {}
+    func streamStalled() {}
 
     final var isQueueEmpty: Bool { queue.isEmpty }
 
@@ -89,6 +89,8 @@ class Lane {
     final func tidy() {
         discard(olderThan: Self.openingMax)
         if context.now - queuedAt > second { queue.releaseIfEmpty() }
-        if let stream, stream.window.delay(at: context.now) > Self.silenceMax { stream.abort() }
+        guard let stream, stream.isStalled else { return }
+        streamStalled()
+        stream.abort()
     }
 }

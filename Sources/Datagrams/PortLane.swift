@@ -20,10 +20,14 @@ final class PortLane: Lane {
     private var isFinishing = false
     private var search: (until: UInt64, held: [FrameStream])?
     private var failures = 0
+    /// After a stall, the next streams may take the same dead path. This many get only `hastyTime` for their greeting.
+    private var hastyTries = 0
     private var attachedAt: UInt64 = 0
     private lazy var retry = CallbackTimer(context.loop) { [unowned self] in open() }
 
     private static let searchMax = 12
+    private static let hastyTime = Duration.seconds(1)
+    private static let hastyTriesMax = 8
 
     init(_ port: DatagramPort, secret: UInt64) {
         self.port = port
@@ -37,6 +41,8 @@ final class PortLane: Lane {
         isLeaving = true
         openLater()
     }
+
+    override func streamStalled() { hastyTries = Self.hastyTriesMax }
 
     /// Opens a stream if one is needed.
     func open() {
@@ -52,7 +58,9 @@ final class PortLane: Lane {
             }
             let new = FrameStream(context, channel, started: started) { [self] in ended($0) }
             streams.append(new)
-            new.start(early: early.span, expecting: .greeting) { [self] in greeted($0, by: $1) }
+            let time = hastyTries > 0 ? Self.hastyTime : FrameStream.openTime
+            hastyTries = max(0, hastyTries - 1)
+            new.start(early: early.span, expecting: .greeting, within: time) { [self] in greeted($0, by: $1) }
         }
     }
 
@@ -64,6 +72,7 @@ final class PortLane: Lane {
             return retry.schedule(after: .zero)
         }
         (agent, isLeaving, attachedAt) = (other, false, context.now)
+        hastyTries = 0
         new.say(.open, secret)
         attach(new)
         for wrong in held { wrong.abort() }

@@ -26,10 +26,15 @@ package final class ServiceFlows {
         let descriptor: OwnedDescriptor
         let lane: ServiceLane
         let address: SocketAddress
-        let port: UInt16
+        let local: SocketAddress?
+        var port: UInt16 { local?.port ?? 0 }
+        var awaitsAnswer = false
+        /// Whether datagrams have queued up since `drops` was read.
+        var mayHaveDropped = false
+        var drops = SocketDrops()
 
         init(_ descriptor: consuming OwnedDescriptor, _ lane: ServiceLane, _ address: SocketAddress) {
-            port = SocketAddress.name(of: descriptor.raw)?.port ?? 0
+            local = SocketAddress.name(of: descriptor.raw)
             self.descriptor = descriptor
             (self.lane, self.address) = (lane, address)
         }
@@ -67,6 +72,7 @@ package final class ServiceFlows {
     package func use(_ found: [SocketAddress]) {
         guard Set(found) != Set(addresses) else { return }
         addresses = found
+        context.servicePorts.formUnion(found.map(\.port))
         for slot in sockets.indices where sockets[slot].map({ !found.contains($0.address) }) == true { end(slot) }
     }
 
@@ -96,6 +102,7 @@ package final class ServiceFlows {
         guard let socket = sockets[slot], socket.lane === lane else { return context.count(.noFlow) }
         table.noteRequest(slot, bytes: datagram.count, now: context.now)
         context.count(.sent)
+        socket.awaitsAnswer = true
         context.batch.send(datagram, on: socket.descriptor.raw)
     }
 
@@ -107,6 +114,8 @@ package final class ServiceFlows {
             guard let count = batch.receive(from: socket.descriptor.raw) else { return refused(slot, socket.address) }
             if count > 0, problem != nil { problem = nil }
             total += count
+            socket.awaitsAnswer = false
+            if count > 1 { socket.mayHaveDropped = true }
             let lane = socket.lane
             if lane.isQueueEmpty { filled.append(lane) }
             for index in 0..<count {
@@ -161,11 +170,11 @@ package final class ServiceFlows {
         return slot
     }
 
-    /// Returns nil if the kernel offers only quarantined ports.
+    /// Returns nil if the kernel offers only ports that are quarantined or a service's.
     private func connect(to address: SocketAddress, slot: Int, _ lane: ServiceLane) throws(SystemError) -> FlowSocket? {
         for _ in 0..<Self.socketAttemptsMax {
             let socket = FlowSocket(try group().connect(to: address, tag: slot), lane, address)
-            if !quarantine.contains(socket.port, now: context.now) { return socket }
+            if !quarantine.contains(socket.port, now: context.now), !context.servicePorts.contains(socket.port) { return socket }
         }
         return nil
     }
@@ -183,12 +192,28 @@ package final class ServiceFlows {
         let flow = table.remove(slot)
         if let socket = sockets[slot].take() {
             socket.lane.flowCount -= 1
+            countDrops(of: socket)
             quarantine.add(socket.port, isEstablished: flow.isEstablished, now: context.now)
         }
         context.flowCount -= 1
     }
 
+    private func countDrops(of socket: FlowSocket) {
+        if exchange(&socket.mayHaveDropped, with: false) { context.count(.socketFull, socket.drops.take(from: socket.descriptor.raw)) }
+    }
+
+    /// A connected socket keeps its source address after the machine has lost it. The flow's next datagram gets a new socket.
+    private func endStrandedFlows() {
+        for address in addresses {
+            let unanswered = sockets.indices.filter { sockets[$0]?.awaitsAnswer == true && sockets[$0]?.address == address }
+            guard !unanswered.isEmpty, let source = SocketAddress.source(towards: address) else { continue }
+            for slot in unanswered where sockets[slot]?.local?.ip != source { end(slot) }
+        }
+    }
+
     private func tick() {
+        for case let socket? in sockets { countDrops(of: socket) }
+        endStrandedFlows()
         let now = context.now
         quarantine.expire(now: now)
         for slot in table.slots(where: { now >= $0.lastUsed + FlowTable.idleTime }) { end(slot) }

@@ -8,11 +8,12 @@ public enum UDPCounter: Int, CaseIterable, Sendable {
     case sent, flows, flowsOpen, flowsEvicted, portMoves
     // Why a datagram was dropped.
     case noAgent, denied, flowLimit, addressLimit, rateLimit, replyLimit, congested, noFlow, tooLarge, sendFailed
+    case socketFull = 400
 
     private static let reasons: [(UDPCounter, String)] = [
         (.noAgent, "no_tunnel"), (.denied, "denied"), (.flowLimit, "flow_limit"), (.addressLimit, "address_limit"),
         (.rateLimit, "rate_limit"), (.replyLimit, "reply_limit"), (.congested, "congested"), (.noFlow, "no_flow"),
-        (.tooLarge, "too_large"), (.sendFailed, "send_failed"),
+        (.tooLarge, "too_large"), (.sendFailed, "send_failed"), (.socketFull, "socket_full"),
     ]
 
     public static func render(into metrics: inout MetricsWriter, _ value: (UDPCounter) -> UInt64) {
