@@ -11,11 +11,16 @@ final class LinkGate {
     let id: String
     var link: SecretLink {
         didSet {
+            guard link.key != oldValue.key else { return }
             secret = Secret(link.key)
             cutVisitors()
         }
     }
     private var secret: Secret
+    /// Set until the link has been compared with a clock that is set.
+    var clockWasSet: (() -> Void)?
+    /// The public address in the link's file.
+    var address = ""
     private let loop: Loop
     /// The admitted requests that still run.
     private var visitors: [ObjectIdentifier: HTTPConnection] = [:]
@@ -25,8 +30,12 @@ final class LinkGate {
         (self.link, self.id, self.loop, secret) = (link, id, loop, Secret(link.key))
     }
 
+    /// Call it when the agent has reached a server. A device without a battery clock has usually learnt the time by then.
+    func followClock() { if SecretLink.isClockSet { clockWasSet.take()?() } }
+
     /// Returns false if it has answered the request. Otherwise, call `finished` at the request's end.
     func admits(_ visitor: HTTPConnection) -> Bool {
+        followClock()
         if let answer = visitor.withHeadBytes({ answer(visitor.head, $0) }) {
             answer.send(on: visitor)
             return false
@@ -65,6 +74,7 @@ final class LinkGate {
 
     /// Reads the wall clock every second, because timers stand still while a laptop sleeps.
     private func checkTime() {
+        followClock()
         if link.secondsLeft == 0 { cutVisitors() }
         if !visitors.isEmpty { timer.schedule(after: .seconds(1)) }
     }

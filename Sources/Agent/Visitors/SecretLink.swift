@@ -14,9 +14,16 @@ struct SecretLink: Equatable {
     /// The configured lifetime. A different one replaces the link.
     let seconds: UInt64
     /// In Unix time.
-    let end: UInt64
+    var end: UInt64
 
     static var now: UInt64 { SystemClock.unixNanoseconds / 1_000_000_000 }
+
+    /// The start of 2025. A clock that shows an earlier time has not been set.
+    private static let earliest: UInt64 = 1_735_689_600
+    static var isClockSet: Bool { now >= earliest }
+
+    /// Whether `end` comes from a clock that was set.
+    var isDated: Bool { end - min(end, seconds) >= Self.earliest }
 
     init(seconds: UInt64) {
         (key, self.seconds, end) = (Hex.encode(Random.bytes(Self.keyBytes)), seconds, Self.now + seconds)
@@ -31,7 +38,10 @@ struct SecretLink: Equatable {
         (self.key, self.seconds, self.end) = (key, UInt64(clamping: seconds), UInt64(end))
     }
 
-    var secondsLeft: UInt64 { end - min(end, Self.now) }
+    var hasEnded: Bool { end <= Self.now }
+
+    /// Zero while the clock cannot tell whether the link has ended.
+    var secondsLeft: UInt64 { isDated && !Self.isClockSet ? 0 : end - min(end, Self.now) }
 
     func url(at address: String) -> String { "\(address.dropLast(address.hasSuffix("/") ? 1 : 0))\(Self.path)#\(key)" }
 

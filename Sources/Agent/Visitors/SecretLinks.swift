@@ -1,5 +1,6 @@
 // Gives each endpoint its secret link, and keeps the links' files. The log names the file and never the key.
 
+internal import PikoBase
 internal import PikoConfig
 internal import PikoCrypto
 internal import PikoReactor
@@ -10,6 +11,9 @@ final class SecretLinks {
     private struct Entry {
         weak var gate: LinkGate?
     }
+
+    /// In seconds. A smaller difference may come from rounding.
+    private static let clockStepMin: UInt64 = 5
 
     private let context: ProgramContext
     private let folder: String?
@@ -33,10 +37,11 @@ final class SecretLinks {
         let id = GeneratedName.letters(SHA256.hash(place.joined(separator: "\n")).prefix(16))
         let known = entries[id]?.gate
         if let known, known.link.seconds == seconds { return known }
-        let stored = file(id).flatMap(SecretLink.init(file:)).flatMap { $0.seconds == seconds && $0.secondsLeft > 0 ? $0 : nil }
+        let stored = file(id).flatMap(SecretLink.init(file:)).flatMap { $0.seconds == seconds && $0.isDated && !$0.hasEnded ? $0 : nil }
         let link = stored ?? SecretLink(seconds: seconds)
         let gate = known ?? LinkGate(link, id: id, loop: context.loop)
         gate.link = link
+        gate.clockWasSet = { [weak self, unowned gate, start = SystemClock.now] in self?.date(gate, madeAt: stored == nil ? start : nil) }
         entries = entries.filter { $0.value.gate != nil }
         entries[id] = Entry(gate: gate)
         if stored == nil { save(gate, address: "") }
@@ -48,8 +53,24 @@ final class SecretLinks {
         return gate
     }
 
+    /// Corrects what the start decided by a wrong clock. `madeAt` is nil for a stored link.
+    private func date(_ gate: LinkGate, madeAt: Instant?) {
+        let seconds = gate.link.seconds
+        if let madeAt {
+            let age = UInt64(clamping: (SystemClock.now - madeAt).components.seconds)
+            let end = SecretLink.now + seconds - age
+            guard max(end, gate.link.end) - min(end, gate.link.end) > Self.clockStepMin else { return }
+            gate.link.end = end
+        } else {
+            guard gate.link.hasEnded else { return }
+            gate.link = SecretLink(seconds: seconds)
+        }
+        save(gate, address: gate.address)
+    }
+
     /// A link that can't be saved still guards its service.
     func save(_ gate: LinkGate, address: String) {
+        gate.address = address
         guard let folder, let file = file(gate.id) else { return warn("the home folder is unknown") }
         do throws(SystemError) {
             try FileAccess.makeFolders(folder)
