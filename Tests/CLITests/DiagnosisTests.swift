@@ -1,5 +1,6 @@
 // What the kernel's files say, and what it is worth to a server.
 import PikoConfig
+import PikoReactor
 import PikoTelemetry
 import Testing
 
@@ -37,13 +38,13 @@ import Testing
     }
 
     @Test func groupsAndNumbers() {
-        #expect(KernelText.groups("0::/system.slice/piko.service\n", controller: "memory") == [
+        #expect(MemoryLimit.groups("0::/system.slice/piko.service\n") == [
             "/sys/fs/cgroup/system.slice/piko.service", "/sys/fs/cgroup/system.slice", "/sys/fs/cgroup",
         ])
-        #expect(KernelText.groups("0::/\n", controller: "memory") == ["/sys/fs/cgroup"])
-        #expect(KernelText.groups("5:cpu,cpuacct:/a\n4:memory:/b\n", controller: "memory") == ["/sys/fs/cgroup/memory/b", "/sys/fs/cgroup/memory"])
-        #expect(KernelText.memoryLimit("max\n") == nil && KernelText.memoryLimit("9223372036854771712\n") == nil)
-        #expect(KernelText.memoryLimit("268435456\n") == 268_435_456)
+        #expect(MemoryLimit.groups("0::/\n") == ["/sys/fs/cgroup"])
+        #expect(MemoryLimit.groups("5:cpu,cpuacct:/a\n4:memory:/b\n") == ["/sys/fs/cgroup/memory/b", "/sys/fs/cgroup/memory"])
+        #expect(MemoryLimit.bytes("max\n") == nil && MemoryLimit.bytes("9223372036854771712\n") == nil)
+        #expect(MemoryLimit.bytes("268435456\n") == 268_435_456)
         #expect(KernelText.numbers("32768\t60999\n") == [32_768, 60_999])
         #expect(KernelText.socketPages("sockets: used 9\nTCP: inuse 3 orphan 0 tw 0 alloc 4 mem 17\n") == 17)
         #expect(KernelText.socketPages("UDP: mem 1\n") == nil)

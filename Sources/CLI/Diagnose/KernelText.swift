@@ -46,32 +46,6 @@ enum KernelText {
         return nil
     }
 
-    /// Where this process's cgroup is, of /proc/self/cgroup: folders below /sys/fs/cgroup that may have the controller's files, the
-    /// process's own first. In a container's namespace the path is "/", and outside of it the mount may show another root.
-    static func groups(_ text: String, controller: String) -> [String] {
-        var folders: [String] = []
-        for line in text.split(separator: "\n") {
-            let parts = line.split(separator: ":", maxSplits: 2, omittingEmptySubsequences: false)
-            guard parts.count == 3 else { continue }
-            let isUnified = parts[1].isEmpty
-            guard isUnified || parts[1].split(separator: ",").contains(controller[...]) else { continue }
-            let root = "/sys/fs/cgroup" + (isUnified ? "" : "/\(controller)")
-            var path = parts[2]
-            while !path.isEmpty, path != "/" {
-                folders.append(root + path)
-                path = path[..<(path.lastIndex(of: "/") ?? path.startIndex)]
-            }
-            folders.append(root)
-        }
-        return folders
-    }
-
-    /// A memory limit of a cgroup, version 1 or 2; nil: none. Version 1 writes a number near 2^63 for none.
-    static func memoryLimit(_ text: String) -> UInt64? {
-        guard let bytes = numbers(text).first, bytes < 1 << 60 else { return nil }
-        return bytes
-    }
-
     /// Pages of memory that all TCP sockets hold, of /proc/net/sockstat.
     static func socketPages(_ text: String) -> UInt64? {
         for line in text.split(separator: "\n") where line.hasPrefix("TCP:") {

@@ -114,13 +114,7 @@ struct ServerDiagnosis {
         }
         facts.pageBytes = System.pageBytes
         facts.socketPages = KernelFile.text("/proc/net/sockstat").flatMap(KernelText.socketPages)
-        let groups = KernelText.groups(KernelFile.text("/proc/self/cgroup") ?? "", controller: "memory")
-        for folder in groups {
-            for file in ["memory.max", "memory.limit_in_bytes"] {
-                guard let limit = KernelFile.text("\(folder)/\(file)").flatMap(KernelText.memoryLimit) else { continue }
-                facts.groupMemory = min(facts.groupMemory ?? .max, limit)
-            }
-        }
+        facts.groupMemory = MemoryLimit.ofGroup(reading: KernelFile.text)
         facts.processors = System.processorCount
         facts.workers = config.server.workers == 0 ? facts.processors : config.server.workers
         return facts

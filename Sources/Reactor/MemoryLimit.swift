@@ -1,0 +1,55 @@
+// How much memory this process may use, and how to keep a socket from taking much of it.
+
+internal import Glibc
+
+/// Reads the limits of the machine and of the process's cgroups, version 1 or 2.
+public enum MemoryLimit {
+    /// In bytes: the machine's memory, or the cgroup's limit if that is lower.
+    public static var ofProcess: Int {
+        let pages = sysconf(Int32(_SC_PHYS_PAGES))
+        let group = ofGroup { path in
+            (try? FileContents.read(path, bytesMax: 65_536)).map { String(decoding: $0, as: UTF8.self) }
+        }
+        return min(pages > 0 ? pages * Int(System.pageBytes) : .max, Int(clamping: group ?? .max))
+    }
+
+    /// The lowest limit of the process's cgroup and its ancestors, or nil if there is none.
+    public static func ofGroup(reading text: (_ path: String) -> String?) -> UInt64? {
+        let files = groups(text("/proc/self/cgroup") ?? "").flatMap { ["\($0)/memory.max", "\($0)/memory.limit_in_bytes"] }
+        return files.compactMap(text).compactMap(bytes).min()
+    }
+
+    /// The folders that may have a limit, the process's own first. A container's mount may show any of them as its root.
+    package static func groups(_ text: String) -> [String] {
+        var folders: [String] = []
+        for line in text.split(separator: "\n") {
+            let parts = line.split(separator: ":", maxSplits: 2, omittingEmptySubsequences: false)
+            guard parts.count == 3 else { continue }
+            let isUnified = parts[1].isEmpty
+            guard isUnified || parts[1].split(separator: ",").contains("memory") else { continue }
+            let root = "/sys/fs/cgroup" + (isUnified ? "" : "/memory")
+            var path = parts[2]
+            while !path.isEmpty, path != "/" {
+                folders.append(root + path)
+                path = path[..<(path.lastIndex(of: "/") ?? path.startIndex)]
+            }
+            folders.append(root)
+        }
+        return folders
+    }
+
+    /// Nil for no limit, which version 1 writes as a number near 2^63.
+    package static func bytes(_ text: String) -> UInt64? {
+        guard let bytes = UInt64(text.prefix { $0 != "\n" }), bytes < 1 << 60 else { return nil }
+        return bytes
+    }
+}
+
+extension Stream {
+    /// Fixes the size of the kernel's receive buffer, which otherwise grows to megabytes.
+    public func limitUnread(to bytes: Int) {
+        // The kernel doubles the value.
+        var half = Int32(clamping: bytes / 2)
+        _ = unsafe setsockopt(descriptor, SOL_SOCKET, SO_RCVBUF, &half, socklen_t(MemoryLayout<Int32>.size))
+    }
+}
