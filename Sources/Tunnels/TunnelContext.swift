@@ -14,16 +14,26 @@ package final class TunnelContext {
     package let resolver: Resolver
     package let secure: TLSEngine
     let idleData = IdleBudget()
+    package let memory: SessionMemory
     /// For the sessions of connectors that are made from now on.
     package weak var keeper: (any SessionKeeper)?
     /// See `ServerConnector.explain`.
     package var explain: ((_ refusal: String, _ token: String) -> String)?
 
-    package init(loop: Loop, logger: Logger) {
+    package init(loop: Loop, logger: Logger, memory plan: MemoryPlan = MemoryPlan()) {
         self.loop = loop
         self.logger = logger
         resolver = Resolver(loop)
         secure = TLSEngine(loop)
+        memory = SessionMemory(plan, loop: loop, logger: logger)
+        idleData.connectionsLeft = plan.dataConnectionsMax
+    }
+
+    /// Makes the connections that carry visitors' traffic to a service.
+    package func dialer(to service: ServiceAddress) -> Dialer {
+        let dialer = Dialer(loop: loop, resolver: resolver, to: service)
+        if memory.plan.isSmall { dialer.unreadBytesMax = StallBudget.socketBytes }
+        return dialer
     }
 
     /// TLS towards the host, or nil without a TLS context. A configured `server_name` replaces the host.
@@ -54,8 +64,11 @@ package final class TunnelContext {
         }
     }
 
-    /// Logs when a probe finds that TCP streams to this server need `mux`.
+    /// Logs when a probe finds that TCP streams to this server need `mux`, and when packets get smaller.
     package func logObstacles(of connector: ServerConnector) {
+        connector.tuning.segmentsShrank = { [logger, server = connector.target] in
+            logger.info(.client, "using smaller packets, in case the path has a small MTU") { $0.field("addr", server) }
+        }
         connector.foundObstacle = { [logger, server = connector.target] reason in
             logger.info(.client, "using the mux transport for TCP") {
                 $0.field("addr", server)

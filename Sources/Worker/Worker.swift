@@ -258,6 +258,7 @@ extension Worker: SiblingReceiver {
         }
         // If its session is here, the agent has replaced it by one at the sibling.
         if let endpoint = routes.known(endpoint), endpoint.tunnels.contains(where: { $0.agent == agent }) { tunnels.lost(agent, of: endpoint) }
+        tunnels.endAbsence(of: agent)
     }
 
     func sessionTaken(_ handover: UInt64) { retirement.taken(handover) }

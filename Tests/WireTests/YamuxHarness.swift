@@ -158,6 +158,7 @@ final class YamuxHarness {
             case .quiet: return (dropped, nil)
             case .dropped(let id): dropped.append(id.number)
             case .silent: silences.append(now)
+            case .absent: continue
             case .dead(let error): return (dropped, error)
             }
         }

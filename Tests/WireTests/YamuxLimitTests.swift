@@ -122,6 +122,18 @@ import Testing
         #expect(harness.tick(after: .milliseconds(1)).error == .keepAliveTimeout)
     }
 
+    @Test func anAbsentPeerHasAQuarterOfAnHourEachTime() {
+        var limits = YamuxLimits()
+        limits.outlastsAbsence = true
+        let harness = YamuxHarness(.server, limits: limits)
+        _ = harness.tick()
+        _ = harness.tick(after: .seconds(30))
+        #expect(harness.tick(after: .seconds(899)).error == nil)
+        harness.feed([0])
+        #expect(harness.tick(after: .seconds(899)).error == nil)
+        #expect(harness.tick(after: .seconds(1)).error == .keepAliveTimeout)
+    }
+
     @Test func answersAndOtherBytesKeepTheSessionAlive() {
         let harness = YamuxHarness(.server)
         _ = harness.tick()

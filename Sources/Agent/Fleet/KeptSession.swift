@@ -56,9 +56,7 @@ final class KeptSession {
     private func renew() {
         let left = UInt64(clamping: (end - loop.now).components.seconds)
         if let warningLead, left <= warningLead { agent.warnOfExpiry(token, in: .seconds(Int64(left))) }
-        guard agent.enrols else {
-            return offer(FileContents.isFileOrNothing(line.server.token.file) ? try? line.server.token.read() : nil)
-        }
+        guard agent.enrols else { return offer(line.server.readableToken) }
         if let fresh = agent.freshToken, fresh != token { return offer(fresh) }
         agent.fetchToken(from: line.server) { [self] error in
             if let error { agent.renewalFailed(error.description) }

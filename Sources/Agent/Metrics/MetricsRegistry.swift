@@ -25,6 +25,7 @@ final class MetricsRegistry {
     private var wasReady = false
     /// Nil until there is a UDP listener.
     var udp: Counters?
+    var memory: SessionMemory?
 
     /// Whether an endpoint has connected. It stays true, because a restart would not bring a server back.
     func checkReady() -> Bool {

@@ -4,6 +4,7 @@ internal import PikoMemory
 internal import PikoReactor
 internal import PikoTelemetry
 internal import PikoTransport
+internal import PikoTunnels
 internal import PikoWire
 
 /// Serves the metrics of all listeners.
@@ -106,6 +107,7 @@ private final class MetricsConnection: HTTPConnection {
         AgentMetricsText.write(server.registry.endpoints, into: &metrics)
         AgentMetricsText.write(server.registry.connections, into: &metrics)
         if let udp = server.registry.udp { UDPCounter.render(into: &metrics) { udp.value(udp: $0) } }
+        server.registry.memory?.render(into: &metrics)
         server.registry.writeMore(&metrics)
         respond(status: 200, contentType: MetricsText.contentType, body: metrics.text.span)
     }

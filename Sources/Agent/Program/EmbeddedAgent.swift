@@ -87,7 +87,7 @@ package final class EmbeddedAgent {
                 settings.version = address.isH2C ? .two : .auto
                 return HTTPService(
                     endpoint: service.endpoint, loop: context.loop,
-                    dialer: Dialer(loop: context.loop, resolver: context.resolver, to: address),
+                    dialer: context.tunnels.dialer(to: address),
                     settings: settings, metrics: service.metrics, logger: context.logger)
             }
         }

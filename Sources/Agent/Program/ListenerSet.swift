@@ -185,6 +185,7 @@ final class ListenerSet {
 
     /// Connects all.
     func start() {
+        registry.memory = context.tunnels.memory
         do throws(SystemError) {
             network = try NetworkWatch(context.loop) { [unowned self] in TunnelGroup.networkChanged(entries.map(\.group)) }
         } catch {
@@ -205,6 +206,7 @@ final class ListenerSet {
                 server.token = next.connect.token
                 server.route = credentials.routes[index]
             }
+            for tunnel in entries.flatMap(\.group.tunnels) { tunnel.endLongWait() }
         } else {
             servers = context.tunnels.connectors(next.connect, credentials)
         }
@@ -296,7 +298,7 @@ final class ListenerSet {
     }
 
     private func makeHealthCheck(_ listener: ListenerConfig, _ tls: TLSTarget?, _ entry: Entry) -> HealthCheck {
-        let dialer = Dialer(loop: context.loop, resolver: context.resolver, to: listener.address)
+        let dialer = context.tunnels.dialer(to: listener.address)
         let settings = HTTPServiceSettings(listener)
         let host = settings.hostHeader.isEmpty ? listener.address.hostField : settings.hostHeader
         return HealthCheck(listener.health, dialer, tls: tls, host: host, version: settings.version) {
@@ -313,7 +315,7 @@ final class ListenerSet {
     }
 
     private func makeService(_ listener: ListenerConfig, _ tls: TLSTarget?) -> TunnelService {
-        let dialer = Dialer(loop: context.loop, resolver: context.resolver, to: listener.address)
+        let dialer = context.tunnels.dialer(to: listener.address)
         switch listener.protocol {
         case .http:
             var settings = HTTPServiceSettings(listener)
@@ -403,6 +405,7 @@ final class ListenerSet {
     private func note(_ event: TunnelEvent, of entry: Entry) {
         let known: [String] = entry.watch.addresses
         entry.watch.note(event)
+        if case .connected = event, let link = entry.watch.service?.settings.link { link.followClock() }
         if let link = entry.watch.service?.settings.link, let url = entry.watch.addresses.first, url != known.first {
             links.save(link, address: url)
         }

@@ -30,7 +30,8 @@ final class ProgramContext {
     var resolver: Resolver { tunnels.resolver }
     var secure: TLSEngine { tunnels.secure }
     /// Each flow takes a descriptor, and one of the machine's 28,000 ephemeral ports.
-    private(set) lazy var datagrams = DatagramContext(loop, counters: Counters(), flowsMax: min(24_576, System.raiseDescriptorLimit() / 2))
+    private(set) lazy var datagrams = DatagramContext(
+        loop, counters: Counters(), flowsMax: min(24_576, System.raiseDescriptorLimit() / 2, tunnels.memory.plan.socketsMax))
     /// The exit status once the loop has stopped.
     private var status: Int32 = 0
     private var lingerMax = Duration.zero
@@ -43,7 +44,8 @@ final class ProgramContext {
         let logger = Logger(settings: settings, clock: { SystemClock.unixNanoseconds }, sink: sink)
         standardError = sink as? StandardErrorSink
         do {
-            tunnels = TunnelContext(loop: try Loop(backend: BackendChoice(backend)), logger: logger)
+            let memory = MemoryPlan(bytes: MemoryLimit.ofProcess)
+            tunnels = TunnelContext(loop: try Loop(backend: BackendChoice(backend)), logger: logger, memory: memory)
             tunnels.explain = Invite.explain
         } catch {
             throw ProgramError("\(error)")

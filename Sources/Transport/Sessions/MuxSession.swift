@@ -32,6 +32,9 @@ open class MuxSessionDelegate {
     /// The peer was silent, and no longer is.
     open func sessionWasHeard(_ session: MuxSession) {}
 
+    /// The peer's time to answer is over. Returns whether open streams should wait for it, and is then asked again later.
+    open func sessionOutlastsAbsence(_ session: MuxSession) -> Bool { false }
+
     /// Whether a request waits for the peer.
     open func sessionIsAwaited(_ session: MuxSession) -> Bool { false }
 
@@ -81,6 +84,8 @@ public final class MuxSession: ChannelDelegate {
     public internal(set) var bytesReceived: UInt64 = 0
     public internal(set) var bytesSent: UInt64 = 0
     private var trafficMark = UInt64.max
+    /// Bounds the memory of streams that cannot go on. Set it once.
+    public var stalls: StallBudget? { didSet { stalls?.add(self) } }
 
     /// Takes over the carrier and starts to read it.
     public init(
@@ -114,6 +119,8 @@ public final class MuxSession: ChannelDelegate {
 
     /// Streams that are open.
     public var streamCount: Int { yamux.streamCount }
+
+    public var streams: [YamuxChannel] { channels.compactMap { $0 } }
 
     /// Whether more than `idle` streams have a user or unsent bytes. A peer can keep the others half-closed for minutes.
     public func hasUsedStreams(besides idle: Int) -> Bool {
@@ -331,6 +338,7 @@ public final class MuxSession: ChannelDelegate {
 
     /// How many of `count` bytes a stream may send now; `sparse` of them need no credit. After 0, the stream's `windowGrew` follows.
     func admit(_ count: Int, sparse: Int) -> Int {
+        if stalls?.isTight == true, !carrier.isWritable { return 0 }
         if credit.bytes == 0, !awaitsCredit { renewCredit() }
         guard credit.bytes == 0 else { return credit.take(count) }
         credit.noteSparse(min(count, sparse))
@@ -415,6 +423,7 @@ public final class MuxSession: ChannelDelegate {
         timer = nil
         earlyTask = nil
         closeCarrier()
+        stalls?.remove(self)
         let lost = channels
         channels = []
         // A cut, not an end: nobody may take what came for the whole.
@@ -440,13 +449,23 @@ public final class MuxSession: ChannelDelegate {
             case .silent:
                 delegate?.sessionFellSilent(self)
                 if isOver { return }
-            case .dead(let error):
-                failure = error
-                flush()
-                end(error: .carrierLost) { carrier.abort() }
-                return
+            case .absent:
+                guard delegate?.sessionOutlastsAbsence(self) == true else { return die(of: .keepAliveTimeout) }
+                // Streams that the peer never accepted may still find another agent.
+                for channel in streams where yamux.stream(numbered: channel.id.number) != nil && !yamux.isAcknowledged(channel.id) {
+                    channel.cut()
+                }
+                if isOver { return }
+            case .dead(let error): return die(of: error)
             }
         }
+    }
+
+    private func die(of error: YamuxError) {
+        guard !isOver else { return }
+        failure = error
+        flush()
+        end(error: .carrierLost) { carrier.abort() }
     }
 
     private func schedule() {

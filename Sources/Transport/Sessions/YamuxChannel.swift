@@ -37,6 +37,7 @@ public final class YamuxChannel: Channel {
     /// What the stream may still send ahead of transfers, and when it last sent.
     private var sparseBytes: Int = 0
     private(set) var sentAt: Instant = Instant(nanoseconds: 0)
+    private var returnedAt: Instant
 
     /// What we still do for the stream.
     ///
@@ -56,6 +57,7 @@ public final class YamuxChannel: Channel {
     init(_ session: MuxSession, id: YamuxStreamID) {
         self.session = session
         self.id = id
+        returnedAt = session.loop.now
         super.init()
     }
 
@@ -68,9 +70,22 @@ public final class YamuxChannel: Channel {
         if let bridge { return bridge.isWritable }
         guard state == .open || state == .finishing else { return false }
         let room = pending.isEmpty && session.isWritable && session.yamux.sendWindow(id) > 0
-        if !room { isBlocked = true }
+        if !room {
+            isBlocked = true
+            session.stalls?.grew(by: StallBudget.socketBytes + pending.count)
+        }
         return room
     }
+
+    /// The memory that waits for one of the stream's readers. A transfer that waits has also filled its socket to the service.
+    var stalledBytes: Int {
+        let held = pending.count + unreturned
+        let isTransfer = held >= SendCredit.sparseBytes || isBlocked && state == .open && session.yamux.sendWindow(id) == 0
+        return held + (isTransfer ? StallBudget.socketBytes : 0)
+    }
+
+    /// When bytes last left the stream, in either direction.
+    var movedAt: Instant { max(sentAt, returnedAt) }
 
     /// Whether the peer has granted more than it gives a new stream.
     public var hasGrownSendWindow: Bool { session.yamux.sendWindow(id) > session.yamux.peerWindowBytes }
@@ -137,6 +152,7 @@ public final class YamuxChannel: Channel {
     private func returnWindow() {
         guard unreturned > 0, state != .dead else { return }
         let count = unreturned
+        returnedAt = session.loop.now
         unreturned = 0
         session.yamux.consumed(id, count)
         session.flushSoon()
@@ -215,12 +231,16 @@ public final class YamuxChannel: Channel {
         }
         guard hasStarted, early.isEmpty else {
             early.append(bytes.span)
-            unreturned += count
-            return
+            return withholdWindow(count)
         }
         delegate?.channel(self, received: &bytes)
         if state == .dead { return }
-        if isPaused { unreturned += count } else { session.yamux.consumed(id, count) }
+        if isPaused { withholdWindow(count) } else { session.yamux.consumed(id, count) }
+    }
+
+    private func withholdWindow(_ count: Int) {
+        unreturned += count
+        session.stalls?.grew(by: count)
     }
 
     /// What comes after the user let go is dropped, within a bound: a peer that just goes on is reset.
@@ -275,6 +295,13 @@ public final class YamuxChannel: Channel {
         case .open, .finishing, .finished:
             if hasStarted && early.isEmpty { delegate?.channelEnded(self) } else { earlyEnd = true }
         }
+    }
+
+    /// Resets the stream for both its peer and its user.
+    func cut() {
+        let user = delegate
+        abort()
+        user?.channelFailed(self, error: .reset)
     }
 
     func fail(_ error: ChannelError) {

@@ -23,6 +23,7 @@ public struct TLSTarget {
 package final class ChannelDial {
     private let loop: Loop
     private let tunnel: ProxyTunnel?
+    private let tuning: PathTuning?
     private let tls: TLSTarget?
     private let prepare: (Stream) -> Void
     private let timeout: Duration
@@ -44,17 +45,18 @@ package final class ChannelDial {
     /// Starts to connect; a `timeout` of zero means no limit. `tunnel`: the dialer's target is a proxy. `prepare` sets the socket's options. `completion` runs once, later,
     /// unless the dial is cancelled; the channel it gets has no delegate yet.
     package init(
-        _ dialer: Dialer, tunnel: ProxyTunnel? = nil, tls: TLSTarget?, timeout: Duration, prepare: @escaping (Stream) -> Void,
-        completion: @escaping (Result<Channel, DialError>) -> Void
+        _ dialer: Dialer, to choice: AddressChoice = .any, tunnel: ProxyTunnel? = nil, tls: TLSTarget?, timeout: Duration,
+        prepare: @escaping (Stream) -> Void, completion: @escaping (Result<Channel, DialError>) -> Void
     ) {
         loop = dialer.loop
+        tuning = dialer.tuning
         self.tunnel = tunnel
         self.tls = tls
         self.prepare = prepare
         self.timeout = timeout
         self.completion = completion
         started = SystemClock.now
-        dial = dialer.dial(timeout: timeout) { [self] result in connected(result) }
+        dial = dialer.dial(timeout: timeout, to: choice) { [self] result in connected(result) }
     }
 
     /// Gives up: no completion follows.
@@ -112,10 +114,13 @@ package final class ChannelDial {
             finish(.failure(.insecure("the proxy sent data that is not TLS")))
             return
         }
+        let began = loop.now
         start = TLSStart(
             tls.engine, over: stream, context: tls.context, name: tls.name, limit: timeLeft(Self.handshakeMax)
         ) { [self] channel, failure in
             start = nil
+            // Certificates are a connection's first large packets.
+            if channel == nil, loop.now - began >= Self.stallTime { tuning?.suspectSmallMTU() }
             if let channel { finish(.success(channel)) } else { finish(.failure(.insecure(failure))) }
         }
         start?.offersHTTP2 = tls.offersHTTP2

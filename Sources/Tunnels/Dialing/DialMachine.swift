@@ -24,6 +24,8 @@ package struct DialMachine {
         /// An attempt that was running failed.
         case attemptFailed
         case staggerElapsed
+        /// No address has answered for long. All are tried again, beside the attempts that run.
+        case redial
         /// An attempt connected.
         case connected
         /// The whole dial took too long, or is not wanted any more.
@@ -55,6 +57,9 @@ package struct DialMachine {
         if isOver { return .none }
         switch event {
         case .start, .staggerElapsed:
+            return attemptNext()
+        case .redial:
+            next = 0
             return attemptNext()
         case .attemptFailed:
             precondition(running > 0, "an attempt failed that never ran")

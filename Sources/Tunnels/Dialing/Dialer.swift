@@ -65,6 +65,10 @@ package final class Dialer {
     package var answered: ([SocketAddress]) -> Void = { _ in }
     /// The only addresses that it connects to, whatever the name resolves to. Nil: any.
     var allowed: AllowedAddresses?
+    /// Set for the way to a server.
+    var tuning: PathTuning?
+    /// The size of each connection's receive buffer. Nil: the kernel lets it grow.
+    var unreadBytesMax: Int?
 
     /// The addresses of a host that needs no lookup.
     package static func literals(host: String, port: UInt16) -> [SocketAddress] {
@@ -103,8 +107,9 @@ package final class Dialer {
 
     /// Starts to connect; a `timeout` of zero means no limit. `completion` runs once, later, unless the dial is cancelled;
     /// the stream it gets has no delegate yet.
-    package func dial(timeout: Duration, completion: @escaping (Result<Stream, DialError>) -> Void) -> Dial {
+    package func dial(timeout: Duration, to choice: AddressChoice = .any, completion: @escaping (Result<Stream, DialError>) -> Void) -> Dial {
         let dial = Dial(dialer: self, timeout: timeout, completion: completion)
+        dial.choice = choice
         if isLiteral || isFresh {
             begin(dial)
         } else {
@@ -152,6 +157,8 @@ package final class Dialer {
     }
 
     private func begin(_ dial: Dial) {
+        let chosen = dial.choice.applied(to: self.addresses)
+        let addresses = chosen.isEmpty ? self.addresses : chosen
         guard let allowed else { return dial.begin(with: addresses) }
         let permitted = addresses.filter { if case .network(let peer) = $0 { allowed.contains(peer.ip, port: peer.port) } else { false } }
         guard permitted.isEmpty else { return dial.begin(with: permitted) }
@@ -167,6 +174,9 @@ package final class Dialer {
         resolvedAt = loop.now
         if let preferred { prefer(preferred) }
     }
+
+    /// Whether the name has more addresses than these.
+    func hasAddress(besides tried: [SocketAddress]) -> Bool { !isLiteral && !AddressChoice.except(tried).applied(to: addresses).isEmpty }
 
     /// The peer at `address` has turned us away: the next dial tries it last.
     func demote(_ address: SocketAddress) {
@@ -196,6 +206,8 @@ package final class Dial {
     private var completion: ((Result<Stream, DialError>) -> Void)?
     private var deadline: CallbackTimer?
     private var stagger: CallbackTimer?
+    private var redial: CallbackTimer?
+    fileprivate var choice = AddressChoice.any
 
     /// How long it is before a service that has too many connections to accept is tried again.
     private static let roomWait = Duration.milliseconds(10)
@@ -228,7 +240,14 @@ package final class Dial {
         guard completion != nil else { return }
         self.addresses = addresses
         machine = DialMachine(count: addresses.count)
+        if dialer.tuning != nil { redial = CallbackTimer(dialer.loop) { [self] in dialAgain() } }
+        redial?.schedule(after: PathTuning.redialTime)
         perform(machine.handle(.start))
+    }
+
+    private func dialAgain() {
+        redial?.schedule(after: PathTuning.redialTime)
+        if !failedAtOnce { perform(machine.handle(.redial)) }
     }
 
     fileprivate func fail(_ error: DialError) { finish(.failure(error)) }
@@ -261,7 +280,8 @@ package final class Dial {
 
     private func attempt(_ index: Int, more: Bool) {
         do {
-            let stream = try addresses[index].open(dialer.loop)
+            let stream = try addresses[index].open(dialer.loop, segmentBytesMax: dialer.tuning?.segmentBytesMax)
+            if let bytes = dialer.unreadBytesMax { stream.limitUnread(to: bytes) }
             let attempt = DialAttempt(dial: self, stream: stream, address: addresses[index])
             stream.delegate = attempt
             attempts.append(attempt)
@@ -288,7 +308,7 @@ package final class Dial {
 
     fileprivate func connected(_ attempt: DialAttempt) {
         guard machine.handle(.connected) == .succeed else { return }
-        dialer.prefer(attempt.address)
+        if case .first = choice {} else { dialer.prefer(attempt.address) }
         for other in attempts where other !== attempt { other.stream.closeNow() }
         attempt.stream.delegate = nil
         finish(.success(attempt.stream))
@@ -323,6 +343,7 @@ package final class Dial {
         stagger?.cancel()
         deadline = nil
         stagger = nil
+        redial.take()?.cancel()
     }
 }
 

@@ -44,6 +44,10 @@ package struct ConnectTarget {
     var needsPings: Bool = false
     /// Whether the attempt waits for its turn among the sessions to this server. Its time begins with its turn.
     var isPaced = false
+    /// Ignored on the way through a proxy.
+    var addresses = AddressChoice.any
+    /// Whether a refusal counts only after the name's other addresses have been tried.
+    var triesAllAddresses = false
 
     package init(_ path: String) { self.path = path }
 
@@ -62,6 +66,8 @@ package struct ServerConnection {
     package let upgraded: Upgraded
     /// The TCP or TLS connection below the carrier.
     package let socket: Channel
+    /// The TCP connection. Nil if it was kept ready.
+    let tcp: Stream?
     /// The other end as the socket has it: the server or the proxy.
     package let peer: SocketAddress?
     /// The address that it came from.
@@ -88,6 +94,9 @@ package final class ServerConnector {
     let loop: Loop
     private let resolver: Resolver
     fileprivate let dialer: Dialer
+    let tuning = PathTuning()
+    /// The address that got the latest `post`.
+    var postedTo: SocketAddress?
     /// To the proxy that was used last.
     private var proxyDialer: Dialer?
     let url: ServerURL
@@ -120,6 +129,7 @@ package final class ServerConnector {
         self.url = url
         self.timeout = timeout
         dialer = Dialer(loop: loop, resolver: resolver, host: url.host, port: url.port)
+        dialer.tuning = tuning
     }
 
     /// One that waits for the next request; nil: none is kept.
@@ -166,6 +176,7 @@ package final class ServerConnector {
         let tunnel = ProxyTunnel(proxy: proxy, target: dialer.target)
         if let proxyDialer, proxyDialer.target == proxy.proxy.authority { return (proxyDialer, tunnel) }
         let made = Dialer(loop: loop, resolver: resolver, host: proxy.proxy.host, port: proxy.proxy.port)
+        made.tuning = tuning
         proxyDialer = made
         return (made, tunnel)
     }
@@ -174,8 +185,7 @@ package final class ServerConnector {
     fileprivate func prepare(_ stream: Stream) {
         stream.setNoDelay()
         stream.limitUnsent()
-        // Finds a peer that vanished while nothing is sent; no limit on unacknowledged data, which would also cut a server that reads slowly.
-        stream.setKeepAlive(idle: keepAlive, interval: .seconds(15), count: 3, userTimeout: .zero)
+        probeBriefly(stream)
         guard !congestionControl.isEmpty else { return }
         do throws(SystemError) {
             try stream.choose(congestionControl: congestionControl)
@@ -183,6 +193,12 @@ package final class ServerConnector {
             congestionControlFailed(error)
         }
     }
+
+    /// Finds a peer that vanished while nothing is sent. A limit on unacknowledged data would also cut a server that reads slowly.
+    func probeBriefly(_ channel: Channel) { channel.setKeepAlive(idle: keepAlive, interval: .seconds(15), count: 3, userTimeout: .zero) }
+
+    /// The configured token, if it can be read without waiting.
+    package var readableToken: String? { token.file.isEmpty || FileContents.isFileOrNothing(token.file) ? try? token.read() : nil }
 
     /// A connection for a plain request. `completion` runs once, later.
     func dial(within time: Duration, completion: @escaping (Result<Channel, DialError>) -> Void) {
@@ -235,6 +251,12 @@ package final class ConnectAttempt {
     private var hasFetched = false
     /// The connection's addresses, once it is established.
     private(set) var way: NetworkWay?
+    private var tcp: Stream?
+    /// The addresses that have refused, and the first one's reason.
+    private var refusers: [SocketAddress] = []
+    private var refusal: ConnectError?
+    /// An address that does not answer delays the news of a refusal by this much.
+    private static let otherAddressTime = Duration.seconds(5)
 
     fileprivate init(
         connector: ServerConnector, target: ConnectTarget,
@@ -289,7 +311,9 @@ package final class ConnectAttempt {
         run(after: deadline - connector.loop.now) { [self] in fail("timeout") }
         keeper.fetchToken(from: connector) { [weak self] error in
             guard let self, completion != nil else { return }
-            if let error { finish(.failure(error)) } else { begin() }
+            guard let error else { return begin() }
+            if let peer = connector.postedTo { connector.dialer.demote(peer) }
+            finish(.failure(error))
         }
     }
 
@@ -350,8 +374,11 @@ package final class ConnectAttempt {
     private func start(_ dialer: Dialer, _ tunnel: ProxyTunnel?) {
         proxy = tunnel?.proxy.proxy.authority
         dial = ChannelDial(
-            dialer, tunnel: tunnel, tls: connector.tls, timeout: deadline - connector.loop.now,
-            prepare: { [connector] stream in connector.prepare(stream) }, completion: { [self] result in dialed(result) })
+            dialer, to: tunnel == nil ? target.addresses : .any, tunnel: tunnel, tls: connector.tls, timeout: deadline - connector.loop.now,
+            prepare: { [self] stream in
+                tcp = stream
+                connector.prepare(stream)
+            }, completion: { [self] result in dialed(result) })
     }
 
     /// Gives up: no completion follows.
@@ -429,24 +456,38 @@ package final class ConnectAttempt {
             if !target.isProbe { connector.sendsEarlyData = upgraded.permitsEarlyData }
             if target.needsPings, case .webSocket(let channel) = upgraded.carrier { channel.keepAlive(every: connector.keepAlive) }
             let connection = ServerConnection(
-                upgraded: upgraded, socket: socket, peer: peer, local: local, proxy: proxy, server: connector, token: token)
+                upgraded: upgraded, socket: socket, tcp: tcp, peer: peer, local: local, proxy: proxy, server: connector, token: token)
             finish(.success(connection))
         case .failure(let failure):
             if !target.isProbe { connector.sendsEarlyData = false }
             // Another address of the name may lead to a node that takes the session.
-            if target.isPaced, failure.status ?? 503 == 503, let peer { connector.dialer.demote(peer) }
+            if target.isPaced, let peer { connector.dialer.demote(peer) }
             if failure.status == 401, target.showsToken, let keeper = connector.keeper, keeper.enrols {
                 // The device may have slept through its token's life.
                 keeper.tokenWasRefused(token)
                 if !hasFetched { return fetchToken(keeper) }
             }
             if mayRetry(after: failure), connector.loop.now < deadline { return startAnew() }
-            finish(.failure(ConnectError(status: failure.status, description: connector.explain?(failure.text, token) ?? failure.text)))
+            failed(ConnectError(status: failure.status, description: connector.explain?(failure.text, token) ?? failure.text), at: peer)
         }
     }
 
+    /// One node may have lost its keys, while the others would admit the agent.
+    private func failed(_ error: ConnectError, at peer: SocketAddress?) {
+        guard target.triesAllAddresses, !error.isTransient, proxy == nil, let peer else { return finish(.failure(refusal ?? error)) }
+        let first = refusal ?? error
+        refusal = first
+        refusers.append(peer)
+        guard refusers.count < DialMachine.addressesMax, connector.dialer.hasAddress(besides: refusers) else {
+            return finish(.failure(first))
+        }
+        target.addresses = .except(refusers)
+        deadline = connector.loop.now + min(connector.timeout, Self.otherAddressTime)
+        startAnew()
+    }
+
     private func fail(_ description: String) {
-        finish(.failure(ConnectError(status: nil, description: description)))
+        finish(.failure(refusal ?? ConnectError(status: nil, description: description)))
     }
 
     private func finish(_ result: Result<ServerConnection, ConnectError>) {

@@ -48,7 +48,7 @@ struct Backoff {
         wait = min(limits.firstWait, limits.waitMax)
     }
 
-    private mutating func withJitter(_ duration: Duration) -> Duration {
+    mutating func withJitter(_ duration: Duration) -> Duration {
         let nanoseconds =
             duration.components.seconds * 1_000_000_000
             + duration.components.attoseconds / 1_000_000_000

@@ -8,6 +8,8 @@ final class IdleBudget {
 
     /// Connections that are idle or being opened.
     var count = 0
+    /// How many more connections, idle or busy, the device's memory allows.
+    var connectionsLeft = Int.max
 
     /// How many more a listener may open. `own`: its part of `count`.
     func room(for level: DataDemand.Level, own: Int) -> Int {

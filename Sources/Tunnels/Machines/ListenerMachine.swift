@@ -4,7 +4,7 @@
 // The rule above all: a listener that has not been told to stop always comes back. A server that restarts, a token that
 // expired, a load balancer that answers 404 for a minute: whatever the reason, the next attempt follows. A refusal that
 // looks like a mistake in the configuration (401, 404 …) is tried again as well, but with the longest wait at once, so
-// that a wrong token costs the server four requests a minute.
+// that a wrong token costs the server four requests a minute, and fewer as time passes (`Outage`).
 //
 // Make before break: when the server says go-away, a new session is opened beside the current one, which serves until then:
 // a server that only asks to go elsewhere still sends streams through it. Then it is retired (it finishes its streams). At most
@@ -50,11 +50,15 @@ package struct ListenerMachine {
         case unreachable
         /// The server answered with this status instead of the upgrade.
         case refused(status: Int)
+        case suspended
+
+        /// Whether it may go on until a person changes something. 429 is a quota.
+        var mayLast: Bool { !isTransient || self == .suspended || self == .refused(status: 429) }
 
         /// Whether the next attempt may well succeed by itself.
         var isTransient: Bool {
             switch self {
-            case .unreachable: true
+            case .unreachable, .suspended: true
             case .refused(let status): [408, 429, 500, 502, 503, 504].contains(status)
             }
         }
@@ -115,6 +119,7 @@ package struct ListenerMachine {
     private let limits: Limits
     private var state = State.idle
     private var backoff: Backoff
+    private(set) var outage = Outage()
     /// Sessions that said go-away and live on until their streams are done.
     private(set) var retiredCount = 0
 
@@ -148,10 +153,11 @@ package struct ListenerMachine {
             return .connect
         case (.connecting, .opened):
             state = .connected(since: now)
+            outage = Outage()
             return .none
         case (.connecting, .failed(let failure)):
             state = .waiting
-            return .wait(failure.isTransient ? backoff.next() : backoff.longest())
+            return .wait(outage.wait(after: failure, &backoff, now: now))
         case (.connected(let since), .lost):
             state = .waiting
             let lived = now - since
@@ -161,16 +167,18 @@ package struct ListenerMachine {
             return replace(since: since, now: now)
         case (.replacing(let since, let isConnecting), .peerReturned):
             state = .connected(since: since)
+            outage = Outage()
             return isConnecting ? .cancelConnect : .cancelWait
         case (.replacing(let since, false), .timerFired):
             state = .replacing(since: since, isConnecting: true)
             return .connect
         case (.replacing(_, true), .opened):
             state = .connected(since: now)
+            outage = Outage()
             return .retirePrevious(closingOldest: countRetired())
         case (.replacing(let since, true), .failed(let failure)):
             state = .replacing(since: since, isConnecting: false)
-            return .wait(failure.isTransient ? backoff.next() : backoff.longest())
+            return .wait(outage.wait(after: failure, &backoff, now: now))
         case (.replacing(let since, let isConnecting), .lost):
             state = isConnecting ? .connecting : .waiting
             if now - since >= limits.stableAfter { backoff.reset() }
@@ -181,12 +189,8 @@ package struct ListenerMachine {
         case (.replacing(_, let isConnecting), .stop):
             state = .stopping
             return .retire(closingOldest: countRetired(), next: isConnecting ? .cancelConnect : .cancelWait)
-        case (.connecting, .stop):
-            stopWithoutSession()
-            return .cancelConnect
-        case (.waiting, .stop):
-            stopWithoutSession()
-            return .cancelWait
+        case (.connecting, .stop): return stopWithoutSession(.cancelConnect)
+        case (.waiting, .stop): return stopWithoutSession(.cancelWait)
         case (.idle, .stop):
             state = .finished
             return .none
@@ -223,13 +227,14 @@ package struct ListenerMachine {
         return .connect
     }
 
-    /// One more session is retired; whether the oldest must go.
-    private mutating func countRetired() -> Bool {
+    /// One more session is retired; whether the oldest must go. The shell calls it for a lost session that keeps its streams.
+    mutating func countRetired() -> Bool {
         retiredCount += 1
         return retiredCount > limits.retiredSessionsMax
     }
 
-    private mutating func stopWithoutSession() {
+    private mutating func stopWithoutSession(_ action: Action) -> Action {
         state = retiredCount == 0 ? .finished : .stopping
+        return action
     }
 }

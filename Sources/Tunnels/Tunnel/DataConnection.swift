@@ -20,14 +20,19 @@ final class DataConnection: ChannelDelegate, StreamOwner {
     let peerHost: String
     private let pool: DataPool
     private let channel: Channel
+    private let tcp: Stream?
+    private let server: ServerConnector
+    private var outlastsAbsence = false
     private var input = ByteBuffer()
     private var state = State.waiting
     /// Whether the pool counts it as waiting.
     private var countsAsIdle = true
 
-    init(_ channel: Channel, leftover: [UInt8], peerHost: String, pool: DataPool) {
+    init(_ channel: Channel, leftover: [UInt8], _ connection: ServerConnection, pool: DataPool) {
         self.channel = channel
-        self.peerHost = peerHost
+        tcp = connection.tcp
+        server = connection.server
+        peerHost = connection.peer?.host ?? ""
         self.pool = pool
         input.append(leftover.span)
         super.init()
@@ -36,6 +41,13 @@ final class DataConnection: ChannelDelegate, StreamOwner {
     /// As those of `Channel`.
     var awaitsPeer: Bool { channel.awaitsPeer }
     var acknowledgedMark: UInt64? { channel.acknowledgedMark }
+
+    var activity: TCPActivity? { tcp.flatMap(TCPActivity.init) }
+
+    /// Its node may be gone. A dead connection must not hold a place in the pool for long.
+    func doubtIfIdle() {
+        if countsAsIdle, exchange(&outlastsAbsence, with: false) { server.probeBriefly(channel) }
+    }
 
     /// Starts to wait.
     func start() {
@@ -136,6 +148,7 @@ final class DataConnection: ChannelDelegate, StreamOwner {
     private func beUsed() {
         guard countsAsIdle else { return }
         countsAsIdle = false
+        if !exchange(&outlastsAbsence, with: true) { channel.outlastAbsence(probingAfter: server.keepAlive) }
         pool.taken()
     }
 

@@ -14,6 +14,8 @@ final class DataPool {
     private let loop: Loop
     /// The server of the session that stands; nil before the first.
     private var connector: ServerConnector?
+    /// That session's address comes first, because another one may lead to another node.
+    private var addresses = AddressChoice.any
     private let logger: Logger
     private var machine: DataPoolMachine
     private var demand = DataDemand()
@@ -58,12 +60,14 @@ final class DataPool {
     var isEmpty: Bool { machine.isEmpty }
 
     /// A session began: what its server grants.
-    func granted(_ limits: DirectPoolLimits?, credential: String?, by connector: ServerConnector, needsClearPath: Bool) {
+    func granted(by connection: ServerConnection, needsClearPath: Bool) {
         self.needsClearPath = needsClearPath
-        self.connector = connector
-        self.credential = credential
+        connector = connection.server
+        addresses = connection.proxy == nil ? connection.peer.map(AddressChoice.first) ?? .any : .any
+        credential = connection.upgraded.credential
         session += 1
-        send(.granted(credential == nil ? nil : limits))
+        for old in connections.values { old.doubtIfIdle() }
+        send(.granted(credential == nil ? nil : connection.upgraded.pool))
     }
 
     /// The session's token was renewed.
@@ -106,6 +110,9 @@ final class DataPool {
         return waiting.isEmpty ? nil : waiting.reduce(0) { $0 &+ ($1.acknowledgedMark ?? 0) }
     }
 
+    /// Of a sample of the connections, because each costs a system call.
+    var activity: [TCPActivity] { connections.values.prefix(32).compactMap(\.activity) }
+
     // MARK: From the connections
 
     func taken() {
@@ -134,7 +141,9 @@ final class DataPool {
         let before = machine.idle + machine.opening
         // The listener's only spare connection may be the one that this event takes away.
         let own = event == .taken || event == .closed(wasIdle: true) ? before - 1 : before
-        let count = machine.handle(event, now: loop.now, allowed: budget.room(for: level, own: own))
+        let total = before + machine.busy
+        let count = machine.handle(event, now: loop.now, allowed: min(budget.room(for: level, own: own), budget.connectionsLeft))
+        budget.connectionsLeft -= machine.idle + machine.opening + machine.busy - total
         budget.count += machine.idle + machine.opening - before
         for _ in 0..<count { open() }
         let deadline = machine.nextDeadline
@@ -149,6 +158,7 @@ final class DataPool {
         target.raw = Direct.dataProtocol
         target.offersWebSocket = false
         target.showsToken = false
+        target.addresses = addresses
         target.needsClearPath = needsClearPath
         var key: ObjectIdentifier?
         let (session, renewals) = (session, renewals)
@@ -168,7 +178,7 @@ final class DataPool {
             }
             // The newest is good for the longest; one of a session that another has followed is of no use.
             if session == self.session, !hasOldToken, let fresh = connection.upgraded.credential { credential = fresh }
-            let data = DataConnection(stream, leftover: leftover, peerHost: connection.peer?.host ?? "", pool: self)
+            let data = DataConnection(stream, leftover: leftover, connection, pool: self)
             connections[ObjectIdentifier(data)] = data
             send(.opened)
             data.start()

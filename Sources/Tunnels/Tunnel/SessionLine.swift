@@ -71,10 +71,11 @@ extension ServerConnector {
         let request = ClientRequest(.post, url.pathPrefix + path, host: url.authority, fields: all, body: [])
         let time = min(timeout, .seconds(15))
         let client = HTTPClient(loop, deadline: loop.now + time, bytesMax: CallStream.bytesMax)
-        dial(within: time) { result in
+        dial(within: time) { [self] result in
             switch result {
             case .failure(let error): completion(.failure(ConnectError(status: nil, description: error.description)))
             case .success(let channel):
+                postedTo = channel.peer
                 client.send(request, over: channel) { outcome in
                     channel.close()
                     completion(outcome.mapError { ConnectError(status: nil, description: $0.description) })

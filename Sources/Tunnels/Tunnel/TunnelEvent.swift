@@ -1,5 +1,7 @@
 // What a tunnel reports to its owner.
 
+internal import PikoText
+
 /// A change in one tunnel. `server` is the configured "host:port".
 package enum TunnelEvent {
     /// An attempt to connect has started.
@@ -19,7 +21,11 @@ package enum TunnelEvent {
 }
 
 extension ConnectError {
-    var failure: ListenerMachine.ConnectFailure { status.map { .refused(status: $0) } ?? .unreachable }
+    var failure: ListenerMachine.ConnectFailure {
+        guard let status else { return .unreachable }
+        // Servers answer a suspended agent with 503, because agents of Piko v0.9 exit after a 403.
+        return status == 503 && description.contains(" suspended") ? .suspended : .refused(status: status)
+    }
 
     /// Whether another attempt may succeed without a change of configuration.
     package var isTransient: Bool { failure.isTransient }

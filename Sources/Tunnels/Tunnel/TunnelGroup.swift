@@ -27,6 +27,7 @@ package final class TunnelGroup {
             tunnel.claims = TunnelClaims(offer, endpoint: endpoint, logger: context.logger)
             tunnel.claims?.visitorKeys = (service as? any ChecksVisitors)?.visitorKeys
             tunnel.pool?.budget = context.idleData
+            tunnel.memory = context.memory
             tunnel.windowBytes = connect.stream.windowBytes
             tunnel.serverCount = servers.count - connect.redundancy + 1
             if servers.count > 1 { tunnel.chooseServer = { [unowned self] step in take(step, tunnel: number).map { servers[$0] } } }

@@ -43,7 +43,12 @@ package final class TunnelListener {
     private var previous: TunnelSession?
     /// Sessions that finish their streams, oldest first.
     private var retired: [TunnelSession] = []
-    private var timer: CallbackTimer?
+    /// The last session, while it is retired for its server's silence and no other has followed.
+    private var absent: TunnelSession?
+    private var isStopping = false
+    private var timer: RetryTimer?
+    /// Set before the first session, to share it with other listeners.
+    lazy var memory = SessionMemory(MemoryPlan(), loop: loop, logger: logger)
     private let finished: () -> Void
     private var hasToldFinished = false
     /// What is counted of its connections.
@@ -109,7 +114,7 @@ package final class TunnelListener {
         self.finished = finished
         retiredSessionsMax = limits.retiredSessionsMax
         machine = ListenerMachine(limits: limits, seed: Random.number())
-        timer = CallbackTimer(loop) { [unowned self] in self.send(.timerFired) }
+        timer = RetryTimer(loop, token: { [unowned self] in self.connector.readableToken }, retry: { [unowned self] in send(.timerFired) })
         pool?.emptied = { [unowned self] in self.tellIfFinished() }
         pool?.used = { [unowned self] in self.current?.noteUse() }
     }
@@ -122,6 +127,7 @@ package final class TunnelListener {
 
     /// Takes nothing new and ends when what runs is done.
     package func stop() {
+        isStopping = true
         pool?.stop()
         send(.stop)
     }
@@ -131,6 +137,9 @@ package final class TunnelListener {
         pool?.abandon()
         send(.abandon)
     }
+
+    /// Tries again now if the listener has been refused for a long time.
+    package func endLongWait() { if timer?.isWaitingLong == true { timer?.wait(.zero) } }
 
     // MARK: Events
 
@@ -199,27 +208,50 @@ package final class TunnelListener {
         send(.peerReturned)
     }
 
+    /// The server answers pings, but a data connection gets nothing through. A new session also replaces the idle data connections.
+    func reconnectWithSmallSegments() {
+        guard machine.isSettled else { return }
+        connector.tuning.suspectSmallMTU()
+        send(.peerWentAway)
+    }
+
+    /// The server's time to answer is over, so the session counts as lost. Returns whether its open streams may wait.
+    func keepsAbsent(_ session: TunnelSession) -> Bool {
+        guard session === current else { return !isStopping }
+        absent = session
+        current = nil
+        retire(session, closingOldest: machine.countRetired())
+        lostSession(reason: Self.noAnswer)
+        return true
+    }
+
+    private static let noAnswer = "no answer from the server"
+
     /// A session is over. `failure`: what it says of that itself.
     func sessionEnded(_ session: TunnelSession, error: ChannelError?, failure: YamuxError?) {
+        if session === absent { absent = nil }
         if session === current {
             current = nil
-            silence?.end()
-            _ = chooseServer(.lost)
-            let action = machine.handle(.lost, now: loop.now)
-            let reason: String = failure == .keepAliveTimeout ? "no answer from the server" : Self.text(error)
-            logger.warn(.client, "connection to server lost") {
-                $0.field("endpoint-id", endpoint)
-                $0.field("addr", sessionServer)
-                $0.field("err", reason)
-                if case .wait(let backoff) = action { $0.field("backoff", backoff) }
-            }
-            leaveServer()
-            perform(action)
-            report(.lost(server: sessionServer, reason: reason))
+            lostSession(reason: failure == .keepAliveTimeout ? Self.noAnswer : Self.text(error))
         } else if let index = retired.firstIndex(where: { $0 === session }) {
             retired.remove(at: index)
             send(.retiredEnded)
         }
+    }
+
+    private func lostSession(reason: String) {
+        silence?.end()
+        _ = chooseServer(.lost)
+        let action = machine.handle(.lost, now: loop.now)
+        logger.warn(.client, "connection to server lost") {
+            $0.field("endpoint-id", endpoint)
+            $0.field("addr", sessionServer)
+            $0.field("err", reason)
+            if case .wait(let backoff) = action { $0.field("backoff", backoff) }
+        }
+        leaveServer()
+        perform(action)
+        report(.lost(server: sessionServer, reason: reason))
     }
 
     /// The machine's addresses or routes have changed. `source`: the address from which a connection to a peer would come now. Nothing happens as long
@@ -246,7 +278,7 @@ package final class TunnelListener {
         } else if let refusedWay, !refusedWay.isGone(source) {
             return
         }
-        if timer?.isScheduled ?? false { timer?.schedule(after: .milliseconds(Int64(Random.number() % 200))) }
+        if timer?.isScheduled ?? false { timer?.wait(.milliseconds(Int64(Random.number() % 200))) }
     }
 
     private func connected(_ connection: ServerConnection) {
@@ -288,7 +320,8 @@ package final class TunnelListener {
         if !isHealthy { tellHealth() }
         gauge.metrics?.tried(succeeded: true)
         sessionServer = connector.target
-        way = NetworkWay(local: connection.local, peer: connection.peer)
+        way = current?.way
+        absent = nil
         hasLostWay = false
         isDoubted = false
         silence?.end()
@@ -298,7 +331,7 @@ package final class TunnelListener {
         _ = chooseServer(.took)
         // Only TCP services need a half-close.
         let needsClearPath = transport == .auto && service.needsClients && connection.upgraded.answersProbes
-        pool?.granted(connection.upgraded.pool, credential: connection.upgraded.credential, by: connector, needsClearPath: needsClearPath)
+        pool?.granted(by: connection, needsClearPath: needsClearPath)
         send(.opened)
         hasTried = true
         report(.certificates(missing: connection.upgraded.certificateDelay == 0 ? .unknown : .hosts([:])))
@@ -322,7 +355,7 @@ package final class TunnelListener {
         let failure: ListenerMachine.ConnectFailure = error.failure
         if !failure.isTransient { refusals += 1 }
         // The long wait after a refusal is for when all have refused.
-        let waitsLong = failure.isTransient || refusals % serverCount == 0
+        let waitsLong = failure.isTransient || refusals % serverCount == 0 || machine.outage.isLongRefusal(at: loop.now)
         let action = machine.handle(.failed(waitsLong ? failure : .unreachable), now: loop.now)
         logger.log(failure.isTransient ? .warn : .error, .client, "connect failed") {
             $0.field("endpoint-id", endpoint)
@@ -362,7 +395,7 @@ package final class TunnelListener {
         case .connect:
             connect()
         case .wait(let duration):
-            timer?.schedule(after: duration)
+            timer?.wait(duration)
         case .retire(let closingOldest, let next):
             let session = current
             current = nil
@@ -403,11 +436,14 @@ package final class TunnelListener {
         if !siblings().isEmpty { target.fields.append("x-piko-avoid: \(([0] + takenNodes).map(String.init).joined(separator: ","))") }
         target.hasDigest = transport == .auto
         target.isPaced = true
+        target.triesAllAddresses = !machine.outage.isLongRefusal(at: loop.now)
+        if isDoubted { connector.tuning.suspectSmallMTU() }
         refusedWay = nil
         // News of another address takes a moment, and the server's silence may have been noticed first.
         if isDoubted, let way, way.isGone(SocketAddress.source(towards:)) { hasLostWay = true }
         // The session before was lost: the server is to use its data connections no more.
-        if current == nil || hasLostWay, let credential = pool?.credential { target.fields.append("x-piko-credential: \(credential)") }
+        let isLost = hasLostWay || current == nil && absent == nil
+        if isLost, let credential = pool?.credential { target.fields.append("x-piko-credential: \(credential)") }
         if attempts < serverCount, serverCount > 1 { target.timeMax = Self.firstTimeMax }
         attempts += 1
         attempt = connector.connect(target) { [unowned self] result in

@@ -36,6 +36,10 @@ final class TunnelSession: MuxSessionDelegate, StreamOwner {
     private var connections: [ObjectIdentifier: any DrainableConnection] = [:]
     private var settle: CallbackTimer?
     private var lossWatch = LossWatch()
+    private var traffic: TrafficWatch?
+    private let hasSmallSegments: Bool
+    /// Between which addresses it runs.
+    let way: NetworkWay?
     private var nextSearch = Instant(nanoseconds: 0)
     private var isHeard = false
     private var isTimeOver = false
@@ -51,10 +55,18 @@ final class TunnelSession: MuxSessionDelegate, StreamOwner {
         isOriginal = connection.upgraded.isOriginal
         self.loop = loop
         peerHost = connection.peer?.host ?? ""
+        hasSmallSegments = connection.server.tuning.segmentBytesMax != nil
+        way = NetworkWay(local: connection.local, peer: connection.peer)
         super.init()
+        connection.socket.outlastAbsence(probingAfter: keepAlive)
         var limits = Self.limits(keepAlive: keepAlive)
         limits.windowBytesMax = windowBytes
+        limits.outlastsAbsence = !isOriginal
+        limits.growth = listener.memory.windowGrowth
+        limits.streamsMax = min(limits.streamsMax, listener.memory.plan.socketsMax)
         mux = MuxSession(loop, carrier: carrier, role: .client, limits: limits, delegate: self)
+        mux?.stalls = listener.memory.stalls
+        if listener.pool?.isEmpty == false { watchTraffic() }
         if listener.pool != nil { mux?.reportTraffic(after: Self.searchBytes) }
         if let secondsLeft = connection.upgraded.secondsLeft, let keeper = connection.server.keeper {
             let line = SessionLine(mux, connection, secondsLeft: secondsLeft, pool: listener.pool)
@@ -72,7 +84,6 @@ final class TunnelSession: MuxSessionDelegate, StreamOwner {
 
     private static func limits(keepAlive: Duration) -> YamuxLimits {
         var limits = YamuxLimits()
-        limits.growth = windowGrowth
         limits.keepAliveInterval = keepAlive
         limits.announcesPings = true
         limits.silenceMax = keepAlive / 10
@@ -83,11 +94,33 @@ final class TunnelSession: MuxSessionDelegate, StreamOwner {
         return limits
     }
 
-    /// Of all sessions of the agent.
-    private static let windowGrowth = ByteBudget(bytes: 16_777_216)
-
     /// A request or a connection came, over the session or beside it.
-    func noteUse() { mux?.noteUse() }
+    func noteUse() {
+        mux?.noteUse()
+        watchTraffic()
+    }
+
+    private func watchTraffic() {
+        if traffic == nil, mux != nil {
+            traffic = TrafficWatch(loop, sample: { [unowned self] in trafficSample }, found: { [unowned self] in act(on: $0) })
+        }
+        traffic?.wake()
+    }
+
+    private var trafficSample: TrafficWatch.Sample? {
+        guard let mux, !isRetired else { return nil }
+        let activity = listener.pool?.activity ?? []
+        if activity.isEmpty, mux.streamCount == 0 { return nil }
+        return TrafficWatch.Sample(sessionBytes: mux.bytesSent &+ mux.bytesReceived, connections: activity)
+    }
+
+    private func act(on finding: TrafficWatch.Finding) {
+        switch finding {
+        case .steadyTraffic: mux?.noteUse()
+        case .loss: mux?.ask()
+        case .stuckConnection: if !hasSmallSegments { listener.reconnectWithSmallSegments() }
+        }
+    }
 
     /// Tells the server whether the service is healthy.
     func tellHealth(_ isHealthy: Bool) { mux?.tellHealth(isHealthy) }
@@ -192,6 +225,11 @@ final class TunnelSession: MuxSessionDelegate, StreamOwner {
 
     override func sessionWasHeard(_ session: MuxSession) { listener.sessionWasHeard(self) }
 
+    override func sessionOutlastsAbsence(_ session: MuxSession) -> Bool {
+        guard session.streamCount > 0, way?.isGone(SocketAddress.source(towards:)) != true else { return false }
+        return listener.keepsAbsent(self)
+    }
+
     override func sessionHeardGoAway(_ session: MuxSession) {
         guard isRetired else { return }
         isHeard = true
@@ -206,6 +244,7 @@ final class TunnelSession: MuxSessionDelegate, StreamOwner {
         settle?.cancel()
         settle = nil
         mux = nil
+        traffic.take()?.cancel()
         line?.end()
         certificates = nil
         serviceReport = nil

@@ -33,6 +33,10 @@ public struct YamuxLimits: Sendable {
     public var announcesPings = false
     /// The time the peer has to answer a ping, or to send anything else.
     public var answerTimeMax = Duration.seconds(10)
+    /// Whether the session may go on after that time, for the sake of its open streams.
+    public var outlastsAbsence = false
+    /// How long open streams wait for a peer that does not answer. Linux retransmits for about as long.
+    public static let absenceMax = Duration.seconds(900)
     /// How long the peer of a session that is in use may be silent before it is asked for an answer; nil: until the next ping.
     public var silenceMax: Duration?
     /// The longest time that a session counts as in use after a request.
@@ -59,6 +63,9 @@ public struct YamuxLimits: Sendable {
 
     /// The defaults.
     public init() {}
+
+    /// Whether the session lives after `answerTimeMax` has passed this many times.
+    func outlasts(_ absences: UInt16) -> Bool { outlastsAbsence && absences < .max - 1 && answerTimeMax * absences < Self.absenceMax }
 
     /// Relations that must hold, checked once when a session is made.
     var areConsistent: Bool {

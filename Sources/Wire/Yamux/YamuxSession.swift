@@ -63,6 +63,8 @@ public struct YamuxSession: ~Copyable {
         case dropped(YamuxStreamID)
         /// The peer has not answered yet, though it should have: it may be gone. Call again.
         case silent
+        /// The peer's time to answer is over, once more (`YamuxLimits.outlastsAbsence`). Call again.
+        case absent
         /// The session is over.
         case dead(YamuxError)
     }
@@ -106,6 +108,7 @@ public struct YamuxSession: ~Copyable {
     /// When a silence is looked for; nil: the session has not been used lately.
     private var watchAt: Instant?
     private var isSilent = false
+    private var absences: UInt16 = 0
     /// How often the peer says that it pings.
     private var peerPings: Duration?
     /// The window with which the peer accepted our latest stream.
@@ -241,7 +244,7 @@ public struct YamuxSession: ~Copyable {
 
     /// A ping in place of one that may be under way: only the answer to this one counts.
     private mutating func sendPing() {
-        pingValue = limits.announcesPings ? announcement | (pingValue &+ 1) & 0xffff : pingValue &+ 1
+        pingValue = limits.announcesPings ? PingAnnouncement.value(every: limits.keepAliveInterval) | (pingValue &+ 1) & 0xffff : pingValue &+ 1
         pingSentAt = clock
         pingAt = clock + limits.keepAliveInterval
         send(YamuxHeader(.ping, flags: .synchronize, length: pingValue))
@@ -283,10 +286,13 @@ public struct YamuxSession: ~Copyable {
     public mutating func tick(now: Instant, isAwaited: Bool = false) -> TickResult {
         if let failure { return .dead(failure) }
         advance(now)
-        if let answerDeadline, answerDeadline <= now { return .dead(fail(.keepAliveTimeout)) }
         if let doubtDeadline, doubtDeadline <= now {
             isSilent = true
             return .silent
+        }
+        if let answerDeadline, answerDeadline <= now {
+            absences += 1
+            return limits.outlasts(absences) ? .absent : .dead(fail(.keepAliveTimeout))
         }
         while let oldest = streams.oldest(in: .unacknowledged), oldest.since + limits.openTimeMax <= now {
             guard streams[oldest.slot].state == .openingFinished else { return .dead(fail(.openTimeout)) }
@@ -327,8 +333,7 @@ public struct YamuxSession: ~Copyable {
 
     /// When the ping that is under way counts as unanswered: anything received puts it off.
     private var answerDeadline: Instant? {
-        guard let pingSentAt else { return nil }
-        return max(pingSentAt, receivedAt) + limits.answerTimeMax
+        pingSentAt.map { max($0, receivedAt) + limits.answerTimeMax * (absences + 1) }
     }
 
     /// Takes over the time. The first call starts the pings.
@@ -352,6 +357,7 @@ public struct YamuxSession: ~Copyable {
             receivedAt = clock
             if isSilent {
                 isSilent = false
+                absences = 0
                 return .heard
             }
         }
@@ -419,13 +425,6 @@ public struct YamuxSession: ~Copyable {
         send(YamuxHeader(.ping, flags: .synchronize, length: Self.healthMark | (isGood ? 1 : 0)))
     }
 
-    /// "K", the seconds between two pings in tens, and two bytes that count.
-    private static let announcementMark: UInt32 = 0x4b
-    private static let announcedTensMax: UInt32 = 90
-    private var announcement: UInt32 {
-        Self.announcementMark << 24 | UInt32(min((limits.keepAliveInterval.clampedNanoseconds + 9_999_999_999) / 10_000_000_000, 255)) << 16
-    }
-
     /// "HLT" and a bit. Pings that only ask whether the peer is there count from 1.
     private static let healthMark: UInt32 = 0x484c_5400
 
@@ -435,7 +434,8 @@ public struct YamuxSession: ~Copyable {
         case .synchronize:
             try budgets.drawPing(now: clock)
             send(YamuxHeader(.ping, flags: .acknowledge, length: header.length))
-            if header.length >> 24 == Self.announcementMark { peerPings = .seconds(Int64(min(header.length >> 16 & 0xff, Self.announcedTensMax)) * 10) }
+            peerPings = PingAnnouncement.interval(in: header.length) ?? peerPings
+            if use.notePing(header.length, now: clock), let silenceMax = limits.silenceMax { watchAt = clock + silenceMax }
             return header.length & ~1 == Self.healthMark ? .health(isGood: header.length & 1 == 1) : nil
         case .acknowledge:
             if header.length & ~1 == Self.healthMark { return nil }

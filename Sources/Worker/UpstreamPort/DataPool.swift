@@ -18,6 +18,9 @@ import PikoWire
 
 /// One data connection.
 final class DataUpstream: HTTPUpstream {
+    /// The quiet time before a keep-alive probe.
+    static let probeAfter = Duration.seconds(5)
+
     /// Which agent's listener opened it.
     let agent: [UInt8]
     let token: TokenMarks
@@ -42,6 +45,7 @@ final class DataUpstream: HTTPUpstream {
     /// Writes the preamble, which goes before the first bytes of the first stream. `asks`: the agent says first whether it reached its service.
     func open(for client: Span<UInt8>, asks: Bool = false) {
         guard !isReused else { return }
+        channel.outlastAbsence(probingAfter: Self.probeAfter)
         var preamble = ByteBuffer()
         DirectPreamble.write(client: client, asks: asks, into: &preamble)
         channel.write(preamble.span)

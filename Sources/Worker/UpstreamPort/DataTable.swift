@@ -63,7 +63,7 @@ final class DataTable {
         entrances.lease(channel, .upstream)
         // A peer that vanished is noticed before long while nothing is sent. No user timeout: that would also end a stream
         // whose reader merely pauses, and would count instead of the probes.
-        channel.setKeepAlive(idle: .seconds(5), interval: .seconds(2), count: 3, userTimeout: .zero)
+        if !isUsed { channel.setKeepAlive(idle: DataUpstream.probeAfter, interval: .seconds(2), count: 3, userTimeout: .zero) }
         pool(of: routes.endpoint(named: endpoint.name)).add(channel, agent: agent, isUsed: isUsed, limit: limit, token: token)
     }
 

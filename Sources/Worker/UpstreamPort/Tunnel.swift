@@ -74,6 +74,7 @@ final class Tunnel: MuxSessionDelegate {
     var serviceDownAt: Instant?
     /// Whether its agent was asked to connect anew for the sake of balance.
     var wasShed = false
+    private var wasAbsent = false
     /// When its token ends, and the tunnel with it: seconds since 1970; nil: never.
     private(set) var expiry: UInt64?
     /// What it draws from, by its token.
@@ -137,6 +138,7 @@ final class Tunnel: MuxSessionDelegate {
     private var limits: YamuxLimits {
         var limits = table.limits.within(quotas)
         limits.acceptsCalls = origin.isOurs
+        limits.outlastsAbsence = origin.isOurs
         return limits
     }
 
@@ -277,6 +279,18 @@ final class Tunnel: MuxSessionDelegate {
 
     override func sessionFellSilent(_ session: MuxSession) {
         if let place { table.agents.fellSilent(place, endpoint) }
+    }
+
+    /// The tunnel leaves routing, and requests without a response look for another agent.
+    override func sessionOutlastsAbsence(_ session: MuxSession) -> Bool {
+        if isUnused { return false }
+        guard !exchange(&wasAbsent, with: true) else { return true }
+        table.becameAbsent(self)
+        pool.close()
+        for stream in session.streams { (stream.delegate as? TunnelUpstream)?.giveUp() }
+        // An agent that has not noticed anything must open another tunnel.
+        session.goAway()
+        return !isUnused
     }
 
     override func sessionIsAwaited(_ session: MuxSession) -> Bool { !isUnused }

@@ -47,6 +47,8 @@ final class TunnelTable {
     private let authentications: Authentications
     private let supervisor: SupervisorLink
     private var tunnels: [UInt64: Tunnel] = [:]
+    /// Tunnels that only keep their open streams for an agent that stopped answering, by `Tunnel.agent`.
+    private var absent: [[UInt8]: Tunnel] = [:]
     private var registering: [UInt64: UpstreamConnection] = [:]
     /// Tunnels that another worker gave, until they are registered: where they came from, and the number of the handover.
     private var arriving: [UInt64: (tunnel: Tunnel, sibling: UInt32, handover: UInt64)] = [:]
@@ -245,6 +247,17 @@ final class TunnelTable {
         if let agent = tunnel.agent { data.agentLeft(tunnel.endpoint.name, agent, tellsSiblings: true) }
     }
 
+    /// The agent's time to answer is over. Its data connections are as silent as its session.
+    func becameAbsent(_ tunnel: Tunnel) {
+        wentAway(tunnel)
+        guard let agent = tunnel.agent else { return }
+        absent[agent] = tunnel
+        tunnel.endpoint.data?.giveUp(agent)
+    }
+
+    /// The agent is back, and says that this session is lost.
+    func endAbsence(of agent: [UInt8]) { absent[agent]?.dismiss() }
+
     /// The tunnel is about to be closed for that reason.
     func ending(_ tunnel: Tunnel, _ reason: TunnelEnd) {
         let text: StaticString?
@@ -285,6 +298,7 @@ final class TunnelTable {
     func lost(_ agent: [UInt8], of endpoint: Endpoint) {
         endpoint.data?.giveUp(agent)
         for tunnel in endpoint.tunnels where tunnel.agent == agent { tunnel.dismiss() }
+        endAbsence(of: agent)
     }
 
     /// The tunnel is gone.
@@ -325,6 +339,7 @@ final class TunnelTable {
         tunnel.countedUntil = nil
         left(tunnel)
         departures.remove(tunnel)
+        if let agent = tunnel.agent { absent[agent] = nil }
         tunnels[tunnel.id] = nil
         telemetry.connectionClosed(.upstream)
     }

@@ -215,7 +215,8 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
         let hasEnded = clientHasEnded
         let agent = takeOver(leftover: &leftover)
         // The session's pings find an agent that vanished, and keep the connection alive as often as the agent wants.
-        agent.setKeepAlive(idle: .seconds(900), interval: .seconds(5), count: 3, userTimeout: .seconds(30))
+        let patience = tunnel.origin.isOurs ? YamuxLimits.absenceMax : .seconds(30)
+        agent.setKeepAlive(idle: .seconds(900), interval: .seconds(5), count: 3, userTimeout: patience)
         agent.write(answer.span)
         port.tunnels.add(tunnel)
         tunnel.start(over: WebSocketChannel(context.loop, over: agent, role: .server, leftover: leftover, hasEnded: hasEnded), socket: socket)

@@ -1,0 +1,21 @@
+// Divides a device's memory among the things that visitors can make an agent hold. Pure.
+
+/// The bounds for one process.
+package struct MemoryPlan {
+    private static let mebibyte = 1_048_576
+
+    /// All that the process may use.
+    package let bytes: Int
+
+    /// The default is for the Swift library, which does not know its application's needs.
+    package init(bytes: Int = .max) { self.bytes = bytes }
+
+    /// Whether saving memory matters more than the speed of one transfer.
+    var isSmall: Bool { bytes < 512 * Self.mebibyte }
+    var stalledBytesMax: Int { bytes / 4 }
+    var windowGrowthBytes: Int { min(bytes / 16, 16 * Self.mebibyte) }
+    /// A stalled one holds about a mebibyte. Further streams use the session.
+    var dataConnectionsMax: Int { isSmall ? bytes / (8 * Self.mebibyte) : .max }
+    /// Of UDP flows, and of one session's streams.
+    package var socketsMax: Int { bytes / 16_384 }
+}

@@ -1,0 +1,59 @@
+// How often a listener tries again while its link is down, or while it is refused.
+
+import PikoBase
+import PikoReactor
+import Testing
+
+@testable import PikoTunnels
+
+@Suite struct OutageTests {
+    private typealias Failure = ListenerMachine.ConnectFailure
+    private static let start = Instant(nanoseconds: 0)
+
+    /// Each failure's time, and the wait after it.
+    private func waits(_ failure: Failure, for time: Duration) -> [(age: Duration, wait: Duration)] {
+        var machine = ListenerMachine(seed: 1)
+        var age = Duration.zero
+        var found: [(age: Duration, wait: Duration)] = []
+        _ = machine.handle(.start, now: Self.start)
+        while age < time, case .wait(let wait) = machine.handle(.failed(failure), now: Self.start + age) {
+            found.append((age, wait))
+            age += wait
+            _ = machine.handle(.timerFired, now: Self.start + age)
+        }
+        return found
+    }
+
+    @Test func aMonthOfRefusalsTakesFewAttempts() {
+        for failure: Failure in [.suspended, .refused(status: 401), .refused(status: 403), .refused(status: 429)] {
+            let month = waits(failure, for: .seconds(31 * 86_400))
+            #expect((700...800).contains(month.count))
+            #expect(month.allSatisfy { $0.wait <= max(.seconds(17), $0.age / 9) })
+        }
+    }
+
+    @Test func aLinkOrServerThatReturnsIsFoundSoon() {
+        #expect(waits(.unreachable, for: .seconds(300)).allSatisfy { $0.wait < .seconds(6) })
+        for failure: Failure in [.unreachable, .refused(status: 502), .refused(status: 503)] {
+            #expect(waits(failure, for: .seconds(7_200)).allSatisfy { $0.wait < .seconds(17) })
+        }
+    }
+
+    @Test func aSuspensionDiffersFromADrain() {
+        #expect(ConnectError(status: 503, text: "status 503: user suspended").failure == .suspended)
+        #expect(ConnectError(status: 503, text: "cannot get a token: status 503: tenant suspended").failure == .suspended)
+        #expect(ConnectError(status: 503, text: "status 503: draining").failure == .refused(status: 503))
+    }
+
+    @Test func aNewTokenEndsALongWait() throws {
+        var token = "old"
+        var retries = 0
+        let timer = RetryTimer(try Loop(backend: .epoll), token: { token }, retry: { retries += 1 })
+        timer.wait(.seconds(3_600))
+        timer.fired()
+        #expect(retries == 0 && timer.isWaitingLong)
+        token = "new"
+        timer.fired()
+        #expect(retries == 1)
+    }
+}

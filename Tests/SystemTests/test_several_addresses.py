@@ -1,0 +1,48 @@
+"""A server's name has an address for each node."""
+
+import json
+
+import pytest
+
+from peer.http1 import request, wait_until
+from programs import SLOW, metric
+from support.confinement import with_hosts
+from support.own_faults import can_mount
+from support.udp import own_network  # noqa: F401
+
+pytestmark = pytest.mark.skipif(not can_mount(), reason="needs namespaces")
+PORTS = (0, 8001, 0)
+
+
+@pytest.fixture
+def start(program, tmp_path):
+    def agent(names, **connect):
+        hosts, file = tmp_path / "hosts", tmp_path / "agent.yaml"
+        hosts.write_text("127.0.0.1 piko.test\n127.0.0.2 piko.test\n")
+        listeners = [{"endpoint_id": name, "addr": 1} for name in names]
+        file.write_text(json.dumps({"listeners": listeners, "connect": {"url": "http://piko.test:8001", **connect}}))
+        return program("agent", "start", "--config.path", file, before_exec=lambda: with_hosts(hosts), environment={"RESOLV_MULTI": "on"})
+
+    return agent
+
+
+def test_a_refusal_counts_only_if_no_other_address_admits(new_node, start):
+    new_node(workers=1, ports=PORTS, arguments=["--upstream.auth.hmac-secret-key", "k" * 32])
+    assert "401" in start(["early"]).wait_log("connect failed")["err"]
+    new_node(workers=1, ports=PORTS, host="127.0.0.2")
+    agent = start(["web"])
+    assert agent.wait_log("^connected$")["addr"] == "127.0.0.2:8001"
+    assert not agent.logged("connect failed")
+
+
+def test_data_connections_go_to_their_sessions_node(new_node, start):
+    nodes = [new_node(workers=1, ports=PORTS, host=host) for host in ("127.0.0.1", "127.0.0.2")]
+    names = [f"web{number}" for number in range(8)]
+    agent = start(names, redundancy=2, transport="direct")
+    wait_until(lambda: len(agent.logged("^connected$")) == 2 * len(names), 60 * SLOW, agent.tail)
+    for node in nodes:
+        for name in names:
+            request(node.proxy, host=f"{name}.example.com")
+        wait_until(lambda node=node: metric(node, "piko_direct_connections") >= len(names), 20 * SLOW, agent.tail)
+    # These nodes form no cluster, so each refuses the other's credentials.
+    assert not agent.logged("no direct connection")

@@ -1,0 +1,102 @@
+"""An agent with little memory, or without a clock."""
+
+import contextlib
+import json
+import re
+import resource
+import socket
+import time
+from pathlib import Path
+
+import pytest
+
+from peer.http1 import Connection, request, wait_until
+from peer.secure import connect_flags
+from programs import BIN, SLOW, Program, descriptors, scaled
+from support.clocks import UnsetClock
+from support.confinement import is_sanitized
+from support.own_faults import can_mount
+from support.poor_link import Threads, Web
+from support.udp import own_network  # noqa: F401
+
+LIMIT = 64 << 20
+
+
+class Endless(Web):
+    def do_GET(self):
+        if self.path == "/":
+            super().do_GET()
+            return
+        self.wfile.write(b"HTTP/1.1 200 OK\r\nContent-Length: 1000000000\r\n\r\n")
+        self.server.begun.append(self.path)
+        while True:
+            self.wfile.write(bytes(65536))
+
+
+def charged_bytes(pid):
+    """What a cgroup could not reclaim: the process's own pages, and the bytes in its sockets."""
+    own = int(re.search(r"RssAnon:\s*(\d+)", Path(f"/proc/{pid}/status").read_text())[1]) * 1024
+    sockets = set(descriptors(pid).values())
+    rows = {f"socket:[{row[9]}]": row[4] for row in map(str.split, Path(f"/proc/{pid}/net/tcp").read_text().splitlines())}
+    return own + sum(int(queue, 16) for name in sockets & rows.keys() for queue in rows[name].split(":"))
+
+
+@pytest.mark.skipif(not can_mount(), reason="needs a mount namespace")
+def test_stalled_downloads_fit_into_the_devices_memory(new_node, backend):
+    resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+    node, count, peak = new_node(tls=True), scaled(1000, 250), 0
+    # The agent reads this limit. The test measures it, because not every machine lets it create a cgroup.
+    limited = ["unshare", "-m", "sh", "-ec", f'mount -t tmpfs none $0; echo {LIMIT} >$0/memory.max; exec "$@"', "/sys/fs/cgroup"]
+    with Threads("127.0.0.1", Endless) as web, contextlib.ExitStack() as stack:
+        web.begun = []
+        web.socket.listen(count)
+        web.socket.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 65536)
+        words = ["agent", "http", "web", web.server_address[1], *connect_flags(node.upstream), "--io-backend", backend]
+        agent = Program([*limited, BIN / "piko-agent", *words])
+        stack.callback(agent.kill)
+        agent.wait_log("^connected$")
+        clients = []
+        for number in range(count):
+            clients.append(stack.enter_context(Connection(node.proxy, 60 * SLOW, receive_buffer=4096)))
+            clients[-1].send("GET /endless HTTP/1.1\r\nHost: web.example.com\r\n\r\n")
+            if number % 25 == 0:
+                peak = max(peak, charged_bytes(agent.pid))
+        wait_until(lambda: len(web.begun) >= count, 60 * SLOW, "all downloads at the service")
+        agent.wait_log("memory is short", 60)
+        assert request(node.proxy, host="web.example.com", timeout=60 * SLOW).status == 200
+        peak = max(peak, charged_bytes(agent.pid))
+        print(f"{count} stalled downloads took at most {peak >> 20} MiB")
+        assert peak < LIMIT or is_sanitized()
+        for client in clients:
+            client.socket.close()
+        assert request(node.proxy, host="web.example.com", timeout=60 * SLOW).status == 200
+
+
+def test_a_secret_link_does_not_trust_an_unset_clock(new_node, program, tmp_path):
+    node = new_node(workers=1)
+
+    def boot():
+        clock = UnsetClock(tmp_path)
+        words = ["agent", "http", "web", web.server_address[1], "--secret-link", "1d", *connect_flags(node.upstream)]
+        agent = program(*words, environment={**clock.environment, "STATE_DIRECTORY": str(tmp_path)})
+        agent.wait_log("^connected$")
+        return agent, clock
+
+    def status(link):
+        return request(node.proxy, host="web.example.com", headers=[("Cookie", f"__Host-secret-link-new={link['key']}")]).status
+
+    with Threads("127.0.0.1", Web) as web:
+        agent, clock = boot()
+        (file,) = tmp_path.glob("links/*.json")
+        first = json.loads(file.read_text())
+        clock.set()
+        assert status(first) == 200
+        assert json.loads(file.read_text())["end"] == pytest.approx(time.time() + 86_400, abs=300)
+        assert agent.stop() == 0
+
+        file.write_text(json.dumps(first | {"end": int(time.time()) - 1}))
+        agent, clock = boot()
+        assert status(first) == 403, "a link that has ended came back"
+        clock.set()
+        assert status(first) == 403
+        assert status(json.loads(file.read_text())) == 200
