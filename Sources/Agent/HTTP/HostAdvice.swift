@@ -15,7 +15,9 @@ struct HostAdvice {
             isSettled = (!isGet || status == 101) && isSameOrigin()
             return false
         }
-        isSettled = status == 403 && isSameOrigin() || isGet && !hasServed && (status == 400 || status == 403 || status == 421)
+        // A 400 for another method is more likely about its body.
+        let isRefusal = status == 403 || status == 421 || status == 400 && isGet
+        isSettled = status == 403 && isSameOrigin() || isRefusal && !hasServed
         return isSettled
     }
 }
