@@ -16,7 +16,11 @@ public struct MessageAuthentication: Sendable {
     }
 
     /// Makes one code of nothing, so that libcrypto reads its files and takes its memory now and not later.
-    public static func prepare() { _ = MessageAuthentication(key: [0]).code(for: [UInt8](repeating: 0, count: 1).span) }
+    /// FIPS mode refuses short keys.
+    public static func prepare() {
+        let zeros = [UInt8](repeating: 0, count: 32)
+        _ = MessageAuthentication(key: zeros).code(for: zeros.span)
+    }
 
     /// The code of the bytes.
     public func code(for bytes: Span<UInt8>) -> [UInt8] {
