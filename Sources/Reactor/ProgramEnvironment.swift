@@ -246,8 +246,9 @@ public enum FileContents {
         var facts = stat()
         if unsafe lstat(path, &facts) != 0 { throw SystemError(code: errno, call: "stat \(path)") }
         guard facts.st_mode & S_IFMT == S_IFDIR else { throw SystemError(code: ENOTDIR, call: "use \(path)") }
-        guard facts.st_uid == geteuid() || facts.st_uid == 0, facts.st_mode & 0o022 == 0, unsafe access(path, W_OK) == 0
+        guard facts.st_uid == geteuid() || facts.st_uid == 0, facts.st_mode & 0o022 == 0
         else { throw SystemError(code: EACCES, call: "use \(path)") }
+        if unsafe access(path, W_OK) != 0 { throw SystemError(code: errno, call: "use \(path)") }
     }
 
     /// Removes a directory that is empty.
