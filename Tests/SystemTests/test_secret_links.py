@@ -47,7 +47,8 @@ def test_only_the_link_admits_and_nobody_else_sees_its_key(site, laptop, service
     assert stored(laptop)["url"] == f"{url}/.piko-link#{key}"
     for headers in [], offer(""), offer(key[:-1]), offer(key + "0"), offer("0" * 32), [("Cookie", f"secret-link-new={key}")], UPGRADE:
         assert site.get("ada-one", headers=headers).status == 403
-    assert b"<script>" in site.get("ada-one", "/.piko-link").body and not recorder.requests
+    for path in "/.piko-link", f"/.piko-link%23{key}", f"/a%20b/.piko-link%2523{key}?from=mail":
+        assert b"<script>" in site.get("ada-one", "/.piko-link").body and not recorder.requests
 
     cookie = request(site.address, "POST", "/.piko-link", offer(key), host=url.removeprefix("https://")).get("set-cookie")
     assert cookie.startswith("__Host-") and cookie.endswith("; Secure; HttpOnly; SameSite=Lax")

@@ -3,6 +3,7 @@
 internal import PikoBase
 internal import PikoMemory
 internal import PikoReactor
+internal import PikoTelemetry
 internal import PikoTransport
 internal import PikoWire
 
@@ -51,7 +52,8 @@ final class LinkGate {
 
     private func answer(_ head: Head, _ bytes: Span<UInt8>) -> OwnAnswer? {
         // A route may put a prefix in front.
-        let isLink = [UInt8](copying: bytes.extracting(head.path(in: bytes))).reversed().starts(with: SecretLink.path.utf8.reversed())
+        let path = bytes.extracting(head.path(in: bytes))
+        let isLink = [UInt8](copying: path.extracting(LoggedPath.range(in: path))).reversed().starts(with: SecretLink.path.utf8.reversed())
         if isLink, head.method != .post { return LinkPage.opening }
         let seconds = link.secondsLeft
         guard seconds > 0, LinkCookie.keys(head, bytes, id: id).contains(where: secret.matches) else { return LinkPage.refusal }

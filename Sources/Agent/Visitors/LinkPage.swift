@@ -7,13 +7,14 @@ enum LinkPage {
     static let refusal = page(403, "This site is private. Open its secret link, or ask its owner for a new one.")
     static let otherSite = page(403, "This site is private. Other sites can't send requests to it.")
 
-    /// Turns the fragment into a cookie, and goes on to the service.
+    /// Turns the fragment into a cookie, and goes on to the service. It first restores a "#" that a mail filter has encoded.
     static let opening = page(
         200,
         """
         <noscript>This link needs JavaScript.</noscript><script>
         const say = (text) => { document.querySelector('p').textContent = text; };
         const offer = (key, seconds) => { document.cookie = `\(LinkCookie.offer)=${key}; Path=/; Secure; Max-Age=${seconds}`; };
+        history.replaceState(null, '', location.href.replace(/(piko-link)%(25)*23/, '$1#'));
         (onhashchange = () => {
           offer(location.hash.match(/^#?([0-9a-f]*)/)[1], 60);
           if (!document.cookie.includes('\(LinkCookie.offer)=')) return say('This link needs HTTPS and cookies.');

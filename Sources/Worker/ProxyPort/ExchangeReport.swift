@@ -114,7 +114,8 @@ struct ExchangeReport: ~Copyable {
         func text(_ bytes: Span<UInt8>) -> String { ReservedPath.text(bytes.extracting(first: FailureExample.textBytesMax)) ?? "" }
         client.withHeadBytes { bytes in
             example.method = text(bytes.extracting(client.head.methodRange))
-            example.path = text(bytes.extracting(client.head.path(in: bytes)))
+            let path = bytes.extracting(client.head.path(in: bytes))
+            example.path = text(path.extracting(LoggedPath.range(in: path)))
             if let range = client.trace.requestID { example.requestID = text(bytes.extracting(range)) }
         }
         return example
