@@ -35,7 +35,8 @@ enum HealthCommands {
         for verdict in health.endpoints.map({ $0.verdict(at: now) }) {
             guard let severity = verdict.severity else { continue }
             let subject = "endpoint \(verdict.endpoint)"
-            rows.append(ProblemRow(severity: severity, subject: subject, kind: verdict.cause, since: verdict.since ?? "", text: verdict.text))
+            rows.append(
+                ProblemRow(severity: severity, subject: subject, kind: verdict.cause, since: verdict.since ?? "", text: verdict.text))
         }
         let sorted = Problem.Severity.allCases.flatMap { severity in rows.filter { $0.severity == severity } }
         return (sorted.map(\.json), health.endpoints.map(row))
