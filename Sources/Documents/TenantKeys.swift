@@ -41,7 +41,7 @@ package enum TenantKeys {
     /// The keys that the API takes. The name is in the URL, and only a file may name files.
     private static let all: [Key] = {
         let list = ServerConfig.schema.lists.first { $0.path == "upstream.tenants" }
-        let settings = (list?.settings(0) ?? []).filter { $0.placeholder != "FILE" }
+        let settings = (list?.settings(0) ?? []).filter { !$0.traits.isPath }
         let own = settings.map { Key($0, path: String($0.path.dropFirst("upstream.tenants.0.".count))) }
         return own.filter { !["id", "suspended"].contains($0.path) }
             + HostRoute.schema.settings.map { Key($0, path: "routes.\($0.path)") }

@@ -69,15 +69,15 @@ package struct SettingValues: Equatable, Sendable {
 
     // MARK: Paths
 
-    /// Replaces the path of each file whose contents are a setting. A hook is a program, and the list of revocations keeps changing.
+    /// Replaces the path of each file whose contents are a setting.
     package func mappingFiles<Failure>(_ map: (_ key: String, _ path: String) throws(Failure) -> String) throws(Failure) -> SettingValues {
         var result = self
-        for (key, items) in texts where !["acme.dns.hook", RevocationFile.key].contains(key) {
-            let placeholder = Self.setting(key)?.placeholder
+        for (key, items) in texts {
+            let traits = Self.setting(key)?.traits ?? []
             for (index, text) in items.enumerated() where !text.isEmpty {
-                if placeholder == "FILE" {
+                if traits.contains(.file) {
                     result.texts[key]?[index] = try map(key, text)
-                } else if placeholder == "CERT:KEY" {
+                } else if traits.contains(.filePair) {
                     var pair: [String] = []
                     for path in text.split(separator: ":") { pair.append(try map(key, trimmed(String(path)))) }
                     result.texts[key]?[index] = pair.joined(separator: ":")
@@ -101,7 +101,7 @@ package struct SettingValues: Equatable, Sendable {
     package func resolvingPaths(in folder: String) -> SettingValues {
         func resolved(_ path: String) -> String { path.isEmpty || path.hasPrefix("/") ? path : "\(folder)/\(path)" }
         var result = mappingFiles { resolved($1) }
-        for (key, items) in texts where ["FILE", "FOLDER", "PATH"].contains(Self.setting(key)?.placeholder) {
+        for (key, items) in texts where Self.setting(key)?.traits.isPath == true {
             result.texts[key] = items.map(resolved)
         }
         return result

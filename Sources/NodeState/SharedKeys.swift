@@ -17,7 +17,6 @@ package enum SharedKeys {
         "proxy", "upstream", "admin.auth", "trusted_proxies", "login", "endpoints", "acme", "fleet", "stream", "server.domain",
         "cluster.id",
     ]
-    private static let exceptions = ["proxy.advertise_addr", "upstream.advertise_addr", "upstream.congestion_control", "acme.dns.hook"]
     /// A node's own value for one of these is no problem.
     private static let tuning = [
         "proxy.bind_addr", "upstream.bind_addr", "acme.dns.bind_addr", "proxy.access_log", "upstream.access_log", "proxy.limits",
@@ -27,8 +26,7 @@ package enum SharedKeys {
     private static let counterparts = ["acme.dns.hook", "acme.dns.bind_addr", "acme.storage", "upstream.tenants_dir"]
 
     package static func contains(_ key: String) -> Bool {
-        SettingValues.isKey(key, in: sections) && !exceptions.contains(key)
-            && !["FOLDER", "PATH"].contains(SettingValues.setting(key)?.placeholder)
+        SettingValues.isKey(key, in: sections) && SettingValues.setting(key)?.traits.staysOnNode != true
     }
 
     /// Whether a key or section has anything that nodes share.

@@ -59,10 +59,10 @@ public struct ACMEConfig: Equatable, Sendable {
         Setting("directory", \.directory, placeholder: "URL", check: directoryRule, "The CA's ACME directory."),
         Setting("email", \.email, placeholder: "ADDRESS", check: emailRule, "The contact address for a new account at the CA."),
         Setting(
-            "root_cas", \.rootAuthorities, placeholder: "FILE",
+            "root_cas", \.rootAuthorities, placeholder: "FILE", traits: .file,
             "Verify the directory's HTTPS with the CAs in this PEM file. Defaults to the system's CAs."),
         Setting(
-            "storage", \.storage, placeholder: "FOLDER",
+            "storage", \.storage, placeholder: "FOLDER", traits: .localPath,
             "A folder for certificates and keys that all nodes share. By default, nodes exchange them and keep them in server.state_dir."),
         Setting(
             "names", list: \.names, placeholder: "NAME", check: nameRule,
@@ -72,7 +72,7 @@ public struct ACMEConfig: Equatable, Sendable {
             "New certificates per registered domain and week. 0 means 50 at Let's Encrypt and no limit at other CAs."),
         Setting("eab.key_id", \.bindingID, placeholder: "ID", "The key ID, if the CA requires an external account binding."),
         Setting("eab.hmac_key", \.bindingKey, isSecret: true, "The key of the external account binding, in Base64."),
-        Setting("eab.hmac_key_file", \.bindingKeyFile, placeholder: "FILE", "A file that contains acme.eab.hmac_key."),
+        Setting("eab.hmac_key_file", \.bindingKeyFile, placeholder: "FILE", traits: .file, "A file that contains acme.eab.hmac_key."),
         Setting(
             "dns.bind_addr", \.dnsAddress, placeholder: "ADDRESS", check: addressRule,
             """
@@ -80,7 +80,7 @@ public struct ACMEConfig: Equatable, Sendable {
             _acme-challenge.DOMAIN that names this server.
             """),
         Setting(
-            "dns.hook", \.dnsHook, placeholder: "FILE",
+            "dns.hook", \.dnsHook, placeholder: "FILE", traits: .localPath,
             """
             Get wildcard certificates by running this program with add or remove, a TXT record's name and its value. After add, it \
             must exit only when all name servers have the record.

@@ -79,13 +79,13 @@ extension ServerConfig.Cluster {
     static let settings: [Setting<ServerConfig.Cluster>] =
         [
             Setting(
-                "node_id", \.nodeID, check: ClusterRule.nodeID,
+                "node_id", \.nodeID, traits: .needsRestart, check: ClusterRule.nodeID,
                 "The node's unique name in the cluster. By default, each start picks seven random letters and digits."),
             Setting(
-                "node_id_prefix", \.nodeIDPrefix, check: ClusterRule.nodeIDPrefix,
+                "node_id_prefix", \.nodeIDPrefix, traits: .needsRestart, check: ClusterRule.nodeIDPrefix,
                 "A prefix for the random node name. Ignored if cluster.node_id is set."),
             Setting(
-                "id", \.id, check: ClusterRule.clusterID,
+                "id", \.id, traits: .needsRestart, check: ClusterRule.clusterID,
                 "The cluster's name. Nodes with a different cluster name, or none, are ignored."),
             Setting(
                 "join", list: \.join, placeholder: "HOST[:PORT]", check: ClusterRule.joinAddress,
@@ -112,14 +112,14 @@ extension ServerConfig.Cluster {
 extension ServerConfig.Gossip {
     static let settings: [Setting<ServerConfig.Gossip>] = [
         Setting(
-            "bind_addr", \.bindAddress,
+            "bind_addr", \.bindAddress, traits: .needsRestart,
             "The address to listen on for gossip from other nodes (UDP and TCP). Omit the host to listen on all IPv4 and IPv6 addresses."),
-        Setting("advertise_addr", \.advertiseAddress, AdvertiseAddress.help("cluster.gossip.bind_addr")),
+        Setting("advertise_addr", \.advertiseAddress, traits: .needsRestart, AdvertiseAddress.help("cluster.gossip.bind_addr")),
         Setting(
-            "interval", \.interval, check: ClusterRule.interval,
+            "interval", \.interval, traits: .needsRestart, check: ClusterRule.interval,
             "The time between gossip rounds."),
         Setting(
-            "max_packet_size", \.packetBytesMax, check: Rule.within(512...65_000),
+            "max_packet_size", \.packetBytesMax, traits: .needsRestart, check: Rule.within(512...65_000),
             "The maximum size of a UDP packet in bytes. Larger messages use TCP."),
         Setting(
             "secret_keys", list: \.secretKeys, placeholder: "KEY", keepsBlanks: true, check: ClusterRule.secretKey, isSecret: true, isGuard: true,
@@ -129,7 +129,7 @@ extension ServerConfig.Gossip {
             so prefer the configuration file or secret_key_files.
             """),
         Setting(
-            "secret_key_files", list: \.secretKeyFiles, placeholder: "FILE", isGuard: true,
+            "secret_key_files", list: \.secretKeyFiles, placeholder: "FILE", traits: .file, isGuard: true,
             """
             Files with one key each, read at startup and on reload. These keys follow those in secret_keys. Surrounding whitespace \
             is ignored.

@@ -17,7 +17,7 @@ public struct FleetConfig: Equatable, Sendable {
 
     static let settings: [Setting<FleetConfig>] = [
         Setting(
-            "key_file", list: \.keyFiles, placeholder: "FILE", isGuard: true,
+            "key_file", list: \.keyFiles, placeholder: "FILE", traits: .file, isGuard: true,
             """
             A file with the secret that enrols devices (docs/edge.md); make it with piko token key. Agents then need a token. With \
             several files, the first signs and all verify.

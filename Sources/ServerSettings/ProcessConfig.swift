@@ -38,7 +38,7 @@ public struct ProcessConfig: Equatable, Sendable {
             "workers", \.workers, check: Rule.within(0...1024),
             "The number of worker processes. 0 means one per CPU."),
         Setting(
-            "control_socket", \.controlSocket, placeholder: "PATH", check: Rule.socketPath,
+            "control_socket", \.controlSocket, placeholder: "PATH", traits: [.localPath, .needsRestart], check: Rule.socketPath,
             """
             The Unix socket for commands such as piko server info. Defaults to $XDG_RUNTIME_DIR/piko/server.sock if that variable is \
             set. Otherwise /run/piko/server.sock, or /tmp/piko-UID/server.sock if /run is not writable.
@@ -54,14 +54,14 @@ public struct ProcessConfig: Equatable, Sendable {
             "seccomp", \.isFiltered,
             "Restrict workers to the system calls they need. Other calls fail, and dangerous ones kill the worker. See docs/security.md."),
         Setting(
-            "state_dir", \.stateFolder, placeholder: "FOLDER",
+            "state_dir", \.stateFolder, placeholder: "FOLDER", traits: .localPath,
             """
             A folder for what must survive a restart: keys, certificates, users and their invites, tenants, revocations, shared \
             settings, claims, devices and usage totals. Defaults to $STATE_DIRECTORY, which systemd sets for units with \
             StateDirectory=. Otherwise, a server with a domain uses /var/lib/piko as root, or ~/.local/state/piko.
             """),
         Setting(
-            "revoked_tokens_file", \.revokedTokensFile, placeholder: "FILE",
+            "revoked_tokens_file", \.revokedTokensFile, placeholder: "FILE", traits: .localPath,
             """
             A YAML file that lists revoked tokens by jti or sub (docs/tokens.md). Changes take effect within two seconds, without a \
             reload, and close connections that use these tokens.

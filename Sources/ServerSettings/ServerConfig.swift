@@ -153,7 +153,7 @@ public struct ServerConfig: Configuration {
                     "upstream.bind_addr", \.upstream.bindAddress,
                     "The address to listen on for agents. Omit the host to listen on all IPv4 and IPv6 addresses."),
                 Setting(
-                    "upstream.advertise_addr", \.upstream.advertiseAddress,
+                    "upstream.advertise_addr", \.upstream.advertiseAddress, traits: .perNode,
                     AdvertiseAddress.help("upstream.bind_addr")),
                 Setting(
                     "upstream.limits.max_tunnels", \.upstream.tunnelsMax, check: Rule.within(1...262_144),
@@ -164,7 +164,7 @@ public struct ServerConfig: Configuration {
             ],
             [
                 Setting(
-                    "upstream.tenants_dir", \.upstream.tenantsFolder, placeholder: "FOLDER", isGuard: true,
+                    "upstream.tenants_dir", \.upstream.tenantsFolder, placeholder: "FOLDER", traits: .localPath, isGuard: true,
                     """
                     A folder with one NAME.yaml file per tenant, using the keys of upstream.tenants. Changes take effect within \
                     seconds, without a reload. An invalid file affects only its own tenant.
@@ -183,7 +183,8 @@ public struct ServerConfig: Configuration {
             Setting.group("upstream.tls", \.upstream.tls, PortTLS.settings),
             [
                 Setting(
-                    "upstream.congestion_control", \.upstream.congestionControl, placeholder: "NAME", check: Rule.congestionControl,
+                    "upstream.congestion_control", \.upstream.congestionControl, placeholder: "NAME", traits: .perNode,
+                    check: Rule.congestionControl,
                     """
                     The TCP congestion control for data sent to agents. bbr is much faster on links that lose packets. Defaults to \
                     the system's setting.
@@ -372,7 +373,7 @@ extension ServerConfig.Proxy {
             Setting(
                 "bind_addr", \.bindAddress,
                 "The address to listen on for clients. Omit the host to listen on all IPv4 and IPv6 addresses."),
-            Setting("advertise_addr", \.advertiseAddress, AdvertiseAddress.help("proxy.bind_addr")),
+            Setting("advertise_addr", \.advertiseAddress, traits: .perNode, AdvertiseAddress.help("proxy.bind_addr")),
             Setting(
                 "public_url", \.publicURL, placeholder: "URL", check: Rule.publicURL,
                 """

@@ -19,7 +19,7 @@ enum SetupFile {
             let shared = zip(section, keys.dropLast()).prefix { $0 == $1 }.count
             section = keys.dropLast()
             for depth in shared..<section.count { lines.append(indent(depth) + section[depth] + ":") }
-            func item(_ text: String) -> String { quoted(absolute(text, setting.placeholder, folder)) }
+            func item(_ text: String) -> String { quoted(absolute(text, setting.traits, folder)) }
             let value: String =
                 switch setting.form {
                 case .list: "[" + values.flatMap(ServerConfig.splitList).map(item).joined(separator: ", ") + "]"
@@ -33,11 +33,11 @@ enum SetupFile {
 
     private static func indent(_ depth: Int) -> String { String(repeating: "  ", count: depth) }
 
-    private static func absolute(_ text: String, _ placeholder: String, _ folder: String) -> String {
-        if placeholder == "CERT:KEY" {
-            return text.split(separator: ":").map { absolute(String($0), "FILE", folder) }.joined(separator: ":")
+    private static func absolute(_ text: String, _ traits: SettingTraits, _ folder: String) -> String {
+        if traits.contains(.filePair) {
+            return text.split(separator: ":").map { absolute(String($0), .file, folder) }.joined(separator: ":")
         }
-        return ["FILE", "FOLDER", "PATH"].contains(placeholder) && !text.isEmpty && !text.hasPrefix("/") ? "\(folder)/\(text)" : text
+        return traits.isPath && !text.isEmpty && !text.hasPrefix("/") ? "\(folder)/\(text)" : text
     }
 
     private static func quoted(_ text: String) -> String {

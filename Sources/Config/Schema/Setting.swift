@@ -32,6 +32,7 @@ public struct Setting<Root>: Sendable {
     public let help: String
     /// Whether a list's element must have the key.
     public let isRequired: Bool
+    package private(set) var traits: SettingTraits = []
     /// Whether a file that has the key must give it a value.
     package var refusesNull = false
     /// Whether the value is for nobody's eyes: it is never printed.
@@ -62,11 +63,12 @@ public struct Setting<Root>: Sendable {
     /// A key with one value. `check` says what is wrong with a value that its type allows, or nil.
     @_semantics("optimize.sil.specialize.generic.never") @inline(never)
     package init<Value: SettingValue>(
-        _ path: String, _ property: Property<Root, Value>, flag: String? = nil,
-        placeholder: String? = nil, isRequired: Bool = false, check: @escaping @Sendable (Value) -> String? = { _ in nil },
+        _ path: String, _ property: Property<Root, Value>, flag: String? = nil, placeholder: String? = nil, traits: SettingTraits = [],
+        isRequired: Bool = false, check: @escaping @Sendable (Value) -> String? = { _ in nil },
         isSecret: Bool = false, isGuard: Bool = false, _ help: String
     ) {
         self.path = path
+        self.traits = traits
         self.flag = flag ?? flagName(path)
         self.isGuard = isGuard
         isWord = Value.isWord
@@ -89,11 +91,12 @@ public struct Setting<Root>: Sendable {
     /// A key with a list of texts. `check` says what is wrong with an item, or nil.
     @_semantics("optimize.sil.specialize.generic.never") @inline(never)
     package init(
-        _ path: String, list property: Property<Root, [String]>, placeholder: String, keepsBlanks: Bool = false,
+        _ path: String, list property: Property<Root, [String]>, placeholder: String, traits: SettingTraits = [], keepsBlanks: Bool = false,
         check: @escaping @Sendable (String) -> String? = { _ in nil }, amend: @escaping @Sendable (String) -> Amendment? = { _ in nil },
         isSecret: Bool = false, isGuard: Bool = false, _ help: String
     ) {
         self.path = path
+        self.traits = traits
         self.amend = amend
         self.isGuard = isGuard
         isWord = false
@@ -138,6 +141,7 @@ public struct Setting<Root>: Sendable {
         isFlagChosen = setting.isFlagChosen
         form = setting.form
         placeholder = setting.placeholder
+        traits = setting.traits
         help = setting.help
         isRequired = setting.isRequired
         isSecret = setting.isSecret

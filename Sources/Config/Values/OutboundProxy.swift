@@ -149,7 +149,7 @@ public struct ProxyConfig: Equatable, Sendable {
             see flags, so prefer the configuration file or proxy_url_file.
             """),
         Setting(
-            "proxy_url_file", \.file, placeholder: "FILE",
+            "proxy_url_file", \.file, placeholder: "FILE", traits: .file,
             "A file with the proxy's URL, instead of proxy_url. It is read for each connection. Surrounding whitespace is ignored."),
     ]
 

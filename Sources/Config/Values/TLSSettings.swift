@@ -25,17 +25,17 @@ public struct PortTLS: Equatable, Sendable {
 
     package static let settings: [Setting<PortTLS>] = [
         Setting(
-            "cert", \.certificate, placeholder: "FILE",
+            "cert", \.certificate, placeholder: "FILE", traits: .file,
             "Enable TLS with the certificate and chain in this PEM file. The file is read at startup, on reload, and when it changes."),
-        Setting("key", \.key, placeholder: "FILE", "The certificate's private key (PEM, without a passphrase)."),
+        Setting("key", \.key, placeholder: "FILE", traits: .file, "The certificate's private key (PEM, without a passphrase)."),
         Setting(
-            "certs", list: \.certificates, placeholder: "CERT:KEY", check: pairRule,
+            "certs", list: \.certificates, placeholder: "CERT:KEY", traits: .filePair, check: pairRule,
             """
             More certificates with their keys, chosen by the host name that the client requests (SNI). Wildcard certificates work. \
             If none matches, cert is used.
             """),
         Setting(
-            "client_cas", \.clientAuthorities, placeholder: "FILE", isGuard: true,
+            "client_cas", \.clientAuthorities, placeholder: "FILE", traits: .file, isGuard: true,
             "Require client certificates signed by a CA in this PEM file."),
     ]
 
@@ -90,10 +90,10 @@ public struct ClientTLS: Equatable, Sendable {
     }
 
     private static let sharedSettings: [Setting<ClientTLS>] = [
-        Setting("cert", \.certificate, placeholder: "FILE", "A PEM file with the client certificate and its chain."),
-        Setting("key", \.key, placeholder: "FILE", "The certificate's private key (PEM, without a passphrase)."),
+        Setting("cert", \.certificate, placeholder: "FILE", traits: .file, "A PEM file with the client certificate and its chain."),
+        Setting("key", \.key, placeholder: "FILE", traits: .file, "The certificate's private key (PEM, without a passphrase)."),
         Setting(
-            "root_cas", \.rootAuthorities, placeholder: "FILE",
+            "root_cas", \.rootAuthorities, placeholder: "FILE", traits: .file,
             "Verify the server's certificate with the CAs in this PEM file. Defaults to the system's CAs."),
         Setting(
             "insecure_skip_verify", \.skipsVerification,

@@ -143,23 +143,23 @@ extension AuthConfig {
                 (docs/tokens.md). Other local users can see flags, so prefer the configuration file or hmac_secret_key_file.
                 """),
             Setting(
-                "hmac_secret_key_file", \.hmacSecretKeyFile, placeholder: "FILE", isGuard: true,
+                "hmac_secret_key_file", \.hmacSecretKeyFile, placeholder: "FILE", traits: .file, isGuard: true,
                 "A file with the HMAC secret. Surrounding whitespace is ignored. Reloaded when it changes."),
             Setting(
                 "extra_hmac_secret_keys", list: \.extraSecrets, placeholder: "SECRET", isSecret: true,
                 "Further secrets that verify tokens, so that you can rotate the secret without an outage."),
             Setting(
-                "extra_hmac_secret_key_files", list: \.extraSecretFiles, placeholder: "FILE",
+                "extra_hmac_secret_key_files", list: \.extraSecretFiles, placeholder: "FILE", traits: .file,
                 "Files with such secrets. Reloaded when they change."),
             Setting("rsa_public_key", \.rsaPublicKey, isGuard: true,
                 "The RSA public key (PEM, at least 2048 bits) that verifies RS256, RS384 and RS512 tokens."),
             Setting(
-                "rsa_public_key_file", \.rsaPublicKeyFile, placeholder: "FILE", isGuard: true,
+                "rsa_public_key_file", \.rsaPublicKeyFile, placeholder: "FILE", traits: .file, isGuard: true,
                 "A file with the RSA public key. Reloaded when it changes."),
             Setting("ecdsa_public_key", \.ecdsaPublicKey, isGuard: true,
                 "The ECDSA public key (PEM) that verifies ES256, ES384 or ES512 tokens."),
             Setting(
-                "ecdsa_public_key_file", \.ecdsaPublicKeyFile, placeholder: "FILE", isGuard: true,
+                "ecdsa_public_key_file", \.ecdsaPublicKeyFile, placeholder: "FILE", traits: .file, isGuard: true,
                 "A file with the ECDSA public key. Reloaded when it changes."),
             Setting(
                 "jwks.endpoint", \.jwks.endpoint, check: AuthRule.endpoint, isGuard: true,

@@ -47,7 +47,7 @@ public struct LoginProvider: Equatable, Sendable {
         Setting(
             "client_secret", \.clientSecret, placeholder: "SECRET", check: VisitorRule.line, isSecret: true,
             "The client secret. A public client has none."),
-        Setting("client_secret_file", \.clientSecretFile, placeholder: "FILE", "A file that contains client_secret."),
+        Setting("client_secret_file", \.clientSecretFile, placeholder: "FILE", traits: .file, "A file that contains client_secret."),
         Setting(
             "scopes", list: \.scopes, placeholder: "SCOPE", check: { $0.contains(" ") ? "contains a space" : VisitorRule.line($0) },
             "The scopes to request. Defaults to openid, email and profile, plus groups if the rule names groups and the provider offers it."
@@ -60,7 +60,8 @@ public struct LoginProvider: Equatable, Sendable {
             "trust_unverified_email", \.trustsUnverifiedEmail,
             "Like trust_email, but also accept addresses that the provider calls unverified."),
         Setting(
-            "root_cas", \.rootAuthorities, placeholder: "FILE", "The CAs (PEM) of the provider's certificates. Defaults to the system's."),
+            "root_cas", \.rootAuthorities, placeholder: "FILE", traits: .file,
+            "The CAs (PEM) of the provider's certificates. Defaults to the system's."),
     ]
 }
 
@@ -94,7 +95,7 @@ public struct RulesConfig: Equatable, Sendable {
         Setting(
             "login.keys", list: \.keys, placeholder: "SECRET", check: checkKey, isSecret: true,
             "Secrets that encrypt login cookies, the same on every node. The first encrypts and all decrypt. piko token key creates one."),
-        Setting("login.key_files", list: \.keyFiles, placeholder: "FILE", "Files that each contain one of login.keys."),
+        Setting("login.key_files", list: \.keyFiles, placeholder: "FILE", traits: .file, "Files that each contain one of login.keys."),
         Setting(
             "login.session_lifetime", \.sessionLifetime,
             check: { (.seconds(1)...Duration.seconds(90 * 86_400)).contains($0) ? nil : "is not between 1s and 90 days" },

@@ -46,7 +46,9 @@ public struct VisitorConfig: Equatable, Sendable {
             The page that browsers get when Piko cannot serve a request. {{status}}, {{title}}, {{message}}, {{detail}} and \
             {{request_id}} are filled in. Defaults to a built-in page.
             """),
-        Setting("error_page_file", \.errorPageFile, placeholder: "FILE", "A file of up to 64 KiB that contains proxy.error_page."),
+        Setting(
+            "error_page_file", \.errorPageFile, placeholder: "FILE", traits: .file,
+            "A file of up to 64 KiB that contains proxy.error_page."),
         Setting(
             "refuse_http_to_tcp", \.refusesOtherKinds,
             "Refuse HTTP requests with 403 if the endpoint's agents announce a tcp or tls listener. piko forward still works."),

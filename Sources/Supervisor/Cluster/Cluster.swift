@@ -269,10 +269,7 @@ final class Cluster {
 
     /// Keys of the configuration that can't be changed while the node runs.
     static func fixedKeys(_ old: ServerConfig, _ new: ServerConfig) -> [String] {
-        let fixed = [
-            "cluster.node_id", "cluster.node_id_prefix", "cluster.id", "cluster.gossip.bind_addr",
-            "cluster.gossip.advertise_addr", "cluster.gossip.interval", "cluster.gossip.max_packet_size",
-        ]
+        let fixed = ServerConfig.schema.settings.filter { $0.traits.contains(.needsRestart) }.map(\.path)
         return ServerConfig.differences(old.withoutTenants, new.withoutTenants).filter(fixed.contains)
     }
 
