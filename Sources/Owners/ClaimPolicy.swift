@@ -53,6 +53,9 @@ public struct ClaimPolicy: ClaimRules {
         hosts.reservation(of: host, against: endpoint)
     }
 
+    /// Nil if the lease belongs to no tenant that is in effect.
+    public func tenantMayHold(_ lease: Lease) -> Bool? { tenants[lease.tenant]?.scope.permits(lease.name) }
+
     public func ports(of endpoint: String) -> [ClosedRange<UInt16>] {
         let tenant = Lease.tenant(of: endpoint)
         return tenant.isEmpty ? agentPorts + agentUDPPorts : TenantClaims.merged(tenants[tenant]?.scope.ports ?? [])

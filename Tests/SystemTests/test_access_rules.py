@@ -179,6 +179,14 @@ def test_what_is_no_longer_permitted_closes(site: Site) -> None:
             assert stream.ends(2 * SLOW), body
 
 
+def test_a_claim_ends_with_its_permission(site: Site) -> None:
+    site.tenant("brief", "web", "--host", "brief.test", public=True, claims={"hosts": ["brief.test"]})
+    with site.stream("brief.test") as stream:
+        site.api("PATCH", "tenants/brief", {"claims": None})
+        assert stream.ends(2 * SLOW)
+    assert site.api.names("claims?search=brief") == []
+
+
 def test_secrets_stay_unless_a_request_sets_them(site: Site) -> None:
     domains = {"domains": ["keep.test"]}
     site.tenant("keep", "web", proxy_auth={"hmac_secret_key": SECRETS[0]}, **domains)

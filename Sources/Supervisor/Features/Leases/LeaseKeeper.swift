@@ -129,7 +129,7 @@ final class LeaseKeeper: NodeFeature, OperationSource {
     }
 
     func configurationChanged() {
-        knownPolicy = nil
+        if let before = knownPolicy.take(), hasLeases { endWithdrawnClaims(since: before) }
         store.file.refresh()
         if hasKey == config.cluster.gossip.keyBytes.isEmpty {
             hasKey.toggle()
@@ -182,6 +182,18 @@ final class LeaseKeeper: NodeFeature, OperationSource {
         release { lease in
             let isUsedElsewhere = facts.isCurrent(.use(lease.name)) && facts.local[.use(lease.name)] == nil
             return lease.tenant == tenant && !(hasSuccessor && isUsedElsewhere)
+        }
+    }
+
+    /// A tenant's streams end with its permission to claim. Only a record frees the name too: files may differ between nodes.
+    private func endWithdrawnClaims(since before: ClaimPolicy) {
+        let policy = policy
+        for lease in store.book.records.values where before.tenantMayHold(lease) == true && policy.tenantMayHold(lease) == false {
+            var order = DisconnectOrder(number: Random.number())
+            order.tenant = lease.tenant
+            order.endpoint = TokenDigest.endpoint(Array(NameSearch.ownName(lease.endpoint.text).utf8))
+            if facts.holds(.use(lease.name)) { disconnect(order) }
+            if config.upstream.tenants.contains(where: { $0.id == lease.tenant && !$0.ownerID.isEmpty }) { release { $0 == lease } }
         }
     }
 
