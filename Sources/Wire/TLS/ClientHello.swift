@@ -25,6 +25,8 @@ public struct ClientHello: Equatable, Sendable {
     public private(set) var isChallenge = false
     /// Whether the client asks for a link between nodes.
     public private(set) var isLink = false
+    /// Whether the client offers HTTP by ALPN, as every browser does.
+    public private(set) var offersHTTP = false
 
     public init(serverName: String?) { self.serverName = serverName }
 
@@ -53,6 +55,7 @@ public struct ClientHello: Equatable, Sendable {
             if type == 16, range.count == Self.linkProtocols.count {
                 isLink = [UInt8](copying: body.extracting(range)) == Self.linkProtocols
             }
+            if type == 16 { offersHTTP = Self.listsHTTP(range, in: body) }
             var content = Vectors(range)
             guard type == 0 else { continue }
             // With two names, the service might read another one than we do.
@@ -62,6 +65,15 @@ public struct ClientHello: Equatable, Sendable {
             guard names.isEmpty else { throw .malformed }
         }
         serverName = Self.hostName(body.extracting(name ?? 0..<0))
+    }
+
+    /// The TLS library judges a malformed list.
+    private static func listsHTTP(_ range: Range<Int>, in body: Span<UInt8>) -> Bool {
+        var protocols = Vectors(range.dropFirst(2))
+        while let name = try? protocols.vector(1, body) {
+            if equalsIgnoringCase(body, name, "h2") || equalsIgnoringCase(body, name, "http/1.1") { return true }
+        }
+        return false
     }
 
     private static func hostName(_ bytes: Span<UInt8>) -> String? {

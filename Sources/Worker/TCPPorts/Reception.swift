@@ -284,7 +284,14 @@ final class Reception {
 
     /// Ends TLS here. It reads the ClientHello first, so that Postgres clients get their answer.
     private func terminate(_ stream: Stream, _ arrival: Arrival, _ target: RawTarget, at tcp: TCPPortConfig, input: consuming ByteBuffer) {
-        readHello(stream, arrival, input: input) { [self] _, _, input in
+        readHello(stream, arrival, input: input) { [self] hello, _, input in
+            // Browsers send a host's cookies to all its ports, and the server's certificate covers other owners' hosts.
+            let browsedHost = tcp.route == .agents && hello.offersHTTP ? hello.serverName : nil
+            if let host = browsedHost, ServerNames(port).isForeign(host, to: target.endpoint) {
+                return turnAway(
+                    stream, arrival, .unknown, "the host and the port have different owners", alert: ClientHello.unrecognizedName,
+                    name: host)
+            }
             entrances.secure(stream, arrival, tls.beginning(tcp), input) { [self] channel, arrival, _ in
                 guard let channel else { return port.connections.notServed(.proxy) }
                 RawConnection(port, arrival, target, channel: channel, early: Span()).start()
