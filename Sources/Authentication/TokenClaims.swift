@@ -60,7 +60,9 @@ public struct TokenClaims: Equatable, Sendable {
     }
 
     /// The claims of a token that nobody has proven to be good: for whoever holds it and looks for a fault, and for nothing else.
-    public static func unproven(of token: Span<UInt8>) throws(AuthenticationError) -> TokenClaims {
+    /// Of a whole invite, it reads the agent's token.
+    public static func unproven(of text: Span<UInt8>) throws(AuthenticationError) -> TokenClaims {
+        let token = text.extracting(InviteKey.agent.half(of: text))
         let compact = try CompactToken(token)
         guard let bytes = Base64.url.decode(token.extracting(compact.claims)) else { throw .invalid(.form) }
         return try TokenClaims(bytes.span)

@@ -74,7 +74,7 @@ enum TokenCommand {
         var text = try read(config.tokenFile, "--token-file")
         // As it is copied from a header.
         if text.lowercased().hasPrefix("bearer ") { text = String(text.dropFirst(7)) }
-        let token = Array(text.utf8)
+        let token = Array((InviteToken(text: text)?.agent ?? text).utf8)
         let claims: TokenClaims
         let algorithm: SignatureAlgorithm
         do throws(AuthenticationError) {

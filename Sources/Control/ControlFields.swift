@@ -43,6 +43,8 @@ public enum ControlField: UInt8, CaseIterable, Sendable {
     case users = 44
     /// Lines of `GuardList`s, in `users`. A worker that knows this field also takes single revocations as `UserUpdate`s.
     case guards = 45
+    /// In `users`, from a worker: the ID of a user whose client it has admitted.
+    case userSeen = 47
 }
 
 /// The fields that a process has announced. Processes with protocol 6 or 7 announce none.

@@ -101,9 +101,17 @@ struct Profile {
         }
     }
 
-    /// Adds the login's flags to a short command, or to a command with `--profile`. Other commands stay as they are.
+    /// Whether this is a diagnosis without a file or a credential of its own, and the user is logged in.
+    private static func isDiagnosed(by invocation: Invocation, _ environment: [String: String]) -> Bool {
+        let credentials = ["connect.token", "connect.token-file", "enrol.token-file"]
+        guard invocation.path.contains("diagnose"), invocation.configPath == nil else { return false }
+        guard !invocation.flags.contains(where: { credentials.contains($0.name) }) else { return false }
+        return (try? Profile(nil, environment: environment)).map { !FileAccess.isMissing($0.record) } ?? false
+    }
+
+    /// Adds the login's flags to a short command, a diagnosis, or a command with `--profile`. Other commands stay as they are.
     static func apply(to invocation: Invocation, environment: [String: String]) throws(ProgramError) -> Invocation {
-        guard invocation.isShort || invocation.profile != nil else { return invocation }
+        guard invocation.isShort || invocation.profile != nil || isDiagnosed(by: invocation, environment) else { return invocation }
         let given = Set(invocation.flags.map(\.name))
         if !given.isDisjoint(with: ["connect.url", "connect.urls"]) {
             guard invocation.profile != nil else { return invocation }

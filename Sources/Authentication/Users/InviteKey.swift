@@ -16,6 +16,14 @@ public enum InviteKey: String, Sendable {
         return MessageAuthentication(key: portSecret).code(for: label.span)
     }
 
+    /// The place of this role's token in a whole invite, `AGENT~CLIENT`. No JWT contains a tilde, so any other token stays whole.
+    public func half(of invite: Span<UInt8>) -> Range<Int> {
+        for index in invite.indices where invite[index] == UInt8(ascii: "~") {
+            return self == .agent ? 0..<index : index + 1..<invite.count
+        }
+        return invite.indices
+    }
+
     /// Whether the token says that such a key has signed it.
     public static func isNamed(by token: Span<UInt8>) -> Bool {
         (try? CompactToken(token))?.keyIdentifier?.elementsEqual(identifier.utf8) == true

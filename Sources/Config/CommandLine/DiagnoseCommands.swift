@@ -4,7 +4,7 @@ extension Commands {
     private static let agentDetails = """
         Tests each step of the agent's connection: token, proxy, DNS, TCP, TLS, upgrade, transport, and each listener's service. \
         Each step shows its result and duration, and a fix if it failed. Steps that depend on a failed step are skipped. Tokens and \
-        passwords are never shown.
+        passwords are never shown. Without a file, a URL or a token, it uses the server and token of piko login.
 
         The upgrade step registers each endpoint for a moment, but serves no requests. A request that arrives in that moment goes to \
         another agent, or fails if there is none. Use --no-register to skip this step. The exit status is 1 if a step fails.

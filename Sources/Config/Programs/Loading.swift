@@ -150,6 +150,8 @@ extension AgentConfig {
             let settings = isTCP ? ListenerConfig.tcpOptionSettings : ListenerConfig.optionSettings
             if let empty = try Self.apply(invocation.flags, settings, to: &listener).first(where: \.isEmptyGuard) { throw ConfigError(empty.message) }
             listeners = [listener]
+        // The token and the way to the server can be checked without a listener.
+        case .agentDiagnose where invocation.configPath == nil && invocation.flags.contains(where: { $0.name == "connect.url" }): break
         default:
             if listeners.isEmpty {
                 if let path = invocation.configPath { throw ConfigError("\(path): no listeners configured; add them under the key listeners") }

@@ -1,6 +1,8 @@
-// Which of the users' endpoints are online, and when each user last had one. Every node sees all endpoints, so this needs no records.
+// Which of the users' endpoints are online, and when each user was last seen. This needs no records: every node sees all endpoints, and a
+// node that admits a user's client tells the others. A node that is down misses that.
 
 import PikoBase
+import PikoControl
 import PikoJSON
 import PikoOwners
 import PikoReactor
@@ -17,12 +19,19 @@ final class UserPresence: NodeFeature {
     private var index: (version: UInt64, endpoints: [String: Set<String>])?
     private var nextSave = Instant(nanoseconds: 0)
     private lazy var timer = CallbackTimer(loop) { [unowned self] in sample() }
+    private let calls: NodeCalls
+    /// Users with a client here, of which the other nodes have not heard yet.
+    private var untold: Set<UInt64> = []
+    private lazy var teller = CallbackTimer(loop) { [unowned self] in tellOtherNodes() }
 
+    private static let service = "users-seen"
+    private static let tellAfter = Duration.seconds(3)
     private static let sampleEvery = Duration.seconds(60)
     private static let saveEvery = Duration.seconds(900)
 
     init(_ parts: NodeParts, registry: Registry, table: OwnerTable) {
         (loop, self.registry, self.table) = (parts.loop, registry, table)
+        calls = parts.calls
         file = StateFile(StateFormat(name: "users-seen.json"), in: parts.state)
         file.contents = { [unowned self] in
             let rows = seen.filter { !table.book.ended.contains($0.key) }.map { "\(String($0.key, radix: 16)) \($0.value)" }
@@ -51,6 +60,10 @@ final class UserPresence: NodeFeature {
     func endpoints(startingWith word: String) -> [String] { (online[word] ?? []).sorted() }
 
     func start() {
+        calls.serve(Self.service) { [unowned self] request, _, reply in
+            for user in (JSONValue(document: request)?.allStrings ?? []).compactMap({ UInt64($0) }) { note(user) }
+            reply([])
+        }
         file.refresh()
         timer.schedule(after: Self.sampleEvery)
     }
@@ -59,6 +72,23 @@ final class UserPresence: NodeFeature {
         nextSave = loop.now
         sample()
         timer.cancel()
+        teller.cancel()
+    }
+
+    func receive(_ request: FeatureRequest, from process: WorkerProcess) {
+        guard case .userSeen(let user) = request else { return }
+        note(user)
+        untold.insert(user)
+        if !teller.isScheduled { teller.schedule(after: Self.tellAfter) }
+    }
+
+    private func tellOtherNodes() {
+        let users = JSONValue(strings: exchange(&untold, with: []).map { "\($0)" }).documentBytes
+        for node in calls.cluster()?.activeNodes ?? [] { calls.call(node, Self.service, users) { _ in } }
+    }
+
+    private func note(_ user: UInt64) {
+        if table.book.users[user] != nil { seen[user] = StateFolder.now }
     }
 
     func tunnelUnregistered(_ tunnel: UInt64, endpoint: String, at process: WorkerProcess) {

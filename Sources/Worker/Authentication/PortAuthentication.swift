@@ -138,8 +138,9 @@ final class PortAuthentication {
     }
 
     /// A user's permissions are remembered with the token, so a request costs the same however many users there are.
-    private func verify(_ token: Span<UInt8>, now: UInt64) throws(AuthenticationError) -> TokenPermission {
-        guard let users else { return try verifier.verify(token, now: now) }
+    private func verify(_ text: Span<UInt8>, now: UInt64) throws(AuthenticationError) -> TokenPermission {
+        guard let users else { return try verifier.verify(text, now: now) }
+        let token = text.extracting(role.half(of: text))
         let isInvite = !inviteKeys.isEmpty && InviteKey.isNamed(by: token)
         var permission = try (isInvite ? TokenVerifier(keys: inviteKeys, policy: verifier.policy) : verifier).verify(token, now: now)
         try users.complete(&permission, as: role, needsRecord: isInvite, verifier.policy)
@@ -165,6 +166,7 @@ extension PortAuthentication {
             let permits = endpoint.map { permission.endpoints.permits($0) } ?? permission.endpoints.isUnlimited
             guard permits else { throw .notPermitted }
             try all.refuseRevoked(permission)
+            if users != nil, role == .client { all.sightings.note(permission.identity.marks) }
             return permission
         } catch {
             throw refusal(error, all)
