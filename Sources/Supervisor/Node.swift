@@ -52,6 +52,7 @@ final class Node {
     /// The one feature that the node calls by name: it decides whether a tunnel registers.
     private lazy var leases = LeaseKeeper(
         parts, lifecycle: lifecycle, registry: registry, oldNodes: oldNodes, owners: ownerTable, counters: counters, cluster: currentCluster)
+    private lazy var guardDemands = GuardDemands(parts.loop, registry: registry, cluster: currentCluster)
     private lazy var owners = OwnerService(
         parts, lifecycle: lifecycle, table: ownerTable, files: ownerFiles, presence: presence, leases: leases)
     private lazy var editor: SettingsEditor = .init(parts, lifecycle: lifecycle) { [unowned self] in reloader }
@@ -64,7 +65,7 @@ final class Node {
             for feature in features { feature.recordsStateChanged() }
             readiness.announce()
         },
-        ownerTable, leases, ownerFiles, presence, owners,
+        ownerTable, leases, ownerFiles, presence, owners, guardDemands,
         fleet,
         CertificateFeature(parts, lifecycle: lifecycle, registry: registry, leases: leases, counters: counters, memory: memory),
         sharedSettings, adminRelay,
@@ -449,6 +450,7 @@ extension Node: WorkerPoolOwner {
         switch message {
         case .workerReady: becameReady(process)
         case .register(let tunnel, let endpoint, let kind, let quotas):
+            if guardDemands.refuses(tunnel, of: endpoint, kind, quotas, at: process) { return }
             if !leases.register(process, tunnel, endpoint, kind, quotas) { linkFailed(link, reason: "registered tunnel \(tunnel) twice") }
             guard registry.routes.contains(worker: process.worker, tunnel: tunnel) else { return }
             for feature in features { feature.tunnelRegistered(tunnel, endpoint: endpoint, at: process) }

@@ -22,8 +22,8 @@ public enum VisitorNeed: String, Sendable {
     case address, login
 }
 
-/// A check that an agent makes itself. The server only shows it to the operator.
-public enum AgentGuard: String, Sendable {
+/// A check that an agent makes itself.
+public enum AgentGuard: String, CaseIterable, Sendable {
     case secretLink = "secret-link"
     case password, login
     case allowList = "allow-list"
@@ -40,6 +40,8 @@ public struct EndpointOffer: Equatable, Sendable {
     public var visitors: VisitorNeed?
     public var visitorKey: String?
     public var guards: [AgentGuard] = []
+    /// Whether every other agent of the endpoint must have these guards too.
+    public var demandsGuards = false
 
     /// The most hosts of one listener.
     public static let hostsMax = 32
@@ -67,6 +69,7 @@ public struct EndpointOffer: Equatable, Sendable {
         if let visitors { items.append("visitors=\(visitors.rawValue)") }
         if let visitorKey { items.append("visitor-key=\(visitorKey)") }
         items += guards.map { "guard=\($0.rawValue)" }
+        if demandsGuards { items.append("others=guarded") }
         return items.joined(separator: ",")
     }
 
@@ -81,6 +84,7 @@ public struct EndpointOffer: Equatable, Sendable {
             case "visitors": visitors = VisitorNeed(rawValue: value)
             case "visitor-key": visitorKey = value.utf8.count == 32 && value.allSatisfy(\.isHexDigit) ? value : nil
             case "guard": if let known = AgentGuard(rawValue: value), !guards.contains(known) { guards.append(known) }
+            case "others": demandsGuards = value == "guarded"
             case "host":
                 guard let host = ClaimName.hostName(value), hosts.count < Self.hostsMax else { return nil }
                 if !hosts.contains(host) { hosts.append(host) }

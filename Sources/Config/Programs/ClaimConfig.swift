@@ -7,6 +7,8 @@ public struct ListenerClaims: Equatable, Sendable {
     public var hosts: [String] = []
     /// A number or "any"; empty: none.
     public var port = ""
+    /// Set by `piko http`. Other agents are often replaced one by one, so they must be able to drop a guard that their peers still have.
+    var demandsGuards = false
 
     public init() {}
 
@@ -49,6 +51,7 @@ extension ListenerConfig {
             (!rules.addresses.isEmpty && !rules.addresses.contains { $0.hasSuffix("/0") }, .allowList), (rules.webhook != .off, .signature),
         ]
         offer.guards = guards.filter(\.0).map(\.1)
+        offer.demandsGuards = claims.demandsGuards && !offer.guards.isEmpty
         return offer
     }
 }

@@ -149,6 +149,7 @@ extension AgentConfig {
             try ListenerConfig.assign("addr", "ADDR", invocation.arguments[1], to: &listener)
             let settings = isTCP ? ListenerConfig.tcpOptionSettings : ListenerConfig.optionSettings
             if let empty = try Self.apply(invocation.flags, settings, to: &listener).first(where: \.isEmptyGuard) { throw ConfigError(empty.message) }
+            listener.claims.demandsGuards = invocation.isShort
             listeners = [listener]
         // The token and the way to the server can be checked without a listener.
         case .agentDiagnose where invocation.configPath == nil && invocation.flags.contains(where: { $0.name == "connect.url" }): break

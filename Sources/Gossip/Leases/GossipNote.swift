@@ -26,11 +26,23 @@ public struct DeviceNote: Hashable, Sendable {
     }
 }
 
+/// An agent demands a guard of all agents of its endpoint.
+public struct GuardDemand: Hashable, Sendable {
+    public let kind: AgentGuard
+    public let endpoint: ExactName
+
+    public init(_ kind: AgentGuard, at endpoint: ExactName) {
+        self.kind = kind
+        self.endpoint = endpoint
+    }
+}
+
 /// One entry of a node that is not an endpoint.
 public enum GossipNote: Equatable, Sendable {
     case lease(Lease)
     case fact(AgentFact)
     case device(DeviceNote)
+    case demand(GuardDemand)
 
     /// A node appends this to its version if it knows routes and claims. A rollback rewrites the version and so removes it.
     public static let versionMark = "+claims"
@@ -44,6 +56,7 @@ public enum GossipNote: Equatable, Sendable {
         case .fact(.kind(let endpoint, let kind)): "//\(kind.rawValue) \(endpoint.text)"
         case .fact(.use(let name)): "//use \(name.text)"
         case .device(let note): "//device \(note.device) \(note.instance)"
+        case .demand(let demand): "//guard \(demand.kind.rawValue) \(demand.endpoint.text)"
         }
     }
 
@@ -59,6 +72,8 @@ public enum GossipNote: Equatable, Sendable {
         } else if words.count == 3, words[0] == "device", let instance = UInt64(words[2]) {
             guard let note = DeviceNote(device: words[1], instance: instance) else { return nil }
             self = .device(note)
+        } else if words.count == 3, words[0] == "guard", let kind = AgentGuard(rawValue: words[1]) {
+            self = .demand(GuardDemand(kind, at: ExactName(words[2])))
         } else {
             return nil
         }

@@ -23,7 +23,7 @@ enum MovedTunnel {
         writer.write(Array(tunnel.origin.address.utf8).span)
         writer.write(Array(tunnel.origin.program.utf8).span)
         let token = tunnel.token
-        let offer = tunnel.offer.flatMap { withOffer && ($0.isTracked || !$0.offer.guards.isEmpty) ? $0 : nil }
+        let offer = tunnel.offer.flatMap { withOffer && $0.isTracked ? $0 : nil }
         let writesToken = withToken && !token.marks.isEmpty || offer != nil
         if let expiry = tunnel.expiry ?? (tunnel.quotas.isEmpty && !writesToken ? nil : .max) { writer.write(expiry) }
         for quota in tunnel.quotas { writer.write(quota) }

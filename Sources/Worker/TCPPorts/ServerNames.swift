@@ -46,18 +46,13 @@ struct ServerNames {
         return endpoint(of: name) ?? name.firstIndex(of: ".").map { String(name[..<$0]) }
     }
 
-    /// Whether the host leads to another owner than the endpoint's. A host with routes for paths may have several.
+    /// Whether the host leads to another owner than the endpoint's.
     func isForeign(_ name: String, to endpoint: String) -> Bool {
-        if isOwn(name) { return false }
-        if let other = self.endpoint(of: name) { return Self.owner(of: other) != Self.owner(of: endpoint) }
-        if case .otherHost = port.hosts.tree.match(wholeHost: Array(name.utf8).span) { return false }
-        return true
-    }
-
-    /// A tenant's name with its slash, or the first word, which a user or a fleet owns.
-    private static func owner(of endpoint: String) -> String {
-        if let slash = endpoint.firstIndex(of: "/") { return String(endpoint[...slash]) }
-        return endpoint.prefix { $0 != "-" }.lowercased()
+        let owners = port.hosts.places.map
+        guard !isOwn(name), let owner = self.endpoint(of: name).map(owners.owner(ofEndpoint:)) ?? owners.place(of: name).owner else {
+            return false
+        }
+        return owner != owners.owner(ofEndpoint: endpoint)
     }
 
     /// The endpoint's whole name.

@@ -112,7 +112,7 @@ final class LeaseKeeper: NodeFeature, OperationSource {
             switch note {
             case .lease(let lease): store.merge([lease])
             case .fact(let fact): facts.set(fact, at: Self.formerSelf, isPresent: true, now: loop.now)
-            case .device: break
+            case .device, .demand: break
             }
         }
         if cluster()?.ownNotes.isEmpty == false { settler.schedule(after: .seconds(3)) }
@@ -162,7 +162,7 @@ final class LeaseKeeper: NodeFeature, OperationSource {
             switch note {
             case .lease(let lease): cluster()?.publish(note, isPresent: store.book.records[lease.name] == lease)
             case .fact(let fact): publish(fact)
-            case .device: break
+            case .device, .demand: break
             }
         }
     }

@@ -31,5 +31,5 @@ enum OfferHeader {
 
 extension TunnelOffer {
     /// Whether the supervisor has to know the offer. Plain HTTP endpoints cost nothing.
-    var isTracked: Bool { offer.hasClaims || offer.kind != .http }
+    var isTracked: Bool { offer.hasClaims || offer.kind != .http || !offer.guards.isEmpty }
 }
