@@ -36,8 +36,7 @@ private final class MemoryNode: RecordKeeping, UserStore {
     func records(of kind: RecordKind) -> [Record] { map.records(of: kind) }
 
     func write(_ changes: [RecordChange], isBestEffort: Bool = false, done: @escaping (WriteOutcome) -> Void) {
-        let applied = try? map.apply(changes, as: RecordAuthor(node: "a", run: 1))
-        if applied == nil { Issue.record("the records were refused") }
+        #expect(throws: Never.self) { try self.map.apply(changes, as: RecordAuthor(node: "a", run: 1)) }
         done(outcome)
     }
 
@@ -51,6 +50,10 @@ private final class MemoryNode: RecordKeeping, UserStore {
     func change(_ name: String, _ change: UserChange, _ done: @escaping (WriteOutcome) -> Void) throws(Refusal) {
         let user = user(named: name) ?? User(id: 1, name: name, created: 1)
         write(try change.records(for: user) + [OwnerRecords.create(user)], done: done)
+    }
+
+    func reset(_ order: InviteOrder, _ done: @escaping (NewInvite, WriteOutcome) -> Void) throws(Refusal) {
+        throw Refusal(.conflict, "this store keeps no invites")
     }
 
     func invite(_ order: InviteOrder, _ change: UserChange, _ done: @escaping (NewInvite, WriteOutcome) -> Void) throws(Refusal) {

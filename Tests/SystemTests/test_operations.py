@@ -52,7 +52,7 @@ def entrances(node, api, route, *commands):
     found = [admin_port, control_socket]
     for line in commands:
         found.append(command(line, *(["--server.state-dir", node.state] if line.startswith("server invite") else node.control)))
-        if line.startswith(("users", "tenants")):
+        if line.startswith(("users", "tenants", "rules")):
             found.append(command(line, "--server.url", api.url))
     return found
 
@@ -73,6 +73,7 @@ def audited(node, change, *arguments):
 def state(api, name):
     found = [json.loads(api.send("GET", path).body) for path in (f"users/{name}", f"tenants/t{name}")]
     found += [one for one in api("GET", f"revocations?search=t{name}")["items"] if one["sub"]]
+    found += api("GET", f"rules?search={name}")["items"]
     varying = ("id", "created", "expires", "revision")
     return json.dumps([{key: value for key, value in one.items() if key not in varying} for one in found]).replace(name, NAME)
 
@@ -83,6 +84,9 @@ CHANGES = [
     ("user.invite", ("POST", "users/NAME/invites", GRANTS), f"users {INVITE}", f"server {INVITE}"),
     ("user.change", ("PATCH", "users/NAME", {"hosts": [], "note": "n"}), "users change NAME --host= --note n"),
     ("user.change", ("PATCH", "users/NAME", {"suspended": True}), "users suspend NAME"),
+    ("user.reset", ("POST", "users/NAME/reset", {}), "users reset NAME"),
+    ("rule.add", ("POST", "rules", {"match": "NAME", "allow_ip": ["192.0.2.0/24"]}), "rules add NAME --allow-ip 192.0.2.0/24"),
+    ("rule.remove", ("DELETE", "rules/NAME", None), "rules remove NAME"),
     ("user.revoke", ("DELETE", "users/NAME", None), "users revoke NAME", "server invite --revoke NAME"),
     ("tenant.change", ("PATCH", "tenants/tNAME", {"domains": ["tNAME.test"]}), "tenants put tNAME --domain tNAME.test"),
     ("tenant.change", ("PATCH", "tenants/tNAME", {"suspended": True}), "tenants suspend tNAME"),
@@ -101,13 +105,15 @@ def test_each_entrance_gives_the_same_state_and_one_audit_line(nodes, api):
             name = f"row{row}way{number}"
             if action.startswith("user"):
                 api("PUT", f"users/{name}", {"hosts": [f"a.{name}.test"]})
+            elif action.startswith("rule"):
+                api("POST", "rules", {"match": name, "require_token": True})
             elif action != "tenant.put":
                 api("PUT", f"tenants/t{name}", {})
             before = state(far, name)
             refusal, lines = audited(nodes[0], change, name)
             assert (refusal, [line["action"] for line in lines]) == (None, [action]), (ways, number)
             assert name in lines[0].get("object", lines[0].get("detail"))
-            assert state(far, name) != before or action == "tenant.token"
+            assert state(far, name) != before or action in ("tenant.token", "user.reset")
             states.add(state(far, name))
         assert len(states) == 1, states
     assert far("GET", "users/row0way0")["hosts"] == ["a.row0way0.test", "b.row0way0.test"]
