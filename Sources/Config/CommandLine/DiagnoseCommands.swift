@@ -33,6 +33,10 @@ extension Commands {
                 arguments: endpointArguments,
                 flags: flags + ListenerConfig.keys(ListenerConfig.tcpOptionSettings) + AgentConfig.keys.map(FlagSpec.init),
                 examples: [ExampleSpec("piko agent diagnose tcp my-database 5432", "Check the database on port 5432:")]),
+            CommandSpec(
+                name: "udp", summary: "Diagnose one UDP service.", details: agentDetails, command: .agentDiagnoseTCP,
+                arguments: [endpointArguments[0], udpAddress], flags: flags + AgentConfig.keys.map(FlagSpec.init),
+                examples: [ExampleSpec("piko agent diagnose udp my-vpn 51820", "Check the service on UDP port 51820:")]),
         ])
 
     private static let flags = CommonFlags.all + [CommonFlags.output, CommonFlags.noRegister, LoginCommands.profile]
