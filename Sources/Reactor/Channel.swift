@@ -51,6 +51,7 @@ open class Channel {
 
     /// Nil: the channel can't tell.
     open var sendState: SendState? { nil }
+    open var activity: TCPActivity? { nil }
 
     /// Whether bytes wait for the peer to acknowledge them, in this process or in the kernel.
     open var awaitsPeer: Bool { false }

@@ -9,11 +9,11 @@ public struct TCPActivity: Sendable {
     /// How often in a row the retransmission timer has fired.
     public let timeouts: Int
 
-    /// Nil unless the stream is an open TCP connection.
-    public init?(of stream: Stream) {
+    /// Nil unless the descriptor is a TCP socket.
+    init?(descriptor: Int32) {
         var info = tcp_info()
         var length = socklen_t(MemoryLayout<tcp_info>.size)
-        guard unsafe getsockopt(stream.descriptor, Int32(IPPROTO_TCP), TCP_INFO, &info, &length) == 0 else { return nil }
+        guard unsafe getsockopt(descriptor, Int32(IPPROTO_TCP), TCP_INFO, &info, &length) == 0 else { return nil }
         quietTime = .milliseconds(min(info.tcpi_last_data_sent, info.tcpi_last_data_recv))
         timeouts = Int(info.tcpi_retransmits)
     }

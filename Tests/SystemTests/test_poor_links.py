@@ -110,6 +110,16 @@ def test_every_kind_of_traffic_notices_a_dead_path(device):
         print(f"all were back after {time.monotonic() - began:.1f} s")
 
 
+def test_a_data_connection_that_is_stuck_causes_smaller_packets(device):
+    """The session's pings are small, so they notice nothing."""
+    streams = open_streams(device)
+    with device.router.small_mtu():
+        assert not device.serves_page()
+        device.agent.wait_log("using smaller packets", 40)
+        wait_until(device.serves_page, 40 * SLOW, "a large page")
+        assert all(stream.lives(20 * SLOW) for stream in streams[::2])
+
+
 def test_diagnose_tries_large_packets(device):
     with device.router.small_mtu(), device.host.inside():
         found = Diagnosis("agent", "diagnose", "--config.path", device.file, "--connect.timeout", f"{3 * SLOW}s")

@@ -66,8 +66,6 @@ package struct ServerConnection {
     package let upgraded: Upgraded
     /// The TCP or TLS connection below the carrier.
     package let socket: Channel
-    /// The TCP connection. Nil if it was kept ready.
-    let tcp: Stream?
     /// The other end as the socket has it: the server or the proxy.
     package let peer: SocketAddress?
     /// The address that it came from.
@@ -251,7 +249,6 @@ package final class ConnectAttempt {
     private var hasFetched = false
     /// The connection's addresses, once it is established.
     private(set) var way: NetworkWay?
-    private var tcp: Stream?
     /// The addresses that have refused, and the first one's reason.
     private var refusers: [SocketAddress] = []
     private var refusal: ConnectError?
@@ -375,10 +372,7 @@ package final class ConnectAttempt {
         proxy = tunnel?.proxy.proxy.authority
         dial = ChannelDial(
             dialer, to: tunnel == nil ? target.addresses : .any, tunnel: tunnel, tls: connector.tls, timeout: deadline - connector.loop.now,
-            prepare: { [self] stream in
-                tcp = stream
-                connector.prepare(stream)
-            }, completion: { [self] result in dialed(result) })
+            prepare: { [connector] stream in connector.prepare(stream) }, completion: { [self] result in dialed(result) })
     }
 
     /// Gives up: no completion follows.
@@ -456,7 +450,7 @@ package final class ConnectAttempt {
             if !target.isProbe { connector.sendsEarlyData = upgraded.permitsEarlyData }
             if target.needsPings, case .webSocket(let channel) = upgraded.carrier { channel.keepAlive(every: connector.keepAlive) }
             let connection = ServerConnection(
-                upgraded: upgraded, socket: socket, tcp: tcp, peer: peer, local: local, proxy: proxy, server: connector, token: token)
+                upgraded: upgraded, socket: socket, peer: peer, local: local, proxy: proxy, server: connector, token: token)
             finish(.success(connection))
         case .failure(let failure):
             if !target.isProbe { connector.sendsEarlyData = false }

@@ -20,7 +20,6 @@ final class DataConnection: ChannelDelegate, StreamOwner {
     let peerHost: String
     private let pool: DataPool
     private let channel: Channel
-    private let tcp: Stream?
     private let server: ServerConnector
     private var outlastsAbsence = false
     private var input = ByteBuffer()
@@ -30,7 +29,6 @@ final class DataConnection: ChannelDelegate, StreamOwner {
 
     init(_ channel: Channel, leftover: [UInt8], _ connection: ServerConnection, pool: DataPool) {
         self.channel = channel
-        tcp = connection.tcp
         server = connection.server
         peerHost = connection.peer?.host ?? ""
         self.pool = pool
@@ -41,8 +39,7 @@ final class DataConnection: ChannelDelegate, StreamOwner {
     /// As those of `Channel`.
     var awaitsPeer: Bool { channel.awaitsPeer }
     var acknowledgedMark: UInt64? { channel.acknowledgedMark }
-
-    var activity: TCPActivity? { tcp.flatMap(TCPActivity.init) }
+    var activity: TCPActivity? { channel.activity }
 
     /// Its node may be gone. A dead connection must not hold a place in the pool for long.
     func doubtIfIdle() {
