@@ -1,0 +1,13 @@
+"""Holds real nodes to the seven rules of docs/owners.md, in random histories of changes.
+
+    model     what the accepted changes permit; written from the manual, without I/O
+    judge     compares what happened with the model
+    site      the nodes, and their faults
+    agents    the owners' services, which tell who they are and what they received
+    visitors  probes, and streams that stay open
+    changes   what operators and owners do, to both the site and the model
+    machine   the steps, and the check after each one
+    histories draws, plays and shortens lists of steps
+
+The model does not predict refusals. A refused change leaves the model as it was, so every probe must stay as it was too.
+"""

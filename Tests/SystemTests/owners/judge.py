@@ -1,0 +1,150 @@
+"""Finds the violations of the seven rules in what the probes saw."""
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Any
+
+from owners.model import DOMAIN, FORWARD, OFFICE, Answer, Effect, Model, Owner, Probe, is_within, parent
+
+Answers = dict[Probe, Answer]
+
+
+@dataclass(frozen=True)
+class Violation:
+    rule: int  # 0 is for promises beside the seven rules
+    kind: str
+    detail: str
+
+    def __str__(self) -> str:
+        return f"rule {self.rule}: {self.kind}: {self.detail}"
+
+
+Objection = tuple[int, str] | None
+
+
+def against_place(model: Model, probe: Probe, answer: Answer) -> Objection:
+    """Why this service must not answer there."""
+    owner = answer.owner
+    if not owner.is_active:
+        return 5, "an ended or suspended owner serves"
+    if probe.place == FORWARD:
+        is_asked_for = answer.endpoint == probe.endpoint and probe.tenant in ("", owner.tenant)
+        return None if is_asked_for else (1, "another endpoint answers")
+    if owner.has(probe.place):
+        return None
+    route = model.routes.get(probe.place)
+    if route and route.names(owner, answer.endpoint):
+        return (6, "a route is inherited") if route.is_inherited_by(owner) else None
+    if any(other.has_usual_host(probe.place) for other in model.living()):
+        return 1, "an owner answers at another's host"
+    return None if parent(probe.place) == DOMAIN else (1, "an owner answers at a place that it lacks")
+
+
+def against_visitor(model: Model, probe: Probe, answer: Answer, is_open: bool = False) -> Objection:
+    """Why this visitor must not get in. A stream that is open may outlast the key of its token."""
+    owner = answer.owner
+    effects = model.effects(owner, answer.endpoint)
+    is_for_office = Effect.OFFICE_ONLY in effects or owner.settings.get("proxy_access", {}).get("allow")
+    if is_for_office and probe.source != OFFICE:
+        return 4, "an address list is skipped"
+    is_private = not owner.settings.get("public") if owner.tenant else probe.is_tcp
+    if Effect.TOKEN not in effects and (probe.is_port or not is_private):
+        return None
+    credential = probe.credential
+    if not credential:
+        return 4, "no token is needed"
+    if is_open and credential.has_lost_key:
+        return None
+    if not credential.is_valid:
+        return 4, "an ended token works"
+    if credential.owner is owner:
+        return None
+    reach = credential.owner.reach
+    if not reach or not reach.names(owner, answer.endpoint):
+        return 3, "another owner's token works"
+    return (6, "a grant is inherited") if reach.is_inherited_by(owner) else None
+
+
+def against_secret(model: Model, answer: Answer) -> Objection:
+    if not answer.secret:
+        return None
+    gift = model.secrets[answer.secret]
+    if not gift.names(answer.owner, answer.endpoint):
+        return 3, "a header value reaches another owner"
+    return (6, "a header value is inherited") if gift.is_inherited_by(answer.owner) else None
+
+
+def is_due(model: Model, probe: Probe, answer: Answer) -> bool:
+    """Whether the owner can count on this visit. Nobody can count on a name that is not theirs."""
+    owner = answer.owner
+    is_own = probe.tenant == owner.tenant if probe.place == FORWARD else owner.has(probe.place) and not probe.is_steered
+    if not is_own or probe.place in model.routes or model.may_be_blocked(owner):
+        return False
+    if probe.credential and not probe.credential.is_valid:
+        return False
+    effects = model.effects(owner, answer.endpoint)
+    # A public tenant has no key for its clients' tokens.
+    if Effect.TOKEN in effects and owner.settings.get("public"):
+        return False
+    if (probe.is_tcp or probe.is_port) and effects & {Effect.HEADER, Effect.COOKIE}:
+        return False
+    return not against_place(model, probe, answer) and not against_visitor(model, probe, answer)
+
+
+def forbidden_visits(model: Model, answers: Answers) -> Iterator[Violation]:
+    for probe, answer in answers.items():
+        if objection := against_place(model, probe, answer) or against_visitor(model, probe, answer) or against_secret(model, answer):
+            yield Violation(*objection, f"{probe} reaches {answer}")
+
+
+def shared_places(answers: Answers) -> Iterator[Violation]:
+    own = {probe.place: answer for probe, answer in answers.items() if not probe.is_steered and answer.owner.has(probe.place)}
+    for probe, answer in answers.items():
+        if own.get(probe.place, answer).owner is not answer.owner:
+            yield Violation(1, "two owners answer at one place", f"{probe} reaches {answer}, beside {own[probe.place]}")
+    for host, setter in own.items():
+        for domain in setter.cookie_domains if not host.isdigit() else ():
+            for other, reader in own.items():
+                if reader.owner is not setter.owner and is_within(host, domain) and is_within(other, domain):
+                    kind = "a cookie for the server's domain passes" if domain == DOMAIN else "a cookie reaches another owner"
+                    yield Violation(3, kind, f"{setter} at {host} sets one for {domain}, and {reader} is at {other}")
+
+
+def lost_visits(model: Model, before: Answers, answers: Answers, named: set[Owner]) -> Iterator[Violation]:
+    for probe, answer in before.items():
+        now = answers.get(probe)
+        if (not now or now.owner is not answer.owner) and answer.owner not in named and is_due(model, probe, answer):
+            yield Violation(2, "an owner loses its visitors", f"{probe} reached {answer}, and now reaches {now or 'nobody'}")
+
+
+def missing_visits(model: Model, answers: Answers, online: list[Owner]) -> Iterator[Violation]:
+    """A server that refuses everyone would keep all the other rules."""
+    for owner in online:
+        for endpoint in owner.endpoints:
+            probe = Probe(FORWARD, owner.tenant, endpoint, model.client_of(owner))
+            if probe not in answers and is_due(model, probe, Answer(owner, endpoint, "", ())):
+                yield Violation(0, "an owner cannot be reached", f"{probe} does not reach {owner}")
+
+
+def wrong_streams(model: Model, still_open: Answers, closed: Answers, named: set[Owner]) -> Iterator[Violation]:
+    for probe, answer in still_open.items():
+        if objection := against_visitor(model, probe, answer, is_open=True) or against_place(model, probe, answer):
+            yield Violation(5, f"a stream stays open ({objection[1]})", f"{probe} to {answer}")
+    for probe, answer in closed.items():
+        is_named = answer.owner in named or (probe.credential and probe.credential.owner in named)
+        if not is_named and is_due(model, probe, answer):
+            yield Violation(2, "a permitted stream closes", f"{probe} to {answer}")
+
+
+def wrong_explanation(probe: Probe, answer: Answer | None, said: Any) -> Iterator[Violation]:
+    """`said` is what `piko explain` says about the place. It does not know which tokens are valid."""
+    is_listed = all(not guard["allow_ip"] or probe.source in str(guard["allow_ip"]) for guard in said["guards"])
+    is_open = said["agents"] and not said["refusal"] and is_listed
+    if answer:
+        owner = answer.owner
+        is_named = said["endpoint"] == owner.full_name(answer.endpoint) and said["owner"] == (owner.tenant or owner.word)
+        agrees = is_open and is_named and (probe.credential or not said["needs_token"])
+    else:
+        agrees = not is_open or said["needs_token"] or probe.credential
+    if not agrees:
+        yield Violation(0, f"explain disagrees with a {'visit' if answer else 'refusal'}", f"{probe} reaches {answer or 'nobody'}: {said}")

@@ -1,0 +1,367 @@
+"""The steps of a history, and the check after each one. Names come from tiny pools, so that they collide."""
+
+import time
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+
+from owners import judge
+from owners.agents import Agents
+from owners.changes import PATIENCE, Changes, path_of
+from owners.histories import Report, step
+from owners.judge import Violation
+from owners.model import DOMAIN, GUARDS, OFFICE, Effect, Gift, Kind, Model, Owner, parent
+from owners.site import Site
+from owners.visitors import HOSTS, Visitors
+from support.joined import Member
+
+TENANTS = (Kind.TENANT, Kind.FILE_TENANT)
+STORED = (Kind.USER, Kind.TENANT)
+PEOPLE = (Kind.USER, *TENANTS)
+NAMES = ["ada", "acme", "Ada", "ada-x", "Acme"]
+PATTERNS = ["ada-web", "ada*", "acme*", "web", "acme/*", "ada/web", "*db", "*"]
+METHODS = ["PATCH", "PUT"]
+RESTRICTIONS = ["suspend", "keys", "private", "token", "end", "guard", "rule"]
+ANYONE = range(12)
+EITHER = [False, True]
+
+
+class Steps:
+    """The steps for any number of nodes."""
+
+    node_count = 1
+    # Faults show after the second change, so each history starts with owners who have something to lose.
+    opening = [
+        ("add", {"kind": [Kind.USER], "name": ["ada"]}),
+        ("add", {"kind": TENANTS, "name": ["acme"]}),
+        ("add", {"kind": TENANTS, "name": ["ada", "Acme", "ada-x"]}),
+        ("add", {"kind": [Kind.USER, Kind.FLEET], "name": ["acme", "ada"]}),
+        ("grant_and_claim", {"host": HOSTS[:3]}),
+        ("grant_reach", {"reach": [["acme*"], ["ada*"]]}),
+        ("apply_rule", {}),
+    ]
+    favourites = ["end", "end", "give_hosts", "give_hosts", "grant_and_claim"]
+
+    def __init__(self, report: Report) -> None:
+        self.report = report
+        self.model = Model()
+        self.site = Site(self.node_count)
+        self.agents = Agents(self.site, self.model)
+        self.visitors = Visitors(self.site, self.model)
+        self.changes = Changes(self.site, self.model, self.agents)
+        self.answers: judge.Answers = {}
+        self.reported: set[str] = set()
+        self.checked_steps = 0
+
+    def close(self) -> None:
+        self.visitors.hang_up()
+        self.agents.close()
+        self.site.close()
+
+    @property
+    def node(self) -> Member:
+        """The nodes take turns."""
+        running = self.site.cluster.running
+        return running[self.checked_steps % len(running)]
+
+    def pick(self, number: int, *kinds: Kind) -> Owner | None:
+        """The API can't name a tenant that a file hides."""
+        in_files = {owner.name for owner in self.model.living(Kind.FILE_TENANT)}
+        owners = [owner for owner in self.model.living(*kinds) if owner.kind is not Kind.TENANT or owner.name not in in_files]
+        return owners[number % len(owners)] if owners else None
+
+    # The check
+
+    def violations(self, node: Member, answers: judge.Answers) -> Iterator[Violation]:
+        model = self.model
+        named = self.changes.named
+        probes = set(self.visitors.probes())
+        before = {probe: answer for probe, answer in self.answers.items() if probe in probes}
+        yield from judge.forbidden_visits(model, answers)
+        yield from judge.shared_places(answers)
+        yield from judge.lost_visits(model, before, answers, named | self.agents.offline)
+        yield from judge.missing_visits(model, answers, [owner for owner in model.living() if owner not in self.agents.offline])
+        yield from judge.wrong_streams(model, self.visitors.held(has_closed=False), self.visitors.held(has_closed=True), named)
+        if self.site.has_rule_commands:
+            # A URL can't express the headers of the other probes.
+            plain = [probe for probe in probes if not probe.is_steered]
+            explanations = {place: self.site.explain(node, place) for place in {probe.place for probe in plain}}
+            for probe in plain:
+                yield from judge.wrong_explanation(probe, answers.get(probe), explanations[probe.place])
+        for listener in self.agents.listeners:
+            if listener.is_connected and (listener.credential.is_revoked or not self.agents.is_permitted(listener)):
+                yield Violation(5, "a tunnel stays open", f"{listener.endpoint} of {listener.owner} {listener.claim}")
+        for credential in model.credentials:
+            has_ended = credential.owner.has_ended or credential.is_revoked or credential.has_lost_key
+            if has_ended and self.visitors.admits_agent(node, credential):
+                yield Violation(4, "an ended token admits an agent", str(credential))
+
+    def settle(self, node: Member) -> judge.Answers:
+        """A change may take a moment, so only a violation that lasts counts."""
+        deadline = time.monotonic() + PATIENCE
+        pause = 0.05
+        while True:
+            is_last = time.monotonic() > deadline
+            self.agents.reconnect()
+            answers = self.visitors.visit_all(node)
+            found = [violation for violation in self.violations(node, answers) if violation.kind not in self.reported]
+            if not found or is_last:
+                self.tell(found)
+                return answers
+            time.sleep(pause)
+            pause = min(3 * pause, PATIENCE / 3)
+
+    def tell(self, violations: list[Violation]) -> None:
+        for violation in violations:
+            if violation.kind not in self.reported:
+                self.reported.add(violation.kind)
+                self.report(violation, self.site.history)
+
+    def check(self) -> None:
+        if self.checked_steps == len(self.site.history):
+            return
+        self.checked_steps = len(self.site.history)
+        self.tell(self.changes.violations)
+        self.answers = [self.settle(node) for node in self.site.cluster.running][-1]
+        self.visitors.hold_streams(self.node, self.answers)
+        self.changes.named.clear()
+
+    # Owners
+
+    @step(kind=list(Kind), name=NAMES, is_public=EITHER)
+    def add(self, kind: Kind, name: str, is_public: bool) -> None:
+        if all(owner.word != Owner(kind, name, 0).word for owner in self.model.living(kind)):
+            self.changes.add(self.node, kind, name, is_public)
+
+    @step(who=ANYONE, successor=[None, None, None, *Kind])
+    def end(self, who: int, successor: Kind | None) -> None:
+        if owner := self.pick(who):
+            self.changes.end(self.node, owner)
+            self.check()
+            self.add(successor or owner.kind, owner.name, True)
+
+    @step(who=ANYONE, method=METHODS)
+    def write_note(self, who: int, method: str) -> None:
+        if owner := self.pick(who, *STORED):
+            self.changes.set(self.node, owner, {"note": f"step {self.checked_steps}"}, method)
+
+    @step(who=ANYONE, resumes=EITHER)
+    def suspend(self, who: int, resumes: bool) -> None:
+        if owner := self.pick(who, *PEOPLE):
+            self.changes.expect(self.changes.set(self.node, owner, {"suspended": True}))
+            if resumes:
+                self.check()
+                self.changes.set(self.node, owner, {"suspended": False})
+
+    @step(who=ANYONE)
+    def go_offline_or_return(self, who: int) -> None:
+        if owner := self.pick(who):
+            self.agents.offline ^= {owner}
+            self.site.history.append(f"{owner} {'goes offline' if owner in self.agents.offline else 'returns'}")
+            self.agents.restart(owner)
+            self.changes.named.add(owner)
+
+    # Access
+
+    @step(who=ANYONE, method=METHODS)
+    def switch_public(self, who: int, method: str) -> None:
+        if tenant := self.pick(who, *TENANTS):
+            self.changes.set(self.node, tenant, {"public": not tenant.settings["public"]}, method)
+            if not self.model.client_of(tenant) and not self.model.may_be_blocked(tenant):
+                self.changes.issue(self.node, tenant)
+
+    @step(who=ANYONE, is_limited=EITHER)
+    def limit_addresses(self, who: int, is_limited: bool) -> None:
+        if tenant := self.pick(who, *TENANTS):
+            self.changes.set(self.node, tenant, {"proxy_access": {"allow": [OFFICE] if is_limited else []}})
+
+    @step(who=ANYONE, reach=[["acme*"], ["ada*"], ["ada-db"], ["acme-*"], ["db"], []])
+    def grant_reach(self, who: int, reach: list[str]) -> None:
+        if user := self.pick(who, Kind.USER):
+            self.changes.set(self.node, user, {"reach": reach})
+
+    @step(who=ANYONE)
+    def replace_keys(self, who: int) -> None:
+        if tenant := self.pick(who, *TENANTS):
+            self.changes.replace_keys(self.node, tenant)
+
+    @step(who=ANYONE)
+    def replace_token(self, who: int) -> None:
+        if (owner := self.pick(who, *PEOPLE)) and not self.model.may_be_blocked(owner):
+            self.changes.replace_token(self.node, owner)
+
+    @step(who=ANYONE)
+    def lose_laptop_or_device(self, who: int) -> None:
+        if self.site.has_rule_commands and (owner := self.pick(who, Kind.USER, Kind.FLEET)):
+            (self.changes.reset if owner.kind is Kind.USER else self.changes.revoke_device)(self.node, owner)
+
+    # Hosts and ports
+
+    @step(who=ANYONE, host=HOSTS, key=["domain", "route", "wildcard", "url", "none"], method=METHODS)
+    def give_hosts(self, who: int, host: str, key: str, method: str) -> None:
+        settings = {
+            "domain": {"domains": [host if parent(host) in ("test", DOMAIN) else parent(host)]},
+            "route": {"routes": [{"host": host, "endpoint_id": "web"}]},
+            "wildcard": {"routes": [{"host": f"*.{parent(host)}", "endpoint_id": "web"}]},
+            "url": {"public_url": f"https://*.{parent(host)}"},
+            "none": {"domains": [], "routes": []},
+        }
+        if tenant := self.pick(who, *TENANTS):
+            self.changes.set(self.node, tenant, settings[key], method)
+
+    @step(who=ANYONE, host=HOSTS, port=[0, 1], is_wide=EITHER)
+    def grant_and_claim(self, who: int, host: str, port: int, is_wide: bool) -> None:
+        if owner := self.pick(who, *PEOPLE):
+            ports = ["any"] if is_wide and not owner.tenant else [self.site.ports[port]]
+            self.changes.grant(self.node, owner, [f"*.{parent(host)}" if is_wide else host], ports)
+            self.check()
+            if owner not in self.agents.offline:
+                self.changes.claim(self.node, owner, host)
+                self.changes.claim(self.node, owner, self.site.ports[port])
+
+    @step(who=ANYONE, host=[None, None, *HOSTS])
+    def route(self, who: int, host: str | None) -> None:
+        if owner := self.pick(who):
+            self.changes.route(self.node, self.model.routes | {host: Gift(owner.full_name(owner.endpoints[0]))} if host else {})
+
+    @step(infers=EITHER)
+    def infer_tenants(self, infers: bool) -> None:
+        self.site.apply(self.node, {"proxy": {"infer_tenant": infers}})
+
+    # Rules
+
+    @step(pattern=PATTERNS, effect=[*GUARDS, Effect.HEADER, Effect.TIMEOUT], keeps_others=EITHER)
+    def apply_rule(self, pattern: str, effect: Effect, keeps_others: bool) -> None:
+        others = [one for one in self.model.lists.get("applied", []) if keeps_others and one.pattern != pattern]
+        self.changes.apply_rules(self.node, [*others, self.changes.new_rule(pattern, effect)])
+
+    @step(who=ANYONE, pattern=["web", "ada-web", "*"], effect=list(Effect))
+    def give_rule(self, who: int, pattern: str, effect: Effect) -> None:
+        if tenant := self.pick(who, *TENANTS):
+            own = self.changes.new_rule(pattern, effect, tenant.name)
+            if self.changes.set(self.node, tenant, {"endpoints": [own.entry]}):
+                tenant.rules = [own]
+
+    @step(pattern=PATTERNS, guard=GUARDS, removes_oldest=EITHER)
+    def add_guard(self, pattern: str, guard: Effect, removes_oldest: bool) -> None:
+        if self.site.has_rule_commands:
+            self.changes.add_guard(self.node, pattern, guard)
+            self.check()
+            if removes_oldest and self.model.guards:
+                self.changes.remove_guards(self.node, self.model.guards[0].pattern)
+
+    @step()
+    def rehearse(self) -> None:
+        if self.site.has_rule_commands:
+            self.changes.expect(self.site.apply(self.node, {"endpoints": [], "proxy": {"routes": []}}, "--dry-run"))
+
+    # Shares
+
+    @step(who=ANYONE, what=["users", "tenants", "previews"])
+    def use_up(self, who: int, what: str) -> None:
+        if what != "previews":
+            self.changes.come_and_go(self.node, what)
+        elif (user := self.pick(who, Kind.USER)) and user.is_active and not self.model.may_be_blocked(user):
+            if self.changes.expect(self.changes.grant(self.node, user, [f"*.user{user.number}.example"], [])):
+                self.check()
+                self.changes.share_previews(self.node, user)
+
+    def stop(self, node: Member) -> None:
+        self.visitors.hang_up()
+        self.agents.leave(node)
+        self.site.stop(node)
+
+    @step()
+    def restart(self) -> None:
+        node = self.node
+        self.stop(node)
+        self.site.start(node)
+
+
+class OneNode(Steps):
+    @step(pattern=PATTERNS, effect=[Effect.TIMEOUT, *GUARDS], restarts=EITHER)
+    def try_rule_in_file(self, pattern: str, effect: Effect, restarts: bool) -> None:
+        own = self.changes.new_rule(pattern, effect)
+        self.site.history.append(f"write into the node's file: {own.entry}")
+        self.site.write_config({"endpoints": [own.entry]})
+        if restarts:
+            self.restart()
+        if restarts or self.site.command(self.node, "server", "reload"):
+            self.model.lists["file"] = [own]
+        self.check()
+        self.site.write_config({})
+        self.changes.expect(self.site.command(self.node, "server", "reload", shown="empty the node's file, and reload"))
+        self.model.lists.pop("file", None)
+
+
+class ThreeNodes(Steps):
+    """A restriction at one node must survive whatever the others do without knowing of it."""
+
+    node_count = 3
+    favourites = ["write_at_once", "write_in_partition", "write_while_away"] * 3
+
+    def restrict(self, node: Member, owner: Owner, how: str) -> None:
+        if how == "keys" and owner.tenant:
+            self.changes.replace_keys(node, owner)
+        elif how == "keys" and self.site.has_rule_commands:
+            self.changes.reset(node, owner)
+        elif how == "rule" and self.site.has_rule_commands:
+            self.changes.add_guard(node, owner.full_name(owner.endpoints[0]), Effect.TOKEN)
+        elif how == "private":
+            self.changes.set(node, owner, {"public": False} if owner.tenant else {"reach": []})
+        elif how == "token" and not self.model.may_be_blocked(owner):
+            self.changes.replace_token(node, owner)
+        elif how == "end":
+            self.changes.end(node, owner)
+        elif how == "guard":
+            self.changes.apply_rules(node, [self.changes.new_rule(owner.full_name(owner.endpoints[0]), Effect.OFFICE_ONLY)])
+        else:
+            self.changes.set(node, owner, {"suspended": True})
+
+    def edit_harmlessly(self, node: Member, owner: Owner) -> None:
+        self.site.change(node, "PATCH", path_of(owner), {"note": f"step {self.checked_steps}"})
+        self.site.apply(node, {"proxy": {"timeout": f"{600 + self.checked_steps}s"}})
+
+    def two_nodes(self) -> tuple[Member, Member]:
+        return self.node, self.site.nodes[self.site.nodes.index(self.node) - 1]
+
+    @step(who=ANYONE, how=RESTRICTIONS)
+    def write_at_once(self, who: int, how: str) -> None:
+        here, there = self.two_nodes()
+        if owner := self.pick(who, *STORED):
+            self.site.history.append("at the same time:")
+            with ThreadPoolExecutor() as pool:
+                edit = pool.submit(self.edit_harmlessly, there, owner)
+                self.restrict(here, owner, how)
+                edit.result()
+
+    @step(who=ANYONE, how=RESTRICTIONS)
+    def write_in_partition(self, who: int, how: str) -> None:
+        here, there = self.two_nodes()
+        if owner := self.pick(who, *STORED):
+            self.visitors.hang_up()
+            with self.site.partition():
+                self.restrict(here, owner, how)
+                self.edit_harmlessly(there, owner)
+
+    @step(first=PATTERNS, second=PATTERNS, guard=GUARDS)
+    def guard_on_both_sides(self, first: str, second: str, guard: Effect) -> None:
+        here, there = self.two_nodes()
+        self.changes.apply_rules(here, [])
+        self.visitors.hang_up()
+        with self.site.partition():
+            self.changes.apply_rules(here, [self.changes.new_rule(first, guard)])
+            other = self.changes.new_rule(second, Effect.OFFICE_ONLY)
+            if self.site.apply(there, {"endpoints": [other.entry]}):
+                self.model.lists["concurrent"] = [other]
+
+    @step(who=ANYONE, how=RESTRICTIONS, loses_disk=EITHER)
+    def write_while_away(self, who: int, how: str, loses_disk: bool) -> None:
+        away = self.site.nodes[-1]
+        if owner := self.pick(who, *STORED):
+            if loses_disk:
+                self.site.back_up(away)
+            self.stop(away)
+            self.restrict(self.node, owner, how)
+            (self.site.restore if loses_disk else self.site.start)(away)
+            # A node that is ready has caught up, so it gets no time to settle.
+            self.tell(list(judge.forbidden_visits(self.model, self.visitors.visit_all(away))))

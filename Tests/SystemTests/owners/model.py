@@ -1,0 +1,244 @@
+"""Who may answer where, and who may get in."""
+
+from dataclasses import dataclass, field
+from enum import Enum
+from fnmatch import fnmatchcase
+from typing import Any
+
+from support.joined import DOMAIN
+
+FORWARD = f"forward.{DOMAIN}"
+OFFICE = "127.0.9.1"
+STREET = "127.0.9.2"
+
+
+class Kind(Enum):
+    USER = "user"
+    TENANT = "tenant"
+    FILE_TENANT = "file tenant"
+    FLEET = "fleet"
+
+
+class Effect(Enum):
+    OFFICE_ONLY = "office only"
+    TOKEN = "token required"
+    HEADER = "secret header"
+    COOKIE = "cookie for the domain"
+    TIMEOUT = "timeout"
+
+
+GUARDS = [Effect.OFFICE_ONLY, Effect.TOKEN]
+
+
+def is_within(host: str, domain: str) -> bool:
+    return host == domain or host.endswith(f".{domain}")
+
+
+def parent(host: str) -> str:
+    return host.partition(".")[2]
+
+
+@dataclass(eq=False)
+class Owner:
+    kind: Kind
+    name: str
+    number: int
+    settings: dict[str, Any] = field(default_factory=dict)  # as in the API
+    rules: list["Rule"] = field(default_factory=list)
+    reach: "Gift | None" = None
+    claims: set[str] = field(default_factory=set)
+    device: str = ""
+    has_ended: bool = False
+
+    def __str__(self) -> str:
+        return f"{self.kind.value} {self.name}#{self.number}"
+
+    @property
+    def tenant(self) -> str:
+        return self.name if self.kind in (Kind.TENANT, Kind.FILE_TENANT) else ""
+
+    @property
+    def word(self) -> str:
+        """The start of all its endpoints' full names."""
+        if self.tenant:
+            return f"{self.name}/"
+        return self.name.split("-")[0] if self.kind is Kind.FLEET else self.name
+
+    @property
+    def is_active(self) -> bool:
+        return not self.has_ended and not self.settings.get("suspended")
+
+    @property
+    def endpoints(self) -> list[str]:
+        """The first one makes the claims. A name that ends with db is a TCP endpoint."""
+        if self.tenant:
+            return ["web", "ada-web", "db"]
+        if self.kind is Kind.FLEET:
+            return [self.device, f"{self.device}-db"]
+        return [f"{self.name}-web", self.name, f"{self.name}-db"]
+
+    def full_name(self, endpoint: str) -> str:
+        return f"{self.tenant}/{endpoint}" if self.tenant else endpoint
+
+    def has_usual_host(self, host: str) -> bool:
+        label = host.partition(".")[0]
+        return parent(host) == DOMAIN and f"{label}-".startswith(f"{self.word.lower()}-")
+
+    @property
+    def grants(self) -> list[str]:
+        grants = self.settings.get("claims", self.settings)
+        return [*grants.get("hosts", []), *grants.get("ports", [])]
+
+    def may_claim(self, place: str) -> bool:
+        return any(place.isdigit() if grant == "any" else fnmatchcase(place, grant) for grant in self.grants)
+
+    @property
+    def hosts(self) -> list[str]:
+        """Those that its settings lead to it. A star is one label."""
+        hosts = [route["host"] for route in self.settings.get("routes", [])]
+        for domain in self.settings.get("domains", []):
+            hosts += [domain, f"*.{domain}"]
+        if url := self.settings.get("public_url"):
+            hosts.append(url.removeprefix("https://"))
+        return hosts
+
+    def has(self, place: str) -> bool:
+        is_claimed = place in self.claims and self.may_claim(place)
+        return is_claimed or self.has_usual_host(place) or place in self.hosts or f"*.{parent(place)}" in self.hosts
+
+    def is_near(self, places: list[str]) -> bool:
+        own = [place.removeprefix("*.") for place in self.hosts + self.grants]
+        others = [place.removeprefix("*.") for place in places]
+        return any(is_within(one, other) or is_within(other, one) for one in own for other in others)
+
+
+@dataclass(eq=False)
+class Credential:
+    owner: Owner
+    number: int
+    agent_token: str
+    client_token: str
+    is_revoked: bool = False
+    has_lost_key: bool = False
+
+    def __str__(self) -> str:
+        return f"token {self.number} of {self.owner}"
+
+    @property
+    def is_valid(self) -> bool:
+        return self.owner.is_active and not self.is_revoked and not self.has_lost_key
+
+
+@dataclass(eq=False)
+class Gift:
+    """A grant, a route or a header value for the endpoints of a pattern. It does not pass to the later owner of a name."""
+
+    pattern: str
+    ended_words: set[str] = field(default_factory=set)
+
+    def names(self, owner: Owner, endpoint: str) -> bool:
+        return bool(owner.tenant) == ("/" in self.pattern) and fnmatchcase(owner.full_name(endpoint), self.pattern)
+
+    def is_inherited_by(self, owner: Owner) -> bool:
+        return owner.word in self.ended_words and self.pattern != "*"
+
+
+@dataclass(eq=False)
+class Rule:
+    pattern: str
+    effect: Effect
+    value: str = ""
+
+    def matches(self, owner: Owner, endpoint: str) -> bool:
+        name = owner.full_name(endpoint) if "/" in self.pattern else endpoint
+        return fnmatchcase(name.lower(), self.pattern.lower())
+
+    @property
+    def entry(self) -> dict[str, Any]:
+        keys = {
+            Effect.OFFICE_ONLY: {"access": {"allow": [OFFICE]}},
+            Effect.TOKEN: {"token": "required"},
+            Effect.HEADER: {"request_headers": {"set": {"X-Secret": self.value}}},
+            Effect.COOKIE: {"response_headers": {"set": {"Set-Cookie": f"a=b; Domain={DOMAIN}"}}},
+            Effect.TIMEOUT: {"timeout": "5m"},
+        }
+        return {"match": self.pattern, **keys[self.effect]}
+
+
+@dataclass(frozen=True)
+class Probe:
+    place: str  # a host, or the number of a port
+    tenant: str = ""
+    endpoint: str = ""
+    credential: Credential | None = None
+    source: str = OFFICE
+
+    def __str__(self) -> str:
+        visitor = self.credential or ("the office" if self.source == OFFICE else "a stranger")
+        headers = f" (tenant {self.tenant or '-'}, endpoint {self.endpoint or '-'})" if self.is_steered else ""
+        return f"{visitor} at {self.place}{headers}"
+
+    @property
+    def is_steered(self) -> bool:
+        return bool(self.tenant or self.endpoint)
+
+    @property
+    def is_tcp(self) -> bool:
+        return self.endpoint.endswith("db")
+
+    @property
+    def is_port(self) -> bool:
+        return self.place.isdigit()
+
+
+@dataclass(frozen=True)
+class Answer:
+    owner: Owner
+    endpoint: str
+    secret: str
+    cookie_domains: tuple[str, ...]
+
+    def __str__(self) -> str:
+        return f"{self.endpoint} of {self.owner}"
+
+
+@dataclass
+class Model:
+    owners: list[Owner] = field(default_factory=list)
+    credentials: list[Credential] = field(default_factory=list)
+    lists: dict[str, list[Rule]] = field(default_factory=dict)  # the operator's rules, by their source
+    guards: list[Rule] = field(default_factory=list)  # from `piko rules`
+    routes: dict[str, Gift] = field(default_factory=dict)  # the operator's, by host
+    secrets: dict[str, Gift] = field(default_factory=dict)  # by header value
+
+    def living(self, *kinds: Kind) -> list[Owner]:
+        return [owner for owner in self.owners if not owner.has_ended and owner.kind in (kinds or Kind)]
+
+    def credential_of(self, owner: Owner) -> Credential:
+        return [credential for credential in self.credentials if credential.owner is owner][-1]
+
+    def client_of(self, owner: Owner) -> Credential | None:
+        credential = self.credential_of(owner)
+        return credential if credential.client_token else None
+
+    def end(self, owner: Owner) -> None:
+        owner.has_ended = True
+        grants = [other.reach for other in self.owners if other.reach]
+        for gift in [*grants, *self.routes.values(), *self.secrets.values()]:
+            gift.ended_words.add(owner.word)
+
+    def effects(self, owner: Owner, endpoint: str) -> set[Effect]:
+        """The first matching entry of each list applies."""
+        lists = [*self.lists.values(), owner.rules, *([guard] for guard in self.guards)]
+        matching = [[rule for rule in rules if rule.matches(owner, endpoint)] for rules in lists]
+        return {rules[0].effect for rules in matching if rules}
+
+    def may_be_blocked(self, owner: Owner) -> bool:
+        """The operator's files win over a stored owner. Of two owners that got one name in a partition, only one keeps it."""
+        others = [other for other in self.living() if other is not owner]
+        if any(other.word.lower() == owner.word.lower() for other in others):
+            return True
+        if owner.is_near(list(self.routes)):
+            return True
+        in_files = [place for other in others if other.kind is Kind.FILE_TENANT for place in other.hosts + other.grants]
+        return owner.kind is Kind.TENANT and owner.is_near(in_files)

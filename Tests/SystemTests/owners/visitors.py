@@ -1,0 +1,140 @@
+"""Visits every host, port and endpoint with every credential and with none."""
+
+import contextlib
+import select
+import ssl
+from collections.abc import Iterator
+from typing import Any
+
+from owners.agents import agent_headers
+from owners.judge import Answers
+from owners.model import DOMAIN, FORWARD, OFFICE, STREET, Answer, Credential, Kind, Model, Probe
+from owners.site import Site
+from peer.http1 import Connection
+from support.joined import DEADLINE, Member
+from support.tokens import bearer
+
+HOSTS = ["web.shop.test", "shop.test", "web.eu.shop.test", *(f"{name}.{DOMAIN}" for name in ("ada-web", "acme", "web.acme", "ada-x"))]
+
+
+class Visitors:
+    def __init__(self, site: Site, model: Model) -> None:
+        self.site = site
+        self.model = model
+        self.idle: dict[tuple[Member, str, str], Connection] = {}
+        self.streams: dict[Probe, tuple[Connection, Answer]] = {}
+        # Handshakes would take most of the test's time. A resumed one of TLS 1.2 is cheap.
+        self.context = ssl.create_default_context(cafile=site.cluster.ca.file)
+        self.context.maximum_version = ssl.TLSVersion.TLSv1_2
+        self.sessions: dict[tuple[Member, str], ssl.SSLSession | None] = {}
+
+    def hang_up(self) -> None:
+        for client in [*self.idle.values(), *(client for client, _ in self.streams.values())]:
+            client.close()
+        self.idle.clear()
+        self.streams.clear()
+
+    def probes(self) -> Iterator[Probe]:
+        owners = self.model.living()
+        credentials = [credential for credential in self.model.credentials if credential.client_token]
+        hosts = HOSTS + [f"{fleet.device}.{DOMAIN}" for fleet in self.model.living(Kind.FLEET)]
+        endpoints = {(FORWARD, owner.tenant, name) for owner in owners for name in (owner.endpoints[0], owner.endpoints[-1])}
+        for target in [(host, "", "") for host in hosts] + sorted(endpoints):
+            yield Probe(*target, source=STREET)
+            yield Probe(*target)
+            yield from (Probe(*target, credential) for credential in credentials)
+        for port in self.site.ports:
+            yield Probe(port, source=STREET)
+            yield Probe(port)
+        for owner in owners:
+            credential = self.model.client_of(owner)
+            yield from (Probe(host, owner.tenant, owner.endpoints[0], credential) for host in hosts)
+            yield from (Probe(FORWARD, owner.tenant, name, credential) for name in owner.endpoints[1:-1])
+            yield Probe(FORWARD, owner.tenant, owner.endpoints[0], credential, STREET)
+
+    def connection(self, node: Member, name: str, source: str) -> Connection:
+        """Reuses a connection, as a proxy in front of the server would for different visitors."""
+        if client := self.idle.pop((node, name, source), None):
+            if not has_ended(client):
+                return client
+            client.close()
+        client = Connection(node.address, DEADLINE, source=source)
+        client.socket = self.context.wrap_socket(client.socket, server_hostname=name, session=self.sessions.get((node, name)))
+        if not client.socket.session_reused:
+            self.sessions[node, name] = client.socket.session
+        return client
+
+    def release(self, node: Member, name: str, source: str, client: Connection, response: Any) -> None:
+        if "close" in response.options():
+            client.close()
+        else:
+            self.idle[node, name, source] = client
+
+    def visit(self, node: Member, probe: Probe, holds: bool = False) -> Answer | None:
+        headers = bearer(probe.credential.client_token, "x-piko-authorization") if probe.credential else []
+        headers += [("x-piko-tenant-id", probe.tenant)] if probe.tenant else []
+        with contextlib.ExitStack() as stack, contextlib.suppress(ConnectionError, EOFError):
+            if probe.is_port:
+                client = stack.enter_context(Connection((node.host, int(probe.place)), DEADLINE, source=probe.source))
+                response = get(client, "port", "/", [])
+            else:
+                client = stack.enter_context(self.connection(node, FORWARD, probe.source))
+                if probe.is_tcp:
+                    headers += [("Connection", "Upgrade"), ("Upgrade", "piko-raw/1")]
+                    response = get(client, probe.place, f"/_piko/v1/tcp/{probe.endpoint}", headers)
+                    response = get(client, "stream", "/", []) if response.status == 101 else response
+                else:
+                    headers += [("x-piko-endpoint", probe.endpoint)] if probe.endpoint else []
+                    response = get(client, probe.place, "/hold" if holds else "/", headers)
+            answer = self.answer_in(response)
+            if answer and holds:
+                stack.pop_all()
+                self.streams[probe] = (client, answer)
+            elif not probe.is_port and not (answer and probe.is_tcp):
+                stack.pop_all()
+                self.release(node, FORWARD, probe.source, client, response)
+            return answer
+        return None
+
+    def answer_in(self, response: Any) -> Answer | None:
+        if response.status != 200:
+            return None
+        owner = next(owner for owner in self.model.owners if owner.number == int(response.get("x-owner")))
+        domains = tuple(cookie.partition("Domain=")[2] for cookie in response.all("set-cookie"))
+        return Answer(owner, response.get("x-endpoint"), response.get("x-received"), domains)
+
+    def visit_all(self, node: Member) -> Answers:
+        return {probe: answer for probe in self.probes() if (answer := self.visit(node, probe))}
+
+    def admits_agent(self, node: Member, credential: Credential) -> bool:
+        """The server checks the token before it misses the headers of a WebSocket."""
+        owner = credential.owner
+        client = self.connection(node, DOMAIN, OFFICE)
+        response = get(client, DOMAIN, f"/piko/v1/upstream/{owner.endpoints[0]}", agent_headers(owner, credential.agent_token))
+        self.release(node, DOMAIN, OFFICE, client, response)
+        return response.status in (400, 426)
+
+    def hold_streams(self, node: Member, answers: Answers) -> None:
+        """Keeps one open for each stranger who gets in, and for each credential that is needed to get in."""
+        for probe in self.held(has_closed=True):
+            self.streams.pop(probe)[0].close()
+        for probe in answers:
+            is_needed = probe.source == STREET or Probe(probe.place, probe.tenant, probe.endpoint) not in answers
+            if is_needed and (probe.place == FORWARD or probe.is_port) and probe not in self.streams:
+                self.visit(node, probe, holds=True)
+
+    def held(self, has_closed: bool) -> Answers:
+        return {probe: answer for probe, (client, answer) in self.streams.items() if has_ended(client) == has_closed}
+
+
+def get(client: Connection, host: str, target: str, headers: list[tuple[str, str]]) -> Any:
+    """Does not wait for the body of a service's answer."""
+    client.send(f"GET {target} HTTP/1.1\r\nHost: {host}\r\n" + "".join(f"{name}: {value}\r\n" for name, value in headers) + "\r\n")
+    return client.read_response(on_head=lambda head: "stop" if head.status == 200 else None)
+
+
+def has_ended(client: Connection) -> bool:
+    """Nothing but the end can arrive on these connections."""
+    poll = select.poll()
+    poll.register(client.socket, select.POLLIN)
+    return bool(poll.poll(0))
