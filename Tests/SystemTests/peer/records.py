@@ -25,9 +25,9 @@ def checksum(data):
     return hashlib.sha256(data).digest()[7::-1]
 
 
-def record(name, value=b"", clock=1, is_ended=False, is_restrictive=False, expires=0, run=1):
+def record(name, value=b"", clock=1, is_ended=False, is_restrictive=False, expires=0, run=1, kind="test"):
     write = struct.pack("<Q", clock) + sized(b"test") + struct.pack("<QQB", run, expires, 1) + sized(value)
-    return sized(b"test") + sized(name.encode()) + bytes([is_ended]) + write + listed([b"\0" + write] if is_restrictive else [])
+    return sized(kind.encode()) + sized(name.encode()) + bytes([is_ended]) + write + listed([b"\0" + write] if is_restrictive else [])
 
 
 def file_of(records):
