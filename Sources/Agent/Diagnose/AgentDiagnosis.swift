@@ -303,6 +303,7 @@ final class AgentDiagnosis {
         request.hasDigest = config.connect.transport == .auto
         if isLarge { request.fields.append("x-piko-padding: \(String(repeating: "x", count: Self.packetBytes))") }
         channel.setNoDelay()
+        let started = SystemClock.now
         let (answer, date) = probe.upgrade(channel, early: early, request)
         if let date { compareClocks(date) }
         switch answer {
@@ -310,7 +311,9 @@ final class AgentDiagnosis {
             return (upgraded, .warn, "the server accepted a small request, but did not answer a large one", Self.smallMTU)
         case .success(let upgraded): return (upgraded, .ok, "the server accepted the tunnel", "")
         case .failure(let failure):
-            if case .timeout = failure, isLarge, let (again, early) = reachAgain() {
+            // The server's time limit may end the wait before ours does.
+            let wasLost = (failure.status ?? 408) == 408 && SystemClock.now - started > probe.limit / 2
+            if wasLost, isLarge, let (again, early) = reachAgain() {
                 return upgrade(listener, again, early, isLarge: false)
             }
             let text = Invite.explain(failure.text, token: token)
