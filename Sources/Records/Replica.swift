@@ -32,6 +32,9 @@ public final class Replica {
         public fileprivate(set) var digest: UInt64 = 0
         /// Both digests at the last complete pull.
         fileprivate var compared: (theirs: UInt64, ours: UInt64)?
+        /// Since when it has shown the same older state of this replica, or any states that this replica never had.
+        fileprivate var behindSince: Instant?
+        fileprivate var aheadSince: Instant?
         fileprivate var pull: RecordPull?
         fileprivate var lastAsked: Instant?
         fileprivate var pushes: [(records: [Record], bytes: Int, done: (String?) -> Void)] = []
@@ -48,12 +51,17 @@ public final class Replica {
     /// Other nodes' records that found no room.
     public private(set) var recordsDropped: UInt64 = 0
     private unowned let host: any ReplicaHost
+    /// The latest digests of this replica. A peer that shows one of them has nothing new.
+    private var ownDigests: [UInt64] = []
 
     /// How often to call `tick` while `isSettled` is false.
     public static let tickInterval = Duration.milliseconds(250)
     private static let pullsMax = 4
     /// A pull that is silent for this long no longer holds up pulls from other peers.
     private static let pullPatience = Duration.milliseconds(500)
+    /// Gossip may show a write before its push arrives.
+    private static let pushPatience = Duration.milliseconds(400)
+    private static let ownDigestsMax = 256
     private static let retryTime = Duration.seconds(1)
     private static let recheckTime = Duration.seconds(30)
     private static let pushBytesMax = 32 << 20
@@ -80,7 +88,12 @@ public final class Replica {
         announce(records.map(\.key) + map.expire(now: host.unixSeconds))
     }
 
-    private func announce(_ keys: [RecordKey]) { if !keys.isEmpty { host.recordsChanged(keys) } }
+    private func announce(_ keys: [RecordKey]) {
+        guard !keys.isEmpty else { return }
+        if ownDigests.count >= Self.ownDigestsMax { ownDigests.removeFirst() }
+        ownDigests.append(map.digest)
+        host.recordsChanged(keys)
+    }
 
     // MARK: Writing
 
@@ -175,7 +188,10 @@ public final class Replica {
     public func setPeers(_ digests: [String: UInt64]) {
         let before = Dictionary(uniqueKeysWithValues: peers.map { ($0.name, $0) })
         peers = digests.keys.sorted().map { before[$0] ?? Peer($0) }
-        for peer in peers { peer.digest = digests[peer.name] ?? 0 }
+        for peer in peers where peer.digest != digests[peer.name] {
+            peer.digest = digests[peer.name] ?? 0
+            peer.behindSince = nil
+        }
         startPull()
     }
 
@@ -194,11 +210,25 @@ public final class Replica {
         guard peer.pull == nil, !isSettled(peer) else { return false }
         guard let asked = peer.lastAsked else { return true }
         guard let compared = peer.compared else { return asked + Self.retryTime <= host.now }
+        if peer.failure == nil {
+            if let since = peer.behindSince { return max(since, asked) + Self.recheckTime <= host.now }
+            if let since = peer.aheadSince, host.now < since + Self.pushPatience { return false }
+        }
         return compared.theirs != peer.digest || asked + Self.recheckTime <= host.now
+    }
+
+    private func compareDigests() {
+        for peer in peers {
+            let differs = peer.digest != map.digest
+            let isBehind = differs && (peer.digest == 0 || ownDigests.contains(peer.digest))
+            peer.behindSince = isBehind ? peer.behindSince ?? host.now : nil
+            peer.aheadSince = differs && !isBehind ? peer.aheadSince ?? host.now : nil
+        }
     }
 
     /// Peers mostly have the same records, so pulling from one at a time transfers each record once.
     private func startPull() {
+        compareDigests()
         let running = peers.filter { $0.pull != nil }.compactMap(\.lastAsked)
         guard running.count < Self.pullsMax, running.allSatisfy({ $0 + Self.pullPatience <= host.now }) else { return }
         let never = Instant(nanoseconds: 0)

@@ -18,6 +18,7 @@ public final class RecordScenario {
 
     let cluster: SimulatedCluster
     var random: SimulationRandom
+    var calls = 0
     /// Nil: the node is down.
     private(set) var runs: [SimulatedReplica?] = []
     private(set) var wallClocks: [UInt64] = []
@@ -38,15 +39,32 @@ public final class RecordScenario {
         cluster.observer = { [unowned self] in observe($1, at: $0) }
     }
 
-    /// Returns what went wrong, or nil.
-    public func run() -> String? {
-        for node in 0..<3 + random.below(3) {
+    private func startNodes(_ count: Int) {
+        for node in 0..<count {
             _ = cluster.addNode("\(node)")
             runs.append(nil)
             disks.append(SimulatedDisk())
             wallClocks.append(Self.today)
         }
         for node in runs.indices { start(node) }
+    }
+
+    /// The calls that one write causes in a quiet cluster. Nil if the nodes don't agree afterwards.
+    public func callsOfOneWrite(nodes: Int) -> Int? {
+        startNodes(nodes)
+        for name in ["first", "counted"] {
+            wait(.seconds(60), for: "a quiet cluster") { runs[$0]?.replica.peers.count == nodes - 1 && runs[$0]?.replica.isSettled == true }
+            calls = 0
+            runs[0]?.replica.write([.set(RecordKey(RecordKind("user"), name), [])], isKept: false) { _ in }
+            for _ in 0..<120 { advance() }
+        }
+        agenda = [:]
+        return failure == nil && runs.allSatisfy { $0?.replica.map.count == 2 } ? calls : nil
+    }
+
+    /// Returns what went wrong, or nil.
+    public func run() -> String? {
+        startNodes(3 + random.below(3))
         cluster.conditions.loss = random.below(60)
         for _ in 0..<60 {
             if random.chance(600) { write() } else { disturb(random.below(runs.count)) }

@@ -68,6 +68,7 @@ final class SimulatedReplica: ReplicaHost {
     }
 
     func call(_ peer: String, _ request: [UInt8], _ done: @escaping (Result<[UInt8], CallFailure>) -> Void) {
+        scenario.calls += 1
         var waiting = Optional(done)
         scenario.later(at: self, after: .seconds(5)) { waiting.take()?(.failure(.failed("timeout"))) }
         guard let other = Int(peer).flatMap({ scenario.runs[$0] }), scenario.carries(from: node, to: other.node) else { return }

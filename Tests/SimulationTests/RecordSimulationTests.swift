@@ -4,6 +4,10 @@ import PikoClusterSimulator
 import Testing
 
 @Suite struct RecordSimulationTests {
+    @Test(arguments: [25, 100]) func aWriteCallsEachOtherNodeOnce(nodes: Int) {
+        #expect(RecordScenario(seed: 1).callsOfOneWrite(nodes: nodes) == nodes - 1)
+    }
+
     @Test func historiesOfRecords() {
         for seed in SimulationTests.seed.map({ $0...$0 }) ?? 1...60 {
             if let failure = RecordScenario(seed: seed).run() { Issue.record("\(failure)") }
