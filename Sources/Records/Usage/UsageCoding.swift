@@ -1,0 +1,127 @@
+// The bytes of usage sheets, in the file and between nodes: see docs/dev/usage.md.
+
+/// Asks a node for sheets.
+public struct UsageRequest: Equatable, Sendable {
+    var first: UInt64
+    /// Empty for all tenants.
+    var owner: String
+    var known: [UInt64: UsageSheet.Version]
+
+    public var bytes: [UInt8] {
+        var writer = RecordWriter()
+        writer.number(first)
+        writer.text(owner)
+        writer.count(known.count)
+        for (name, version) in known {
+            writer.number(name)
+            writer.count(version.runs)
+            writer.number(version.weight)
+        }
+        return writer.bytes
+    }
+
+    public static func read(_ bytes: [UInt8]) -> Self? {
+        RecordReader.read(bytes) { reader in
+            var request = Self(first: try reader.number(), owner: try reader.text(max: RecordLimits.nameBytesMax), known: [:])
+            for _ in 0..<(try reader.count(max: .max)) {
+                let name = try reader.number()
+                request.known[name] = UsageSheet.Version(runs: try reader.count(max: .max), weight: try reader.number())
+            }
+            return request
+        }
+    }
+}
+
+/// The answer.
+public struct UsagePage: Equatable, Sendable {
+    /// The answering node's current run.
+    public var run: UInt64
+    /// Where the next page begins; 0 after the last one.
+    public var next: UInt64 = 0
+    public var sheets: [UsageSheet] = []
+
+    public var bytes: [UInt8] {
+        var writer = RecordWriter()
+        writer.number(run)
+        writer.number(next)
+        writer.sheets(sheets)
+        return writer.bytes
+    }
+
+    public static func read(_ bytes: [UInt8]) -> Self? {
+        RecordReader.read(bytes) { reader in Self(run: try reader.number(), next: try reader.number(), sheets: try reader.sheets()) }
+    }
+}
+
+extension UsageAccount {
+    private static let header = Array("piko usage 1\n".utf8)
+
+    public var bytes: [UInt8] {
+        var writer = RecordWriter(bytes: Self.header)
+        writer.number(run)
+        writer.rows(own)
+        writer.rows(entered)
+        writer.sheets(Array(ledger.sheets.values))
+        writer.number(writer.hash)
+        return writer.bytes
+    }
+
+    /// Nil if the file is damaged. A wrong number would spread to all nodes and stay, so the whole file has a hash.
+    public static func read(_ bytes: [UInt8]) -> Self? {
+        guard bytes.starts(with: header) else { return nil }
+        return RecordReader.read(bytes, at: header.count) { reader in
+            var account = Self(run: try reader.number())
+            account.own = try reader.rows()
+            account.entered = try reader.rows()
+            for sheet in try reader.sheets() { account.ledger.merge(sheet) }
+            guard try reader.number() == RecordWriter(bytes: bytes.dropLast(8)).hash else { throw MalformedRecords.invalid }
+            return account
+        }
+    }
+}
+
+extension RecordWriter {
+    fileprivate mutating func rows(_ rows: UsageRows) {
+        count(rows.count)
+        for (owner, row) in rows {
+            text(owner)
+            for column in UsageRow.Column.allCases { number(row[column]) }
+        }
+    }
+
+    fileprivate mutating func sheets(_ sheets: [UsageSheet]) {
+        count(sheets.count)
+        for sheet in sheets {
+            numbers(sheet.runs.sorted())
+            rows(sheet.rows)
+        }
+    }
+}
+
+extension RecordReader {
+    fileprivate static func read<Value>(_ bytes: [UInt8], at offset: Int = 0, _ body: (inout RecordReader) throws -> Value) -> Value? {
+        var reader = RecordReader(bytes, at: offset)
+        return try? body(&reader)
+    }
+
+    fileprivate mutating func rows() throws(MalformedRecords) -> UsageRows {
+        var rows: UsageRows = [:]
+        for _ in 0..<(try count(max: .max)) {
+            let owner = try text(max: RecordLimits.nameBytesMax)
+            var row = UsageRow()
+            for column in UsageRow.Column.allCases { row[column] = try number() }
+            rows[owner] = row
+        }
+        return rows
+    }
+
+    fileprivate mutating func sheets() throws(MalformedRecords) -> [UsageSheet] {
+        var sheets: [UsageSheet] = []
+        for _ in 0..<(try count(max: .max)) {
+            let runs = Set(try numbers())
+            guard !runs.isEmpty else { throw .invalid }
+            sheets.append(UsageSheet(runs: runs, rows: try rows()))
+        }
+        return sheets
+    }
+}
