@@ -26,6 +26,14 @@ enum ClusterNodes {
         }
     }
 
+    /// The known host names, by the node's ID.
+    static func hosts(_ config: StatusConfig) -> [String: String] {
+        let nodes: [JSONValue] = (try? get("/status/cluster/nodes", from: "", config))?.array ?? []
+        return Dictionary(nodes.map { ($0.text("id"), $0.text("host")) }) { $1 }.filter { !["", $0.key].contains($0.value) }
+    }
+
+    private static func label(_ node: String, _ hosts: [String: String]) -> String { hosts[node].map { "\(node) (\($0))" } ?? node }
+
     static func get(_ path: String, from node: String, _ config: StatusConfig) throws(CommandFailure) -> JSONValue {
         var asked: StatusConfig = config
         asked.forward = node
@@ -44,7 +52,7 @@ enum ClusterNodes {
                 answers.append((name, try get(path, from: name, config)))
             } catch {
                 silent(name, error.message)
-                problems.append(Diagnosis.plain("node \(name): \(error.message)"))
+                problems.append(Diagnosis.plain("node \(label(name, hosts(config))): \(error.message)"))
             }
         }
         if answers.isEmpty, let problem: String = problems.first { throw CommandFailure(problem) }

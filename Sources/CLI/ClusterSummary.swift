@@ -37,7 +37,8 @@ enum ClusterSummary {
                 ["id", "status"].map { JSONMember($0, node[$0] ?? .null) }
                     + [JSONMember("version", numbers?["version"] ?? .null)]
                     + ["endpoints", "upstreams"].map { JSONMember($0, node[$0] ?? .null) }
-                    + shown.map { JSONMember($0.name, $0.path.reduce(numbers ?? .null) { value, name in value[name] ?? .null }) })
+                    + shown.map { JSONMember($0.name, $0.path.reduce(numbers ?? .null) { value, name in value[name] ?? .null }) }
+            ).updating(fields: ["host": node["host"]])
         }
         let sums = (["upstreams"] + shown.map(\.name)).map { name in
             JSONMember(name, lines.reduce(.integer(0)) { sum, line in add(sum, line[name]) })

@@ -13,7 +13,7 @@ extension Commands {
             ExampleSpec("piko http 3000", "share port 3000"),
         ]
         spec.subcommands = [ServerCommands.server.listed(under: .operate)] + LoginCommands.all
-        spec.subcommands += [agent, forward, kubernetes].map { $0.listed(under: .operate) }
+        spec.subcommands += [agent, forward, kubernetes, NodeCommands.nodes].map { $0.listed(under: .operate) }
         spec.subcommands += [UserCommands.users, TenantCommands.tenants, token, FleetCommands.fleet].map { $0.listed(under: .access) }
         spec.subcommands += [RuleCommands.rules, RuleCommands.explain].map { $0.listed(under: .access) }
         spec.subcommands += [bench, test, completion, manual].map { $0.listed(under: .rare) }

@@ -33,7 +33,7 @@ enum StatusCommand {
     static func answer(_ command: Command, _ path: String, _ config: StatusConfig, warnings: inout String) throws(CommandFailure) -> JSONValue {
         if command == .serverStatusClusterSummary { return try ClusterSummary.ask(config) }
         if command == .serverStatus { return try StatusOverview.ask(config) }
-        if command == .serverUsage { return try ClusterUsage.ask(config, warnings: &warnings) }
+        if command == .serverUsage { return try UsageCommand.ask(config, warnings: &warnings) }
         if command == .serverStatusEndpoints { return try HealthCommands.endpoints(config, warnings: &warnings) }
         if command == .serverStatusProblems { return .array(try HealthCommands.problems(config).problems) }
         if command == .serverStatusFailures { return try HealthCommands.failures(config, warnings: &warnings) }
@@ -117,13 +117,19 @@ enum StatusCommand {
 
     /// `posting`: the fields of a POST, which is sent in place of the GET.
     static func get(_ path: String, _ config: StatusConfig, posting: [String] = []) throws(CommandFailure) -> JSONValue {
+        guard let value = try find(path, config, posting: posting) else { throw notFound(path, config) }
+        return value
+    }
+
+    /// Nil if the answer is 404.
+    static func find(_ path: String, _ config: StatusConfig, posting: [String] = []) throws(CommandFailure) -> JSONValue? {
         let url = config.url
         let query = config.forward.isEmpty ? "" : "?forward=\(config.forward)"
         let fields = config.token.isEmpty ? [] : ["Authorization: Bearer \(config.token)"]
         let answer = try Questioner().get(
             url.pathPrefix + path + query, from: url, secure: try secure(config), fields: fields + posting,
             method: posting.isEmpty ? .get : .post)
-        if answer.status == 404 { throw notFound(path, config) }
+        if answer.status == 404 { return nil }
         let value: JSONValue
         do throws(JSONError) {
             value = try JSONValue.parse(answer.body.span, bytesMax: Questioner.answerBytesMax)

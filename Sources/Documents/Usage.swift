@@ -12,6 +12,12 @@ package struct UsageFigures: Document, Equatable {
 
     package init() {}
 
+    package mutating func add(_ other: UsageFigures) {
+        for figure in [\Self.requests, \.errors, \.refused, \.connections, \.bytesIn, \.bytesOut, \.tunnelSeconds] {
+            self[keyPath: figure] &+= other[keyPath: figure]
+        }
+    }
+
     package mutating func map(_ fields: inout Fields) {
         fields.map("requests", &requests)
         fields.map("errors", &errors)
@@ -20,6 +26,44 @@ package struct UsageFigures: Document, Equatable {
         fields.map("bytes_in", &bytesIn)
         fields.map("bytes_out", &bytesOut)
         fields.map("tunnel_seconds", &tunnelSeconds)
+    }
+}
+
+/// A line in a list of all tenants.
+package struct TenantFigures: Document {
+    package var tenant = ""
+    package var figures = UsageFigures()
+
+    package init() {}
+
+    package init(tenant: String, _ figures: UsageFigures) {
+        self.tenant = tenant
+        self.figures = figures
+    }
+
+    package mutating func map(_ fields: inout Fields) {
+        fields.map("tenant", &tenant)
+        figures.map(&fields)
+    }
+
+    /// One line for each tenant, sorted by name.
+    package static func sum(_ lines: [TenantFigures]) -> [TenantFigures] {
+        var totals: [String: UsageFigures] = [:]
+        for line in lines { totals[line.tenant, default: UsageFigures()].add(line.figures) }
+        return totals.sorted { $0.key.utf8.lexicographicallyPrecedes($1.key.utf8) }.map { TenantFigures(tenant: $0.key, $0.value) }
+    }
+}
+
+/// All tenants' totals over all nodes.
+package struct UsageList: Document {
+    package var tenants: [TenantFigures] = []
+    package var uncountedNodes: [String] = []
+
+    package init() {}
+
+    package mutating func map(_ fields: inout Fields) {
+        fields.map("tenants", &tenants)
+        fields.map("uncounted_nodes", &uncountedNodes, "Stopped nodes that never shared their totals.")
     }
 }
 
@@ -35,6 +79,7 @@ package struct UsageDocument: Document {
         fields.map("tenant", &tenant)
         figures.map(&fields)
         fields.map("counted_nodes", &countedNodes)
-        fields.map("stopped_nodes", &stoppedNodes, "Nodes that have left.")
+        fields.map(
+            "stopped_nodes", &stoppedNodes, "Nodes that have shut down. Their share counts if they ran 0.5.0 or later with a cluster key.")
     }
 }

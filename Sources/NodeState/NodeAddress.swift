@@ -1,10 +1,21 @@
-// Where other nodes reach a node, and the settings that follow from it. Pure.
+// Where other nodes reach a node, and the settings that follow from it.
 
 package import PikoConfig
 package import PikoReactor
 
 /// A node's gossip address.
 package struct NodeAddress: Equatable, Sendable {
+    /// Who chose the address that the node listens on. Version 0.4.0 did not note that.
+    package enum Origin: String, Sendable {
+        case named
+        /// Each start asks the routing table again.
+        case routed
+
+        package static let fileName = "address-origin"
+        package var bytes: [UInt8] { Array("\(rawValue)\n".utf8) }
+    }
+
+    package let origin: Origin
     /// What the other nodes connect to.
     package let advertised: SocketAddress
     /// What the node listens on. It differs behind NAT.
@@ -19,6 +30,17 @@ package struct NodeAddress: Equatable, Sendable {
         var local = address.isLoopback || machine.contains { $0.host == address.host } ? address : usual
         local.port = address.port
         bound = local
+        origin = !text.isEmpty && local == address ? .named : .routed
+    }
+
+    /// This machine's address on the way to the first peer that it has a route to. Asking the kernel sends no packet.
+    package static func routed(towards peers: [SocketAddress]) -> SocketAddress? {
+        peers.compactMap { SocketAddress.source(towards: $0) }.first.flatMap { SocketAddress(address: "\($0)", port: 0) }
+    }
+
+    /// Addresses that are reserved for documentation match no other route.
+    package static var ofDefaultRoute: SocketAddress? {
+        routed(towards: ["198.51.100.1", "2001:db8::1"].compactMap { SocketAddress(address: $0, port: 9) })
     }
 
     /// The stored settings of a cluster's member. `proxy`: its `proxy.bind_addr`.

@@ -57,14 +57,18 @@ final class Node {
         parts, lifecycle: lifecycle, table: ownerTable, files: ownerFiles, presence: presence, leases: leases)
     private lazy var editor: SettingsEditor = .init(parts, lifecycle: lifecycle) { [unowned self] in reloader }
     private lazy var sharedSettings: SharedSettings = .init(parts, editor: editor) { [unowned self] in releaseTraffic() }
-    private lazy var fleet = FleetFeature(parts, registry: registry, oldNodes: oldNodes, counters: counters, cluster: currentCluster)
+    private lazy var fleet = FleetFeature(
+        parts, lifecycle: lifecycle, registry: registry, oldNodes: oldNodes, counters: counters, cluster: currentCluster)
     private lazy var guards = GuardTable(parts, lifecycle: lifecycle, processes: processes, shared: sharedSettings, tenants: tenants)
+    private lazy var membership = Membership(parts, lifecycle: lifecycle, readiness: readiness, cluster: currentCluster)
+    private lazy var sheets = UsageExchange(parts, lifecycle: lifecycle, identity: identity, totals: usage, cluster: currentCluster)
     /// They get each event in this order, and stop in reverse.
     private lazy var features: [any NodeFeature] = [
         RecordsFeature(parts, lifecycle: lifecycle, cluster: currentCluster) { [unowned self] in
             for feature in features { feature.recordsStateChanged() }
             readiness.announce()
         },
+        sheets, membership, ClockWatch(parts, cluster: currentCluster),
         ownerTable, leases, ownerFiles, presence, owners, guardDemands,
         fleet,
         CertificateFeature(parts, lifecycle: lifecycle, registry: registry, leases: leases, counters: counters, memory: memory),
@@ -102,7 +106,7 @@ final class Node {
     private(set) lazy var commands: APIRouter = APIRouter(parts, lifecycle: lifecycle) { [unowned self] in operationSources }
 
     private var operationSources: [any OperationSource] {
-        let usage = ClusterUsage(parts, memory.usage, cluster: currentCluster)
+        let usage = ClusterUsage(parts, sheets)
         let tenants = TenantOperations(
             records: parts.records, lifecycle: lifecycle, registry: registry, store: self.tenants, owners: owners, usage: usage)
         let sources: [any OperationSource] = [
@@ -115,7 +119,8 @@ final class Node {
             NodeOperations(
                 lifecycle: lifecycle, readiness: readiness, reloader: reloader, upgrader: upgrader, disconnects: disconnects,
                 selfChecker: SelfChecker(parts)),
-            status,
+            status, usage,
+            MemberOperations(membership: membership, records: parts.records),
         ]
         return sources + features.compactMap { $0 as? any OperationSource }
     }

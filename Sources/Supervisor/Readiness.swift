@@ -13,6 +13,11 @@ final class Readiness {
     private(set) var isOutOfUse = false
     /// Whether the node is shutting down.
     private(set) var isEnding = false
+    /// Whether the state came from the previous program.
+    private(set) var wasResumed = false
+    var outOfUseChanged: () -> Void = {}
+    /// A new member waits a moment for its peers to store its record. After a crash, they would otherwise not know that it exists.
+    var awaitsMembership = false { didSet { announce() } }
     private var mayBeReady = false
     private var outOfUseTimer: CallbackTimer?
 
@@ -23,7 +28,7 @@ final class Readiness {
     }
 
     /// Whether `/ready` reports success.
-    var isReady: Bool { mayBeReady && !isOutOfUse && !isCatchingUp }
+    var isReady: Bool { mayBeReady && !isOutOfUse && !isCatchingUp && !awaitsMembership }
 
     private var isCatchingUp: Bool { parts.records.holdsReadiness || parts.ports.holdsTraffic || cluster()?.join.holdsReadiness == true }
 
@@ -34,6 +39,7 @@ final class Readiness {
     func resume(isOutOfUse: Bool) {
         self.isOutOfUse = isOutOfUse
         mayBeReady = true
+        wasResumed = true
     }
 
     /// Applies the machine's decision. The machine withdraws readiness only to shut down.
@@ -57,6 +63,7 @@ final class Readiness {
         parts.log.info(.server, isOut ? "taken out of service" : "back in service")
         announce()
         cluster()?.setDraining(isLeaving)
+        outOfUseChanged()
         outOfUseTimer = nil
         // Other nodes must stop routing here before the agents leave.
         guard isOut, let time = cluster()?.announceTime, time > .zero else { return admitTunnels() }

@@ -18,13 +18,15 @@ enum SupervisorMain {
             switch try parser.parse(Array(ProgramEnvironment.arguments.dropFirst()), home: HomeFolder(ProgramEnvironment.variables)) {
             case .show(let text): say(text, on: 1)
             case .run(let invocation):
-                var config = try DomainState.load(invocation, isStart: true)
+                let start = try DomainState.start(invocation)
+                var config = start.config
                 try RevocationList.restore(into: &config)
                 var tenants = TenantFolder()
                 _ = tenants.refresh(
                     config.upstream.tenantsFolder, environment: invocation.expandsEnvironment ? ProgramEnvironment.variables : nil, config)
                 let setup = try GenerationSetup(reading: tenants.adding(to: config))
                 let log = makeLog(config)
+                OwnAddress.report(start.move, log)
                 exit(report(log) { () throws(StartError) in try NodeStart.run(invocation, setup, tenants, log: log) })
             }
         } catch {

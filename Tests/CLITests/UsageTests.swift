@@ -1,5 +1,6 @@
 // The totals of tenants: their sum over nodes, and CSV.
 
+import PikoDocuments
 import PikoJSON
 import PikoTelemetry
 import Testing
@@ -10,10 +11,11 @@ import Testing
     private func json(_ text: String) throws -> JSONValue { try JSONValue.parse(Array(text.utf8).span) }
 
     @Test func addsUpTheNodes() throws {
-        let sum = ClusterUsage.sum([
+        let answers = [
             try json(#"[{"tenant":"b","requests":2,"bytes_in":5,"tunnel_seconds":60},{"tenant":"a","requests":1}]"#),
             try json(#"[{"tenant":"b","requests":3,"bytes_in":7,"errors":1}]"#), try json("[]"),
-        ])
+        ]
+        let sum = TenantFigures.sum(answers.flatMap { $0.array ?? [] }.map { TenantFigures($0) }).json
         #expect(
             StatusCSV.write(sum)
                 == "tenant,requests,errors,refused,connections,bytes_in,bytes_out,tunnel_seconds\r\na,1,0,0,0,0,0,0\r\nb,5,1,0,0,12,0,60\r\n"

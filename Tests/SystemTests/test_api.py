@@ -67,7 +67,7 @@ def stored(api):
 
 
 def success(path):
-    return (404,) if path.startswith(("claims/", "devices/")) else (200, 201)
+    return (404,) if path.startswith(("claims/", "devices/", "nodes/")) else (200, 201)
 
 
 @pytest.mark.parametrize("port", ["site", "guarded"])

@@ -240,6 +240,7 @@ def test_the_devices_of_all_nodes_are_one_list(fleet, web):
     moved.stop()
     api("DELETE", "tenants/acme")
     api("PUT", "tenants/acme")
+    assert api.names("devices") == []
     late = fleet.device("moved", web, *tenant, wait=False)
     wait_until(lambda: "has signed this grant" in late.log, DEADLINE, late.tail)
     late.kill()

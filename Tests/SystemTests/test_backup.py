@@ -154,7 +154,7 @@ def test_a_node_has_stored_its_peer_as_soon_as_that_has_joined(joined):
     cluster = joined(1)
     for _ in range(3):
         new = cluster.join(at=cluster.nodes[0])
-        assert f"{new.host}:{cluster.gossip_port}" in (cluster.nodes[0].state / "peers").read_text().split()
+        assert f"{new.host}:{cluster.gossip_port}".encode() in (cluster.nodes[0].state / "records").read_bytes()
 
 
 def test_an_old_backup_revives_nothing_in_a_living_cluster(joined, tmp_path):

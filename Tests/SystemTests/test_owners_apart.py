@@ -33,13 +33,14 @@ def test_a_wiped_first_node_admits_no_old_invite_until_it_meets_a_peer(team: Tea
 
 
 def test_an_isolated_node_says_who_lacks_a_revocation(team: Team) -> None:
-    first, second = team.add("--cluster.ready-timeout", "200ms"), team.add()
+    first = team.add("--cluster.ready-timeout", "200ms")
+    team.add()
     first.invite("eve")
-    wait_until((first.state / "peers").exists, DEADLINE)
+    wait_until(lambda: all(row.get("host") for row in first.status("cluster/nodes")), DEADLINE)
     team.stop()
     first.start()
     done = first.run_invite("--revoke", "eve")
-    assert done.returncode == 0 and "unreachable" in done.stderr and second.ready["gossip_addr"] in done.stderr, done.stderr
+    assert done.returncode == 0 and "unreachable" in done.stderr and "node1" in done.stderr, done.stderr
 
 
 def test_a_stopped_server_keeps_claimed_names_from_new_users(team: Team, program: Any) -> None:

@@ -19,6 +19,7 @@ from peer import records
 from peer.http1 import wait_until
 from peer.records import STORED, call_secret, file_of, push, record
 from programs import BIN, SLOW
+from support.domain import succeeds
 from support.ports import free_port
 from support.releases import VERSION_0_3_0, built
 from support.reload import changed, command
@@ -65,7 +66,7 @@ def test_a_node_catches_up_before_it_is_ready(start):
     assert ready(b)["records"] == 2
     assert push(b, SECRET, record("eve")) == STORED
     agree([a, b], 3, timeout=2)
-    assert (a.state / "peers").exists()
+    wait_until(lambda: all(row.get("host") for row in status(a, "cluster/nodes")), 5 * SLOW, a.tail)
     a.kill()
     assert push(b, SECRET, record("ada", is_ended=True)) == STORED
     # It has no address to join, and a new port.
@@ -79,7 +80,8 @@ def test_a_node_catches_up_before_it_is_ready(start):
     b = start("b")
     assert (ready(b)["state"], ready(b)["records"]) == ("isolated", 2)
     assert "may lack recent changes" in problems(b)
-    (b.state / "peers").unlink()
+    for name in "ac":
+        succeeds("nodes", "remove", name, "--server.control-socket", b.control_socket)
     wait_until(lambda: ready(b)["state"] == "caught_up", 10 * SLOW, b.tail)
 
 

@@ -3,6 +3,7 @@
 import PikoBase
 import PikoConfig
 import PikoHelpers
+import PikoJSON
 import PikoNodeState
 import PikoReactor
 import PikoRecords
@@ -12,8 +13,7 @@ import PikoText
 
 /// Makes a new node from a backup.
 enum RestoreCommand {
-    private static let address = FlagSpec(
-        name: "address", placeholder: "IP[:PORT]", help: "Where other nodes reach this machine. Needed for the backup of a cluster.")
+    private static let address = ClusterCommands.address
     private static let withoutSSH = FlagSpec(name: "without-ssh", placeholder: "BOOL", isTruth: true, help: "Leave out the ssh users.")
 
     static let spec = CommandSpec(
@@ -53,6 +53,11 @@ enum RestoreCommand {
                 machine: SocketAddress.ofMachine)
         }
         files[StoredSettings.nodeName] = settings.values.merging(SettingValues(["server.state_dir": [install.folder]])).yaml
+        if let origin = settings.origin { files[NodeAddress.Origin.fileName] = origin.bytes }
+        // The cluster may have imported these totals from that node already.
+        if let usage = files[NodeFiles.usage].flatMap(JSONValue.init(document:)) {
+            files[NodeFiles.usage] = usage.updating(fields: ["node": .string(archive.node)]).documentBytes
+        }
         for (name, bytes) in files where name.hasPrefix(StateCollector.tenantsFolder + "/") {
             files[name] = TenantPaths.rewrite(bytes) { $0.hasPrefix("/") ? $0 : "\(install.folder)/\($0)" }
         }

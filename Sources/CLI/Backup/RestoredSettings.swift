@@ -8,6 +8,8 @@ import PikoReactor
 struct RestoredSettings {
     private(set) var values: SettingValues
     private(set) var warnings: [String] = []
+    /// Nil if the backup's address stays.
+    private(set) var origin: NodeAddress.Origin?
 
     private static let gossipKey = "cluster.gossip.bind_addr"
     private static let advertisedKeys = ["cluster.gossip", "proxy", "upstream", "admin"].map { $0 + ".advertise_addr" }
@@ -29,6 +31,7 @@ struct RestoredSettings {
             let new = try NodeAddress(address, usual: usual, machine: machine)
             let chosen = new.settings(nodeID: nodeID, proxy: shared.merging(saved)["proxy.bind_addr"])
             values = values.merging(chosen.filter { $0.hasSuffix("_addr") })
+            if !address.isEmpty { origin = new.origin }
             if let old, !old.isLoopback || new.bound.isLoopback {
                 moved = (old.host, new.bound.isIPv4 ? new.bound.host : "[\(new.bound.host)]")
             }
@@ -42,6 +45,9 @@ struct RestoredSettings {
                 values.texts[key] = [moved.to + text[colon...]]
             } else if bound.isLoopback || machine.contains(where: { $0.host == bound.host }) {
                 continue
+            } else if key == Self.gossipKey, isMember {
+                // The node finds its address when it starts.
+                origin = .routed
             } else if key.hasPrefix("proxy.ports.") {
                 // No flag can set a key in a list.
                 values.texts[key] = ["127.0.0.1\(text[colon...])"]

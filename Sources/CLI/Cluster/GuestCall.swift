@@ -21,7 +21,11 @@ final class GuestCall: ChannelDelegate {
     }
 
     static func ask(_ peer: SocketAddress, _ token: JoinToken, _ request: JSONValue) throws(CommandFailure) -> JSONValue {
-        let unreachable = CommandFailure("piko: no answer from \(peer); check that the node runs, and that firewalls let this machine in")
+        let unreachable = CommandFailure(
+            """
+            piko: no answer from \(peer) by TCP; check that the node runs, and that firewalls let this machine in
+            If that node is behind NAT, run piko server invite-node there with --address and its public address.
+            """)
         guard let loop = try? Loop(backend: .epoll), let wire = CallWire(calling: token.secret, request: request.documentBytes),
             let stream = try? Stream(loop, connectTo: peer)
         else { throw unreachable }

@@ -40,11 +40,7 @@ enum JoinCommand {
         }
         guard let peer = try Questioner().resolve(host, port).first else { throw CommandFailure("piko: \(host) has no address") }
         let address = try ownAddress(ClusterCommands.value("address", invocation) ?? "", towards: peer, isFree: !install.isService)
-        let request = JSONValue(fields: [
-            "time": .count(SystemClock.unixNanoseconds / 1_000_000_000), "address": .string(address.advertised.description),
-            "flags": JSONValue(strings: invocation.flags.map(\.name)),
-        ])
-        let answer = try GuestCall.ask(peer, token, request)
+        let answer = try redeem(token, at: peer, as: address, invocation)
         do throws(CommandFailure) {
             let settings = try ConfigurationFile.reporting { () throws(ConfigError) in try SharedKeys.bundle(answer["settings"]) }
             let proxy = ClusterCommands.value("proxy.bind-addr", invocation) ?? settings.values["proxy.bind_addr"]
@@ -56,6 +52,8 @@ enum JoinCommand {
                 files[name] = answer["keys"]?[name]?.base64Bytes
             }
             files[StoredSettings.nodeName] = node.yaml
+            let isNamed = ClusterCommands.value("cluster.gossip.bind-addr", invocation) != nil
+            files[NodeAddress.Origin.fileName] = (isNamed ? .named : address.origin).bytes
             let domain = settings.values["server.domain"]
             var note = "This machine is a node of \(domain). Add its public address to the DNS records \(domain) and *.\(domain).\n"
             for port in ["proxy", "upstream"] where ClusterCommands.value("\(port).bind-addr", invocation) == nil {
@@ -69,11 +67,30 @@ enum JoinCommand {
         }
     }
 
+    /// Tests the way between the machines, and then trades the token for the cluster's keys and settings.
+    private static func redeem(
+        _ token: JoinToken, at peer: SocketAddress, as address: NodeAddress, _ invocation: Invocation
+    ) throws(CommandFailure) -> JSONValue {
+        func ask(_ step: PortKnock.Step?, _ details: JSONValue = .null) throws(CommandFailure) -> JSONValue {
+            let request = details.updating(fields: [
+                "time": .count(SystemClock.unixNanoseconds / 1_000_000_000), "address": .string(address.advertised.description),
+                "flags": JSONValue(strings: invocation.flags.map(\.name)), "step": step.map { .string($0.rawValue) },
+            ])
+            return try GuestCall.ask(peer, token, request)
+        }
+        let plan = try ask(.plan)
+        // Version 0.4.0 knows no steps.
+        if plan["keys"] != nil { return plan }
+        try JoinTrial(plan: plan, own: address).run(invocation, peer: peer) { details throws(CommandFailure) in try ask(.knock, details) }
+        return try ask(nil)
+    }
+
     /// `isFree`: whether no server of ours may hold the port.
     private static func ownAddress(_ text: String, towards peer: SocketAddress, isFree: Bool) throws(CommandFailure) -> NodeAddress {
-        guard let source = SocketAddress.source(towards: peer), let usual = SocketAddress(address: "\(source)", port: peer.port) else {
+        guard var usual = NodeAddress.routed(towards: [peer]) else {
             throw CommandFailure("piko: this machine has no route to \(peer); invite-node --address chooses another address")
         }
+        usual.port = peer.port
         let address = try ConfigurationFile.reporting { () throws(ConfigError) in
             try NodeAddress(text, usual: usual, machine: SocketAddress.ofMachine)
         }

@@ -56,6 +56,7 @@ struct ManageCommand {
         case "rules": return try RuleCommands.run(command)
         case "fleet": return try DeviceRevocation.run(command)
         case "users": return try UserCommands.run(command)
+        case "nodes": return try NodeCommands.run(command)
         case "tenants": return try TenantCommands.run(command)
         default: return try AdminKeyCommands.run(command)
         }

@@ -1,6 +1,6 @@
 // Asks several supervisors the same question, and collects their answers.
 
-import PikoGossip
+import PikoDocuments
 import PikoJSON
 
 /// One kind of question, which this node also answers.
@@ -16,21 +16,12 @@ struct ClusterQuestion {
 
     var liveNodes: [String] { ([parts.records.nodeID] + (cluster()?.activeNodes ?? [])).sorted() }
 
-    func nodes(_ status: GossipNodeStatus) -> [String] { cluster()?.known.values.filter { $0.status == status }.map(\.id).sorted() ?? [] }
+    func nodes(_ state: MemberState) -> [String] { parts.records.roster.ids(state) }
 
     /// `done` gets the answers by node, and why each other node gave none.
     func ask(_ question: JSONValue, of nodes: [String], done: @escaping ([String: [UInt8]], _ failures: [String: String]) -> Void) {
-        var answers: [String: [UInt8]] = [:]
-        var failures: [String: String] = [:]
-        if nodes.isEmpty { return done(answers, failures) }
-        for node in nodes {
-            parts.calls.call(node, name, question.documentBytes, timeout: .seconds(3)) { result in
-                switch result {
-                case .success(let bytes): answers[node] = bytes
-                case .failure(let failure): failures[node] = "\(failure)"
-                }
-                if answers.count + failures.count == nodes.count { done(answers, failures) }
-            }
+        Gathering.ask(nodes, { parts.calls.call($0, name, question.documentBytes, timeout: .seconds(3), done: $1) }) {
+            done($0.answers, $0.failures.mapValues { "\($0)" })
         }
     }
 }

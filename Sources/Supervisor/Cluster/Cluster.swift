@@ -40,7 +40,13 @@ final class Cluster {
     private(set) var machine: GossipMachine
     private var port: GossipPort
     private let calls: NodeCalls
+    private let records: RecordStore
     let digests = RecordDigests()
+    private(set) lazy var callBack = CallBack(loop)
+    /// What the node tells the others before it leaves, in this order.
+    var farewells: [(_ done: @escaping () -> Void) -> Void] = []
+    /// Another node has displaced this one under the same ID.
+    private(set) var conflicts = Episode(endingAfter: .seconds(60))
     /// Addresses to join besides those of `cluster.join`.
     var formerPeers: [String] = [] { didSet { if formerPeers != oldValue { joinAll() } } }
     private var configuredPeers: [String] = []
@@ -50,7 +56,7 @@ final class Cluster {
     private var clock: CallbackTimer?
     /// The other nodes, as the core told them last.
     private(set) var known: [String: GossipNode] = [:]
-    private var advertised: AdvertisedAddresses
+    private(set) var advertised: AdvertisedAddresses
     private var keys: [[UInt8]]
     private var isDraining = false
     private var isClosed = false
@@ -62,7 +68,7 @@ final class Cluster {
     private(set) var packetsTooLong: UInt64 = 0
     private(set) var packetsNotSent: UInt64 = 0
 
-    private static let version = BuildInfo.version + RecordDigests.versionMark + GossipNote.versionMark
+    static let version = BuildInfo.version + MemberRecord.versionMark + RecordDigests.versionMark + GossipNote.versionMark
     private static let leaveMax = Duration.seconds(1)
 
     /// A member that begins: `sockets` are its port.
@@ -73,19 +79,24 @@ final class Cluster {
         registry = node.registry
         ports = node.ports
         calls = node.parts.calls
+        records = node.parts.records
         let relay = PortRelay()
         port = try GossipPort(node.loop, sockets, owner: relay)
         portRelay = relay
         book = AddressBook(node.loop)
         keys = GossipConfiguration(config).keys
         advertised = AdvertisedAddresses(config, gossip: port.address, ports: node.ports)
+        let id =
+            config.cluster.nodeID.isEmpty ? Self.randomID(config.cluster) : CloneCheck.freeID(config, address: advertised.gossip, records)
         let local = LocalNode(
-            id: Self.nodeID(config.cluster), incarnation: SystemClock.unixNanoseconds / 1_000_000,
+            id: id, incarnation: SystemClock.unixNanoseconds / 1_000_000,
             address: GossipAddress(advertised.gossip),
             attributes: [.proxyAddress: advertised.proxy, .adminAddress: advertised.admin, .version: Self.version])
         machine = GossipMachine(
             configuration: GossipConfiguration(config), node: local, seed: Random.number(), now: node.loop.now)
-        join = Self.makeJoin(node, config, port, advertised, hasJoined: false, hasServed: false)
+        // Once a joined node has records of members, they say whom to wait for. The nodes in its `cluster.join` may be long gone.
+        let knowsMembers = config.hasStoredClusterKey && !records.members.isEmpty
+        join = Self.makeJoin(node, config, port, advertised, hasJoined: knowsMembers, hasServed: false)
         connect(config)
     }
 
@@ -99,6 +110,7 @@ final class Cluster {
         registry = node.registry
         ports = node.ports
         calls = node.parts.calls
+        records = node.parts.records
         let relay = PortRelay()
         port = try GossipPort(node.loop, sockets, owner: relay)
         portRelay = relay
@@ -173,8 +185,7 @@ final class Cluster {
     }
 
     /// The name of a node that begins.
-    private static func nodeID(_ config: ServerConfig.Cluster) -> String {
-        if !config.nodeID.isEmpty { return config.nodeID }
+    private static func randomID(_ config: ServerConfig.Cluster) -> String {
         let letters = Array("abcdefghijklmnopqrstuvwxyz0123456789")
         return config.nodeIDPrefix + String((0..<7).map { _ in letters[Int(Random.number() % UInt64(letters.count))] })
     }
@@ -183,11 +194,16 @@ final class Cluster {
 
     var id: String { machine.local.id }
 
+    /// Whether another machine had the configured ID when this node started.
+    var isClone: Bool { !["", id].contains(owner.setup.config.cluster.nodeID) }
+
     /// Begins to talk. The workers' tunnels are known by now, if there are any.
     func start() {
         let config = owner.setup.config
         if config.cluster.gossip.secretKeys.isEmpty, !port.address.isLoopback {
-            log.warn(.gossip, "no cluster.gossip.secret_keys: anyone who reaches the gossip port can join this cluster and receive its requests") {
+            log.warn(
+                .gossip, "no cluster.gossip.secret_keys: anyone who reaches the gossip port can join this cluster and receive its requests"
+            ) {
                 $0.field("gossip_addr", port.address.description)
                 $0.field("hint", "set cluster.gossip.secret_keys; for a single server, set cluster.gossip.bind_addr to 127.0.0.1:8003")
             }
@@ -220,7 +236,9 @@ final class Cluster {
     private func takeUpEndpoints() {
         let counts = Dictionary(registry.routes.localCounts.map { (ExactName($0.endpoint), $0.count) }) { $1 }
         let before = Dictionary(machine.endpoints(of: id).map { (ExactName($0.endpoint), $0.count) }) { $1 }
-        for endpoint in before.keys where counts[endpoint] == nil && !GossipNote.isNote(endpoint.text) { handle(.setEndpoint(endpoint.text, count: 0)) }
+        for endpoint in before.keys where counts[endpoint] == nil && !GossipNote.isNote(endpoint.text) {
+            handle(.setEndpoint(endpoint.text, count: 0))
+        }
         for (endpoint, count) in counts where before[endpoint] != count { handle(.setEndpoint(endpoint.text, count: count)) }
     }
 
@@ -292,6 +310,18 @@ final class Cluster {
         guard !isClosed else { return done() }
         leaving = done
         join.stop()
+        continueLeaving()
+    }
+
+    /// A node that does not answer delays each farewell by a moment only.
+    private func continueLeaving() {
+        if !farewells.isEmpty {
+            let farewell = farewells.removeFirst()
+            let timer = CallbackTimer(loop) { [unowned self] in continueLeaving() }
+            timer.schedule(after: Self.leaveMax)
+            leaveTimer = timer
+            return farewell { if timer.isScheduled { timer.schedule(after: .zero) } }
+        }
         let timer = CallbackTimer(loop) { [unowned self] in left() }
         timer.schedule(after: Self.leaveMax)
         leaveTimer = timer
@@ -397,6 +427,7 @@ final class Cluster {
         case .joined: join.joined()
         case .leaveFinished: left()
         case .idConflict:
+            conflicts.note(at: loop.now)
             if conflictWarning.isDue(loop.now) {
                 log.error(.cluster, "another running node has this node's name; give one of them another cluster.node_id") {
                     $0.field("node-id", id)
@@ -431,7 +462,9 @@ final class Cluster {
             }
         }
         // Of a node that has just appeared, they may be old. It appears before what it says of itself is known.
-        if let before, !before.version.isEmpty { for order in other.orders where !before.orders.contains(order) { owner.carryOut(order, from: other.id) } }
+        if let before, !before.version.isEmpty {
+            for order in other.orders where !before.orders.contains(order) { owner.carryOut(order, from: other.id) }
+        }
         tell(other)
         if other.status == .left { owner.clusterChanged(.nodeGone(other.id)) }
         if before?.status != other.status || before?.version != other.version { owner.clusterChanged(.membersChanged) }
@@ -483,7 +516,8 @@ final class Cluster {
     func adminAddress(of id: String) -> SocketAddress? {
         guard let other = known[id], !["", advertised.admin].contains(other.adminAddress), let admin = book.address(other.adminAddress)
         else { return nil }
-        return AdminReach.leadsToNode(admin, gossip: SocketAddress(text: other.address.text), machine: SocketAddress.ofMachine) ? admin : nil
+        return AdminReach.leadsToNode(admin, gossip: SocketAddress(text: other.address.text), machine: SocketAddress.ofMachine)
+            ? admin : nil
     }
 
     /// Where another node takes calls; nil while its name is being looked up.
@@ -492,6 +526,9 @@ final class Cluster {
         if RecordDigests.lacksRecords(other) { throw .tooOld }
         return book.address(other.address.text)
     }
+
+    /// The report at the path; status 404 without a body when there is none.
+    func report(_ path: String) -> Report { ClusterReport(cluster: self, records: records).report(path) }
 
     var exchanges: GossipExchangeCounters { port.exchanges.counters }
     var gossipAddress: SocketAddress { port.address }
@@ -503,7 +540,9 @@ final class Cluster {
 private final class PortRelay: GossipPortOwner {
     weak var cluster: Cluster?
 
-    func packetArrived(_ bytes: [UInt8], from: GossipAddress) { cluster?.handle(.packet(bytes, from: from)) }
+    func packetArrived(_ bytes: [UInt8], from: GossipAddress) {
+        if cluster?.callBack.take(bytes) == false { cluster?.handle(.packet(bytes, from: from)) }
+    }
     func packetTooLong() { cluster?.tooLong() }
     func requestArrived(_ bytes: [UInt8], from: GossipAddress, stream: UInt64) {
         cluster?.handle(.streamRequest(bytes, from: from, stream: stream))

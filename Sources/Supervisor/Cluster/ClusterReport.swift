@@ -3,21 +3,27 @@
 
 import PikoBase
 import PikoControl
+import PikoDocuments
 import PikoGossip
 import PikoJSON
 import PikoReactor
 import PikoTelemetry
 
-extension Cluster {
-    /// The report at the path; status 404 without a body when there is none.
+struct ClusterReport {
+    let cluster: Cluster
+    let records: RecordStore
+
+    private var machine: GossipMachine { cluster.machine }
+    private var loop: Loop { cluster.loop }
+
     func report(_ path: String) -> Report {
         let parts = path.split(separator: "/", maxSplits: 2, omittingEmptySubsequences: false).map { String($0) }
         switch parts.count {
-        case 1 where path == "metrics": return ClusterMetrics(cluster: self, nodes: sortedNodes).report
-        case 2 where path == "cluster/nodes": return Report(.array(sortedNodes.map(summary)))
+        case 1 where path == "metrics": return ClusterMetrics(cluster: cluster, nodes: members).report
+        case 2 where path == "cluster/nodes": return Report(.array(members.map(summary)))
         case 2 where path == "gossip/nodes": return Report(.array(sortedNodes.map { .object(gossipMembers($0)) }))
         case 3 where parts[0] == "cluster" && parts[1] == "nodes":
-            guard let view = view(parts[2]) else { return Report(status: 404) }
+            guard let view = view(parts[2]) ?? members.first(where: { $0.node.id == parts[2] }) else { return Report(status: 404) }
             return view.endpoints > Report.entriesMax ? .tooLong : Report(.object(detail(view)))
         case 3 where parts[0] == "gossip" && parts[1] == "nodes":
             guard let view = view(parts[2]) else { return Report(status: 404) }
@@ -31,8 +37,24 @@ extension Cluster {
         machine.nodes(now: loop.now).sorted { $0.node.id < $1.node.id }
     }
 
+    /// Gossip's nodes without the removed ones, and the unreachable members that gossip has forgotten.
+    private var members: [GossipNodeView] {
+        var views = sortedNodes.filter { $0.node.status != .unreachable || !records.isRemoved($0.node.id) }
+        for entry in records.roster.others where entry.hasRecord && entry.state == .unreachable && !cluster.knows(entry.id) {
+            var node = GossipNode(id: entry.id, incarnation: 0, address: GossipAddress(entry.member.gossipAddress), status: .unreachable)
+            node.proxyAddress = entry.member.proxyAddress
+            views.append(GossipNodeView(node: node, entryVersion: 0, endpoints: 0, listeners: 0, removedEntries: 0, expiresIn: nil))
+        }
+        return views.sorted { $0.node.id < $1.node.id }
+    }
+
+    /// A cluster without records of members knows no host names.
+    private func host(_ view: GossipNodeView) -> [JSONMember] {
+        records.members.isEmpty ? [] : [JSONMember("host", .string(records.members[view.node.id]?.host ?? ""))]
+    }
+
     private func view(_ name: String) -> GossipNodeView? {
-        machine.node(name == "local" ? id : name, now: loop.now)
+        machine.node(name == "local" ? cluster.id : name, now: loop.now)
     }
 
     // MARK: cluster
@@ -48,12 +70,12 @@ extension Cluster {
         .object(
             head(view) + [
                 JSONMember("endpoints", .integer(Int64(view.endpoints))), JSONMember("upstreams", .integer(Int64(view.listeners))),
-            ])
+            ] + host(view))
     }
 
     private func detail(_ view: GossipNodeView) -> [JSONMember] {
         let endpoints = machine.endpoints(of: view.node.id).filter { !GossipNote.isNote($0.endpoint) }.sorted { $0.endpoint < $1.endpoint }
-        return head(view) + [
+        return head(view) + host(view) + [
             JSONMember("endpoints", .object(endpoints.map { JSONMember($0.endpoint, .integer(Int64($0.count))) }))
         ]
     }

@@ -3,6 +3,7 @@
 import PikoConfig
 import PikoControl
 import PikoGossip
+import PikoNodeState
 import PikoReactor
 import PikoServerSettings
 
@@ -16,5 +17,13 @@ extension GossipConfiguration {
         keys = config.isAlone ? [Self.keyOfNobody] : config.cluster.gossip.keyBytes
         interval = config.cluster.gossip.interval
         packetBytesMax = config.cluster.gossip.packetBytesMax
+    }
+}
+
+extension ServerConfig {
+    /// Whether `invite-node` or `join` made this server a node, judged by the files that they leave.
+    var hasStoredClusterKey: Bool {
+        let names = [StoredSettings.clusterKeyName, StoredSettings.nodeName]
+        return !stateFolder.isEmpty && names.allSatisfy { !FileAccess.isMissing("\(stateFolder)/\($0)") }
     }
 }

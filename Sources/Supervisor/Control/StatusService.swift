@@ -271,7 +271,7 @@ final class StatusService: OperationSource {
 
     /// What each tenant has used of this node.
     private var usageReport: JSONValue {
-        .array(usageTotals.map { .object([JSONMember("tenant", .string($0.tenant))] + ClusterUsage.figures($0)) })
+        .array(usageTotals.map { TenantFigures(usage: $0).json })
     }
 
     // MARK: Processes

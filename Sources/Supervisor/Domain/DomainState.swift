@@ -9,12 +9,28 @@ import PikoServerSettings
 
 /// The files of `DomainFiles`.
 enum DomainState {
-    /// Reads the configuration. An existing key is never replaced. `formerFolder`: the running server's state folder.
-    static func load(_ invocation: Invocation, formerFolder: String = "", isStart: Bool = false) throws(ConfigError) -> ServerConfig {
+    /// Reads the configuration of a server that starts.
+    static func start(_ invocation: Invocation) throws(ConfigError) -> (config: ServerConfig, move: AddressMove?) {
+        var stored = try read(invocation)
+        try stored.refuseIgnoredNode()
+        let move = try OwnAddress.refresh(&stored)
+        return (try load(stored, formerFolder: ""), move)
+    }
+
+    /// Reads the configuration again. `formerFolder`: the running server's state folder.
+    static func load(_ invocation: Invocation, formerFolder: String) throws(ConfigError) -> ServerConfig {
+        try load(try read(invocation), formerFolder: formerFolder)
+    }
+
+    private static func read(_ invocation: Invocation) throws(ConfigError) -> StoredSettings {
         let stored = try StoredSettings(invocation, environment: ProgramEnvironment.variables)
-        if isStart { try stored.refuseIgnoredNode() }
         // The service's user can write these settings, and they can name a program to run.
         if !stored.node.texts.isEmpty || !stored.shared.texts.isEmpty { try refuseServiceFolder(stored.folder) }
+        return stored
+    }
+
+    /// An existing key is never replaced.
+    private static func load(_ stored: StoredSettings, formerFolder: String) throws(ConfigError) -> ServerConfig {
         for name in [StoredSettings.nodeName, StoredSettings.sharedName] where !formerFolder.isEmpty {
             guard FileAccess.owner(of: "\(formerFolder)/\(name)") != nil, FileAccess.isMissing("\(stored.folder)/\(name)") else { continue }
             throw ConfigError("server.state_dir: \(formerFolder) has this node's settings; stop the server, and move that folder")

@@ -26,8 +26,6 @@ final class NodeInviter: NodeFeature, OperationSource {
 
     /// A digest of the token keys, by which a node notices that it has others.
     private static let digestKey = RecordKey(.settings, "token-keys")
-    /// In seconds. Nodes refuse each other's requests at twice as much.
-    private static let clockDifferenceMax: Int64 = 15
     private static let peersMax = 16
 
     init(_ parts: NodeParts, lifecycle: Lifecycle, editor: SettingsEditor, shared: SharedSettings, cluster: @escaping () -> Cluster?) {
@@ -42,9 +40,9 @@ final class NodeInviter: NodeFeature, OperationSource {
 
     func start() {
         parts.calls.guestSecrets = { [unowned self] in invitations.secrets }
-        parts.calls.serveGuest = { [unowned self] secret, request, reply in
+        parts.calls.serveGuest = { [unowned self] secret, host, request, reply in
             do throws(ConfigError) {
-                reply(try redeem(secret, JSONValue(document: request) ?? .null).documentBytes)
+                reply(try answer(secret, JSONValue(document: request) ?? .null, from: host).documentBytes)
             } catch {
                 refusals += 1
                 parts.log.warn(.cluster, "a machine could not join") { $0.field("err", error.message) }
@@ -102,6 +100,9 @@ final class NodeInviter: NodeFeature, OperationSource {
             .merging(address.settings(nodeID: cluster.id, proxy: config.proxy.bindAddress.settingText))
         let first = try firstSettings(stored)
         var files = [StoredSettings.nodeName: stored.node.yaml]
+        // A node whose proxy port has one address stays there.
+        let followsProxy = address.bound.host == AdvertisedAddresses.best(parts.ports.addresses(.proxy))?.host
+        files[NodeAddress.Origin.fileName] = followsProxy && text.isEmpty ? [] : address.origin.bytes
         if config.isAlone { files[StoredSettings.clusterKeyName] = DomainState.newKey() }
         var sockets: GossipSockets?
         do throws(SystemError) {
@@ -122,7 +123,7 @@ final class NodeInviter: NodeFeature, OperationSource {
 
     private func chooseAddress(_ text: String, _ stored: StoredSettings, current: SocketAddress) throws(ConfigError) -> NodeAddress {
         let machine = SocketAddress.ofMachine
-        var usual = AdvertisedAddresses.best(parts.ports.addresses(.proxy)) ?? AdvertisedAddresses.best(machine) ?? current
+        var usual = AdvertisedAddresses.best(parts.ports.addresses(.proxy)) ?? OwnAddress.usual ?? current
         usual.port = current.port
         let address = try NodeAddress(text, usual: usual, machine: machine)
         guard stored.given["cluster.gossip.bind_addr"].isEmpty || address.bound == current else {
@@ -178,13 +179,13 @@ final class NodeInviter: NodeFeature, OperationSource {
 
     // MARK: Joining
 
-    /// A refusal leaves the token as it is.
-    private func redeem(_ secret: [UInt8], _ request: JSONValue) throws(ConfigError) -> JSONValue {
+    /// Only a successful request without a step spends the token.
+    private func answer(_ secret: [UInt8], _ request: JSONValue, from host: String) throws(ConfigError) -> JSONValue {
         if let refusal = invitations.refusal(of: secret, now: parts.loop.now) {
             throw ConfigError("\(refusal); get a new one with piko server invite-node")
         }
         let ahead = request.number("time") - Int64(StateFolder.now)
-        guard abs(ahead) <= Self.clockDifferenceMax else {
+        guard abs(ahead) <= ClockWatch.differenceMax else {
             throw ConfigError("the new machine's clock is \(abs(ahead)) s \(ahead > 0 ? "ahead" : "behind"); synchronise both clocks")
         }
         let given = request["flags"]?.allStrings ?? []
@@ -198,6 +199,7 @@ final class NodeInviter: NodeFeature, OperationSource {
         if peers.contains(request.text("address")) {
             throw ConfigError("a running node has the address \(request.text("address")); choose another with --address")
         }
+        if request["step"] != nil { return try testWay(request, from: host, in: cluster) }
         var files = tokenKeys
         (files[StoredSettings.clusterKeyName], files[RecordsKey.fileName]) = (Array(clusterKey.utf8), Array(recordsKey.text.utf8))
         let settings = try shared.current()
@@ -207,6 +209,19 @@ final class NodeInviter: NodeFeature, OperationSource {
             "settings": settings.json, "keys": .object(files.map { JSONMember($0.key, JSONValue(base64: $0.value)) }),
             "peers": JSONValue(strings: Array(peers.prefix(Self.peersMax))),
         ])
+    }
+
+    private func testWay(_ request: JSONValue, from host: String, in cluster: Cluster) throws(ConfigError) -> JSONValue {
+        switch PortKnock.Step(rawValue: request.text("step")) {
+        case .plan:
+            let proxy = try shared.current().values["proxy.bind_addr"]
+            return JSONValue(fields: [
+                "mark": .string(cluster.callBack.newMark()), "seen_as": .string(host), "gossip_addr": .string(cluster.advertised.gossip),
+                "proxy_addr": .string(cluster.advertised.proxy), "proxy_bind_addr": .string(proxy.isEmpty ? ":443" : proxy),
+            ])
+        case .knock: return JSONValue(fields: ["heard": .bool(cluster.callBack.knock(request, from: cluster.gossipAddress))])
+        case nil: throw ConfigError("the new machine's version is too new for this node; upgrade this node first")
+        }
     }
 
     // MARK: New keys
@@ -235,7 +250,8 @@ final class NodeInviter: NodeFeature, OperationSource {
             // The other machine has seen the admin keys in use, and could make its own.
             let endings = parts.records.records(of: .adminKey).filter { !$0.isEnded }.map { RecordChange.end($0.key) }
             let tenants = parts.records.records(of: .tenant).count { !$0.isEnded }
-            parts.records.write([.set(Self.digestKey, keyDigest)] + endings, isBestEffort: true) { outcome in
+            let removals = parts.records.roster.others.map { RecordChange.delete($0.key) }
+            parts.records.write([.set(Self.digestKey, keyDigest)] + endings + removals, isBestEffort: true) { outcome in
                 if let reason = outcome.refusal?.description ?? outcome.storageFailure {
                     return turn.fail("cannot revoke the admin keys: \(reason); run the command again")
                 }

@@ -173,8 +173,10 @@ final class ProblemWatch {
         return problems
     }
 
+    /// `Membership` reports the nodes that have a record.
     private func lostNodes() -> [Problem] {
-        registry.unreachableSince.filter { registry.routes.remote.node($0.key) == nil && now - $0.value < Self.lossMemory }.map {
+        let others = registry.unreachableSince.filter { parts.records.members[$0.key] == nil && !parts.records.isRemoved($0.key) }
+        return others.filter { registry.routes.remote.node($0.key) == nil && now - $0.value < Self.lossMemory }.map {
             Problem(
                 .nodeLost, .warning, of: .node($0.key), since: unixSeconds($0.value),
                 "this node became unreachable and was removed from the cluster; check its machine and network")

@@ -7,6 +7,7 @@ import PikoRecords
 /// Calls services at other nodes, and answers their calls.
 final class NodeCalls {
     typealias Service = (_ request: [UInt8], _ from: String, _ reply: @escaping ([UInt8]) -> Void) -> Void
+    typealias GuestService = (_ secret: [UInt8], _ host: String, _ request: [UInt8], _ reply: @escaping ([UInt8]) -> Void) -> Void
     typealias Completion = (Result<[UInt8], CallFailure>) -> Void
 
     /// The first byte of an answer to a node.
@@ -19,7 +20,7 @@ final class NodeCalls {
     var secrets: () -> Result<[[UInt8]], CallFailure> = { .failure(.noClusterKey) }
     /// The secrets of machines that are not members yet. They reach only `serveGuest`.
     var guestSecrets: () -> [[UInt8]] = { [] }
-    var serveGuest: (_ secret: [UInt8], _ request: [UInt8], _ reply: @escaping ([UInt8]) -> Void) -> Void = { _, _, reply in reply([]) }
+    var serveGuest: GuestService = { _, _, _, reply in reply([]) }
     private(set) var made: UInt64 = 0
     private(set) var failed: UInt64 = 0
     /// Incoming connections that proved no secret, or exceeded a limit.
@@ -36,6 +37,8 @@ final class NodeCalls {
     private static let strangersMax = 256
     private static let strangersOfOneMax = 128
     private static let requestTime = Duration.seconds(10)
+    private static let earlyTime = Duration.seconds(1)
+    private static let retryPause = Duration.milliseconds(200)
     private static let answerTime = Duration.seconds(120)
 
     init(_ loop: Loop) { self.loop = loop }
@@ -74,6 +77,20 @@ final class NodeCalls {
         }
     }
 
+    /// For requests that may arrive twice. A node drops its calls for a moment while it is upgraded, so an early failure is retried.
+    func callPatiently(_ node: String, _ service: String, _ body: [UInt8], retries: Int = 2, done: @escaping Completion) {
+        let start = loop.now
+        call(node, service, body) { [unowned self] result in
+            guard case .failure(.failed) = result, retries > 0, !isStopped, loop.now - start < Self.earlyTime else { return done(result) }
+            var timer: CallbackTimer?
+            timer = CallbackTimer(loop) { [unowned self] in
+                timer = nil
+                callPatiently(node, service, body, retries: retries - 1, done: done)
+            }
+            timer?.schedule(after: Self.retryPause)
+        }
+    }
+
     private func connect(_ request: NodeRequest, timeout: Duration) throws(CallFailure) -> CallConnection {
         guard !isStopped else { throw .failed("this node is stopping") }
         guard outgoing.count < Self.outgoingMax else { throw .failed("this node has too many open calls") }
@@ -88,7 +105,7 @@ final class NodeCalls {
         }
     }
 
-    private static func result(_ answer: [UInt8]) -> Result<[UInt8], CallFailure> {
+    static func result(_ answer: [UInt8]) -> Result<[UInt8], CallFailure> {
         switch answer.first.flatMap(Status.init) {
         case .answered: .success(Array(answer.dropFirst()))
         case .unknownService: .failure(.tooOld)
@@ -120,7 +137,7 @@ final class NodeCalls {
             guard let index = wire.provenSecret else { return connection.close() }
             // The keys may have changed since the handshake.
             if index >= ofNodes.count {
-                serveGuest(all[index], message, connection.answer)
+                serveGuest(all[index], host, message, connection.answer)
             } else if (try? secrets().get())?.contains(all[index]) == true, let request = NodeRequest(message) {
                 answer(request, connection.answer)
             } else {

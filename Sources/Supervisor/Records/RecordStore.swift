@@ -26,7 +26,10 @@ final class RecordStore: ReplicaHost {
         var unreachable: [String] = []
         /// Live nodes of a cluster that has no key.
         var unshared: [String] = []
+        var roster = Roster()
 
+        /// The nodes that were last known to run version 0.4.0 or older, whether or not they are live.
+        var formerVersions: [String] { roster.others.filter(\.member.isFormerVersion).map(\.id) }
         var members: [String] { peers + olderNodes + unreachable + unshared }
     }
 
@@ -36,7 +39,8 @@ final class RecordStore: ReplicaHost {
     /// Never runs inside itself: changes that it makes follow in another call.
     var changed: ([RecordKey]) -> Void = { _ in }
     var pulled: () -> Void = {}
-    var called: () -> Void = {}
+    /// The records of nodes, including this one's, by ID.
+    private(set) var members: [String: MemberRecord] = [:]
     /// Whether the disk had no records when this program started.
     private(set) var startedEmpty = true
     private(set) var writes: (complete: UInt64, incomplete: UInt64, refused: UInt64) = (0, 0, 0)
@@ -44,7 +48,7 @@ final class RecordStore: ReplicaHost {
     private(set) lazy var replica = Replica(author: RecordAuthor(node: "", run: Random.number()), host: self)
     private(set) lazy var log = RecordLog(in: folder, of: replica)
     let keyring: RecordsKeyring
-    let knownPeers: KnownPeers
+    let formerPeers: FormerPeers
     private let folder: StateFolder
     private let calls: NodeCalls
     private var unannounced: [RecordKey] = []
@@ -58,10 +62,8 @@ final class RecordStore: ReplicaHost {
         self.folder = folder
         self.calls = calls
         keyring = RecordsKeyring(in: folder, calls: calls)
-        knownPeers = KnownPeers(in: folder)
-        calls.serve(Self.service) { [unowned self] request, caller, reply in
-            knownPeers.noteCall(from: caller)
-            called()
+        formerPeers = FormerPeers(in: folder)
+        calls.serve(Self.service) { [unowned self] request, _, reply in
             log.refresh()
             replica.answer(request, reply: reply)
         }
@@ -71,7 +73,7 @@ final class RecordStore: ReplicaHost {
     func open() {
         keyring.refresh()
         log.refresh()
-        startedEmpty = map.isEmpty
+        startedEmpty = !isInUse
     }
 
     /// The stored records, for decisions before the node exists. Damage is reported when the node reads them again.
@@ -88,6 +90,15 @@ final class RecordStore: ReplicaHost {
     subscript(key: RecordKey) -> Record? { map[key] }
     func value(_ key: RecordKey) -> [UInt8]? { map.value(key) }
     func records(of kind: RecordKind) -> [Record] { map.records(of: kind) }
+
+    /// The records that have a value, apart from those that nodes write about themselves.
+    var count: Int { map.count - map.count(of: .node) }
+    var isInUse: Bool { count > 0 || map.all.contains { $0.key.kind != .node } }
+
+    var roster: Roster { standing.roster }
+    func isRemoved(_ node: String) -> Bool { members[node] == nil && map[RecordKey(.node, node)] != nil }
+    /// The peers that know the calls of this version.
+    var currentPeers: [String] { peers.isEmpty ? [] : roster.live.filter { !$0.member.isFormerVersion }.map(\.id) }
 
     var nodeID: String { calls.cluster()?.id ?? "" }
     var progress: Progress { standing.progress }
@@ -122,9 +133,8 @@ final class RecordStore: ReplicaHost {
             var outcome = outcome
             openWrites -= 1
             if outcome.refusal == nil {
-                (outcome.tooOld, outcome.unreachable) = (standing.olderNodes, standing.unreachable)
-                // Gossip forgets members at a restart and in a long partition.
-                if standing.members.isEmpty { outcome.unreachable = knownPeers.addresses }
+                (outcome.tooOld, outcome.unreachable) = (standing.olderNodes, standing.unreachable.filter { !isRemoved($0) })
+                if standing.members.isEmpty { outcome.unreachable = formerPeers.addresses }
                 for node in standing.unshared { outcome.lacking[node] = CallFailure.noClusterKey.description }
                 if outcome.isComplete { writes.complete += 1 } else { writes.incomplete += 1 }
             } else {
@@ -151,7 +161,7 @@ final class RecordStore: ReplicaHost {
     /// Changes the key at this node only, and forgets the nodes that have the old one. Returns why it can't.
     func replaceKey(_ key: RecordsKey) -> String? {
         if let reason = keyring.replace(key) { return reason }
-        knownPeers.forget()
+        formerPeers.forget()
         calls.cluster()?.formerPeers = []
         replica.setPeers([:])
         pulled()
@@ -167,10 +177,11 @@ final class RecordStore: ReplicaHost {
     func pullEnded() { pulled() }
 
     func call(_ peer: String, _ request: [UInt8], _ done: @escaping (Result<[UInt8], CallFailure>) -> Void) {
-        calls.call(peer, Self.service, request, done: done)
+        calls.callPatiently(peer, Self.service, request, done: done)
     }
 
     func recordsChanged(_ keys: [RecordKey]) {
+        for key in keys where key.kind == .node { members[key.name] = map[key].flatMap { MemberRecord($0) } }
         unannounced += keys
         guard !isAnnouncing else { return }
         isAnnouncing = true

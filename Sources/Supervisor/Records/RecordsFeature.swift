@@ -2,9 +2,9 @@
 
 import PikoBase
 import PikoControl
+import PikoDocuments
 import PikoGossip
 import PikoJSON
-import PikoNodeState
 import PikoReactor
 import PikoRecords
 import PikoServerSettings
@@ -17,7 +17,7 @@ final class RecordsFeature: NodeFeature, OperationSource {
     private let lifecycle: Lifecycle
     private let cluster: () -> Cluster?
     private let stateChanged: () -> Void
-    private let knownPeers: KnownPeers
+    private let formerPeers: FormerPeers
     private let report: RecordsReport
     /// Nil while the feature does not run.
     private var started: Instant?
@@ -39,20 +39,18 @@ final class RecordsFeature: NodeFeature, OperationSource {
         self.cluster = cluster
         self.stateChanged = stateChanged
         store = parts.records
-        knownPeers = store.knownPeers
+        formerPeers = store.formerPeers
         report = RecordsReport(parts)
         parts.calls.cluster = cluster
         parts.calls.secrets = { [unowned self] in store.keyring.secrets(lifecycle.setup.config) }
         store.pulled = { [unowned self] in follow() }
-        store.called = { [unowned self] in rememberPeers() }
     }
 
     private var hasClusterKey: Bool { !lifecycle.setup.config.cluster.gossip.secretKeys.isEmpty }
 
     func start() {
         started = parts.loop.now
-        knownPeers.read()
-        cluster()?.formerPeers = hasClusterKey ? knownPeers.addresses : []
+        formerPeers.read()
         cluster()?.digests.changed = { [unowned self] in if started != nil { follower.schedule(after: .zero) } }
         // The other features have not started yet, and read the state themselves.
         update()
@@ -75,14 +73,14 @@ final class RecordsFeature: NodeFeature, OperationSource {
     }
 
     func recordsChanged(_ keys: [RecordKey]) {
-        rememberPeers()
+        if started != nil, keys.contains(where: { $0.kind == .node }) { follower.schedule(after: .zero) }
         announceSoon()
     }
 
     private func refresh() {
         store.keyring.refresh()
         store.log.refresh()
-        knownPeers.read()
+        formerPeers.read()
         follow()
         report.refresh()
         refresher.schedule(after: Self.refreshInterval)
@@ -101,10 +99,12 @@ final class RecordsFeature: NodeFeature, OperationSource {
     private func update() {
         var standing = RecordStore.Standing(hasMetPeer: store.hasMetPeer || store.replica.peers.contains(where: \.wasPulled))
         var digests: [String: UInt64] = [:]
-        for member in (cluster()?.known ?? [:]).values.sorted(by: { $0.id < $1.id }) where member.status != .left {
-            if RecordDigests.lacksRecords(member) {
+        let known = cluster()?.known ?? [:]
+        standing.roster = Roster(own: store.nodeID, records: hasClusterKey ? store.members : [:], gossip: known, isRemoved: store.isRemoved)
+        for member in standing.roster.others where member.state != .stopped {
+            if known[member.id].map(RecordDigests.lacksRecords) == true {
                 standing.olderNodes.append(member.id)
-            } else if member.status == .unreachable {
+            } else if member.state == .unreachable {
                 standing.unreachable.append(member.id)
             } else if hasClusterKey {
                 standing.peers.append(member.id)
@@ -119,15 +119,14 @@ final class RecordsFeature: NodeFeature, OperationSource {
         store.standing = standing
         if standing.progress != .catchingUp { store.holdsReadiness = false }
         if standing.progress == .catchingUp || !store.replica.isSettled { follower.schedule(after: Replica.tickInterval) }
-        rememberPeers()
+        seekMembers()
         announceSoon()
     }
 
     /// `invite-node` writes records of settings before it prints a token, so every copy has them.
     private var lacksFirstCopy: Bool {
-        guard store.progress == .catchingUp, store.map.count(of: .settings) == 0, !parts.state.path().isEmpty else { return false }
-        guard !lifecycle.setup.config.cluster.join.isEmpty else { return false }
-        return [StoredSettings.clusterKeyName, StoredSettings.sharedName].allSatisfy { !FileAccess.isMissing("\(parts.state.path())/\($0)") }
+        guard store.progress == .catchingUp, store.map.count(of: .settings) == 0 else { return false }
+        return !lifecycle.setup.config.cluster.join.isEmpty && lifecycle.setup.config.hasStoredClusterKey
     }
 
     private func progress(_ standing: RecordStore.Standing) -> RecordStore.Progress {
@@ -139,7 +138,9 @@ final class RecordsFeature: NodeFeature, OperationSource {
         if standing.hasMetPeer, waited >= searchTime { awaited.removeAll { $0.digest == store.map.digest } }
         if !awaited.isEmpty, waited < Self.catchUpTimeMax { return store.progress }
         if standing.hasMetPeer { return .caughtUp }
-        let expectsNobody = knownPeers.addresses.isEmpty && cluster.join.state == .joined && standing.unreachable.isEmpty
+        let expectsNobody = formerPeers.addresses.isEmpty && cluster.join.state == .joined && standing.unreachable.isEmpty
+        // A member that had stopped may have come back while this node was down.
+        if waited < searchTime, standing.roster.others.contains(where: { $0.hasRecord && $0.state == .stopped }) { return store.progress }
         if standing.peers.isEmpty, expectsNobody || !standing.olderNodes.isEmpty { return .caughtUp }
         return cluster.join.holdsReadiness || waited < searchTime ? store.progress : .isolated
     }
@@ -154,11 +155,12 @@ final class RecordsFeature: NodeFeature, OperationSource {
         cluster.digests.publish(store.peers.isEmpty ? 0 : store.map.digest, in: cluster)
     }
 
-    /// Never deferred: after a crash or a restore, a node that knew of no peers would serve stale records.
-    private func rememberPeers() {
-        guard started != nil, let cluster = cluster(), !store.map.isEmpty || store.key != nil else { return }
-        let proven = store.replica.peers.filter { $0.wasPulled || knownPeers.callers.contains($0.name) }
-        knownPeers.remember(proven.compactMap { cluster.known[$0.name]?.address.text })
+    /// Gossip keeps trying these addresses, so members find each other after any restart or partition.
+    private func seekMembers() {
+        if store.hasMetPeer, !store.peers.isEmpty, store.roster.live.allSatisfy(\.hasRecord) { formerPeers.forget() }
+        let absent = store.roster.others.filter { $0.hasRecord && !$0.state.isLive }
+        let likeliestFirst = absent.filter { $0.state == .unreachable } + absent.filter { $0.state == .stopped }
+        cluster()?.formerPeers = hasClusterKey ? likeliestFirst.map(\.member.gossipAddress) + formerPeers.addresses : []
     }
 
     // MARK: Commands and reports

@@ -10,7 +10,7 @@ final class RecordsReport {
     private let store: RecordStore
     private let calls: NodeCalls
     private let log: Logger
-    private let knownPeers: KnownPeers
+    private let formerPeers: FormerPeers
     /// When each current fault was first seen, in seconds since 1970.
     private var since: [String: UInt64] = [:]
     private var hasMentionedKey = false
@@ -24,19 +24,19 @@ final class RecordsReport {
 
     init(_ parts: NodeParts) {
         (store, calls, log) = (parts.records, parts.calls, parts.log)
-        knownPeers = store.knownPeers
+        formerPeers = store.formerPeers
     }
 
     func progressChanged() {
         guard store.isCaughtUp, store.hasMetPeer else { return }
-        log.info(.cluster, "caught up with the cluster's records") { $0.field("records", store.map.count) }
+        log.info(.cluster, "caught up with the cluster's records") { $0.field("records", store.count) }
     }
 
     /// Notes when faults begin.
     func refresh() {
         _ = problems
         // A cluster that uses no records gets one line in the log, and no alert.
-        guard !hasMentionedKey, store.map.isEmpty, let advice = keyAdvice else { return }
+        guard !hasMentionedKey, !store.isInUse, let advice = keyAdvice else { return }
         hasMentionedKey = true
         log.info(.cluster, "the cluster has no records key") { $0.field("hint", advice) }
     }
@@ -61,7 +61,7 @@ final class RecordsReport {
         let map = store.map
         if let failure = store.log.failure { add("disk", .critical, "cannot store records: \(failure)") }
         if let failure = store.keyring.failure { add("key", .critical, "cannot use the records key: \(failure)") }
-        if !map.isEmpty, let advice = keyAdvice {
+        if let advice = keyAdvice, store.isInUse {
             add("no key", .warning, "only the gossip key, which workers also hold, protects the cluster's records; \(advice)")
         }
         let isPulling = store.replica.peers.contains { !$0.wasPulled && $0.failure == nil }
@@ -69,13 +69,15 @@ final class RecordsReport {
             add("first copy", .critical, Self.noFirstCopy)
         }
         if store.progress == .isolated {
-            let advice = knownPeers.addresses.isEmpty ? "check cluster.join" : "if it is the only node now, remove \(knownPeers.path)"
+            var advice = "check cluster.join"
+            if !formerPeers.addresses.isEmpty { advice = "if it is the only node now, remove \(formerPeers.path)" }
+            if !store.standing.unreachable.isEmpty { advice = "if the others are gone for good, use piko nodes remove" }
             add("isolated", .warning, "this node got no other node's records, so it may lack recent changes and revocations; \(advice)")
         }
         if map.count >= map.limits.recordsMax / 10 * 9 || map.bytes >= map.limits.bytesMax / 10 * 9 {
             add("room", .warning, "the records use over 90% of their limit; remove users or domains that you no longer need")
         }
-        if !store.standing.unshared.isEmpty, !map.isEmpty {
+        if !store.standing.unshared.isEmpty, store.isInUse {
             add("unshared", .warning, "other nodes don't get this node's records: \(CallFailure.noClusterKey)")
         }
         for peer in store.replica.peers {
@@ -90,7 +92,7 @@ final class RecordsReport {
     var json: JSONValue {
         .object([
             JSONMember("state", .string(store.progress.rawValue)),
-            JSONMember("records", .integer(Int64(store.map.count))),
+            JSONMember("records", .integer(Int64(store.count))),
             JSONMember("bytes", .integer(Int64(store.map.bytes))),
             JSONMember("digest", .string(String(store.map.digest, radix: 16))),
             JSONMember("key_fingerprint", store.key.map { .string($0.clusterID) } ?? .null),
@@ -100,7 +102,7 @@ final class RecordsReport {
     }
 
     func render(into metrics: inout MetricsWriter) {
-        metrics.gauge("piko_records", "Shared records that have a value.", UInt64(store.map.count))
+        metrics.gauge("piko_records", "Shared records that have a value.", UInt64(store.count))
         metrics.gauge("piko_records_bytes", "Size of the shared records, as it counts towards their limit.", UInt64(store.map.bytes))
         metrics.gauge("piko_records_caught_up", "1 if the node has caught up with the cluster's records.", store.isCaughtUp ? 1 : 0)
         metrics.family("piko_records_writes_total", .counter, "Writes of records at this node. Complete: every live node confirmed it.")

@@ -1,5 +1,6 @@
 // What `StateFile` has to know about one kind of file in `server.state_dir`. Pure.
 
+import PikoNodeState
 import PikoOwners
 import PikoServerSettings
 
@@ -13,7 +14,7 @@ struct StateFormat {
 
     static let devicesHeader = "piko devices 1"
 
-    static let usage = StateFormat(name: "usage.json", failure: "usage totals can't be saved")
+    static let usage = StateFormat(name: NodeFiles.usage, failure: "usage totals can't be saved")
     /// The size is the grant time of a lease that has expired.
     static let leases = StateFormat(
         name: LeaseFile.name, failure: "cannot use the file of claims; new claims are refused",

@@ -1,46 +1,99 @@
-// A tenant's usage, totalled over all nodes.
+// Tenants' usage, totalled over all nodes. Nobody should bill incomplete totals, so a member that does not answer fails the question.
 
-import PikoGossip
+import PikoControl
+import PikoDocuments
 import PikoJSON
-import PikoMemory
+import PikoRecords
 import PikoTelemetry
 
-/// Asks every node for its share.
-struct ClusterUsage {
-    private let question: ClusterQuestion
+/// Adds up the sheets. While a live node has none, it adds up each live node's own totals instead.
+struct ClusterUsage: OperationSource {
+    private let parts: NodeParts
+    private let sheets: UsageExchange
 
-    init(_ parts: NodeParts, _ memory: UsageMemory, cluster: @escaping () -> Cluster?) {
-        question = ClusterQuestion("tenant-usage", parts, cluster: cluster) { question in
-            let name = question.text("tenant")
-            return JSONValue.object(Self.figures(memory.totals.first { $0.tenant == name })).documentBytes
+    private static let ownCall = "tenant-usage"
+
+    init(_ parts: NodeParts, _ sheets: UsageExchange) {
+        self.parts = parts
+        self.sheets = sheets
+        parts.calls.serve(Self.ownCall) { request, _, reply in
+            let name = JSONValue(document: request)?.text("tenant")
+            let own = sheets.totals.memory.totals.first { $0.tenant == name }
+            reply((own.map { TenantFigures(usage: $0).figures } ?? UsageFigures()).json.documentBytes)
         }
     }
 
-    /// The figures that users see.
-    static func figures(_ usage: TenantUsage?) -> [JSONMember] {
-        let values: KeyValuePairs<String, UInt64?> = [
-            "requests": usage?.requests, "errors": usage?[.status5xx], "refused": usage?[.refusedByQuota],
-            "connections": usage?[.connections], "bytes_in": usage?[.bytesIn], "bytes_out": usage?[.bytesOut],
-            "tunnel_seconds": usage.map { $0[.tunnelMilliseconds] / 1_000 },
-        ]
-        return values.map { JSONMember($0.key, JSONValue(unsigned: $0.value ?? 0)) }
+    var operations: [Operation] { [Operation(status: .clusterUsage) { _, reply in list { reply($0.report) } }] }
+
+    private var roster: Roster { parts.records.roster }
+    private var liveNodes: [String] { ([parts.records.nodeID] + roster.live.map(\.id)).sorted() }
+
+    /// Nil unless all live nodes share their sheets.
+    private var book: UsageBook? { parts.records.currentPeers.count == roster.live.count ? sheets.book : nil }
+
+    private func refusal(_ failures: [String: CallFailure] = [:]) -> Refusal? {
+        var reasons = failures.mapValues(\.description)
+        for node in roster.ids(.unreachable) { reasons[node] = "it is unreachable (if it is gone for good, use piko nodes remove)" }
+        if reasons.isEmpty { return nil }
+        let lines = reasons.sorted { $0.key < $1.key }.map { "node \(roster.label($0.key)): \($0.value)" }
+        return Refusal(.incomplete, lines.joined(separator: "; ") + "; without it the totals are incomplete")
     }
 
-    /// Fails if a member does not answer, because nobody should bill incomplete totals.
-    func total(of tenant: String, _ reply: @escaping (APIAnswer) -> Void) {
-        let asked = JSONValue(fields: ["tenant": .string(tenant)])
-        question.ask(asked, of: question.liveNodes + question.nodes(.unreachable)) { answers, failures in
-            if let (node, reason) = failures.min(by: { $0.key < $1.key }) {
-                return reply(APIAnswer(APIError(502, "node \(node): \(reason); without it the totals are incomplete")))
+    func total(of tenant: String, _ reply: @escaping (Reply) -> Void) {
+        var document = UsageDocument()
+        document.tenant = tenant
+        document.countedNodes = liveNodes
+        document.stoppedNodes = roster.ids(.stopped)
+        func finish(_ failures: [String: CallFailure]) { reply(refusal(failures).map { Reply($0) } ?? Reply(document.json)) }
+        guard let book else {
+            let question = document.json.documentBytes
+            return Gathering.ask(liveNodes, { parts.calls.callPatiently($0, Self.ownCall, question, done: $1) }) { shares in
+                for share in shares.answers.values { document.figures.add(UsageFigures(JSONValue(document: share) ?? .null)) }
+                finish(shares.failures)
             }
-            let shares = answers.values.compactMap(JSONValue.init(document:))
-            let sums = Self.figures(nil).map(\.name).map { name in
-                JSONMember(name, .integer(shares.reduce(0) { $0 &+ ($1[name]?.integer ?? 0) }))
-            }
-            let total = asked.updating(sums).updating(fields: [
-                "counted_nodes": JSONValue(strings: answers.keys.sorted()), "stopped_nodes": JSONValue(strings: question.nodes(.left)),
-            ])
-            reply(APIAnswer(total))
         }
+        book.count()
+        let owner = book.owners.id(tenant)
+        var ledger = book.account.ledger.only(owner)
+        let request = ledger.request(owner: owner)
+        Gathering.ask(parts.records.currentPeers, { sheets.ask($0, request, done: $1) }) { pages in
+            for sheet in pages.answers.values.flatMap(\.sheets) { ledger.merge(sheet) }
+            document.figures = UsageFigures(row: ledger.total(of: owner))
+            finish(pages.failures)
+        }
+    }
+
+    /// Without sheets, it answers as an older version would. The command then asks each node's admin port, which needs no cluster key.
+    private func list(_ reply: @escaping (Reply) -> Void) {
+        guard let book else { return reply(Reply(Refusal(.unknown, "not all nodes share their totals; add up each node's /status/usage"))) }
+        sheets.pullAll { failures in
+            if let refusal = refusal(failures) { return reply(Reply(refusal)) }
+            book.count()
+            let ledger = book.account.ledger
+            let lines = ledger.owners.compactMap { id in
+                book.owners.name(id).map { TenantFigures(tenant: $0, UsageFigures(row: ledger.total(of: id))) }
+            }
+            var list = UsageList()
+            list.tenants = TenantFigures.sum(lines)
+            list.uncountedNodes = roster.others.filter(\.member.isFormerVersion).map(\.id)
+            reply(Reply(list.json))
+        }
+    }
+}
+
+extension TenantFigures {
+    init(usage: TenantUsage) { self.init(tenant: usage.tenant, UsageFigures(row: UsageRow(usage))) }
+}
+
+extension UsageFigures {
+    fileprivate init(row: UsageRow) {
+        self.init()
+        requests = row[.requests]
+        errors = row[.errors]
+        refused = row[.refused]
+        connections = row[.connections]
+        bytesIn = row[.bytesIn]
+        bytesOut = row[.bytesOut]
+        tunnelSeconds = row[.tunnelMilliseconds] / 1_000
     }
 }

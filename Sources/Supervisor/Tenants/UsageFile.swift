@@ -1,4 +1,4 @@
-// Keeps the tenants' totals over a restart, in `usage.json`.
+// Keeps this node's own totals over a restart, in `usage.json`. Metrics show them, and a server without a cluster key has no others.
 
 import PikoControl
 import PikoJSON
@@ -8,7 +8,27 @@ import PikoTelemetry
 
 /// Decides whether a file's totals are added to those in memory. Nothing may be counted twice.
 final class UsageFile {
-    private let memory: UsageMemory
+    /// Totals that came from a file.
+    struct Source {
+        let totals: [TenantUsage]
+        /// The run that was entering them into its sheet. Nil if they may be in no sheet.
+        let run: UInt64?
+        /// The node that counted them, if they come from a backup.
+        let node: String?
+
+        fileprivate init(_ totals: [TenantUsage], _ json: JSONValue) {
+            self.totals = totals
+            run = UInt64(json.text("run"))
+            node = json["node"]?.string
+        }
+    }
+
+    /// The first file that this program has read.
+    private(set) var source: Source?
+    var added: (Source) -> Void = { _ in }
+    var wasReset: (_ tenant: String) -> Void = { _ in }
+    var run: UInt64? { didSet { if run != oldValue { file.save() } } }
+    let memory: UsageMemory
     private let file: StateFile
     private let folder: StateFolder
     /// Marks the files that this process writes, and tells which of two writers began first.
@@ -31,7 +51,9 @@ final class UsageFile {
         file.contents = { [unowned self] in
             let totals = memory.totals
             let retired: JSONValue? = memory.retired.isEmpty ? nil : TenantUsage.file(Array(memory.retired.values))
-            return TenantUsage.file(totals).updating(fields: ["writer": totals.isEmpty ? nil : writer, "retired": retired]).documentBytes
+            return TenantUsage.file(totals).updating(fields: [
+                "writer": totals.isEmpty ? nil : writer, "retired": retired, "run": run.map { .string(String($0)) },
+            ]).documentBytes
         }
         file.refresh()
     }
@@ -51,6 +73,7 @@ final class UsageFile {
 
     func reset(_ tenant: String) {
         memory.reset(tenant)
+        wasReset(tenant)
         update()
     }
 
@@ -58,11 +81,13 @@ final class UsageFile {
         guard let json = try? JSONValue.parse(bytes.span), let stored = TenantUsage.read(file: json) else {
             return .incomplete("usage totals can't be read; counting goes on without them")
         }
+        if source == nil { source = Source(stored, json) }
         if stored.isEmpty || json["writer"] == writer { return .merged }
         if !hasStoredTotals {
             hasStoredTotals = true
             base = (folder: folder.path(), totals: stored)
             memory.add(stored)
+            added(Source(stored, json))
             return .merged
         }
         // A volume that is late again includes the totals that an earlier run left below its mount point.
@@ -70,6 +95,7 @@ final class UsageFile {
         if let first = base, first.folder == folder.path(), otherStart < started, let rest = Self.growth(from: first.totals, to: stored) {
             base = nil
             memory.add(rest)
+            added(Source(rest, json))
             return .merged
         }
         // Right after an upgrade, the file is an earlier state of the memory. An upgrade hands over only the shared part.

@@ -4,6 +4,7 @@ import PikoAuthentication
 import PikoBase
 import PikoConfig
 import PikoControl
+import PikoDocuments
 import PikoFleet
 import PikoGossip
 import PikoJSON
@@ -19,6 +20,7 @@ final class FleetFeature: NodeFeature, OperationSource {
     private let processes: ProcessTable
     private let inventory: InventoryStore
     private let duplicates: DuplicateWatch
+    private let shared: DeviceRecords
     private let records: RecordStore
     /// Takes the control socket's requests to other nodes.
     private var question: ClusterQuestion!
@@ -28,27 +30,42 @@ final class FleetFeature: NodeFeature, OperationSource {
     private static let devicesPerOrderMax = 100
     private static let instancesPerOrderMax = 4
 
-    init(_ parts: NodeParts, registry: Registry, oldNodes: OldNodes, counters: Counters, cluster: @escaping () -> Cluster?) {
+    init(
+        _ parts: NodeParts, lifecycle: Lifecycle, registry: Registry, oldNodes: OldNodes, counters: Counters,
+        cluster: @escaping () -> Cluster?
+    ) {
         log = parts.log
         processes = registry.processes
-        inventory = InventoryStore(parts, counters: counters)
+        inventory = InventoryStore(parts, owners: DeviceOwners(lifecycle: lifecycle, records: parts.records), counters: counters)
         devices = DeviceOperations(parts, inventory, cluster: cluster)
         duplicates = DuplicateWatch(parts, inventory, registry: registry, oldNodes: oldNodes, counters: counters, cluster: cluster)
         records = parts.records
+        shared = DeviceRecords(parts, inventory)
         question = ClusterQuestion("devices", parts, cluster: cluster) { [unowned self] in answer($0).body }
     }
 
     func start() {
         inventory.start()
         duplicates.start()
+        inventory.removeAgents(of: inventory.owners.endedNames(records.records(of: .tenant).map(\.key)), isNews: false)
+        shared.membersChanged()
     }
 
     func stop() {
         duplicates.stop()
+        shared.stop()
         inventory.stop()
     }
 
     func clusterChanged(_ event: ClusterEvent) { duplicates.clusterChanged(event) }
+
+    func recordsStateChanged() { shared.membersChanged() }
+    func recordsChanged(_ keys: [RecordKey]) {
+        inventory.removeAgents(of: inventory.owners.endedNames(keys), isNews: true)
+        shared.recordsChanged(keys)
+    }
+
+    func render(into metrics: inout MetricsWriter) { shared.render(into: &metrics) }
 
     func workerEnded(_ worker: UInt32) { inventory.apply([.reset], from: worker) }
 

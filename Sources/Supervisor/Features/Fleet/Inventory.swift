@@ -95,6 +95,18 @@ struct InventoryPage {
         isChanged = true
     }
 
+    /// Adds an offline device that has no entry. Returns false if there is no room.
+    mutating func adopt(_ key: String, _ facts: JSONValue, seen: UInt64) -> Bool {
+        var entry = Entry()
+        entry.facts = facts.documentBytes
+        entry.seen = seen
+        entry.enrolment = VisibleText.escaping(facts.text("jti"))
+        guard entries[key] == nil, facts["name"] != nil, fits(entry) else { return false }
+        insert(entry, key)
+        isChanged = true
+        return true
+    }
+
     /// Removes an offline entry. Returns whether there was one.
     mutating func forget(_ key: String) -> Bool {
         guard entries[key]?.tunnels.isEmpty == true else { return false }

@@ -10,6 +10,9 @@ import PikoTelemetry
 final class InventoryStore {
     /// Gets the key of a device when one of its agent processes comes or goes.
     var instancesChanged: (String) -> Void = { _ in }
+    var deviceReported: (_ key: String) -> Void = { _ in }
+    var deviceForgotten: (_ key: String) -> Void = { _ in }
+    let owners: DeviceOwners
     private let counters: Counters
     private var pages = [InventoryPage](repeating: InventoryPage(), count: InventoryPages.count)
     private let files: [StateFile]
@@ -30,7 +33,8 @@ final class InventoryStore {
     /// After a crash, the last-seen times of devices that were online are at most about this much too early.
     private static let refreshEvery = Duration.seconds(3_600)
 
-    init(_ parts: NodeParts, counters: Counters) {
+    init(_ parts: NodeParts, owners: DeviceOwners, counters: Counters) {
+        self.owners = owners
         self.counters = counters
         files = (0..<InventoryPages.count).map { StateFile(.devices($0), in: parts.state) }
         timer = CallbackTimer(parts.loop) { [unowned self] in tick() }
@@ -81,7 +85,7 @@ final class InventoryStore {
     }
 
     private func note(_ facts: JSONValue, at place: TunnelPlace, _ endpoint: String) {
-        guard let name = facts["name"]?.string else { return }
+        guard let name = facts["name"]?.string, let facts = owners.marking(facts) else { return }
         let key = VisibleText.escaping((facts["tenant"]?.string.map { $0 + "/" } ?? "") + name)
         let page = InventoryPages.page(of: key)
         if keys[place] != key { leave(place) }
@@ -89,6 +93,7 @@ final class InventoryStore {
         let instances = pages[page].entries[key]?.instances.count ?? 0
         let dropped = pages[page].note(key, facts, at: place, endpoint: endpoint, now: now)
         for _ in 0..<dropped { counters.count(fleet: .dropped) }
+        if pages[page].entries[key]?.isEnrolled == true { deviceReported(key) }
         if pages[page].entries[key]?.instances.count ?? 0 != instances { instancesChanged(key) }
     }
 
@@ -122,7 +127,26 @@ final class InventoryStore {
     /// Removes an offline entry. Returns whether there was one.
     func forget(_ key: String) -> Bool {
         changed()
-        return pages[InventoryPages.page(of: key)].forget(key)
+        let wasListed = pages[InventoryPages.page(of: key)].forget(key)
+        if wasListed { deviceForgotten(key) }
+        return wasListed
+    }
+
+    /// Drops the agents of removed tenants. `isNews`: they have just ended, so entries without an ID are theirs too.
+    func removeAgents(of tenants: Set<Substring>, isNews: Bool) {
+        for page in pages.indices where !tenants.isEmpty {
+            for (key, entry) in pages[page].entries where tenants.contains(DeviceOwners.tenant(of: key)) {
+                guard owners.hasEnded(JSONValue(document: entry.facts)) ?? isNews else { continue }
+                for place in entry.tunnels.keys { leave(place) }
+                _ = forget(key)
+            }
+        }
+    }
+
+    /// Lists another node's device as offline.
+    func adopt(_ key: String, _ facts: JSONValue, seen: UInt64) {
+        if !pages[InventoryPages.page(of: key)].adopt(key, facts, seen: seen) { counters.count(fleet: .dropped) }
+        changed()
     }
 
     /// Writes the pages of these keys. Returns the first failure.

@@ -1,0 +1,188 @@
+// Proves that this machine and the inviting node reach each other on every port that nodes need. It changes nothing on either machine.
+
+internal import PikoBase
+internal import PikoConfig
+internal import PikoHelpers
+internal import PikoJSON
+internal import PikoMemory
+internal import PikoNodeState
+internal import PikoReactor
+
+/// The joining machine's half. The other half is the supervisor's `CallBack`.
+final class JoinTrial {
+    /// One port in one direction.
+    fileprivate final class Way {
+        let address: SocketAddress
+        let isUDP: Bool
+        let isInbound: Bool
+        var isOpen = false
+
+        init(_ address: SocketAddress, isUDP: Bool = false, isInbound: Bool) {
+            self.address = address
+            self.isUDP = isUDP
+            self.isInbound = isInbound
+        }
+    }
+
+    private let loop: Loop
+    private let plan: JSONValue
+    private let own: NodeAddress
+    private let mark: [UInt8]
+    private var ways: [Way] = []
+    private var knocks: [(way: Way, knock: PortKnock)] = []
+    private var closers: [() -> Void] = []
+
+    /// How long each round waits, in milliseconds.
+    private static let pauses = [20, 100, 400, 1_000, 1_500]
+
+    /// `plan`: the inviting node's answer to that step.
+    init(plan: JSONValue, own: NodeAddress) throws(CommandFailure) {
+        do throws(SystemError) {
+            loop = try Loop(backend: .epoll)
+        } catch {
+            throw CommandFailure("piko: \(error)")
+        }
+        self.plan = plan
+        self.own = own
+        mark = Array(plan.text("mark").utf8)
+    }
+
+    /// `ask` sends the members of a `knock` request to the inviting node.
+    func run(_ invocation: Invocation, peer: SocketAddress, ask: (JSONValue) throws(CommandFailure) -> JSONValue) throws(CommandFailure) {
+        defer {
+            for close in closers { close() }
+            for (_, knock) in knocks { knock.close() }
+            loop.runTurn(until: loop.now)
+        }
+        listen(invocation)
+        if let gossip = SocketAddress(text: plan.text("gossip_addr")) {
+            ways.append(Way(gossip, isUDP: true, isInbound: false))
+            if gossip != peer { ways.append(Way(gossip, isInbound: false)) }
+        }
+        if let proxy = SocketAddress(text: plan.text("proxy_addr")), !proxy.isLoopback || peer.isLoopback {
+            ways.append(Way(proxy, isInbound: false))
+        }
+        for pause in Self.pauses where !closed.isEmpty { try round(waiting: .milliseconds(pause), ask) }
+        guard closed.isEmpty else { throw CommandFailure(explanation(peer: peer)) }
+    }
+
+    private var closed: [Way] { ways.filter { !$0.isOpen } }
+
+    private func round(waiting pause: Duration, _ ask: (JSONValue) throws(CommandFailure) -> JSONValue) throws(CommandFailure) {
+        for way in closed where !way.isInbound {
+            if way.isUDP {
+                PortKnock.sendDatagram(mark, from: own.bound, to: way.address, loop)
+            } else {
+                knocks.append((way, PortKnock(way.address, sending: [], loop)))
+            }
+        }
+        let inbound = closed.filter(\.isInbound)
+        let tcp = inbound.filter { !$0.isUDP }.map(\.address.description)
+        let udp = inbound.first(where: \.isUDP)?.address.description
+        let answer = try ask(JSONValue(fields: ["mark": plan["mark"], "tcp": JSONValue(strings: tcp), "udp": .text(udp)]))
+        for way in closed where way.isUDP && !way.isInbound { way.isOpen = answer["heard"] == .bool(true) }
+        let deadline = SystemClock.now + pause
+        while !closed.isEmpty, loop.now < deadline {
+            loop.runTurn(until: deadline)
+            for (way, knock) in knocks where knock.isConnected { way.isOpen = true }
+        }
+    }
+
+    /// Leaves out the ports that flags have put elsewhere, and those that only the server may open.
+    private func listen(_ invocation: Invocation) {
+        func flag(_ name: String) -> String? { ClusterCommands.value(name, invocation) }
+        if flag("cluster.gossip.bind-addr") == nil, flag("cluster.gossip.advertise-addr") == nil {
+            listen(at: own.bound, as: own.advertised)
+            if let socket = try? DatagramSocket(loop, adopting: try DatagramSocket.bind(own.bound), bytesMax: 64) {
+                let way = Way(own.advertised, isUDP: true, isInbound: true)
+                socket.delegate = DatagramReader(way, mark)
+                ways.append(way)
+                closers.append(socket.close)
+            }
+        }
+        let text = flag("proxy.bind-addr") ?? plan.text("proxy_bind_addr")
+        guard flag("proxy.advertise-addr") == nil, let port = (try? BindAddress(settingText: text))?.port, port != 0 else { return }
+        if let named = SocketAddress(text: text), !named.isUnspecified, named.host != own.bound.host {
+            if !named.isLoopback { listen(at: named, as: named) }
+            return
+        }
+        var bound = own.bound
+        var advertised = own.advertised
+        bound.port = port
+        advertised.port = port
+        listen(at: bound, as: advertised)
+    }
+
+    private func listen(at bound: SocketAddress, as advertised: SocketAddress) {
+        let way = Way(advertised, isInbound: true)
+        let acceptor = Acceptor(StreamReader(way, mark))
+        guard let listener = try? Listener(loop, adopting: try Listener.bind(bound), delegate: acceptor) else { return }
+        ways.append(way)
+        closers.append {
+            listener.close()
+            for stream in acceptor.streams { stream.closeNow() }
+        }
+    }
+
+    private func explanation(peer: SocketAddress) -> String {
+        var lines = closed.map { way in
+            let subject = way.isInbound ? "\(peer.host) cannot reach this machine" : "this machine cannot reach the inviting node"
+            return "piko: \(subject) at \(way.address) by \(way.isUDP ? "UDP" : "TCP")"
+        }
+        let seen = VisibleText.escaping(plan.text("seen_as"))
+        if seen != own.advertised.host, closed.contains(where: \.isInbound), !ways.contains(where: { $0.isInbound && $0.isOpen }) {
+            lines.append("The inviting node sees this machine as \(seen). If this machine is behind NAT, add --address \(seen).")
+        }
+        if closed.contains(where: { !$0.isInbound && $0.address.host != peer.host }) {
+            lines.append("If the inviting node is behind NAT, run piko server invite-node --address \(peer.host) there.")
+        }
+        lines.append("Let these ports through the firewalls between the nodes, and repeat this command. The token still works.")
+        return lines.joined(separator: "\n")
+    }
+}
+
+private final class Acceptor: ListenerDelegate {
+    private let reader: StreamReader
+    private(set) var streams: [Stream] = []
+
+    /// Visitors may come to the proxy port already.
+    private static let streamsMax = 256
+
+    init(_ reader: StreamReader) { self.reader = reader }
+
+    override func accepted(_ listener: Listener, descriptor: consuming OwnedDescriptor) {
+        guard let stream = try? Stream(listener.loop, adopting: descriptor) else { return }
+        if streams.count >= Self.streamsMax { streams.removeFirst().closeNow() }
+        streams.append(stream)
+        stream.delegate = reader
+        stream.resumeReading()
+    }
+}
+
+private final class StreamReader: ChannelDelegate {
+    private let way: JoinTrial.Way
+    private let mark: [UInt8]
+
+    init(_ way: JoinTrial.Way, _ mark: [UInt8]) {
+        self.way = way
+        self.mark = mark
+    }
+
+    override func channel(_ channel: Channel, received bytes: inout MutableSpan<UInt8>) {
+        if [UInt8](copying: bytes.span) == mark { way.isOpen = true }
+    }
+}
+
+private final class DatagramReader: DatagramDelegate {
+    private let way: JoinTrial.Way
+    private let mark: [UInt8]
+
+    init(_ way: JoinTrial.Way, _ mark: [UInt8]) {
+        self.way = way
+        self.mark = mark
+    }
+
+    override func datagram(_ socket: DatagramSocket, bytes: Span<UInt8>, from: SocketAddress) {
+        if [UInt8](copying: bytes) == mark { way.isOpen = true }
+    }
+}

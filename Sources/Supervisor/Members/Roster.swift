@@ -1,0 +1,56 @@
+// The cluster's other nodes: those with a record, and those that only gossip knows. Pure.
+
+import PikoDocuments
+import PikoGossip
+import PikoRecords
+
+/// The one answer to "who should be here, and who is?".
+struct Roster: Equatable {
+    struct Entry: Equatable {
+        var member: MemberRecord
+        var state: MemberState
+        /// Without a record, the node is forgotten a minute after it has gone.
+        var hasRecord: Bool
+
+        var id: String { member.id }
+        var key: RecordKey { member.key }
+    }
+
+    /// Sorted by ID.
+    private(set) var others: [Entry] = []
+
+    init() {}
+
+    /// `isRemoved`: whether a node's record was deleted.
+    init(own: String, records: [String: MemberRecord], gossip: [String: GossipNode], isRemoved: (String) -> Bool) {
+        for id in Set(records.keys).union(gossip.keys).sorted() where id != own {
+            let record = records[id]
+            let state = Self.state(gossip[id]?.status, hasStopped: record?.stopped != nil)
+            if !state.isLive, isRemoved(id) { continue }
+            let heard = gossip[id].map { MemberRecord($0, host: record?.host ?? "") }
+            guard let member = state.isLive ? heard : record ?? heard else { continue }
+            others.append(Entry(member: member, state: state, hasRecord: record != nil))
+        }
+    }
+
+    private static func state(_ status: GossipNodeStatus?, hasStopped: Bool) -> MemberState {
+        switch status {
+        case .active: .active
+        case .draining: .draining
+        case .left: .stopped
+        case .unreachable, nil: hasStopped ? .stopped : .unreachable
+        }
+    }
+
+    subscript(id: String) -> Entry? { others.first { $0.id == id } }
+
+    var live: [Entry] { others.filter(\.state.isLive) }
+
+    func ids(_ state: MemberState) -> [String] { others.filter { $0.state == state }.map(\.id) }
+
+    /// The node's ID and its machine, for messages.
+    func label(_ id: String) -> String { self[id].map { "\(id) (\($0.member.machine))" } ?? id }
+
+    /// Whether this node does the chores that one node should do for all. In a partition, each side has such a node.
+    func isFirst(_ own: String) -> Bool { live.allSatisfy { $0.member.isFormerVersion || own < $0.id } }
+}
