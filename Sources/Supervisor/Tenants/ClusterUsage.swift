@@ -34,6 +34,11 @@ struct ClusterUsage: OperationSource {
     private func refusal(_ failures: [String: CallFailure] = [:]) -> Refusal? {
         var reasons = failures.mapValues(\.description)
         for node in roster.ids(.unreachable) { reasons[node] = "it is unreachable (if it is gone for good, use piko nodes remove)" }
+        let records = parts.records
+        if records.standing.lacksFirstCopy { reasons[records.nodeID] = "it has not reached its cluster yet" }
+        if records.progress == .isolated, reasons.isEmpty {
+            for address in records.formerPeers.addresses { reasons[address] = "it is unreachable" }
+        }
         if reasons.isEmpty { return nil }
         let lines = reasons.sorted { $0.key < $1.key }.map { "node \(roster.label($0.key)): \($0.value)" }
         return Refusal(.incomplete, lines.joined(separator: "; ") + "; without it the totals are incomplete")
