@@ -32,6 +32,9 @@ enum HealthCommands {
         rows += health.nodeProblems.map { node, problem in
             ProblemRow(severity: problem.severity, subject: "node \(node)", kind: problem.kind, since: problem.since, text: problem.text)
         }
+        for (node, host) in rows.isEmpty ? [:] : ClusterNodes.hosts(config) {
+            for index in rows.indices where rows[index].subject == "node \(node)" { rows[index].text += " (host \(host))" }
+        }
         for verdict in health.endpoints.map({ $0.verdict(at: now) }) {
             guard let severity = verdict.severity else { continue }
             let subject = "endpoint \(verdict.endpoint)"
