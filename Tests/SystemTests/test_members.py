@@ -4,7 +4,6 @@
 import json
 import random
 import shutil
-import signal
 import socket
 from concurrent.futures import ThreadPoolExecutor
 from threading import Event, Lock
@@ -48,6 +47,7 @@ class Site:
         name = f"{tenant}/web"
         for other in self.cluster.running:
             wait_until(lambda other=other: name in other.status(f"cluster/nodes/{node.id}")["endpoints"], DEADLINE, every=0.05)
+        return agent
 
     def visit(self, node, count=1, tenant="acme"):
         for _ in range(count):
@@ -100,6 +100,11 @@ def site(joined, program, service):
 
 def problems(node):
     return [row["text"] for row in node.status("problems")["problems"] if row["problem"] != "certificate"]
+
+
+def set_key(node, key):
+    (node.state / "cluster.key").write_text(key)
+    assert node.run("reload").returncode == 0
 
 
 def test_a_lost_node_is_named_until_it_is_removed(site):
@@ -198,7 +203,7 @@ def test_totals_through_a_random_history(site, tmp_path, seed):
     cluster, (first, node) = site.cluster, site.cluster.nodes
     for tenant in site.sent:
         site.connect(first, tenant)
-    events = ["crash", "restart", "upgrade", "freeze", "restore", "clone"] * scaled(3, 1)
+    events = ["crash", "restart", "upgrade", "partition", "restore", "clone"] * scaled(3, 1)
     chance.shuffle(events)
 
     def traffic():
@@ -222,11 +227,16 @@ def test_totals_through_a_random_history(site, tmp_path, seed):
             node = site.restore(tmp_path / "backup")
         elif event == "upgrade":
             assert node.run("upgrade").returncode == 0
-        elif event == "freeze":
-            node.server.send_signal(signal.SIGSTOP)
+        elif event == "partition":
+            # Both sides serve, and one removes the other. Nodes with different keys can't hear each other.
+            local, key = site.connect(node), (node.state / "cluster.key").read_text()
+            set_key(node, "the key of the other side of a partition")
             site.remove(node)
-            site.total(first, "acme")
-            node.server.send_signal(signal.SIGCONT)
+            for side in first, node:
+                site.visit(side, 2)
+                site.total(side, "acme")
+            local.stop()
+            set_key(node, key)
         else:
             copy = site.clone(node)
             cluster.settle()

@@ -343,7 +343,7 @@ const certificateMark = (row) => row.state === "failed" ? "bad" : row.last_error
 
 const tables = {
   nodes: new Table($("members"), "Nodes of the cluster", [
-    { name: "Node", value: (row) => row.id },
+    { name: "Node", value: (row) => row.host && row.host !== row.id ? `${row.id} (${row.host})` : row.id },
     { name: "Status", value: (row) => row.shown, kind: (row) => `badge ${row.mark}`, title: (row) => row.problem },
     { name: "Version", value: (row) => row.now?.version ?? "–", kind: () => "name" },
     { name: "Up for", isFigure: true, value: (row) => row.now?.uptime_seconds, text: (row) => age(row.now?.uptime_seconds) },

@@ -5,17 +5,27 @@ import PikoRecords
 import PikoServerSettings
 
 /// Reads the tenants in effect and their endings.
-struct DeviceOwners {
-    let lifecycle: Lifecycle
-    let records: RecordStore
+final class DeviceOwners {
+    private let lifecycle: Lifecycle
+    private let records: RecordStore
+    /// By the tenant's name. Thousands of agents may connect at once, so a report must not search all tenants.
+    private var ids: [String: String] = [:]
 
     private static let fact = "tenant_id"
+
+    init(lifecycle: Lifecycle, records: RecordStore) {
+        self.lifecycle = lifecycle
+        self.records = records
+    }
+
+    func configurationChanged() { ids = [:] }
 
     /// The facts with the tenant's ID. Nil if the tenant has gone while its worker's report was on the way.
     func marking(_ facts: JSONValue) -> JSONValue? {
         guard let name = facts["tenant"]?.string, !name.isEmpty else { return facts }
-        guard let tenant = lifecycle.setup.config.upstream.tenants.first(where: { $0.id == name }) else { return nil }
-        let marked = facts.updating([JSONMember(Self.fact, .string(tenant.ownerID))])
+        if ids[name] == nil { ids = Dictionary(lifecycle.setup.config.upstream.tenants.map { ($0.id, $0.ownerID) }) { $1 } }
+        guard let id = ids[name] else { return nil }
+        let marked = facts.updating([JSONMember(Self.fact, .string(id))])
         return hasEnded(marked) == true ? nil : marked
     }
 

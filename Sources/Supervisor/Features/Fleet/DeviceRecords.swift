@@ -45,7 +45,9 @@ final class DeviceRecords {
     private var isShared: Bool { !store.members.isEmpty && (!store.roster.others.isEmpty || store.map.count(of: Self.kind) > 0) }
 
     /// Devices leave most of the room to users and certificates.
-    private var hasRoom: Bool { store.map.count < store.map.limits.recordsMax / 2 && store.map.bytes < store.map.limits.bytesMax / 2 }
+    private var hasRoom: Bool {
+        store.map.count(of: Self.kind) < store.map.limits.recordsMax / 4 && store.map.bytes < store.map.limits.bytesMax / 2
+    }
 
     func membersChanged() {
         guard isShared, store.progress != .catchingUp else { return }
@@ -67,7 +69,7 @@ final class DeviceRecords {
 
     func render(into metrics: inout MetricsWriter) {
         metrics.counter(
-            "piko_records_devices_skipped_total", "Changes of devices that stayed at one node because the records are half full.", unshared)
+            "piko_records_devices_skipped_total", "Changes of devices that stayed at one node for lack of room.", unshared)
     }
 
     private func check(_ keys: some Collection<String>) {

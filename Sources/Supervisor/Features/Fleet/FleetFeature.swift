@@ -59,6 +59,7 @@ final class FleetFeature: NodeFeature, OperationSource {
 
     func clusterChanged(_ event: ClusterEvent) { duplicates.clusterChanged(event) }
 
+    func configurationChanged() { inventory.owners.configurationChanged() }
     func recordsStateChanged() { shared.membersChanged() }
     func recordsChanged(_ keys: [RecordKey]) {
         inventory.removeAgents(of: inventory.owners.endedNames(keys), isNews: true)
