@@ -39,16 +39,22 @@ public struct FieldRecords {
             let stored = record.restrictiveValues.isEmpty ? [record.value] : record.restrictiveValues
             let writes = stored.compactMap { $0.flatMap(JSONValue.init(document:)) }
             if writes.isEmpty { continue }
-            let values = writes.map { $0["value"] ?? .null }
+            var values = writes.flatMap { [$0["value"] ?? .null] + $0.items("rivals") }
             let former = writes.flatMap { $0["replaced"]?.allStrings ?? [] }
             replaced[path] = former
-            let value = StrictestValue.of(values, at: path)
             let written = base[path] ?? .null
-            // A base that has a former value comes from a node that had not seen the override.
-            guard isCopy(path) || written == value || values.contains(written) || former.contains(Self.digest(written)) else {
-                outdated.insert(path)
-                continue
+            if !isCopy(path), !values.contains(written), written != StrictestValue.of(values, at: path) {
+                guard former.contains(Self.digest(written)) else {
+                    outdated.insert(path)
+                    continue
+                }
+                // Version 0.4.0 has either not seen the override, or set the former value again. So only its guards count.
+                if StrictestValue.mayRestrict(written, beyond: values, at: path) {
+                    values.append(written)
+                    outdated.insert(path)
+                }
             }
+            let value = StrictestValue.of(values, at: path)
             fields[path] = value == .null ? nil : value
             if values.contains(where: { $0 != values[0] }) { rivals[path] = values }
         }
@@ -70,7 +76,8 @@ public struct FieldRecords {
             let former = (replaced[path] ?? []) + ((rivals[path] ?? []) + [fields[path] ?? .null]).map(Self.digest)
             // The oldest value stays, because a node that missed all overrides has it.
             let kept = former.prefix(1) + former.dropFirst().suffix(Self.replacedMax - 1)
-            let bytes = Self.bytes(patch[path] ?? fields[path], replacing: yieldsToOlderNodes ? [] : Array(kept))
+            let unseen = patch[path] == nil ? rivals[path] : nil
+            let bytes = Self.bytes(patch[path] ?? fields[path], rivals: unseen, replacing: yieldsToOlderNodes ? [] : Array(kept))
             return bytes.count <= RecordLimits.restrictiveBytesMax ? .restrict(key(path), bytes) : .set(key(path), bytes)
         }
     }
@@ -85,8 +92,8 @@ public struct FieldRecords {
 
     private func key(_ path: String) -> RecordKey { RecordKey(kind, "\(id) \(path)") }
 
-    private static func bytes(_ value: JSONValue?, replacing former: [String]) -> [UInt8] {
-        JSONValue(fields: ["value": value, "replaced": JSONValue(strings: former)]).documentBytes
+    private static func bytes(_ value: JSONValue?, rivals: [JSONValue]? = nil, replacing former: [String]) -> [UInt8] {
+        JSONValue(fields: ["value": value, "rivals": rivals.map(JSONValue.array), "replaced": JSONValue(strings: former)]).documentBytes
     }
 
     private static func digest(_ value: JSONValue) -> String { Hex.encode(SHA256.hash(value.documentBytes).prefix(8)) }

@@ -20,6 +20,13 @@ enum StrictestValue {
         return latest
     }
 
+    /// Whether a further value has a guard that the others may lack.
+    static func mayRestrict(_ value: JSONValue, beyond values: [JSONValue], at path: String) -> Bool {
+        if path == "endpoints" { return value.array?.isEmpty == false }
+        let isGuard = ["public", "public_http", "access.allow", "access.deny"].contains(where: path.hasSuffix)
+        return isGuard && of(values + [value], at: path) != of(values, at: path)
+    }
+
     /// The addresses that both lists allow. An empty list allows all.
     private static func intersection(_ first: [String], _ second: [String]) -> [String] {
         if first.isEmpty || second.isEmpty { return first + second }

@@ -186,7 +186,7 @@ final class Node {
         pool.configureLimits(setup.config)
         configurator.changed = { [unowned self] in for feature in features { feature.configurationChanged() } }
         leases.disconnect = { [unowned self] in disconnects.carryOut($0.text, from: registry.nodeID) }
-        tenants.tenantEnded = { [unowned self] in leases.tenantEnded($0, hasSuccessor: $1) }
+        tenants.tenantEnded = { [unowned self] in leases.tenantEnded($0, succeeded: $1) }
         keySets.changed = { [unowned self] in if !lifecycle.isFrozen { keys.refresh() } }
         lifecycle.startWorker = { [unowned pool] in pool.start($0, $1, $2, backend: $3.config.server.ioBackend.rawValue) }
         lifecycle.perform = { [unowned self] in perform($0) }

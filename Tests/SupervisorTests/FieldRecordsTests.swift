@@ -67,6 +67,18 @@ import Testing
         #expect(try LostGuards.patterns(from: rules(old), to: rules(new)).joined(separator: " ") == lost)
     }
 
+    @Test func aGuardThatAnOlderNodeSetsAgainOutlastsTheNextCopy() throws {
+        var map = RecordMap()
+        let author = RecordAuthor(node: "a", run: 1)
+        let guarded: FieldRecords.Fields = ["endpoints": value(#"["a"]"#)]
+        let open: FieldRecords.Fields = ["public": .bool(true), "endpoints": .array([])]
+        try map.apply(FieldRecords(kind, id: "1", base: guarded).changes(for: open, yieldsToOlderNodes: false), as: author)
+        let seen = FieldRecords(kind, id: "1", base: guarded, overrides: map.all) { _ in false }
+        try map.apply(seen.changes(for: [:], yieldsToOlderNodes: false), as: author)
+        let document = FieldRecords(kind, id: "1", base: seen.fields, overrides: map.all)
+        #expect(document.fields["public"] == .bool(false) && document.rivals["endpoints"]?.contains(value(#"["a"]"#)) == true)
+    }
+
     @Test func aGuardOfALaterVersionClosesItsEndpoints() {
         let lists = [GuardList([GuardList.entry("match=a-*&later=1")], from: .rule)]
         var reader = GuardList.Reader()

@@ -278,6 +278,7 @@ def test_a_nodes_file_hides_no_applied_guard(joined: Any) -> None:
     node.server.stop()
     node.start(*cluster.first_words)
     assert [visit(node, name).status for name in ("wiki", "shop")] == [401, 403]
+    assert '"wiki"' in node.run("invite-node", "--address", f"{node.host}:{cluster.gossip_port}").stderr
 
 
 def test_a_node_that_cannot_apply_the_settings_applies_their_guards(joined: Any) -> None:

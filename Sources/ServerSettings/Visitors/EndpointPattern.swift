@@ -39,7 +39,7 @@ public struct EndpointPattern: Sendable {
         return name.matches(own)
     }
 
-    func mayOverlap(_ other: EndpointPattern) -> Bool {
+    public func mayOverlap(_ other: EndpointPattern) -> Bool {
         (tenant ?? Self.anyTenant).overlaps(other.tenant ?? Self.anyTenant) && name.overlaps(other.name)
     }
 

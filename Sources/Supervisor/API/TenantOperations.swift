@@ -201,7 +201,7 @@ struct TenantOperations: OperationSource {
             let config = try tenant.config()
             let others = try store.stored.check(config, in: store.intended)
             try owners.check(config, replacing: isNew ? nil : try? old.config(), among: others)
-            let isMixed = !records.standing.olderNodes /*FV*/.isEmpty
+            let isMixed = !records.standing.formerVersions.isEmpty
             changes =
                 isNew ? [tenant.copy] : tenant.changes(since: old, naming: { !isPatch || request[$0] != nil }, yieldsToOlderNodes: isMixed)
         }

@@ -19,6 +19,8 @@ extension RecordKind {
 final class GuardTable: NodeFeature {
     private(set) var lists: [GuardList] = []
     private var added: [GuardList] = []
+    /// The last shared settings that this version could read.
+    private var settings: SettingsRecords?
     private var contests: [String: UInt64] = [:]
     private let parts: NodeParts
     private let lifecycle: Lifecycle
@@ -30,6 +32,7 @@ final class GuardTable: NodeFeature {
     private static let accessKeys = [
         "proxy.auth", "proxy.access", "proxy.public_http", "proxy.tls.client_cas", "upstream.auth", "upstream.tenants", "login",
     ]
+    private static let closure = GuardList([.closed], from: .shared)
     private static let problemsMax = 20
 
     init(_ parts: NodeParts, lifecycle: Lifecycle, processes: ProcessTable, shared: SharedSettings, tenants: TenantStore) {
@@ -68,7 +71,7 @@ final class GuardTable: NodeFeature {
     }
 
     private func update() {
-        let settings = shared.recorded
+        settings = shared.recorded ?? settings
         let contested = tenants.stored.contested.sorted().compactMap { tenants.stored[$0] }
         // In this order, a node that does not use the shared list states the same rules to other nodes as one that does.
         var next = (settings.map(unusedGuards) ?? []) + added
@@ -90,7 +93,7 @@ final class GuardTable: NodeFeature {
         if shared.failure != nil {
             let used = (try? SettingValues(appliedIn: parts.state.path())) ?? SettingValues()
             if Self.accessKeys.contains(where: { used.under($0).yaml != wanted.under($0).yaml }) {
-                return [GuardList([.closed], from: .shared)]
+                return [Self.closure]
             }
         }
         let rules = wanted.rules
@@ -107,6 +110,8 @@ final class GuardTable: NodeFeature {
     }
 
     func objection(toProgram report: JSONValue) -> String? {
+        // The next program would serve until it has tried the settings itself.
+        if lists.contains(Self.closure), let failure = shared.failure { return "cannot use the shared settings: \(failure)" }
         guard report["guards"] != .bool(true), let pattern = lists.first?.entries.first(where: \.isGuard)?.match else { return nil }
         return "the other version would lose the guard for \"\(pattern)\"; see piko rules list, and move it to the shared settings first"
     }

@@ -58,7 +58,7 @@ struct RuleOperations: OperationSource {
         let former = GuardTable.rules(in: records[key])
         let rule = try rule(for: call.input, after: former)
         if let refusal = records.refusal { throw Refusal(.conflict, refusal.description) }
-        if let node = records.standing.olderNodes /*FV*/.first {
+        if let node = records.standing.formerVersions.first {
             throw Refusal(.conflict, "node \(node) runs a version that would ignore the rule; upgrade it, or use piko server apply")
         }
         guard !former.isEmpty || records.map.count(of: .rule) < Self.countMax else {
@@ -102,7 +102,9 @@ struct RuleOperations: OperationSource {
                 let field = rule.login.people.emails.isEmpty ? "allow_domain" : "allow_email"
                 throw Refusal(.conflict, field: field, "this server has no login; set login.providers first (docs/visitors.md)")
             }
-            rule.login.provider = provider.id
+            // An endpoint has only one provider.
+            let beside = config.rules.endpoints.first { $0.hasLogin && EndpointPattern($0.match).mayOverlap(EndpointPattern(rule.match)) }
+            rule.login.provider = beside?.login.provider ?? provider.id
         }
         if let problem = rule.problem ?? RulesConfig.problem(ofAdded: rule, config) { throw Refusal(field: "match", problem) }
         guard rule.settingText.utf8.count <= Self.bytesMax else { throw Refusal(field: "match", "its rule is too long; merge its lists") }

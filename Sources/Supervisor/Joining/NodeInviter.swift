@@ -136,6 +136,7 @@ final class NodeInviter: NodeFeature, OperationSource {
     private func firstSettings(_ stored: StoredSettings) throws(ConfigError) -> SettingsBundle? {
         let current = try shared.current()
         guard parts.records.value(Self.digestKey) == nil || current.values["server.domain"].isEmpty else { return nil }
+        try AppliedGuards.check(lifecycle.setup.config, stateFolder: stored.folder)
         let own = try stored.ownSharedPart()
         let bundle = try SettingsBundle(current.values.merging(own.values), files: current.files.merging(own.files) { $1 })
         try SharedKeys.checkSize(bundle)

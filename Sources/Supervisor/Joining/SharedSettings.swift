@@ -104,7 +104,7 @@ final class SharedSettings: NodeFeature {
     func changes(for patch: FieldRecords.Fields, after former: SettingsRecords? = nil, addsRule: Bool = false) throws(ConfigError)
         -> [RecordChange]
     {
-        let isMixed = !parts.records.standing.olderNodes /*FV*/.isEmpty
+        let isMixed = !parts.records.standing.formerVersions.isEmpty
         let base = if let known = recorded ?? former { known } else { try records() }
         return try base.changes(for: patch, hasBarrier: addsRule || hasRules, yieldsToOlderNodes: isMixed)
     }

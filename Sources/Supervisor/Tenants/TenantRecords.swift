@@ -165,9 +165,9 @@ struct TenantRecords {
     }
 
     /// The records that bring one tenant's base up to date after concurrent writes, or drop what an ended one has left.
-    mutating func nextRepair(_ map: RecordMap) -> [RecordChange]? {
+    mutating func nextRepair(_ map: RecordMap, isMixed: Bool) -> [RecordChange]? {
         guard let id = untidy.popFirst() else { return nil }
-        return self[id].map { $0.changes(since: $0, naming: { _ in false }, yieldsToOlderNodes: false) } ?? leftovers(of: id, map)
+        return self[id].map { $0.changes(since: $0, naming: { _ in false }, yieldsToOlderNodes: isMixed) } ?? leftovers(of: id, map)
     }
 
     /// Returns why the tenant is blocked, or nil.

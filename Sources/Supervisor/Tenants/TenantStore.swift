@@ -24,8 +24,8 @@ final class TenantStore: NodeFeature {
     private var hasRecordChanges = false
     /// Whether the running configuration has the result of the last look at the records, so that only changes need another.
     private var isInStep = false
-    /// Gets the name of each tenant that has been removed, and whether another one has the name.
-    var tenantEnded: (String, _ hasSuccessor: Bool) -> Void = { _, _ in }
+    /// Gets the name of each tenant that has been removed, and when another one got the name, in seconds since 1970.
+    var tenantEnded: (String, _ succeeded: UInt64?) -> Void = { _, _ in }
     private lazy var repairer = CallbackTimer(parts.loop) { [unowned self] in repair() }
     /// The IDs that have arrived since the start, and were never in effect.
     private var newIDs: Set<String> = []
@@ -81,7 +81,7 @@ final class TenantStore: NodeFeature {
             guard let name, stored[id] == nil, lifecycle.setup.config.upstream.tenants.contains(where: { $0.ownerID == id }) else {
                 continue
             }
-            tenantEnded(name, !stored.named(name).isEmpty)
+            tenantEnded(name, stored.named(name).first?.created)
         }
         hasRecordChanges = true
         continuation.schedule(after: .zero)
@@ -92,7 +92,9 @@ final class TenantStore: NodeFeature {
 
     private func repair() {
         if parts.records.progress != .catchingUp, !lifecycle.isFrozen {
-            guard let changes = stored.nextRepair(parts.records.map) else { return }
+            guard let changes = stored.nextRepair(parts.records.map, isMixed: !parts.records.standing.formerVersions.isEmpty) else {
+                return
+            }
             parts.records.write(changes, isBestEffort: true)
         }
         repairer.schedule(after: Self.repairDelay)

@@ -177,11 +177,10 @@ final class LeaseKeeper: NodeFeature, OperationSource {
         }
     }
 
-    /// A node that was cut off may have granted claims to a tenant that has ended. Those in use elsewhere are its successor's.
-    func tenantEnded(_ tenant: String, hasSuccessor: Bool) {
+    /// A node that was cut off may have granted claims to a tenant that has ended. Its successor has no agent here yet.
+    func tenantEnded(_ tenant: String, succeeded: UInt64?) {
         release { lease in
-            let isUsedElsewhere = facts.isCurrent(.use(lease.name)) && facts.local[.use(lease.name)] == nil
-            return lease.tenant == tenant && !(hasSuccessor && isUsedElsewhere)
+            lease.tenant == tenant && (lease.granted / 1_000 < succeeded ?? .max || facts.local[.use(lease.name)] != nil)
         }
     }
 
