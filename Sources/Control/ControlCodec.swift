@@ -151,7 +151,7 @@ enum ControlType: UInt16 {
         if self == .hello { return true }
         return switch party {
         case .supervisor: rawValue < 64 || self == .login || self == .portLoan
-        case .worker: rawValue >= 64 && rawValue < 128
+        case .worker: rawValue >= 64 && rawValue < 128 || self == .users
         case .sibling: rawValue >= 128
         }
     }

@@ -49,7 +49,7 @@ enum ControlFuzz {
     private static func failureOfOthers(_ message: ControlMessage, _ bytes: [UInt8], from sender: Int) -> String? {
         var isGreeting = false
         if case .hello = message { isGreeting = true }
-        let goesBothWays = if case .portLoan = message { true } else { message == .login }
+        let goesBothWays = if case .portLoan = message { true } else { message == .login || message == .users }
         for other in parties.indices where other != sender {
             let result = decoded(bytes, from: parties[other])
             let isAllowed = isGreeting || (goesBothWays && parties[other] != .sibling)

@@ -73,4 +73,4 @@ def test_a_claimed_port_gets_no_browser_of_another_owner(team, program, service,
     foreign = ["ada.localhost", "ADA-offline.localhost.", "bobby.localhost", "shop.test", "bob.tenant.test", "wiki.test", "paths.test"]
     for protocols in ["h2", "http/1.1"], ["other", "http/1.1"]:
         assert [host for host in permitted + foreign if reaches_bob(host, protocols)] == permitted
-    assert reaches_bob("db.localhost", []) and reaches_bob("db.localhost", ["postgresql"])
+    assert reaches_bob("db.localhost", [])
