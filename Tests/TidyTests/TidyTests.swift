@@ -81,7 +81,7 @@ enum Tree {
 
     /// Modules of the toolchain that a module of ours may import. Pure modules see neither a socket nor a clock.
     static let systemImports: [String: Set<String>] = [
-        "Memory": ["Synchronization"],
+        "Memory": ["Synchronization"], "ServerSettings": ["Synchronization"],
         "Reactor": ["Glibc", "Synchronization"],
         "Tunnels": ["Glibc"], "Helpers": ["Glibc"], "Piko": ["Glibc", "Synchronization"], "Kubernetes": ["Glibc"],
         "Supervisor": ["Glibc"], "Worker": ["Glibc"], "Agent": ["Glibc"], "CLI": ["Glibc"], "DemoService": ["Glibc"],

@@ -12,6 +12,7 @@ import PikoTelemetry
 /// The list in effect.
 struct RevocationList {
     private var path: String
+    private var entries: [Revocation]
     private var tokens: [RevokedToken]
     /// What the cluster's records revoke.
     fileprivate var recorded: [Revocation: [RevokedToken]] = [:]
@@ -45,6 +46,7 @@ struct RevocationList {
     init(_ config: ServerConfig, recorded: [Revocation: [RevokedToken]] = [:]) {
         self.recorded = recorded
         path = config.server.revokedTokensFile
+        entries = config.revocations
         tokens = config.revocations.flatMap(RevokedToken.all)
     }
 
@@ -71,13 +73,22 @@ struct RevocationList {
 
     /// Takes the list that was read with a configuration, if it is of the same file.
     mutating func take(_ config: ServerConfig) {
-        let fresh = config.revocations.flatMap(RevokedToken.all)
-        guard isOf(config), !fresh.isEmpty, fresh != tokens else { return }
-        tokens = fresh
-        isUntold = true
+        if isOf(config), !config.revocations.isEmpty, take(entries: config.revocations) { isUntold = true }
     }
 
-    /// Reads the file if it has changed. Returns whether the list has.
+    /// Returns whether the workers need the new list. They know of added entries that the records have too.
+    private mutating func take(entries fresh: [Revocation]) -> Bool {
+        let before = exchange(&entries, with: fresh)
+        guard fresh.starts(with: before) else {
+            tokens = fresh.flatMap(RevokedToken.all)
+            return true
+        }
+        let added = fresh.dropFirst(before.count)
+        tokens += added.flatMap(RevokedToken.all)
+        return added.contains { recorded[$0] == nil }
+    }
+
+    /// Reads the file if it has changed. Returns whether the workers need the new list.
     mutating func refresh(_ log: Logger) -> Bool {
         let now = FileStamp(of: path)
         if now == stamp, now != nil { return false }
@@ -91,15 +102,15 @@ struct RevocationList {
             }
             // What is wrong with the content stays wrong until the file changes.
             stamp = now
-            guard let entries = try RevocationFile.parse(ConfigFile(name: path, bytes: bytes)) else { throw RevocationFile.blank(path) }
+            guard let entries = try RevocationFile.parseAgain(ConfigFile(name: path, bytes: bytes)) else {
+                throw RevocationFile.blank(path)
+            }
             copy = SavedText.utf8(bytes)
             if problem != nil { log.info(.server, "the list of revoked tokens can be read again") }
             problem = nil
-            let fresh = entries.flatMap(RevokedToken.all)
-            guard fresh != tokens else { return false }
-            tokens = fresh
+            guard entries != self.entries else { return false }
             log.info(.server, "the list of revoked tokens has changed") { $0.field("tokens", entries.count) }
-            return true
+            return take(entries: entries)
         } catch {
             if problem != error.message {
                 log.error(.server, "the list of revoked tokens can't be read; the last good one stays in effect") {
