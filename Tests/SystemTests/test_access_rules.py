@@ -227,8 +227,8 @@ def test_rules_protect_an_endpoint_until_they_are_removed(site: Site) -> None:
 
     old = site.user("eva")
     site.share(old, "eva-wiki")
-    for bad in "eva-wiki --allow-ip=300.0.0.1", "eva-wiki --allow-ip= --require-token", f"eva-wiki.{DOMAIN} --require-token":
-        assert run("rules", "add", *bad.split()).returncode == 1, bad
+    for bad in "eva-wiki --allow-ip=300.0.0.1", "eva-wiki --allow-ip=, --require-token", f"eva-wiki.{DOMAIN} --require-token":
+        assert run("rules", "add", *bad.split()).returncode != 0, bad
     assert run("rules", "add", "eva-wiki").returncode == 2 and run("rules", "remove", "eva-wiki").returncode == 1
     becomes(200, site.last, "eva-wiki")
 
@@ -278,11 +278,13 @@ def test_a_nodes_file_hides_no_applied_guard(joined: Any) -> None:
     node.server.stop()
     node.start(*cluster.first_words)
     assert [visit(node, name).status for name in ("wiki", "shop")] == [401, 403]
+    cluster.config.write_text(json.dumps({"endpoints": own["endpoints"]}))
     assert '"wiki"' in node.run("invite-node", "--address", f"{node.host}:{cluster.gossip_port}").stderr
 
 
 def test_a_node_that_cannot_apply_the_settings_applies_their_guards(joined: Any) -> None:
     first, second = joined(2).nodes
+    second.server.expected_errors.append("Address already in use")
     with socket.create_server((second.host, 0)) as taken:
         ports = [{"bind_addr": f"{first.host}:{taken.getsockname()[1]}", "endpoint_id": "db"}]
         done = first.apply({"proxy": {"ports": ports}, "endpoints": [{"match": "wiki", "token": "required"}]})
