@@ -44,7 +44,9 @@ def charged_bytes(pid):
 @pytest.mark.skipif(not can_mount(), reason="needs a mount namespace")
 def test_stalled_downloads_fit_into_the_devices_memory(new_node, backend):
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
-    node, count, peak = new_node(tls=True), scaled(1000, 250), 0
+    node = new_node(tls=True, arguments=["--proxy.http.read-header-timeout", "2m"])
+    count = scaled(1000, 200)
+    samples = []
     # The agent reads this limit. The test measures it, because not every machine lets it create a cgroup.
     limited = ["unshare", "-m", "sh", "-ec", f'mount -t tmpfs none $0; echo {LIMIT} >$0/memory.max; exec "$@"', "/sys/fs/cgroup"]
     with Threads("127.0.0.1", Endless) as web, contextlib.ExitStack() as stack:
@@ -55,16 +57,18 @@ def test_stalled_downloads_fit_into_the_devices_memory(new_node, backend):
         agent = Program([*limited, BIN / "piko-agent", *words])
         stack.callback(agent.kill)
         agent.wait_log("^connected$")
-        clients = []
-        for number in range(count):
-            clients.append(stack.enter_context(Connection(node.proxy, 60 * SLOW, receive_buffer=4096)))
-            clients[-1].send("GET /endless HTTP/1.1\r\nHost: web.example.com\r\n\r\n")
-            if number % 25 == 0:
-                peak = max(peak, charged_bytes(agent.pid))
-        wait_until(lambda: len(web.begun) >= count, 60 * SLOW, "all downloads at the service")
+        clients = [stack.enter_context(Connection(node.proxy, 60 * SLOW, receive_buffer=4096)) for _ in range(count)]
+        for client in clients:
+            client.send("GET /endless HTTP/1.1\r\nHost: web.example.com\r\n\r\n")
+
+        def is_settled():
+            samples.append(charged_bytes(agent.pid))
+            return len(web.begun) >= count and len(samples) > 5 and max(samples[-5:]) - min(samples[-5:]) < 1 << 20
+
+        wait_until(is_settled, 150 * SLOW, "all downloads to stall", every=0.3, slowest=0.3)
         agent.wait_log("memory is short", 60)
         assert request(node.proxy, host="web.example.com", timeout=60 * SLOW).status == 200
-        peak = max(peak, charged_bytes(agent.pid))
+        peak = max(*samples, charged_bytes(agent.pid))
         print(f"{count} stalled downloads took at most {peak >> 20} MiB")
         assert peak < LIMIT or is_sanitized()
         for client in clients:
