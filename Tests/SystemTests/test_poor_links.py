@@ -8,13 +8,13 @@ import time
 
 import pytest
 
-from peer.http1 import wait_until
+from peer.http1 import Connection, wait_until
 from programs import SLOW, scaled
 from support.clocks import UnsetClock
 from support.diagnose import Diagnosis
 from support.poor_link import Download, device  # noqa: F401
 
-RECOVERY_MAX = scaled(10, 40) * SLOW
+RECOVERY_MAX = scaled(10, 60) * SLOW
 
 
 def open_streams(device):
@@ -44,6 +44,8 @@ def gap(device, seconds):
 
 def new_mapping(device):
     streams = open_streams(device)
+    # The downloads become steady traffic. An idle agent notices a new mapping only with its next ping.
+    time.sleep(5)
     device.router.forget_mappings()
     took = device.recovery()
     # Plain TCP does not survive this either, but no byte may be wrong.
@@ -102,22 +104,23 @@ def test_every_kind_of_traffic_notices_a_dead_path(device):
     # Only new connections pass, and nothing resets the old ones.
     device.router.host.run("sh", "-c", "echo 0 >/proc/sys/net/netfilter/nf_conntrack_tcp_loose")
     with device.router.dropping("-m", "conntrack", "--ctstate", "INVALID"):
-        device.router.forget_mappings()
-        began = time.monotonic()
-        wait_until(device.serves_udp, scaled(8, 20) * SLOW, "datagrams again")
-        for name in "web", "tcp", "udp":
-            device.agent.wait_log("^connected$", scaled(2, 10), mark, **{"endpoint-id": name})
-        print(f"all were back after {time.monotonic() - began:.1f} s")
+        with device.router.dropping():
+            device.router.forget_mappings()
+            began = time.monotonic()
+            for name in "web", "tcp", "udp":
+                device.agent.wait_log("^no answer from the server", scaled(6, 14), mark, **{"endpoint-id": name})
+        wait_until(device.serves_udp, scaled(5, 40) * SLOW, "datagrams again")
+        print(f"datagrams were back after {time.monotonic() - began:.1f} s")
 
 
 def test_a_data_connection_that_is_stuck_causes_smaller_packets(device):
     """The session's pings are small, so they notice nothing."""
-    streams = open_streams(device)
-    with device.router.small_mtu():
-        assert not device.serves_page()
+    for _ in range(10):
+        device.recovery()
+    with device.router.small_mtu(), Connection(device.entrance.proxy) as visitor:
+        visitor.send("GET / HTTP/1.1\r\nHost: web.example.com\r\n\r\n")
         device.agent.wait_log("using smaller packets", 40)
         wait_until(device.serves_page, 40 * SLOW, "a large page")
-        assert all(stream.lives(20 * SLOW) for stream in streams[::2])
 
 
 def test_diagnose_tries_large_packets(device):

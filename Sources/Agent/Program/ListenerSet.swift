@@ -136,6 +136,8 @@ final class ListenerSet {
     /// Endpoints whose service did not answer last.
     private var unreachable: Set<String> = []
     private var network: NetworkWatch?
+    private var nextAsking = Instant(nanoseconds: 0)
+    private static let askingInterval = Duration.seconds(2)
     /// How long a listener that was replaced waits for its successor.
     private var holdTime = Duration.zero
     /// Called when a listener's connection came or went, or a first attempt failed.
@@ -192,6 +194,13 @@ final class ListenerSet {
             context.logger.debug(.main, "cannot watch for changes of this machine's addresses") { $0.field("err", error.description) }
         }
         for entry in entries { entry.start() }
+    }
+
+    /// A router that has forgotten one tunnel has probably forgotten the idle ones too.
+    private func askServers() {
+        guard context.loop.now >= nextAsking else { return }
+        nextAsking = context.loop.now + Self.askingInterval
+        for tunnel in entries.flatMap(\.group.tunnels) { tunnel.askServer() }
     }
 
     /// Goes over to the next configuration, as the plan for it says.
@@ -279,6 +288,7 @@ final class ListenerSet {
         entry.watch.isConnected = { [weak entry] in entry?.isConnected == true }
         group.finished = { [unowned self, unowned entry] in self.ended(entry) }
         group.observe { [unowned self, weak entry] event in if let entry { self.note(event, of: entry) } }
+        for tunnel in entry.group.tunnels { tunnel.recovered = { [unowned self] in askServers() } }
         entry.service.isReported = !listener.health.isEnabled
         // A replay can keep the service alive after its listener has ended.
         entry.service.reachabilityChanged = { [weak self, weak entry] in if let entry { self?.noteReachability(of: entry) } }

@@ -59,6 +59,8 @@ package final class TunnelListener {
     private var heedsHealth = false
     /// Receives each event after `isConnected` and `hasTried` are up to date.
     var report: (TunnelEvent) -> Void = { _ in }
+    /// Called when a session follows one that broke or fell silent.
+    package var recovered: () -> Void = {}
     /// Told of what the choice of a server depends on. The server to ask from now on; nil: the same.
     var chooseServer: (ServerStep) -> ServerConnector? = { _ in nil }
     /// The listener's other tunnels, if all have one URL. They take turns to connect, and each avoids the nodes of the others.
@@ -140,6 +142,9 @@ package final class TunnelListener {
 
     /// Tries again now if the listener has been refused for a long time.
     package func endLongWait() { if timer?.isWaitingLong == true { timer?.wait(.zero) } }
+
+    /// Finds out whether the session still works.
+    package func askServer() { current?.ask() }
 
     // MARK: Events
 
@@ -301,6 +306,7 @@ package final class TunnelListener {
             return connectFailed(error)
         }
         nodeTag = connection.upgraded.nodeTag
+        if way != nil, current == nil || isDoubted { recovered() }
         previous = current
         current = TunnelSession(
             carrier, connection, keepAlive: keepAlive, windowBytes: windowBytes, listener: self, loop: loop)

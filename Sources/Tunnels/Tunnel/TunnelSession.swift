@@ -100,6 +100,9 @@ final class TunnelSession: MuxSessionDelegate, StreamOwner {
         watchTraffic()
     }
 
+    /// Pings, unless the server was heard just now.
+    func ask() { mux?.ask() }
+
     private func watchTraffic() {
         if traffic == nil, mux != nil {
             traffic = TrafficWatch(loop, sample: { [unowned self] in trafficSample }, found: { [unowned self] in act(on: $0) })
@@ -117,7 +120,7 @@ final class TunnelSession: MuxSessionDelegate, StreamOwner {
     private func act(on finding: TrafficWatch.Finding) {
         switch finding {
         case .steadyTraffic: mux?.noteUse()
-        case .loss: mux?.ask()
+        case .loss: ask()
         case .stuckConnection: if !hasSmallSegments { listener.reconnectWithSmallSegments() }
         }
     }
