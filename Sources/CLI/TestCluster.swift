@@ -110,7 +110,8 @@ final class TestCluster {
         words += ["--cluster.join", join?.description ?? ""]
         // The machine's own node has nothing to do with this cluster.
         if !passed.contains(where: { $0.name == "server.state-dir" }) { words += ["--server.state-dir", ""] }
-        var description = ProcessDescription(path: program, arguments: words, environment: ProgramEnvironment.strings)
+        let environment = ProgramEnvironment.strings.filter { !$0.hasPrefix("STATE_DIRECTORY=") }
+        var description = ProcessDescription(path: program, arguments: words, environment: environment)
         description.diesWithParent = true
         member.child = try ChildProcess.spawn(loop, description) { [unowned self] status in ended(member, status) }
         ask(member)

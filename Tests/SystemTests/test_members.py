@@ -5,6 +5,7 @@ import json
 import random
 import shutil
 import socket
+import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from threading import Event, Lock
 
@@ -14,13 +15,14 @@ import support.joined
 from clusters import counter, get, status
 from peer import agent as agents
 from peer.http1 import wait_until
-from programs import BIN, Program, scaled
+from programs import BIN
 from support.admin import usage
 from support.api import Api, new_key
 from support.confinement import is_sanitized
 from support.domain import piko, succeeds
 from support.joined import DEADLINE, joined  # noqa: F401
 from support.releases import VERSION_0_4_0, built
+from support.tokens import SECRET, token
 
 BODY = b"x" * 100
 KEYED = ["--cluster.gossip.secret-keys", "the key of the cluster"]
@@ -135,6 +137,7 @@ def test_a_lost_node_is_named_until_it_is_removed(site):
     wait_until(lambda: not problems(second), DEADLINE, lambda: problems(second), 0.1)
 
 
+@pytest.mark.timeout(300)
 def test_all_nodes_are_replaced_under_load(site, program, tmp_path):
     (tmp_path / "fleet.key").write_text(succeeds("token", "key"))
     (tmp_path / "enrol").write_text(succeeds("fleet", "key", "--key-file", tmp_path / "fleet.key", "--prefix", "pump"))
@@ -195,15 +198,16 @@ def test_a_cloned_disk_is_a_problem_and_fails_no_request(site):
     site.check()
 
 
+@pytest.mark.soak
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize("seed", range(scaled(3, 1)))
+@pytest.mark.parametrize("seed", range(3))
 def test_totals_through_a_random_history(site, tmp_path, seed):
     """The first node has the agents. Everything happens to the second."""
     site, chance = site(2), random.Random(seed)
     cluster, (first, node) = site.cluster, site.cluster.nodes
     for tenant in site.sent:
         site.connect(first, tenant)
-    events = ["crash", "restart", "upgrade", "partition", "restore", "clone"] * scaled(3, 1)
+    events = ["crash", "restart", "upgrade", "partition", "restore", "clone"] * 3
     chance.shuffle(events)
 
     def traffic():
@@ -277,6 +281,21 @@ def test_a_single_servers_totals_become_the_clusters(site):
     site.check()
 
 
+def test_a_tenant_inherits_no_total_from_a_removed_file(joined, program, service, tmp_path):
+    (tmp_path / "acme.yaml").write_text(json.dumps({"auth": {"hmac_secret_key": SECRET}, "public": True}))
+    (node,) = joined(1, "--upstream.tenants-dir", tmp_path).nodes
+    api = Api(node.admin, new_key(node.control[1]), node.host)
+    agent = program("agent", "http", "web", service().port, *node.agent_flags(token()), "--connect.tenant-id", "acme")
+    agent.wait_log("^connected")
+    assert node.get("forward", headers=[("x-piko-tenant-id", "acme"), ("x-piko-endpoint", "web")]).status == 200
+    agent.stop()
+    assert api("GET", "tenants/acme/usage")["requests"] == 1
+    (tmp_path / "acme.yaml").unlink()
+    assert node.run("reload").returncode == 0
+    api("PUT", "tenants/acme", {})
+    assert api("GET", "tenants/acme/usage")["requests"] == 0
+
+
 @pytest.mark.soak
 @pytest.mark.timeout(1_800)
 def test_a_cluster_of_0_4_0_keeps_its_totals(site, monkeypatch, tmp_path):
@@ -322,8 +341,8 @@ def test_a_wrong_clock_is_named(joined):
         pytest.skip("a sanitized program hangs under faketime")
     first, second = joined(2).nodes
     second.server.kill()
-    second.server = Program(["faketime", "--exclude-monotonic", "-f", "+1h", BIN / "piko", "server", "--server.state-dir", second.state])
-    second.server.wait_log("server ready")
+    library = subprocess.check_output(["faketime", "now", "printenv", "LD_PRELOAD"], text=True).strip()
+    second.start(environment={"LD_PRELOAD": library, "FAKETIME": "+1h", "FAKETIME_DONT_FAKE_MONOTONIC": "1"})
     wait_until(lambda: f"s ahead of node {first.id}" in str(problems(second)), DEADLINE, second.server.tail, 0.3)
 
 

@@ -29,6 +29,7 @@ final class TenantStore: NodeFeature {
     private lazy var repairer = CallbackTimer(parts.loop) { [unowned self] in repair() }
     /// The IDs that have arrived since the start, and were never in effect.
     private var newIDs: Set<String> = []
+    private let started = StateFolder.now
     private var blockedSince: [String: UInt64] = [:]
     private let usage: UsageFile
     private var reportedProblems: [TenantFolder.Problem] = []
@@ -115,7 +116,9 @@ final class TenantStore: NodeFeature {
     func configurationChanged() {
         if newIDs.isEmpty { return }
         for tenant in lifecycle.setup.config.upstream.tenants where newIDs.remove(tenant.ownerID) != nil {
-            if stored.endedNames.contains(tenant.id) { usage.reset(tenant.id) }
+            // A removed file leaves no ending. An older tenant may come from a late volume, together with its own totals.
+            let isYoung = stored[tenant.ownerID].map { $0.created >= started } ?? false
+            if isYoung || stored.endedNames.contains(tenant.id) { usage.reset(tenant.id) }
         }
     }
 
