@@ -26,10 +26,11 @@ enum ClusterNodes {
         }
     }
 
-    /// The known host names, by the node's ID.
+    /// The known host names, by the node's ID. A member that died before it wrote its record has only an address.
     static func hosts(_ config: StatusConfig) -> [String: String] {
         let nodes: [JSONValue] = (try? get("/status/cluster/nodes", from: "", config))?.array ?? []
-        return Dictionary(nodes.map { ($0.text("id"), $0.text("host")) }) { $1 }.filter { !["", $0.key].contains($0.value) }
+        let pairs: [(String, String)] = nodes.map { ($0.text("id"), $0.text($0["host"] == .string("") ? "proxy_addr" : "host")) }
+        return Dictionary(pairs) { $1 }.filter { !["", $0.key].contains($0.value) }
     }
 
     private static func label(_ node: String, _ hosts: [String: String]) -> String { hosts[node].map { "\(node) (\($0))" } ?? node }
