@@ -17,7 +17,7 @@ from clusters import wait_all_active
 from peer.http1 import request, wait_until
 from peer.secure import SecureAddress
 from programs import BIN, SLOW, certificate_folder, metric, resident_bytes, secure
-from support.event_streams import stream_service, subscribed  # noqa: F401
+from support.event_streams import NODE_FLAGS, stream_service, subscribed  # noqa: F401
 from support.joined import DOMAIN, joined  # noqa: F401
 from support.load import Load
 from support.middlebox import Middlebox
@@ -26,6 +26,8 @@ from support.reload import changed, command, configure, wait_for_generations
 
 OLD, NEW = "the old key of the cluster", "the new key of the cluster"
 ADA, BOB = "ada.example.com", "bob.example.com"
+# Spares each start and reload the system's CAs, which take long to parse.
+ANY_CERTIFICATE = "--proxy.tls.client.insecure-skip-verify"
 LINKS = "piko_proxy_node_connections"
 
 
@@ -44,7 +46,7 @@ def start(clusters):
 
     def make(*flags, **options):
         files = [f"--proxy.tls.{file}={certificate_folder().name}/{file}" for file in ("cert", "key")]
-        node = clusters.node(arguments=[*files, "--proxy.access-log.disable", "--grace-period", "2s", *flags], config=keys(OLD), **options)
+        node = clusters.node(arguments=[*files, *NODE_FLAGS, *flags], config=keys(OLD), **options)
         node.proxy = secure(node.proxy)
         return node
 
@@ -63,8 +65,8 @@ def share(real_agent, stream_service):
 @pytest.fixture
 def pair(start, share):
     """The node at which clients enter, and the one that has the agent."""
-    holder = start(workers=2)
-    entry = start(workers=2, join=[holder])
+    holder = start(ANY_CERTIFICATE, workers=2)
+    entry = start(ANY_CERTIFICATE, workers=2, join=[holder])
     share(holder, entry, "ada")
     return entry, holder
 
@@ -211,11 +213,10 @@ def test_joined_nodes_need_not_trust_their_ca_and_new_keys_cuts_their_links(join
 @pytest.mark.timeout(1_200)
 def test_a_node_of_0_4_0_gets_plain_requests_until_it_upgrades(start, share, monkeypatch):
     earlier = built(VERSION_0_4_0)
-    trust = ["--proxy.tls.client.insecure-skip-verify"]
     with monkeypatch.context() as patch:
         patch.setattr(programs, "BIN", earlier)
-        old = start(*trust)
-    new = start(*trust, join=[old])
+        old = start(ANY_CERTIFICATE)
+    new = start(ANY_CERTIFICATE, join=[old])
     wait_all_active([old, new])
     share(old, new, "ada")
     share(new, old, "bob")

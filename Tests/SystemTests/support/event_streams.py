@@ -11,6 +11,8 @@ from peer import http2
 from programs import SLOW
 
 STREAMS_EACH = 100
+# With slower gossip, a node that waits for a busy processor is not called unreachable.
+NODE_FLAGS = ["--proxy.access-log.disable", "--grace-period", "2s", "--cluster.gossip.interval", "500ms"]
 
 
 class StreamService:
