@@ -105,7 +105,8 @@ package final class TunnelListener {
     ) {
         self.transport = transport
         self.keepAlive = keepAlive
-        pool = transport == .mux
+        pool =
+            transport == .mux
             ? nil : DataPool(endpoint: endpoint, loop: loop, service: service, logger: logger, isEager: transport == .direct)
 
         self.endpoint = endpoint
@@ -180,7 +181,8 @@ package final class TunnelListener {
     func sessionFellSilent(_ session: TunnelSession) {
         guard session === current else { return }
         if silence == nil {
-            silence = SilenceWatch(loop, progress: { [unowned self] in pool?.acknowledged }, gone: { [unowned self] in leaveSilentServer() })
+            silence = SilenceWatch(
+                loop, progress: { [unowned self] in pool?.acknowledged }, gone: { [unowned self] in leaveSilentServer() })
         }
         silence?.begin()
     }

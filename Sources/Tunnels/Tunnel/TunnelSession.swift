@@ -48,7 +48,8 @@ final class TunnelSession: MuxSessionDelegate, StreamOwner {
 
     /// Starts the session over the connection; its events go to `listener`.
     init(
-        _ carrier: WebSocketChannel, _ connection: ServerConnection, keepAlive: Duration, windowBytes: Int, listener: TunnelListener, loop: Loop
+        _ carrier: WebSocketChannel, _ connection: ServerConnection, keepAlive: Duration, windowBytes: Int, listener: TunnelListener,
+        loop: Loop
     ) {
         self.listener = listener
         hasPreambles = connection.upgraded.sendsPreambles

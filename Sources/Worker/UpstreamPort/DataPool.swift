@@ -281,7 +281,9 @@ final class DataPool {
     private func take(of agent: UInt64?, _ take: (UpstreamPool) -> HTTPUpstream?) -> DataUpstream? {
         for step in 0..<groups.count {
             let index = (nextGroup + step) % groups.count
-            guard agent == nil || groups[index].number == agent, let connection = take(groups[index].idle) as? DataUpstream else { continue }
+            guard agent == nil || groups[index].number == agent, let connection = take(groups[index].idle) as? DataUpstream else {
+                continue
+            }
             nextGroup = index + 1
             table.telemetry.dataStream()
             return connection
