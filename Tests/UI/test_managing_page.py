@@ -173,7 +173,7 @@ def test_protect_an_endpoint(team: Team, browser: Any, program: Any) -> None:
     fill(browser, allow_ip="203.0.113.0/24")
     press(browser, "Protect")
     browser.wait(lambda: far.get("ada-wiki").status == near.get("ada-wiki").status == 403, "a stranger's refusal")
-    browser.wait(lambda: "203.0.113.0/24 (at https" in browser.text("#endpoint-facts"), lambda: browser.text("#endpoint-facts"))
+    browser.wait(lambda: "needs an address in 203.0.113" in browser.text("#endpoint-facts"), lambda: browser.text("#endpoint-facts"))
     assert_fits(browser, "protected")
     press(browser, "Remove rule", "Remove")
     browser.wait(lambda: far.get("ada-wiki").status == 200, "the rule's end")

@@ -185,7 +185,7 @@ export function drawEndpoint() {
   setText($("endpoint-title"), key);
   setFacts($("endpoint-facts"), !row ? { "State": "no node lists this endpoint" } : {
     "State": row.state + (row.since === null ? "" : ` for ${age(row.since)}`), "Cause": row.text, "Kind": known.kind, "Owner": owner(row), "Access": accessText(row),
-    "Who gets in": explanation && `${explanation.summary} (at ${explanation.url})`, "Notes": explanation?.notes.join("; "), "Rule": rule?.summary,
+    "Who gets in": explanation?.summary, "Notes": explanation?.notes.join("; "), "Rule": rule?.summary,
     "Access checked at": listed(unique(known.tunnels.map((one) => one.node)), 5),
     "Requests": `${rate(row.requests)} a second; ${number(row.total)} in all, with ${plural(row.totalErrors, "error")}`,
     "Traffic": `${bytes(row.bytesOut)}/s to clients, ${bytes(row.bytesIn)}/s from clients`,

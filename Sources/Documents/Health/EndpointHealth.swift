@@ -164,7 +164,7 @@ package struct EndpointHealth {
             if let lostNode {
                 return ("\(FailureCause.nodeUnreachable.name)", "its last agent was on node \(lostNode), which became unreachable")
             }
-            if let failure = ongoing.first(where: { $0.knownCause?.isOfServer == true }) { return (failure.cause, failure.text) }
+            if let failure = ongoing.first(where: { $0.knownCause == .nodeUnreachable }) { return (failure.cause, failure.text) }
             let hint = similarName.map { "; an agent serves the similar name \($0)" } ?? ""
             return ("\(FailureCause.noAgent.name)", "\(FailureCause.noAgent.text)\(hint)")
         }
