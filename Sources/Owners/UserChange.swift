@@ -2,11 +2,9 @@
 
 import PikoBase
 import PikoConfig
-public import PikoDocuments
+package import PikoDocuments
 package import PikoRecords
 import PikoText
-
-public typealias OwnerError = Refusal
 
 /// A list of things that a user may do. The raw value is its field.
 public enum Grant: String, CaseIterable, Sendable {

@@ -34,15 +34,3 @@ struct Reply {
         return report
     }
 }
-
-typealias APIAnswer = Reply
-typealias APIError = Refusal
-
-extension Refusal {
-    init(_ status: UInt16, _ message: String) { self.init(Kind(rawValue: status) ?? .failed, message) }
-    init(_ status: UInt16, field: String, _ problem: String) { self.init(Kind(rawValue: status) ?? .failed, field: field, problem) }
-}
-
-enum APIRequest {
-    static func revision(of state: JSONValue) -> String { state.revision }
-}

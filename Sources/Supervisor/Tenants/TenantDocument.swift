@@ -60,11 +60,11 @@ struct TenantDocument: Equatable {
 
     /// Takes what a user has sent. Masked and missing secrets come from `old`, and a section without any key gets a new secret.
     /// `request`: the PUT or PATCH itself, where null removes the extra secrets.
-    init(_ given: JSONValue, replacing old: TenantDocument?, request: JSONValue = .null, newSecret: () -> String) throws(APIError) {
+    init(_ given: JSONValue, replacing old: TenantDocument?, request: JSONValue = .null, newSecret: () -> String) throws(Refusal) {
         json = Self.patched(.null, given)
         for name in Self.sections {
             var section = json[name] ?? .object([])
-            guard case .object = section else { throw APIError(field: name, "must be an object") }
+            guard case .object = section else { throw Refusal(field: name, "must be an object") }
             let before = old?.withDormant[name]
             let isPublic = name == Self.clientSection && json["public"] == .bool(true)
             let named = request[name]?[Self.extraSecrets] ?? (request[name] == .null ? .null : nil)
@@ -77,7 +77,7 @@ struct TenantDocument: Equatable {
             if let extras = section[Self.extraSecrets]?.array {
                 let kept = before?.items(Self.extraSecrets) ?? []
                 if extras.contains(Self.mask), extras.count < kept.count {
-                    throw APIError(field: "\(name).\(Self.extraSecrets)", "*** does not tell which secrets stay; write them out")
+                    throw Refusal(field: "\(name).\(Self.extraSecrets)", "*** does not tell which secrets stay; write them out")
                 }
                 let restored = extras.indices.map { extras[$0] == Self.mask && $0 < kept.count ? kept[$0] : extras[$0] }
                 section = section.updating([JSONMember(Self.extraSecrets, .array(restored))])
@@ -94,20 +94,6 @@ struct TenantDocument: Equatable {
         }
     }
 
-    /// The settings without their secrets.
-    var masked: JSONValue {
-        let sections = Self.sections.map { name in
-            let section = json[name] ?? .null
-            return JSONMember(
-                name,
-                section.updating(fields: [
-                    Self.secret: section[Self.secret].map { _ in Self.mask },
-                    Self.extraSecrets: section[Self.extraSecrets]?.array.map { .array($0.map { _ in Self.mask }) },
-                ]))
-        }
-        return json.updating(sections)
-    }
-
     /// RFC 7396. The members come out sorted, so that equal settings have one revision.
     static func patched(_ target: JSONValue, _ patch: JSONValue) -> JSONValue {
         guard case .object(let changes) = patch else { return patch }
@@ -116,7 +102,7 @@ struct TenantDocument: Equatable {
     }
 
     /// The tenant, if the settings are valid by themselves.
-    func config(name: String) throws(APIError) -> TenantConfig {
+    func config(name: String) throws(Refusal) -> TenantConfig {
         var paths: [String] = []
         let root = try Self.node(json, at: "", &paths)
         let tenant: TenantConfig
@@ -124,38 +110,38 @@ struct TenantDocument: Equatable {
             tenant = try TenantFile.decode(root, tenant: name, fileName: "", home: HomeFolder())
         } catch {
             let parts = error.message.split(separator: ":", maxSplits: 2)
-            guard parts.count == 3, let line = Int(parts[0]), paths.indices.contains(line) else { throw APIError(400, error.message) }
-            var refusal = APIError(400, String(parts[2].dropFirst()))
+            guard parts.count == 3, let line = Int(parts[0]), paths.indices.contains(line) else { throw Refusal(.invalid, error.message) }
+            var refusal = Refusal(.invalid, String(parts[2].dropFirst()))
             refusal.field = paths[line]
             throw refusal
         }
-        guard tenant.id == name else { throw APIError(field: "id", "differs from the name \(name); leave it out") }
+        guard tenant.id == name else { throw Refusal(field: "id", "differs from the name \(name); leave it out") }
         for (section, auth) in zip(Self.sections, [tenant.auth, tenant.proxyAuth]) { try Self.check(auth, section) }
         guard tenant.isPublic || tenant.proxyAuth.isEnabled else {
-            throw APIError(field: "proxy_auth", "has an empty key; leave the key out, and Piko makes one")
+            throw Refusal(field: "proxy_auth", "has an empty key; leave the key out, and Piko makes one")
         }
         return tenant
     }
 
-    private static func check(_ auth: AuthConfig, _ section: String) throws(APIError) {
+    private static func check(_ auth: AuthConfig, _ section: String) throws(Refusal) {
         for key in auth.keys(section) where key.kind == .secret {
-            if let problem = SecretStrength.problem(of: key.text) { throw APIError(field: key.source, problem) }
+            if let problem = SecretStrength.problem(of: key.text) { throw Refusal(field: key.source, problem) }
         }
         guard !auth.jwks.endpoint.isEmpty else { return }
         // The helper that fetches the key set checks the addresses of a name.
         guard let server = auth.jwks.httpURL?.server, server.isSecure, IPAddress(text: server.host)?.isPublic ?? server.host.contains(".")
-        else { throw APIError(field: "\(section).jwks.endpoint", "must be an HTTPS URL at a public address") }
+        else { throw Refusal(field: "\(section).jwks.endpoint", "must be an HTTPS URL at a public address") }
     }
 
     /// The value as a YAML tree. Each node's line is the place of its path in `paths`, so the decoder's errors lead to a field.
-    private static func node(_ value: JSONValue, at path: String, _ paths: inout [String]) throws(APIError) -> YAMLNode {
+    private static func node(_ value: JSONValue, at path: String, _ paths: inout [String]) throws(Refusal) -> YAMLNode {
         let position = TextPosition(line: paths.count, column: 1)
         paths.append(path)
-        guard paths.count <= 8_192, path.utf8.count <= 255 else { throw APIError(field: path, "the settings are too large") }
+        guard paths.count <= 8_192, path.utf8.count <= 255 else { throw Refusal(field: path, "the settings are too large") }
         switch value {
-        case .null: throw APIError(field: path, "must not be null")
+        case .null: throw Refusal(field: path, "must not be null")
         case .string(let text):
-            if text.pieces(between: "${").count > 1 { throw APIError(field: path, "variables work only in files; write the value itself") }
+            if text.pieces(between: "${").count > 1 { throw Refusal(field: path, "variables work only in files; write the value itself") }
             return YAMLNode(.scalar(text: text, isQuoted: true), at: position)
         case .bool, .integer, .number: return YAMLNode(.scalar(text: value.documentText, isQuoted: false), at: position)
         case .array(let items):
@@ -167,10 +153,10 @@ struct TenantDocument: Equatable {
             for member in members {
                 let field = path.isEmpty ? member.name : "\(path).\(member.name)"
                 if member.name.hasSuffix("_file") || member.name.hasSuffix("_files") {
-                    throw APIError(field: field, "only a tenant file may name files; write the key itself, or leave it out")
+                    throw Refusal(field: field, "only a tenant file may name files; write the key itself, or leave it out")
                 }
                 // A secret under such a key would escape the mask.
-                if path.isEmpty, member.name.utf8.contains(UInt8(ascii: ".")) { throw APIError(field: field, "write it as nested keys") }
+                if path.isEmpty, member.name.utf8.contains(UInt8(ascii: ".")) { throw Refusal(field: field, "write it as nested keys") }
                 let child = try node(member.value, at: field, &paths)
                 entries.append(YAMLEntry(key: member.name, at: child.position, value: child))
             }

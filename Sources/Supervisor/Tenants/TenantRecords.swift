@@ -69,10 +69,10 @@ struct StoredTenant {
         }
     }
 
-    var revision: String { APIRequest.revision(of: .array([.string(id), json, .bool(isSuspended)])) }
+    var revision: String { JSONValue.array([.string(id), json, .bool(isSuspended)]).revision }
 
-    func config() throws(APIError) -> TenantConfig {
-        if let problem = TenantRule.id(name) { throw APIError(field: "name", problem) }
+    func config() throws(Refusal) -> TenantConfig {
+        if let problem = TenantRule.id(name) { throw Refusal(field: "name", problem) }
         var tenant = try settings.config(name: name)
         tenant.ownerID = id
         tenant.created = Int(clamping: created)
@@ -83,7 +83,7 @@ struct StoredTenant {
 
 /// All of them, and why some are not in effect.
 struct TenantRecords {
-    private var entries: [String: (stored: StoredTenant, config: Result<TenantConfig, APIError>)] = [:]
+    private var entries: [String: (stored: StoredTenant, config: Result<TenantConfig, Refusal>)] = [:]
     private var order: [(created: UInt64, id: String)] = []
     /// By ID, since the last `adding`.
     private(set) var problems: [String: String] = [:]
@@ -147,7 +147,7 @@ struct TenantRecords {
             if !document.rivals.isEmpty { contested.insert(id) }
         }
         order.insert((tenant.created, id), at: order.lastIndex { $0 < (tenant.created, id) }.map { $0 + 1 } ?? 0)
-        entries[id] = (tenant, Result { () throws(APIError) in try tenant.config() })
+        entries[id] = (tenant, Result { () throws(Refusal) in try tenant.config() })
         byName[tenant.name, default: []].insert(id)
         shareSuspension(of: tenant.name, map)
     }
@@ -203,26 +203,26 @@ struct TenantRecords {
     }
 
     /// Throws unless the tenant would take effect as a whole, and displace nobody. Returns the owners with it.
-    func check(_ tenant: TenantConfig, in current: TenantSet) throws(APIError) -> OwnerMap {
+    func check(_ tenant: TenantConfig, in current: TenantSet) throws(Refusal) -> OwnerMap {
         let config = current.config
         do throws(ConfigError) {
             try config.check(tenant, "")
         } catch {
-            throw Self.error(error.message, of: tenant.id, status: 400)
+            throw Self.error(error.message, of: tenant.id, kind: .invalid)
         }
         var probe = ServerConfig()
         probe.upstream.tenants = [tenant]
-        if let problem = TokenKeyring(probe).problem { throw Self.error(problem, of: tenant.id, status: 400) }
+        if let problem = TokenKeyring(probe).problem { throw Self.error(problem, of: tenant.id, kind: .invalid) }
         let shared = [PublicHost(url: config.proxy.publicURL).domain, config.server.domain]
         if let domain = tenant.domains.first(where: { shared.contains($0.lowercased()) }) {
-            throw APIError(409, field: "domains", "\(domain) is the server's own domain; use a name such as \(tenant.id).\(domain)")
+            throw Refusal(.conflict, field: "domains", "\(domain) is the server's own domain; use a name such as \(tenant.id).\(domain)")
         }
         var whole = current
         for id in byName[tenant.id] ?? [] { whole.remove(ownerID: id) }
         let ports = TenantClaims.merged(tenant.claims.scope.ports)
         for other in whole.config.upstream.tenants where !ports.isEmpty && !other.claims.ports.isEmpty {
             guard other.claims.scope.ports.contains(where: { taken in ports.contains { $0.overlaps(taken) } }) else { continue }
-            throw APIError(409, field: "claims.ports", "tenant \"\(other.id)\" has some of them; give each tenant its own range")
+            throw Refusal(.conflict, field: "claims.ports", "tenant \"\(other.id)\" has some of them; give each tenant its own range")
         }
         if let conflict = whole.add(tenant, "")?.message ?? whole.mistakes.dropFirst(current.mistakes.count).first?.message {
             throw Self.error(conflict, of: tenant.id)
@@ -231,10 +231,10 @@ struct TenantRecords {
     }
 
     /// Finds the field in a message that was written for a file: "FILE: TENANT.KEY: PROBLEM".
-    private static func error(_ message: String, of name: String, status: UInt16 = 409) -> APIError {
+    private static func error(_ message: String, of name: String, kind: Refusal.Kind = .conflict) -> Refusal {
         let prefix = ["config: upstream.tenants.\(name).", ": \(name).", ": "].first(where: message.hasPrefix) ?? ""
         let text = message.dropFirst(prefix.count)
-        var error = APIError(status, String(text))
+        var error = Refusal(kind, String(text))
         let word = text.prefix { $0 != " " }
         if word.hasSuffix(":") { error.field = String(word.dropLast()) }
         return error
