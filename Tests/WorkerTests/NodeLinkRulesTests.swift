@@ -34,6 +34,18 @@ private final class Link: PlacedLink {
         #expect(served > 150)
     }
 
+    /// A dead path, a busy peer that has closed its window, a slow path, and a path that comes back.
+    @Test(
+        arguments: [
+            ([5, 5, 5], [9, 9, 9], true), ([5, 5, 5, 5], [0, 0, 0, 9], false), ([5, 6, 7, 8], [9, 9, 9, 9], false),
+            ([5, 5, 6, 6], [9, 9, 9, 9], false),
+        ] as [([UInt64], [Int], Bool)])
+    func onlyLostBytesMakeALinkSilent(marks: [UInt64], underWay: [Int], isSilent: Bool) {
+        var watch = SilenceWatch()
+        let verdicts = zip(marks, underWay).map { watch.isSilent(acknowledged: $0, underWay: $1) }
+        #expect(verdicts.contains(true) == isSilent)
+    }
+
     @Test func aProofHoldsForOneEndWhileItsKeyIsListed() throws {
         let end = LinkKeys.End(binding: [1, 2, 3], isServer: false)
         let keys = LinkKeys(clusterKeys: [[1], [2]])

@@ -26,12 +26,10 @@ final class OutgoingLink: NodeLink, PlacedLink {
     private var upstreams: [ObjectIdentifier: Upstream] = [:]
     /// The link's `reportCount` when it was last looked at, and whether it had grown fast by then.
     private var sample = (reports: UInt64(0), time: Instant(nanoseconds: 0), isBusy: false)
-    /// What the peer's kernel had acknowledged when `silence` was set.
-    private var acknowledged: UInt64 = 0
+    private var watch = SilenceWatch()
     private lazy var silence = CallbackTimer(links.loop) { [unowned self] in checkSilence() }
     private lazy var disuse = CallbackTimer(links.loop) { [unowned self] in checkUse() }
 
-    private static let silenceTime = Duration.seconds(3)
     private static let disuseTime = Duration.seconds(3_600)
     /// A link is busy if it has more than one report in this time, which is about 650 KB a second.
     private static let sampleTime = Duration.milliseconds(100)
@@ -87,15 +85,15 @@ final class OutgoingLink: NodeLink, PlacedLink {
 
     private func noteUse() {
         guard !silence.isScheduled else { return }
-        acknowledged = carrier.acknowledgedMark ?? 0
-        silence.schedule(after: Self.silenceTime)
+        silence.schedule(after: SilenceWatch.interval)
         disuse.schedule(after: Self.disuseTime)
     }
 
     private func checkSilence() {
         if carrier.needsNewKeys { leave() }
-        guard carrier.awaitsPeer, let now = carrier.acknowledgedMark else { return }
-        if Int64(bitPattern: now &- acknowledged) > 0 { noteUse() } else { giveUp() }
+        guard let state = carrier.sendState, let mark = carrier.acknowledgedMark else { return }
+        if watch.isSilent(acknowledged: mark, underWay: state.unacknowledged - state.unsent) { return giveUp() }
+        if state.unacknowledged > 0 { noteUse() }
     }
 
     private func checkUse() {
