@@ -41,7 +41,7 @@ private final class Link: PlacedLink {
             ([5, 5, 6, 6], [9, 9, 9, 9], false),
         ] as [([UInt64], [Int], Bool)])
     func onlyLostBytesMakeALinkSilent(marks: [UInt64], underWay: [Int], isSilent: Bool) {
-        var watch = SilenceWatch()
+        var watch = LinkSilence()
         let verdicts = zip(marks, underWay).map { watch.isSilent(acknowledged: $0, underWay: $1) }
         #expect(verdicts.contains(true) == isSilent)
     }

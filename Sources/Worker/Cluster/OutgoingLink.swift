@@ -26,7 +26,7 @@ final class OutgoingLink: NodeLink, PlacedLink {
     private var upstreams: [ObjectIdentifier: Upstream] = [:]
     /// The link's `reportCount` when it was last looked at, and whether it had grown fast by then.
     private var sample = (reports: UInt64(0), time: Instant(nanoseconds: 0), isBusy: false)
-    private var watch = SilenceWatch()
+    private var watch = LinkSilence()
     private lazy var silence = CallbackTimer(links.loop) { [unowned self] in checkSilence() }
     private lazy var disuse = CallbackTimer(links.loop) { [unowned self] in checkUse() }
 
@@ -85,7 +85,7 @@ final class OutgoingLink: NodeLink, PlacedLink {
 
     private func noteUse() {
         guard !silence.isScheduled else { return }
-        silence.schedule(after: SilenceWatch.interval)
+        silence.schedule(after: LinkSilence.interval)
         disuse.schedule(after: Self.disuseTime)
     }
 

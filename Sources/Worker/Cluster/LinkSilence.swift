@@ -3,7 +3,7 @@
 // A busy peer's kernel still acknowledges what it gets, and then closes its window. Sending its requests again would only add to its load.
 
 /// Looks at one link in intervals, while bytes wait there.
-struct SilenceWatch {
+struct LinkSilence {
     static let interval = Duration.seconds(1)
     private static let looksMax = 3
 
