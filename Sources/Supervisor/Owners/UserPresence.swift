@@ -61,7 +61,7 @@ final class UserPresence: NodeFeature {
 
     func start() {
         calls.serve(Self.service) { [unowned self] request, _, reply in
-            for user in (JSONValue(document: request)?.allStrings ?? []).compactMap({ UInt64($0) }) { note(user) }
+            for user in String(decoding: request, as: UTF8.self).parts(between: " ").compactMap({ UInt64($0) }) { note(user) }
             reply([])
         }
         file.refresh()
@@ -83,8 +83,8 @@ final class UserPresence: NodeFeature {
     }
 
     private func tellOtherNodes() {
-        let users = JSONValue(strings: exchange(&untold, with: []).map { "\($0)" }).documentBytes
-        for node in calls.cluster()?.activeNodes ?? [] { calls.call(node, Self.service, users) { _ in } }
+        let users = exchange(&untold, with: []).map { "\($0)" }.joined(separator: " ")
+        for node in calls.cluster()?.activeNodes ?? [] { calls.call(node, Self.service, Array(users.utf8)) { _ in } }
     }
 
     private func note(_ user: UInt64) {
