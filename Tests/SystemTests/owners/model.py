@@ -134,13 +134,15 @@ class Gift:
     """A grant, a route or a header value for the endpoints of a pattern. It does not pass to the later owner of a name."""
 
     pattern: str
-    ended_words: set[str] = field(default_factory=set)
+    ended: list[Owner] = field(default_factory=list)
 
     def names(self, owner: Owner, endpoint: str) -> bool:
         return bool(owner.tenant) == ("/" in self.pattern) and fnmatchcase(owner.full_name(endpoint), self.pattern)
 
     def is_inherited_by(self, owner: Owner) -> bool:
-        return owner.word in self.ended_words and self.pattern != "*"
+        """A fleet with a new enrolment token is still the operator's same fleet."""
+        earlier = [one for one in self.ended if one.word == owner.word and {one.kind, owner.kind} != {Kind.FLEET}]
+        return bool(earlier) and self.pattern != "*"
 
 
 @dataclass(eq=False)
@@ -225,7 +227,7 @@ class Model:
         owner.has_ended = True
         grants = [other.reach for other in self.owners if other.reach]
         for gift in [*grants, *self.routes.values(), *self.secrets.values()]:
-            gift.ended_words.add(owner.word)
+            gift.ended.append(owner)
 
     def effects(self, owner: Owner, endpoint: str) -> set[Effect]:
         """The first matching entry of each list applies."""

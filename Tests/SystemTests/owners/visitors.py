@@ -49,7 +49,7 @@ class Visitors:
         for owner in owners:
             credential = self.model.client_of(owner)
             yield from (Probe(host, owner.tenant, owner.endpoints[0], credential) for host in hosts)
-            yield from (Probe(FORWARD, owner.tenant, name, credential) for name in owner.endpoints[1:-1])
+            yield from (Probe(FORWARD, owner.tenant, name, shown) for name in owner.endpoints[1:-1] for shown in (credential, None))
             yield Probe(FORWARD, owner.tenant, owner.endpoints[0], credential, STREET)
 
     def connection(self, node: Member, name: str, source: str) -> Connection:
@@ -119,7 +119,7 @@ class Visitors:
         for probe in self.held(has_closed=True):
             self.streams.pop(probe)[0].close()
         for probe in answers:
-            is_needed = probe.source == STREET or Probe(probe.place, probe.tenant, probe.endpoint) not in answers
+            is_needed = Probe(probe.place, probe.tenant, probe.endpoint) not in answers if probe.credential else probe.source == STREET
             if is_needed and (probe.place == FORWARD or probe.is_port) and probe not in self.streams:
                 self.visit(node, probe, holds=True)
 
