@@ -273,6 +273,9 @@ struct resolve_result;
 struct epoll_state;
 struct uring_state;
 
+/* liburing keeps no frame pointers. While it runs, this is its caller's frame, where a stack report goes on (stack.c). Otherwise 0. */
+extern _Thread_local volatile uintptr_t stack_resumes_at;
+
 struct fair_turns {
     uint64_t counted_at; /* the turn of `transfers` */
     uint32_t transfers;

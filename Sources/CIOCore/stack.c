@@ -50,6 +50,8 @@ static struct {
     struct object objects[OBJECTS_MAX];
 } known;
 
+_Thread_local volatile uintptr_t stack_resumes_at;
+
 /* ---- The line --------------------------------------------------------------------------------------------------------- */
 
 struct line {
@@ -171,7 +173,7 @@ static void put_frames(struct line *line, const ucontext_t *context) {
     struct registers registers = registers_of(context);
     put_frame(line, registers.instruction, true);
     uintptr_t least = registers.stack;
-    uintptr_t frame = frame_address(registers.frame);
+    uintptr_t frame = stack_resumes_at != 0 ? stack_resumes_at : frame_address(registers.frame);
     for (int count = 1; count < FRAMES_MAX; count++) {
         bool is_sound = frame >= least && frame % sizeof(uintptr_t) == 0 && known.stack_end > 2 * sizeof(uintptr_t) &&
                         frame <= known.stack_end - 2 * sizeof(uintptr_t);
