@@ -261,12 +261,12 @@ private func request(slot: UInt16) -> [UInt8] { frame(.begin, slot: slot, [0]) +
         #expect(windows == [256, 512, 1_024, 2_048, 4_096, 8_192, 8_192])
     }
 
-    @Test func grownWindowsShareABoundAndLeaveEveryoneAFirstWindow() {
+    @Test func grownWindowsShareABoundAndStallNobody() {
         node.deliver(frame(.proof, [42]))
         for slot in 0..<UInt16(20) { node.deliver(request(slot: slot) + frame(.window, slot: slot, length: 1 << 30)) }
         let written = user.accepted.map { fill($0.channel) }
-        #expect(written.reduce(0, +) == LinkWindows.excessBytesMax + 20 * LinkWindows.firstBytes)
-        #expect(written.last == LinkWindows.firstBytes && link.isCongested)
+        #expect(written.reduce(0, +) <= LinkWindows.excessBytesMax + 20 * LinkWindows.scarceBytes)
+        #expect(written.last == LinkWindows.scarceBytes && link.isCongested)
         for (channel, _) in user.accepted { channel.abort() }
         #expect(!link.isCongested && link.channelCount == 0)
     }

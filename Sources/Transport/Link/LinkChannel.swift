@@ -63,6 +63,7 @@ public final class LinkChannel: Channel {
         state.serial = serial
         state.inFlight = 0
         state.unreported = 0
+        if state.window > LinkWindows.firstBytes, link.isCongested { state.window = LinkWindows.firstBytes }
         countExcess()
     }
 
@@ -80,7 +81,8 @@ public final class LinkChannel: Channel {
     public override var isWritable: Bool {
         guard !state.isDead else { return false }
         if state.inFlight < Self.smallBytes { return true }
-        if state.inFlight < (link.excessBytes < LinkWindows.excessBytesMax ? state.window : LinkWindows.firstBytes) {
+        let isScarce = link.excessBytes >= LinkWindows.excessBytesMax
+        if state.inFlight < (isScarce ? min(state.window, LinkWindows.scarceBytes) : state.window) {
             if link.hasRoom { return true }
             if !exchange(&state.awaitsLink, with: true) { link.wakeWhenDrained(self) }
         }

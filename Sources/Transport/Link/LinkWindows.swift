@@ -4,8 +4,9 @@
 struct LinkWindows: Equatable {
     /// The window of a new channel.
     static let firstBytes = 262_144
-    /// While a link's channels together have this much beyond their first windows, only those windows count.
+    /// While a link's channels together have this much beyond their first windows, no window counts for more than `scarceBytes`.
     static let excessBytesMax = 33_554_432
+    static let scarceBytes = 1_048_576
     static let siblings = LinkWindows(grownBytes: firstBytes, unreadBytesMax: .max)
 
     /// A window grows by what the reader takes, up to this size. So an unread download holds little.

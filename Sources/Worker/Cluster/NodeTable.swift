@@ -289,7 +289,7 @@ final class NodeTable {
     /// Makes a connection that the caller owns. Calls `done` once, at once or later; with nil if there is none.
     func open(to id: String, done: @escaping (Channel?) -> Void) {
         guard let node = nodes[id], node.status != .unreachable else { return done(nil) }
-        if let channel = node.links.all.first?.open() { return done(channel) }
+        if let channel = node.links.all.first(where: { $0.load() != .full })?.open() { return done(channel) }
         takers[nextDial] = done
         dialOnce(node)
     }

@@ -30,6 +30,8 @@ final class OutgoingLink: NodeLink, PlacedLink {
     private lazy var silence = CallbackTimer(links.loop) { [unowned self] in checkSilence() }
     private lazy var disuse = CallbackTimer(links.loop) { [unowned self] in checkUse() }
 
+    /// Queued frames stay when their client leaves, so the windows alone do not bound the queue.
+    private static let backlogBytesMax = 33_554_432
     private static let disuseTime = Duration.seconds(3_600)
     /// A link is busy if it has more than one report in this time, which is about 650 KB a second.
     private static let sampleTime = Duration.milliseconds(100)
@@ -61,6 +63,7 @@ final class OutgoingLink: NodeLink, PlacedLink {
     }
 
     func load() -> LinkLoad {
+        if carrier.pendingBytes > Self.backlogBytesMax { return .full }
         if relay.isFull, pool.count == 0 { return .full }
         let elapsed = links.loop.now - sample.time
         if elapsed >= Self.sampleTime {
