@@ -39,6 +39,16 @@ import Testing
         }
     }
 
+    @Test func timeWithoutAnAnswerIsNoRefusal() {
+        var outage = Outage()
+        var backoff = Backoff(seed: 1)
+        let failures: [Failure] = [.refused(status: 404), .unreachable, .refused(status: 404)]
+        for (hour, failure) in failures.enumerated() {
+            let wait = outage.wait(after: failure, &backoff, now: Self.start + .seconds(hour * 3_600))
+            #expect(wait < .seconds(17) && !outage.isLongRefusal)
+        }
+    }
+
     @Test func aSuspensionDiffersFromADrain() {
         #expect(ConnectError(status: 503, text: "status 503: user suspended").failure == .suspended)
         #expect(ConnectError(status: 503, text: "cannot get a token: status 503: tenant suspended").failure == .suspended)

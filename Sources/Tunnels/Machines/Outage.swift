@@ -9,23 +9,24 @@ internal import PikoBase
 struct Outage {
     private static let eagerTime = Duration.seconds(300)
     private static let eagerWaitMax = Duration.seconds(5)
-    /// A refused agent waits for this fraction of the time since its first refusal.
+    /// A refused agent waits for this fraction of the time that it has been refused.
     private static let refusedDivisor = 10
     private static let refusedWaitMax = Duration.seconds(3_600)
 
     private var began = Instant.never
-    private var firstRefusal: Instant?
+    /// The sum of the waits after refusals. Time without an answer says nothing about the next answer.
+    private var refusedTime = Duration.zero
 
     mutating func wait(after failure: ListenerMachine.ConnectFailure, _ backoff: inout Backoff, now: Instant) -> Duration {
         began = min(began, now)
-        if failure == .unreachable, firstRefusal == nil, now - began < Self.eagerTime { return backoff.next(atMost: Self.eagerWaitMax) }
+        if failure == .unreachable, refusedTime == .zero, now - began < Self.eagerTime { return backoff.next(atMost: Self.eagerWaitMax) }
         let usual = failure.isTransient ? backoff.next() : backoff.longest()
         guard failure.mayLast else { return usual }
-        let since = firstRefusal ?? now
-        firstRefusal = since
-        return max(usual, backoff.withJitter(min((now - since) / Self.refusedDivisor, Self.refusedWaitMax)))
+        let wait = max(usual, backoff.withJitter(min(refusedTime / Self.refusedDivisor, Self.refusedWaitMax)))
+        refusedTime += wait
+        return wait
     }
 
     /// Whether refusals have gone on for so long that each attempt should be cheap.
-    func isLongRefusal(at now: Instant) -> Bool { firstRefusal.map { now - $0 >= Self.eagerTime } ?? false }
+    var isLongRefusal: Bool { refusedTime >= Self.eagerTime }
 }

@@ -363,7 +363,7 @@ package final class TunnelListener {
         let failure: ListenerMachine.ConnectFailure = error.failure
         if !failure.isTransient { refusals += 1 }
         // The long wait after a refusal is for when all have refused.
-        let waitsLong = failure.isTransient || refusals % serverCount == 0 || machine.outage.isLongRefusal(at: loop.now)
+        let waitsLong = failure.isTransient || refusals % serverCount == 0 || machine.outage.isLongRefusal
         let action = machine.handle(.failed(waitsLong ? failure : .unreachable), now: loop.now)
         logger.log(failure.isTransient ? .warn : .error, .client, "connect failed") {
             $0.field("endpoint-id", endpoint)
@@ -444,7 +444,7 @@ package final class TunnelListener {
         if !siblings().isEmpty { target.fields.append("x-piko-avoid: \(([0] + takenNodes).map(String.init).joined(separator: ","))") }
         target.hasDigest = transport == .auto
         target.isPaced = true
-        target.triesAllAddresses = !machine.outage.isLongRefusal(at: loop.now)
+        target.triesAllAddresses = !machine.outage.isLongRefusal
         if isDoubted { connector.tuning.suspectSmallMTU() }
         refusedWay = nil
         // News of another address takes a moment, and the server's silence may have been noticed first.
