@@ -152,7 +152,6 @@ public final class YamuxChannel: Channel {
     private func returnWindow() {
         guard unreturned > 0, state != .dead else { return }
         let count = unreturned
-        returnedAt = session.loop.now
         unreturned = 0
         session.yamux.consumed(id, count)
         session.flushSoon()
@@ -239,6 +238,7 @@ public final class YamuxChannel: Channel {
     }
 
     private func withholdWindow(_ count: Int) {
+        if unreturned == 0 { returnedAt = session.loop.now }
         unreturned += count
         session.stalls?.grew(by: count)
     }
