@@ -32,6 +32,9 @@ final class DataPool {
     private var renewals = 0
     private var attempts: [ObjectIdentifier: ConnectAttempt] = [:]
     private var connections: [ObjectIdentifier: DataConnection] = [:]
+    private var sending: [ObjectIdentifier] = []
+    private var unsampled: [ObjectIdentifier] = []
+    private static let sampleSize = 32
     private var timer: CallbackTimer?
     private var settle: CallbackTimer?
     private var lastWarning: Instant?
@@ -110,8 +113,15 @@ final class DataPool {
         return waiting.isEmpty ? nil : waiting.reduce(0) { $0 &+ ($1.acknowledgedMark ?? 0) }
     }
 
-    /// Of a sample of the connections, because each costs a system call.
-    var activity: [TCPActivity] { connections.values.prefix(32).compactMap(\.activity) }
+    /// Each connection costs a system call. So it looks at those that were last seen sending, and at the others in turn.
+    func sampleActivity() -> [TCPActivity] {
+        if unsampled.isEmpty { unsampled = Array(connections.keys) }
+        let keys = Set(sending + unsampled.suffix(Self.sampleSize))
+        unsampled.removeLast(min(Self.sampleSize, unsampled.count))
+        let found = keys.compactMap { key in connections[key]?.activity.map { (key: key, activity: $0) } }
+        sending = found.filter { $0.activity.timeouts > 0 || $0.activity.quietTime < .seconds(1) }.prefix(Self.sampleSize).map(\.key)
+        return found.map(\.activity)
+    }
 
     // MARK: From the connections
 

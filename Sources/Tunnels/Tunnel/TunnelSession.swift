@@ -113,8 +113,8 @@ final class TunnelSession: MuxSessionDelegate, StreamOwner {
 
     private var trafficSample: TrafficWatch.Sample? {
         guard let mux, !isRetired else { return nil }
-        let activity = listener.pool?.activity ?? []
-        if activity.isEmpty, mux.streamCount == 0 { return nil }
+        if listener.pool?.isEmpty ?? true, mux.streamCount == 0 { return nil }
+        let activity = listener.pool?.sampleActivity() ?? []
         return TrafficWatch.Sample(sessionBytes: mux.bytesSent &+ mux.bytesReceived, connections: activity)
     }
 
