@@ -203,7 +203,10 @@ def test_a_change_without_effect_is_refused_or_warns(nodes, api, program, servic
     for entry in {"sub": "berlin"}, {"jti": made["jti"]}:
         assert "warnings" not in api("POST", "revocations", {**entry, "tenant": "acme"})
     assert api("POST", "tenants/acme/tokens", {"sub": "berlin"}, status=409)["field"] == "sub"
-    assert "warnings" not in api("POST", "users/alex/invites", {})
+    assert "warnings" not in api("POST", "users/alex/invites", {"reach": ["db"], "hosts": []})
+    assert api("POST", "users/alex/invites", {"reach": []}, status=400)["field"] == "reach"
+    assert "expires_in" in api("PUT", "users/alex", {"expires_in": 60})["warnings"][0]
+    assert "no tenant called elsewhere" in api("POST", "revocations", {"sub": "berlin", "tenant": "elsewhere"})["warnings"][0]
     for done in piko("users", "invite", "alex", *nodes[0].control), nodes[1].run_invite("alex"):
         assert done.returncode == 0 and "alex already exists" in done.stderr
 

@@ -93,17 +93,17 @@ struct Call<Input: FieldValue, Answer: FieldValue> {
 
 extension Call where Answer: ChangeAnswer {
     /// Answers a write of records.
-    func reply(_ answer: Answer = Answer(), isNew: Bool = false, audit entry: AuditEntry = AuditEntry(), after outcome: WriteOutcome) {
+    func reply(_ answer: Answer = Answer(), isNew: Bool = false, audit entry: AuditEntry? = AuditEntry(), after outcome: WriteOutcome) {
         if let refusal = outcome.refusal { return refuse(Refusal(.conflict, "\(refusal)")) }
         let nodes = NodesDocument(confirmed: outcome.confirmed, unreachable: outcome.unreachable, failure: outcome.failure)
         reply(answer, isNew: isNew, audit: entry, at: nodes)
     }
 
-    func reply(_ answer: Answer = Answer(), isNew: Bool = false, audit entry: AuditEntry = AuditEntry(), at nodes: NodesDocument) {
+    func reply(_ answer: Answer = Answer(), isNew: Bool = false, audit entry: AuditEntry? = AuditEntry(), at nodes: NodesDocument) {
         var answer = answer
         answer.receipt.nodes = nodes
         if nodes.failure == nil { return reply(answer, isNew: isNew, audit: entry) }
-        audit(entry)
+        if let entry { audit(entry) }
         send(Reply(answer.json, status: 202))
     }
 }

@@ -51,17 +51,23 @@ struct RevocationOperations: OperationSource {
     private func revoke(_ call: Call<RevocationRequest, RevocationDocument>) throws {
         let request = call.input
         let tenant = request.tenant == RevocationRequest.allTenants ? "" : request.tenant
-        if !tenant.isEmpty, !hasTenant(tenant) {
+        // Other nodes may have its file, so only an evident typo is refused.
+        let isUnknown = !tenant.isEmpty && !hasTenant(tenant)
+        if isUnknown {
             if let problem = TenantRule.id(tenant) { throw Refusal(field: "tenant", problem) }
-            throw Refusal(.unknown, field: "tenant", "no tenant is called \(tenant)")
+            if hasTenant(tenant.lowercased()) {
+                throw Refusal(.unknown, field: "tenant", "no tenant is called \(tenant); did you mean \(tenant.lowercased())?")
+            }
         }
         let entry = Revocation(request.id == nil ? .subject : .id, request.id ?? request.subject ?? "", tenant: tenant)
         try store.revoke(entry) { outcome in
+            call.audit(AuditEntry(values: request.json))
             findHolder(of: entry) { isKnown in
                 var answer = Self.document(entry, isFinal: true)
+                if isUnknown { answer.receipt.warn("this node has no tenant called \(tenant); check its spelling") }
                 // No node keeps tokens, so it may still be a client's, or one that was never used.
                 if !isKnown { answer.receipt.warn("no known user or agent has the \(entry.field) \(entry.value); check its spelling") }
-                call.reply(answer, isNew: true, audit: AuditEntry(values: request.json), after: outcome)
+                call.reply(answer, isNew: true, audit: nil, after: outcome)
             }
         }
     }

@@ -91,7 +91,9 @@ struct UserOperations: OperationSource {
         try call.checkConditions(revision: existing?.revision)
         if let settings = existing?.settings {
             if settings.applying(change) != settings { try call.requireBody() }
-            return try store.change(call.name, change) { reply(to: call, audit: AuditEntry(values: change.json), after: $0) }
+            let warning = call.input.lifetime.seconds.map { _ in "\(call.name) exists and gets no new invite, so expires_in has no effect" }
+            let entry = AuditEntry(values: change.json)
+            return try store.change(call.name, change) { reply(to: call, warning: warning, audit: entry, after: $0) }
         }
         try store.invite(InviteOrder(for: call.name, lasting: call.input.lifetime.duration), change) { invite, outcome in
             let entry = invite.auditEntry(call.input.json)
@@ -103,9 +105,15 @@ struct UserOperations: OperationSource {
         try store.change(try user(of: call).name, call.input) { reply(to: call, audit: AuditEntry(values: call.input.json), after: $0) }
     }
 
-    private func reply<Input>(to call: Call<Input, UserDocument>, invite: InviteDocument? = nil, audit: AuditEntry, after: WriteOutcome) {
-        guard let user = store.user(named: call.name) else { return call.refuse(Refusal(.conflict, "\(call.name) has just been revoked")) }
+    private func reply<Input>(
+        to call: Call<Input, UserDocument>, invite: InviteDocument? = nil, warning: String? = nil, audit: AuditEntry, after: WriteOutcome
+    ) {
+        guard let user = store.user(named: call.name) else {
+            call.audit(audit)
+            return call.refuse(Refusal(.conflict, "\(call.name) has just been revoked"))
+        }
         var answer = document(user, at: call.now)
+        if let warning { answer.receipt.warn(warning) }
         answer.invite = invite
         call.reply(answer, isNew: invite != nil, audit: audit, after: after)
     }
@@ -116,10 +124,14 @@ struct UserOperations: OperationSource {
 
     private func invite(_ call: Call<UserSettings, InviteDocument>) throws {
         try call.checkConditions(revision: store.user(named: call.name)?.revision)
+        let current = store.user(named: call.name)?.settings.json ?? .null
+        for list in call.input.change.json.allMembers where list.value == .array([]) && !current.items(list.name).isEmpty {
+            throw Refusal(field: list.name, "an invite only adds to this list; empty it with PATCH or piko users change")
+        }
         try issue(InviteOrder(for: call.name, lasting: call.input.lifetime.duration), call.input.change) { invite, warnings, outcome in
             var answer = invite.document
-            // Whoever names a revision knows the user.
-            answer.receipt.warnings = call.isConditional ? nil : warnings
+            // Whoever names a revision and grants nothing only renews the invite.
+            answer.receipt.warnings = call.isConditional && call.input.change == UserChange() ? nil : warnings
             call.reply(answer, isNew: true, audit: invite.auditEntry(call.input.json), after: outcome)
         }
     }
