@@ -32,9 +32,9 @@ import Testing
 
     @Test func onlyTheSameMachineReplacesAMember() {
         let old = MemberRecord(id: "pod-1-abc", host: "pod-1", gossipAddress: "10.0.0.1:8003")
-        #expect(MemberRecord(id: "pod-1-xyz", host: "pod-1", gossipAddress: "10.0.0.9:8003").replaces(old))
+        #expect(MemberRecord(id: "pod-1-xyz", host: "pod-1", gossipAddress: "10.0.0.9:8003").replaces(old, idPrefix: "pod-1-"))
         #expect(MemberRecord(id: "xyz", host: "pod-1", gossipAddress: "10.0.0.1:8003").replaces(old))
-        #expect(!MemberRecord(id: "xyz", host: "pod-1", gossipAddress: "10.0.0.9:8003").replaces(old))
+        #expect(!MemberRecord(id: "pod-1-fixed", host: "pod-1", gossipAddress: "10.0.0.9:8003").replaces(old))
         #expect(!MemberRecord(id: "pod-2-xyz", host: "pod-2", gossipAddress: "10.0.0.1:8003").replaces(old))
     }
 

@@ -3,6 +3,7 @@
 import json
 import os
 import shlex
+import socket
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
@@ -118,6 +119,8 @@ def test_join_names_each_closed_port_and_keeps_its_token(network):
         for (_, way), text in zip(cases, pool.map(lambda case: case[0].refusal(words), cases), strict=True):
             assert way in text and text.count("piko: ") == 1 and "firewalls" in text, text
     network.firewall("-F FORWARD")
+    with new.inside(), socket.create_server((new.address, 443)):
+        assert f"another program uses {new.address}:443" in new.refusal(words)
     new.start(*words)
     first.sees(first.address, new.address)
 

@@ -322,6 +322,8 @@ def test_a_cluster_of_0_4_0_keeps_its_totals(site, monkeypatch, tmp_path):
     assert third.server.stop() == 0
     site.check()
     assert not (first.state / "peers").exists()
+    assert second.run("upgrade", "--binary", old / "piko").returncode == 0
+    wait_until(lambda: b"can't share totals" in site.api().send("GET", "tenants/acme/usage").body, DEADLINE, every=0.1)
 
 
 def test_a_restart_keeps_the_drain_and_replaces_a_random_id(clusters, tmp_path):

@@ -1,5 +1,6 @@
 // Proves that this machine and the inviting node reach each other on every port that nodes need. It changes nothing on either machine.
 
+internal import Glibc
 internal import PikoBase
 internal import PikoConfig
 internal import PikoHelpers
@@ -30,6 +31,8 @@ final class JoinTrial {
     private let mark: [UInt8]
     private var ways: [Way] = []
     private var knocks: [(way: Way, knock: PortKnock)] = []
+    /// A port that the node needs and can't have.
+    private var taken: SocketAddress?
     private var closers: [() -> Void] = []
 
     /// How long each round waits, in milliseconds.
@@ -55,6 +58,9 @@ final class JoinTrial {
             loop.runTurn(until: loop.now)
         }
         listen(invocation)
+        if let taken {
+            throw CommandFailure("piko: another program uses \(taken); stop it, and repeat this command. The token still works.")
+        }
         if let gossip = SocketAddress(text: plan.text("gossip_addr")) {
             ways.append(Way(gossip, isUDP: true, isInbound: false))
             if gossip != peer { ways.append(Way(gossip, isInbound: false)) }
@@ -93,11 +99,14 @@ final class JoinTrial {
         func flag(_ name: String) -> String? { ClusterCommands.value(name, invocation) }
         if flag("cluster.gossip.bind-addr") == nil, flag("cluster.gossip.advertise-addr") == nil {
             listen(at: own.bound, as: own.advertised)
-            if let socket = try? DatagramSocket(loop, adopting: try DatagramSocket.bind(own.bound), bytesMax: 64) {
+            do throws(SystemError) {
+                let socket = try DatagramSocket(loop, adopting: try DatagramSocket.bind(own.bound), bytesMax: 64)
                 let way = Way(own.advertised, isUDP: true, isInbound: true)
                 socket.delegate = DatagramReader(way, mark)
                 ways.append(way)
                 closers.append(socket.close)
+            } catch {
+                skip(own.bound, error)
             }
         }
         let text = flag("proxy.bind-addr") ?? plan.text("proxy_bind_addr")
@@ -116,12 +125,21 @@ final class JoinTrial {
     private func listen(at bound: SocketAddress, as advertised: SocketAddress) {
         let way = Way(advertised, isInbound: true)
         let acceptor = Acceptor(StreamReader(way, mark))
-        guard let listener = try? Listener(loop, adopting: try Listener.bind(bound), delegate: acceptor) else { return }
+        let listener: Listener
+        do throws(SystemError) {
+            listener = try Listener(loop, adopting: try Listener.bind(bound), delegate: acceptor)
+        } catch {
+            return skip(bound, error)
+        }
         ways.append(way)
         closers.append {
             listener.close()
             for stream in acceptor.streams { stream.closeNow() }
         }
+    }
+
+    private func skip(_ address: SocketAddress, _ error: SystemError) {
+        if error.code == EADDRINUSE { taken = address } else { Output.complain("warning: cannot test the way to \(address): \(error)\n") }
     }
 
     private func explanation(peer: SocketAddress) -> String {

@@ -11,6 +11,7 @@ import PikoText
 enum CloneCheck {
     /// The request is an ID. The answer is the address of the live node with that ID, or empty.
     static let service = "member-address"
+    static let mark = "-copy-"
     private static let timeMax = Duration.milliseconds(500)
     private static let peersMax = 4
 
@@ -23,7 +24,7 @@ enum CloneCheck {
         let suspects = Set([stored.gossipAddress, known ?? ""]).subtracting([address]).map { MemberRecord(id: id, gossipAddress: $0) }
         // Only the node with that ID answers a call for it.
         guard firstAnswer(of: suspects, about: id, secret) != nil else { return id }
-        return "\(id.prefix(100))-copy-\(String(FNV.hash32(address.utf8), radix: 16))"
+        return "\(id.prefix(100))\(mark)\(String(FNV.hash32(address.utf8), radix: 16))"
     }
 
     /// Uses a loop of its own, because the node can't handle events yet.

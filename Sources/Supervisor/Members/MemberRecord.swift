@@ -40,9 +40,10 @@ struct MemberRecord: Equatable {
     var isFormerVersion: Bool { !version.isEmpty && !version.split(separator: "+").contains(Self.versionMark.dropFirst()) }
 
     /// Whether this node is the other one with a new disk: a reinstalled machine, or a replaced pod whose name begins its ID.
-    func replaces(_ other: MemberRecord) -> Bool {
+    /// `idPrefix` is empty unless this node's ID is generated.
+    func replaces(_ other: MemberRecord, idPrefix: String = "") -> Bool {
         guard !host.isEmpty, host == other.host else { return false }
-        return gossipAddress == other.gossipAddress || id.hasPrefix(host) && other.id.hasPrefix(host)
+        return gossipAddress == other.gossipAddress || idPrefix.hasPrefix(host) && other.id.hasPrefix(idPrefix)
     }
 
     /// Sorted by ID.

@@ -141,11 +141,16 @@ final class Membership: NodeFeature {
     /// Removes the records of this node's earlier IDs.
     private func predecessors() -> [RecordChange] {
         let record = own.member
-        let takesOver = parts.loop.now < takesOverUntil && cluster()?.isClone != true
-        file.contents.ids.removeAll { $0 != record.id && (!takesOver || store.members[$0] == nil) }
+        let config = lifecycle.setup.config.cluster
+        let takesOver = parts.loop.now < takesOverUntil
+        // A clone leaves the configured ID to its original.
+        file.contents.ids.removeAll { $0 != record.id && (!takesOver || store.members[$0] == nil || $0 == config.nodeID) }
         guard takesOver else { return [] }
+        let prefix = config.nodeID.isEmpty ? config.nodeIDPrefix : ""
         let gone = roster.others.filter { !$0.state.isLive && store.members[$0.id] != nil }
-        return gone.filter { file.contents.ids.contains($0.id) || record.replaces($0.member) }.map { .delete($0.key) }
+        let replaced = gone.filter { file.contents.ids.contains($0.id) || record.replaces($0.member, idPrefix: prefix) }
+        for entry in replaced { parts.log.info(.cluster, "this node replaces an earlier member") { $0.field("other_node", entry.id) } }
+        return replaced.map { .delete($0.key) }
     }
 
     /// Version 0.4.0 writes no record. Such a node is known to last only if it has joined with a token, or has had a record before.

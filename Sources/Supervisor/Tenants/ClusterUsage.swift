@@ -5,6 +5,7 @@ import PikoDocuments
 import PikoJSON
 import PikoRecords
 import PikoTelemetry
+import PikoText
 
 /// Adds up the sheets. While a live node has none, it adds up each live node's own totals instead.
 struct ClusterUsage: OperationSource {
@@ -31,6 +32,18 @@ struct ClusterUsage: OperationSource {
     /// Nil unless all live nodes share their sheets.
     private var book: UsageBook? { parts.records.currentPeers.count == roster.live.count ? sheets.book : nil }
 
+    /// The live nodes' own totals lack the share of a node that has gone, and a clone's totals repeat those of its original.
+    private var refusalOfOwnTotals: Refusal? {
+        guard sheets.book?.account.ledger.names.isEmpty == false, let old = roster.live.first(where: \.member.isFormerVersion) else {
+            return nil
+        }
+        let hasStopped = roster.others.contains { $0.state == .stopped && !$0.member.isFormerVersion }
+        let hasRemoved = parts.records.map.all.contains { $0.key.kind == .node && $0.value == nil }
+        guard hasStopped || hasRemoved || liveNodes.contains(where: { $0.contains(CloneCheck.mark) }) else { return nil }
+        let reason = "its version can't share totals, so stopped, removed and cloned nodes would be miscounted; upgrade it"
+        return Refusal(.incomplete, "node \(roster.label(old.id)): \(reason)")
+    }
+
     private func refusal(_ failures: [String: CallFailure] = [:]) -> Refusal? {
         var reasons = failures.mapValues(\.description)
         for node in roster.ids(.unreachable) { reasons[node] = "it is unreachable (if it is gone for good, use piko nodes remove)" }
@@ -45,6 +58,7 @@ struct ClusterUsage: OperationSource {
     }
 
     func total(of tenant: String, _ reply: @escaping (Reply) -> Void) {
+        if let refusal = refusalOfOwnTotals { return reply(Reply(refusal)) }
         var document = UsageDocument()
         document.tenant = tenant
         document.countedNodes = liveNodes
@@ -70,6 +84,7 @@ struct ClusterUsage: OperationSource {
 
     /// Without sheets, it answers as an older version would. The command then asks each node's admin port, which needs no cluster key.
     private func list(_ reply: @escaping (Reply) -> Void) {
+        if let refusal = refusalOfOwnTotals { return reply(Reply(refusal)) }
         guard let book else { return reply(Reply(Refusal(.unknown, "not all nodes share their totals; add up each node's /status/usage"))) }
         sheets.pullAll { failures in
             if let refusal = refusal(failures) { return reply(Reply(refusal)) }

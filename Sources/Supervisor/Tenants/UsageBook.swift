@@ -100,10 +100,12 @@ struct UsageOwners {
     private var owners: [String: String] = [:]
 
     /// A removed tenant's totals stay under its name until another tenant takes it.
-    init(_ tenants: [TenantConfig], _ records: RecordMap) {
+    init(_ tenants: [TenantConfig], _ records: RecordMap, after earlier: UsageOwners?) {
         for record in records.records(of: .tenant).filter(\.isEnded).sorted(by: { $0.stamp < $1.stamp }) {
             owners[String(decoding: record.ending ?? [], as: UTF8.self)] = record.key.name
         }
+        // A removed file leaves no ending.
+        for (name, owner) in earlier?.owners ?? [:] where owner.isEmpty { owners[name] = owner }
         for tenant in tenants { owners[tenant.id] = tenant.ownerID }
     }
 

@@ -71,7 +71,7 @@ final class UsageExchange: NodeFeature {
     func configurationChanged() {
         let config = lifecycle.setup.config
         guard isRunning, book != nil || !config.cluster.gossip.secretKeys.isEmpty else { return }
-        let owners = UsageOwners(config.upstream.tenants, parts.records.map)
+        let owners = UsageOwners(config.upstream.tenants, parts.records.map, after: book?.owners)
         if let book { return book.change(owners) }
         book = UsageBook(parts, totals: totals, run: run, owners: owners)
         timer.schedule(after: Self.interval)

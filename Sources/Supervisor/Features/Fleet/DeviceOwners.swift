@@ -11,7 +11,7 @@ final class DeviceOwners {
     /// By the tenant's name. Thousands of agents may connect at once, so a report must not search all tenants.
     private var ids: [String: String] = [:]
 
-    private static let fact = "tenant_id"
+    static let fact = "tenant_id"
 
     init(lifecycle: Lifecycle, records: RecordStore) {
         self.lifecycle = lifecycle
