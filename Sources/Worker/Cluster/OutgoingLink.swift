@@ -65,6 +65,8 @@ final class OutgoingLink: NodeLink, PlacedLink {
     func load() -> LinkLoad {
         if carrier.pendingBytes > Self.backlogBytesMax { return .full }
         if relay.isFull, pool.count == 0 { return .full }
+        // Transfers that are over leave the link warm for the next one.
+        if relay.channelCount == pool.count { sample = (relay.reportCount, links.loop.now, false) }
         let elapsed = links.loop.now - sample.time
         if elapsed >= Self.sampleTime {
             let reports = Double(relay.reportCount &- sample.reports)
