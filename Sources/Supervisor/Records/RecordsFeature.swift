@@ -186,7 +186,8 @@ final class RecordsFeature: NodeFeature, OperationSource {
     /// The next program reads the records from the disk.
     func objection(toProgram report: JSONValue) -> String? {
         if store.standing.lacksFirstCopy { return RecordsReport.noFirstCopy }
-        guard store.log.isBehind, let failure = store.log.failure else { return nil }
+        // Nodes write their own records again.
+        guard store.log.isBehind, store.isInUse, let failure = store.log.failure else { return nil }
         return "some records are only in memory, and an upgrade would lose them: \(failure)"
     }
 }
