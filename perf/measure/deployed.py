@@ -123,11 +123,11 @@ class Deployed:
         downloads = bench.start("wrk", [*command, f"https://127.0.0.1:{system.port}/bytes/{16 << 20}"])
         try:
             time.sleep(0.5)
-            result, shares = self.browse(bench, system, "bob", connections=8, rate=200)
+            result, _ = self.browse(bench, system, "bob", connections=8, rate=200)
+            if not downloads.is_running():
+                raise Failure(f"{system.name}: the downloads ended early: {downloads.tail()}")
         finally:
             downloads.end()
-        if shares["agent"] < 0.05:
-            raise Failure(f"{system.name}: the downloads did not run: {downloads.tail()}")
         return {"p50": result["p50"], "p99": result["p99"]}
 
     def compare(self, bench: Bench, rounds: int, report: Report, crosses: bool) -> None:
