@@ -132,7 +132,7 @@ class Changes:
         self.named.add(owner)
         owner.settings = before | settings
         self.write_file(owner, json.dumps(settings))
-        node.server.wait_log("reload", after=mark)
+        node.server.wait_log("reload(?!ing)", after=mark)
         errors = node.server.logged(after=mark, level="error")
         if errors:
             self.site.history.append(f"the node logs: {errors[0].get('error', errors[0]['msg'])}")
