@@ -177,6 +177,7 @@ def test_protect_an_endpoint(team: Team, browser: Any, program: Any) -> None:
     assert_fits(browser, "protected")
     press(browser, "Remove rule", "Remove")
     browser.wait(lambda: far.get("ada-wiki").status == 200, "the rule's end")
+    near.server.wait_log("^audit$", action="rule.remove")
     assert [line["action"] for line in near.server.logged("^audit$", object="ada-wiki")] == ["rule.add", "rule.remove"]
 
 
