@@ -111,11 +111,13 @@ def test_forty_thousand_streams_and_a_thousand_unread_downloads(pair, share, tun
             stack.enter_context(subscribed(entry.proxy, "events.example.com", 5_000))
         stack.enter_context(subscribed(entry.proxy, ADA, 1_000, "/endless"))
         sizes = []
-        for _ in range(2):
+        # Memory grows until the windows of all downloads are full.
+        while len(sizes) < 2 or sizes[-1] > 1.01 * sizes[-2]:
             load.more(500, timeout=200)
             sizes.append(sum(map(resident_bytes, entry.workers() + holder.workers())))
+            assert sizes[-1] < 2_000_000_000, sizes
         print(f"{metric(entry, LINKS):.0f} links; the workers have {sizes} bytes")
-        assert metric(entry, LINKS) <= 16 and sizes[1] < min(1.1 * sizes[0], 3_000_000_000)
+        assert metric(entry, LINKS) <= 16
 
 
 def test_new_workers_and_upgrades_lose_nothing(pair, peers, stream_service):
