@@ -73,7 +73,7 @@ class Visitors:
     def visit(self, node: Member, probe: Probe, holds: bool = False) -> Answer | None:
         headers = bearer(probe.credential.client_token, "x-piko-authorization") if probe.credential else []
         headers += [("x-piko-tenant-id", probe.tenant)] if probe.tenant else []
-        with contextlib.ExitStack() as stack, contextlib.suppress(ConnectionError, EOFError):
+        with contextlib.ExitStack() as stack, contextlib.suppress(ConnectionError, EOFError, ssl.SSLZeroReturnError, ssl.SSLEOFError):
             if probe.is_port:
                 client = stack.enter_context(Connection((node.host, int(probe.place)), DEADLINE, source=probe.source))
                 response = get(client, "port", "/", [])

@@ -1,0 +1,152 @@
+"""A cluster of 0.4.0 with every kind of owner. The probes of the model test show that each credential and guard keeps working."""
+
+import shutil
+
+import pytest
+
+from owners import judge
+from owners.histories import fail
+from owners.machine import Steps
+from owners.model import DOMAIN, Effect, Gift, Kind
+from peer.http1 import wait_until
+from programs import BIN, SLOW, Program
+from support.domain import succeeds
+from support.joined import DEADLINE
+from support.load import Load
+from support.releases import VERSION_0_4_0, build_of, built
+
+pytestmark = [pytest.mark.soak, pytest.mark.timeout(1_800 * SLOW)]
+
+
+class Cluster(Steps):
+    node_count = 3
+
+    def violations(self, node, answers):
+        """Version 0.4.0 passes shared cookies, and leaves open streams alone."""
+        for violation in super().violations(node, answers):
+            if self.site.has_rule_commands or not violation.kind.startswith(("a cookie", "a stream stays open")):
+                yield violation
+
+    def fill(self):
+        changes = self.changes
+        node = self.node
+        self.ada = changes.add(node, Kind.USER, "ada")
+        self.acme = changes.add(node, Kind.TENANT, "acme")
+        self.shop = changes.add(node, Kind.TENANT, "shop", is_public=True)
+        bob = changes.add(node, Kind.USER, "bob")
+        in_file = changes.add(node, Kind.FILE_TENANT, "beta")
+        changes.add(node, Kind.FLEET, "pump")
+        changes.end(node, changes.add(node, Kind.USER, "eve"))
+        changes.replace_keys(node, self.acme)
+        changes.replace_token(node, bob)
+        changes.set(node, bob, {"reach": ["pump-*"]})
+        changes.set(node, self.shop, {"routes": [{"host": "web.eu.shop.test", "endpoint_id": "web"}]})
+        changes.route(node, {f"web.acme.{DOMAIN}": Gift("acme/web")})
+        rules = {"pump-*": Effect.TOKEN, "ada-web": Effect.OFFICE_ONLY, "acme/web": Effect.HEADER}
+        changes.apply_rules(node, [changes.new_rule(*rule) for rule in rules.items()])
+        changes.grant(node, self.ada, ["web.shop.test"], self.site.ports[:1])
+        changes.grant(node, in_file, [], self.site.ports[1:])
+        self.check()
+        for owner in self.ada, in_file:
+            for place in owner.grants:
+                changes.claim(node, owner, place)
+        assert "REFUSED" not in str(self.site.history), self.site.history
+        places = {"web.shop.test", "web.eu.shop.test", f"web.acme.{DOMAIN}", *self.site.ports}
+        for node in self.site.nodes:
+            wait_until(lambda: places <= {probe.place for probe in self.visitors.visit_all(node)}, DEADLINE, every=0.5)
+        self.check()
+
+    def upgrade(self, node):
+        self.visitors.hang_up()
+        self.site.history.append(f"upgrade {node.host}")
+        succeeds("server", "upgrade", "--binary", BIN / "piko", *node.control)
+        assert build_of(node.server) == BIN.resolve()
+        self.site.has_rule_commands = all(build_of(one.server) == BIN.resolve() for one in self.site.cluster.running)
+        self.check()
+
+    def own_visits(self):
+        return {probe: (answer.owner, answer.secret) for probe, answer in self.answers.items() if not probe.is_steered}
+
+
+class Visits(Load):
+    pause = 0.03
+
+    def connect(self, client):
+        return self.address[client].connect(self.host)
+
+
+@pytest.fixture
+def cluster(monkeypatch, request):
+    """Set up by the commands of 0.4.0. Later commands are this build's."""
+    with monkeypatch.context() as patch:
+        for module in "domain", "joined":
+            patch.setattr(f"support.{module}.BIN", built(VERSION_0_4_0))
+        one = Cluster(fail)
+        request.addfinalizer(one.close)
+        request.addfinalizer(lambda: print(*one.site.history, sep="\n"))
+        one.fill()
+        one.site.back_up(one.site.nodes[0])
+    return one
+
+
+def test_it_upgrades_node_by_node_under_load(cluster, program, service):
+    nodes = cluster.site.nodes
+    before = cluster.own_visits()
+    program("agent", "http", "load", service().port, *nodes[1].agent_flags(nodes[1].invite("load")), "--access-log.disable")
+    for node in nodes:
+        node.wait_status("load")
+    with Visits(nodes, f"load.{DOMAIN}", "POST", b"x" * 1_000, clients=3) as load:
+        for node in nodes:
+            cluster.upgrade(node)
+            assert cluster.own_visits() == before
+            load.more(30)
+            # Each version must follow the other's writes.
+            for writer, is_public in (nodes[0], False), (nodes[2], True):
+                assert cluster.changes.set(writer, cluster.shop, {"public": is_public})
+                cluster.check()
+    cluster.add_guard("shop/web", Effect.OFFICE_ONLY, removes_oldest=False)
+    cluster.restart()
+    cluster.check()
+
+
+def test_its_backup_restores(cluster):
+    before = cluster.own_visits()
+    for node in cluster.site.nodes:
+        cluster.stop(node)
+    shutil.rmtree(cluster.site.tenants)
+    new = cluster.site.cluster.machine()
+    new.start("restore", cluster.site.folder / "backup", "--address", new.host, *new.flags)
+    cluster.site.has_rule_commands = True
+    cluster.check()
+    assert cluster.own_visits() == before
+
+
+@pytest.mark.parametrize("adds_rule", [False, True])
+def test_a_node_that_returns_late_serves_nothing_unguarded(cluster, adds_rule):
+    first, second, late = cluster.site.nodes
+    changes = cluster.changes
+    cluster.stop(late)
+    cluster.upgrade(first)
+    cluster.upgrade(second)
+    changes.replace_keys(first, cluster.acme)
+    changes.set(first, cluster.shop, {"public": False})
+    changes.reset(first, cluster.ada)
+    changes.apply_rules(first, [*cluster.model.lists["applied"], changes.new_rule("bob-web", Effect.TOKEN)])
+    if adds_rule:
+        # The others refuse such a rule until they have forgotten the node.
+        rule = {"match": "ada", "require_token": True}
+        wait_until(lambda: cluster.site.ask(first, "POST", "rules", rule), 120 * SLOW, every=2)
+        changes.add_guard(first, "ada", Effect.TOKEN)
+    assert "REFUSED" not in str(cluster.site.history), cluster.site.history
+    cluster.check()
+
+    # It may refuse everyone, and need not become ready. Its own agents matter most, because no other node checks their visitors.
+    late.server = Program([built(VERSION_0_4_0) / "piko", "server", "--server.state-dir", late.state], name="late node")
+    late.server.wait_log("server ready")
+    late.id = late.server.wait_log("this node in its cluster")["node-id"]
+    for listener in filter(cluster.agents.is_permitted, cluster.agents.listeners):
+        cluster.agents.peers.call(listener.connect(late, cluster.model.credential_of(listener.owner)))
+    for node in late, first:
+        assert not list(judge.forbidden_visits(cluster.model, cluster.visitors.visit_all(node)))
+    assert not [str(one) for one in cluster.model.credentials if not one.is_valid and cluster.visitors.admits_agent(late, one)]
+    cluster.upgrade(late)
