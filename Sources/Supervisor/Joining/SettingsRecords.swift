@@ -28,13 +28,20 @@ struct SettingsRecords {
         "proxy.access.deny": JSONValue(strings: ["0.0.0.0/0", "::/0", "0.0.4.0/32"]),
     ]
 
+    /// The member of the base with the values that the barrier replaces. A node may get the base before their overrides.
+    private static let hiddenMember = "hidden"
+
     /// `copy` gives the settings of a node that has no records of them yet.
     init(_ map: RecordMap, otherwise copy: () throws(ConfigError) -> SettingsBundle) throws(ConfigError) {
         let json = map.value(Self.baseKey).map { JSONValue(document: $0) ?? .null }
         let base = try (json == nil ? copy() : SharedKeys.bundle(json)).fields
         let isCopy = json == nil || json?[FieldRecords.copyMark] != nil
         self.base = base
-        document = FieldRecords(.settingsField, id: Self.baseKey.name, base: base, overrides: map.records(of: .settingsField)) { path in
+        var real = base
+        if let hidden = json?[Self.hiddenMember] {
+            for path in Self.barrier.keys { real[path] = hidden[path] }
+        }
+        document = FieldRecords(.settingsField, id: Self.baseKey.name, base: real, overrides: map.records(of: .settingsField)) { path in
             isCopy || Self.barrier[path].map { $0 == base[path] } == true
         }
         bundle = try SharedKeys.checked(SettingsBundle(fields: document.fields))
@@ -49,8 +56,13 @@ struct SettingsRecords {
         let fields = document.fields.merging(patch) { $1 }.filter { $0.value != .null }
         let copy = try SettingsBundle(fields: Self.copy(of: fields, hasBarrier: hasBarrier)).json
         let pins = hasBarrier ? Self.barrier.keys.compactMap(document.pin) : []
+        var marks = [JSONMember(FieldRecords.copyMark, .bool(true))]
+        if hasBarrier {
+            let hidden = Self.barrier.keys.sorted().compactMap { path in fields[path].map { JSONMember(path, $0) } }
+            marks.append(JSONMember(Self.hiddenMember, .object(hidden)))
+        }
         return pins + document.changes(for: patch, yieldsToOlderNodes: yieldsToOlderNodes)
-            + [.set(Self.baseKey, copy.updating([JSONMember(FieldRecords.copyMark, .bool(true))]).documentBytes)]
+            + [.set(Self.baseKey, copy.updating(marks).documentBytes)]
     }
 
     private static func copy(of fields: FieldRecords.Fields, hasBarrier: Bool) -> FieldRecords.Fields {
