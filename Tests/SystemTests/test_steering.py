@@ -24,13 +24,15 @@ pytestmark = pytest.mark.parametrize("transport", ["mux"])
 RELAYED = "piko_requests_relayed_total"
 STEERED = "piko_connections_steered_total"
 HOST = "web.example.com"
+# One such response makes an endpoint busy, however slow the machine is.
+BUSY_BYTES = 32 << 20
 
 
 async def serve(stream):
     """Answers with the client's address, or with 8 MiB."""
     while message := await http1.read_message(stream):
         await stream.write(
-            http1.response(body=bytes(8 << 20) if message.target == "/large" else message.all("x-forwarded-for")[0].encode())
+            http1.response(body=bytes(BUSY_BYTES) if message.target == "/large" else message.all("x-forwarded-for")[0].encode())
         )
 
 
