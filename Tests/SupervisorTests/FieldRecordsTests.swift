@@ -11,7 +11,7 @@ import Testing
 @Suite struct FieldRecordsTests {
     private let kind = RecordKind("field")
 
-    private func value(_ text: String) -> JSONValue { JSONValue(document: Array("[\(text)]".utf8))?.array?.first ?? .null }
+    private func value(_ text: String) -> JSONValue { JSONValue(document: Array(#"{"value":\#(text)}"#.utf8))?["value"] ?? .null }
 
     @Test(arguments: [
         ("public", "true", "null", "false"),
