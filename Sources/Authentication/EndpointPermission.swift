@@ -8,6 +8,7 @@ public struct EndpointPermission: Equatable, Sendable {
         case any
         case names(exact: [[UInt8]], prefixes: [[UInt8]])
         indirect case limited(EndpointPermission, without: [[UInt8]])
+        indirect case withoutTenants(EndpointPermission)
     }
 
     private let extent: Extent
@@ -34,11 +35,13 @@ public struct EndpointPermission: Equatable, Sendable {
         names.isEmpty ? self : EndpointPermission(extent: .limited(self, without: names.map { Array($0.utf8) }))
     }
 
+    var withoutTenants: EndpointPermission { permits([UInt8(ascii: "/")]) ? EndpointPermission(extent: .withoutTenants(self)) : self }
+
     /// The names as a token has them, for people; nil: every endpoint.
     public var names: [String]? {
         switch extent {
         case .any: nil
-        case .limited(let wider, _): wider.names
+        case .limited(let wider, _), .withoutTenants(let wider): wider.names
         case .names(let exact, let prefixes):
             exact.map { String(decoding: $0, as: UTF8.self) } + prefixes.map { String(decoding: $0, as: UTF8.self) + "*" }
         }
@@ -51,6 +54,7 @@ public struct EndpointPermission: Equatable, Sendable {
     public func permits(_ endpoint: [UInt8]) -> Bool {
         switch extent {
         case .any: true
+        case .withoutTenants(let wider): !endpoint.contains(UInt8(ascii: "/")) && wider.permits(endpoint)
         case .limited(let wider, let withheld): !withheld.contains(endpoint) && wider.permits(endpoint)
         case .names(let exact, let prefixes): exact.contains(endpoint) || prefixes.contains { Self.begins(endpoint, with: $0) }
         }

@@ -59,6 +59,15 @@ package struct RuleDocument: ChangeAnswer {
         summary = demands.isEmpty ? "no guard" : demands.joined(separator: " and ")
     }
 
+    /// The address lists of a port or a tenant. Nil if they admit everybody.
+    package init?(_ lists: TenantConfig.AccessLists, match: String = "*", tenant: String? = nil) {
+        if lists == .init() { return nil }
+        var rule = EndpointRule()
+        rule.match = match
+        rule.access = lists
+        self.init(rule, from: tenant == nil ? .settings : .tenant, tenant: tenant)
+    }
+
     /// What a visitor needs, in words.
     package var demands: [String] {
         let people = emails + domains.map { "anyone at \($0)" } + groups.map { "a member of \($0)" }
@@ -80,7 +89,8 @@ package struct RuleDocument: ChangeAnswer {
             "source", &source,
             """
             rule: added here. settings: the node's configuration. tenant: a tenant's settings. shared: applied settings that this node \
-            does not use. concurrent: one of several writes at the same time.
+            does not use. concurrent: one of several writes at the same time. former: closes a tenant that would get a removed one's \
+            routes or header values.
             """)
         fields.map("allow_ip", &allowed)
         fields.map("deny_ip", &denied)

@@ -36,6 +36,7 @@ public struct OwnerBook {
     private(set) var listed: [Revocation: Set<UInt64>] = [:]
     /// The user of each `jti`, ended or not.
     private(set) var invites: [String: UInt64] = [:]
+    private(set) var usersWithReach: Set<UInt64> = []
     private var facts: [UInt64: [UserFact: [UInt8]]] = [:]
     /// The oldest user comes first, and has the name.
     private var byName: [String: [UInt64]] = [:]
@@ -53,6 +54,8 @@ public struct OwnerBook {
     public func userName(ofEndpoint endpoint: String) -> String? {
         OwnerName.firstWord(of: endpoint).flatMap { byName[$0] == nil ? nil : $0 }
     }
+
+    func hasHadFleet(_ word: String) -> Bool { enrolments[word]?.isEmpty == false }
 
     public var sortedUsers: [User] { byName.keys.sorted().flatMap(users(named:)) }
 
@@ -100,14 +103,21 @@ public struct OwnerBook {
         var changes = users(named: name).map { OwnerRecords.end($0, at: max(time, (endings[name]?.time ?? 0) + 1)) }
         changes += users(named: name).flatMap { remains(of: $0.id) }
         if changes.isEmpty || fleets.contains(name) { return changes }
-        for user in users.values {
-            let lost = user.reach.filter { Self.word(ofReach: $0) == name }
+        for user in usersWithReach.compactMap({ users[$0] }) {
+            let lost = user.reach.filter { Self.word(ofReach: $0) == name && !coversOthers($0) }
             changes += lost.map { .restrict(UserFact.grant(.reach, $0).key(of: user.id), nil) }
         }
         return changes
     }
 
-    private static func word(ofReach item: String) -> String? { OwnerName.firstWord(of: Wildcard.prefix(of: item) ?? item) }
+    /// Whether a reach such as "al*" also covers alice.
+    private func coversOthers(_ item: String) -> Bool {
+        guard let prefix = OwnerName.openPrefix(of: item) else { return false }
+        func isLonger(_ name: String) -> Bool { name.hasPrefix(prefix) && name != prefix }
+        return byName.keys.contains(where: isLonger) || fleets.contains(where: isLonger)
+    }
+
+    static func word(ofReach item: String) -> String? { OwnerName.firstWord(of: Wildcard.prefix(of: item) ?? item) }
 
     /// Drops the records under a user's ID. Its invites become revocations, which count towards no limit on records. Those of the old
     /// kind stay, or nodes would import them again.
@@ -132,7 +142,7 @@ public struct OwnerBook {
             let words = key.name.parts(between: " ")
             guard words.count == 3, case .grant(.reach, let item)? = UserFact(words[1], words[2]) else { return change }
             guard let word = Self.word(ofReach: item), !fleets.contains(word), let target = users(named: word).first else { return change }
-            return .set(key, Array(target.idText.utf8))
+            return coversOthers(item) ? change : .set(key, Array(target.idText.utf8))
         }
     }
 
@@ -201,6 +211,7 @@ public struct OwnerBook {
         let (name, time) = (users[id]?.name ?? json.text("name"), UInt64(clamping: json["time"]?.integer ?? 0))
         held.remove(.user(name))
         users[id] = record?.value != nil && User.isValid(name: name) ? completed(User(id: id, name: name, created: time)) : nil
+        if users[id]?.reach.isEmpty == false { usersWithReach.insert(id) } else { usersWithReach.remove(id) }
         let rivals = Set((byName[name] ?? []) + [id]).compactMap { users[$0] }.sorted { ($0.created, $0.id) < ($1.created, $1.id) }
         byName[name] = rivals.isEmpty ? nil : rivals.map(\.id)
         changes.users.formUnion(rivals.map(\.id))

@@ -111,7 +111,8 @@ final class Node {
             records: parts.records, lifecycle: lifecycle, registry: registry, store: self.tenants, owners: owners, usage: usage)
         let sources: [any OperationSource] = [
             UserOperations(store: owners),
-            RuleOperations(records: parts.records, lifecycle: lifecycle, registry: registry, guards: guards, shared: sharedSettings),
+            RuleOperations(
+                records: parts.records, lifecycle: lifecycle, registry: registry, guards: guards, shared: sharedSettings, owners: owners),
             ExplainOperation(registry: registry, inquiries: inquiries),
             ApplyOperations(parts: parts, editor: editor, shared: sharedSettings),
             tenants,

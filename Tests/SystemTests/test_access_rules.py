@@ -212,6 +212,34 @@ def test_a_later_owner_gets_the_guards_and_nothing_else(site: Site) -> None:
     assert site.api("GET", "users/fan")["reach"] == [] and visit(site.last, "dora-wiki").status == 401
 
 
+def test_a_prefix_gives_nothing_to_a_latecomer_and_outlasts_one_of_its_users(site: Site) -> None:
+    for name in "al", "alice", "cy":
+        site.user(name)
+    site.user("viewer", reach=["al*"])
+    applied(site.first, {"endpoints": [{"match": "cy*", "request_headers": {"set": {"X-Key": "for cy"}}}]})
+    site.api("DELETE", "users/al")
+    assert site.api("GET", "users/viewer")["reach"] == ["al*"]
+    for name, cause in ("al", "viewer"), ("alan", "viewer"), ("cyril", "cy*"):
+        assert cause in site.api("PUT", f"users/{name}", {}, status=409)["error"]
+
+
+def test_a_rule_for_a_claimed_host_is_refused(site: Site) -> None:
+    site.share(site.user("gus", hosts=["*.gus.test"]), "gus-shop", "--host", "shop.gus.test")
+    assert "is a host" in site.api.send("POST", "rules", {"match": "shop.gus.test", "require_token": True}).body.decode()
+    assert site.api("GET", "explain?url=gus-shop")["endpoint"] == "gus-shop"
+    assert "no port 9" in site.api("GET", "explain?url=https://shop.gus.test:9")["notes"][0]
+
+
+def test_a_stream_outlasts_a_route_that_moves_within_its_owner(site: Site) -> None:
+    site.tenant("mover", "blue", public=True, routes=["mover.test=blue"])
+    with site.stream("mover.test") as stream:
+        site.api("PATCH", "tenants/mover", {"routes": ["mover.test=green"]})
+        becomes(502, site.last, "mover.test")
+        assert stream.silent(0.1)
+        site.api("PATCH", "tenants/mover", {"routes": None})
+        assert stream.ends(2 * SLOW)
+
+
 def test_an_unused_claim_gives_way_to_its_owners_next_one(site: Site) -> None:
     site.api("PUT", "tenants/ci", {"public": True, "claims": {"hosts": ["*.preview.test"], "max": 2}})
     token = site.api.token("ci", sub="runner")

@@ -40,8 +40,10 @@ public struct UserAccess: Equatable, Sendable {
         QuotaLimits(tunnels: UInt32(clamping: 4 * UInt64(endpointsMax)), endpoints: endpointsMax)
     }
 
-    /// The endpoints that the user's clients may connect to.
-    public var reachable: EndpointPermission? { EndpointPermission(names: ([name, name + "-*"] + reach).map { Array($0.utf8) }) }
+    /// The endpoints that the user's clients may connect to. Not even "*" covers a tenant's.
+    public var reachable: EndpointPermission? {
+        EndpointPermission(names: ([name, name + "-*"] + reach).map { Array($0.utf8) })?.withoutTenants
+    }
 
     /// Whether the operator has taken the host or port away, whatever a token says.
     public func hasLost(_ name: ClaimName) -> Bool { (name.isPort ? replacesPorts : replacesHosts) && !scope.permits(name) }
@@ -57,6 +59,8 @@ public enum UserUpdate: Equatable, Sendable {
     case holdsOldInvites(Bool)
     /// The first word of devices' names.
     case fleet(String, isPresent: Bool)
+    /// A word, or a prefix and "*", under which a new fleet would get what was meant for a user.
+    case closedToFleets(String, Bool)
     /// One more revoked token.
     case revoked(RevokedToken)
 
@@ -69,6 +73,7 @@ public enum UserUpdate: Equatable, Sendable {
         case .holdsOldInvites(let holds): JSONValue(fields: ["holds_old": .bool(holds)]).documentText
         case .user(let user): Self.json(user).documentText
         case .fleet(let word, let isPresent): JSONValue(fields: ["fleet": .string(word), "present": .bool(isPresent)]).documentText
+        case .closedToFleets(let word, let isClosed): JSONValue(fields: ["no_fleet": .string(word), "closed": .bool(isClosed)]).documentText
         case .revoked(let token):
             JSONValue(fields: ["revoked": .string(Self.text(token.mark)), "tenant": .string(token.tenant)]).documentText
         }
@@ -96,6 +101,7 @@ public enum UserUpdate: Equatable, Sendable {
         case ("end", _): self = .end
         case ("holds_old", _): self = .holdsOldInvites(first.value != .bool(false))
         case ("fleet", _): self = .fleet(json.text("fleet"), isPresent: json["present"] == .bool(true))
+        case ("no_fleet", _): self = .closedToFleets(json.text("no_fleet"), json["closed"] == .bool(true))
         case ("revoked", let mark?): self = .revoked(RevokedToken(mark: mark, tenant: json.text("tenant")))
         case ("gone", let id?): self = .gone(id)
         case ("user", let id?):

@@ -22,7 +22,7 @@ public struct UserTable: Sendable {
             case .user(let user): [user.id]
             case .gone(let id): [id]
             case .end: Array(unconfirmed)
-            case .begin, .holdsOldInvites, .fleet, .revoked: []
+            case .begin, .holdsOldInvites, .fleet, .closedToFleets, .revoked: []
             }
         return ids.compactMap { users[$0]?.access }
     }
@@ -33,7 +33,7 @@ public struct UserTable: Sendable {
         case .begin: unconfirmed = Set(users.keys)
         case .end: return unconfirmed.flatMap { remove($0) }
         case .holdsOldInvites(let holds): holdsOldInvites = holds
-        case .fleet, .revoked: break
+        case .fleet, .closedToFleets, .revoked: break
         case .gone(let id): return remove(id)
         case .user(let user):
             unconfirmed.remove(user.id)

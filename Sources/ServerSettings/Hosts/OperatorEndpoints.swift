@@ -1,31 +1,43 @@
 // The endpoints that the configuration names. A new owner of such a name would get the operator's traffic.
 
+import PikoConfig
+
 /// The endpoints of routes, ports and rules, by their owners.
 public struct OperatorEndpoints: Sendable {
     /// For each user or tenant, one setting that would give it visitors or secrets.
     public private(set) var gifts: [OwnerName: String] = [:]
+    /// For each tenant, the texts of all such settings.
+    public private(set) var tenantGifts: [String: [String]] = [:]
+    /// The starts of patterns such as "ada*" that set headers. They cover longer names too.
+    public private(set) var prefixGifts: [String: String] = [:]
     /// For each word, one rule that only restricts it.
     public private(set) var guards: [String: String] = [:]
     /// Such a service sees the requests for other endpoints and decides on them, so no user may ever have one.
     public private(set) var authServices: [String: [String]] = [:]
 
     public init(_ config: ServerConfig) {
-        func add(_ endpoint: String, _ use: @autoclosure () -> String) {
+        func add(_ endpoint: String, _ use: String, _ texts: @autoclosure () -> [String]) {
             let owner = OwnerName.firstWord(of: endpoint).map(OwnerName.user) ?? .tenant(String(endpoint.prefix { $0 != "/" }))
-            gifts[owner] = use()
+            gifts[owner] = use
+            if let tenant = owner.tenant { tenantGifts[tenant, default: []] += texts() }
         }
-        for route in config.proxy.routes { add(route.endpointID, "proxy.routes leads to \"\(route.endpointID)\"") }
-        for port in config.proxy.ports { add(port.endpointID, "proxy.ports leads to \"\(port.endpointID)\"") }
+        for route in config.proxy.routes { add(route.endpointID, "proxy.routes leads to \"\(route.endpointID)\"", [route.host]) }
+        for port in config.proxy.ports {
+            add(port.endpointID, "proxy.ports leads to \"\(port.endpointID)\"", ["\(port.address.numbers.lowerBound)"])
+        }
         // A rule such as "*-admin" is meant for everyone's endpoints.
         for rule in config.rules.endpoints {
             let stem = String(rule.match.prefix { $0 != "*" })
             let use = "endpoints has a rule for \"\(rule.match)\""
             guard stem.contains("/") == rule.match.contains("/") else { continue }
-            if rule.givesValues { add(stem, use + " that sets headers") }
+            if rule.givesValues {
+                add(stem, use + " that sets headers", rule.requestHeaders.set + rule.responseHeaders.set)
+                if let prefix = OwnerName.openPrefix(of: rule.match) { prefixGifts[prefix] = use + " that sets headers" }
+            }
             if rule.isGuard || !rule.requestHeaders.isEmpty, let word = OwnerName.firstWord(of: stem) { guards[word] = use }
         }
         for service in Set(config.rules.endpoints.filter(\.hasForwardAuth).map(\.forwardAuth.endpointID)).sorted() {
-            add(service, "the server uses \"\(service)\" for forward_auth")
+            add(service, "the server uses \"\(service)\" for forward_auth", [service])
             if let word = OwnerName.firstWord(of: service) { authServices[word, default: []].append(service) }
         }
     }

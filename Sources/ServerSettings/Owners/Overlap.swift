@@ -50,7 +50,9 @@ extension OwnerMap {
         if receiver(of: other) == wanted.owner { return false }
         switch other.kind {
         case .grant: return !other.isWildcard
-        case .publicURL: return other.owner != .operator && !(wanted.kind == .publicURL && wanted.name == other.name)
+        case .publicURL:
+            let mayShare = wanted.kind == .publicURL && wanted.name == other.name && !(server.hasDomain && wanted.isWildcard)
+            return other.owner != .operator && !mayShare
         // The operator's route wins over everything but a tenant's exact route, so it loses nothing.
         case .route: return other.owner != .operator
         case .domain, .claim, .endpoint: return true
@@ -79,8 +81,23 @@ extension OwnerMap {
         return found
     }
 
-    /// One message for each host that is both a tenant's domain and a user's or a fleet's endpoint.
-    public var contestedHosts: [String] {
+    /// One message for each host that two owners would have.
+    public var contestedHosts: [String] { contestedEndpoints + contestedURLs }
+
+    private var contestedURLs: [String] {
+        guard server.hasDomain else { return [] }
+        let names = Set(configured.owners.values.lazy.flatMap(\.hosts).filter { $0.kind == .publicURL && $0.isWildcard }.map(\.name))
+        return names.sorted().compactMap { name in
+            let sharers = tenants(sharing: domains(at: Wildcard.base(of: name)))
+            guard sharers.count > 1, let owner = place(of: name).owner, let other = sharers.first(where: { $0 != owner }) else {
+                return nil
+            }
+            return "\(other.phrase) is blocked for \"\(name)\", which \(owner.phrase) has; give the tenant another public_url"
+        }
+    }
+
+    /// The hosts that are both a tenant's domain and a user's or a fleet's endpoint.
+    private var contestedEndpoints: [String] {
         guard let domain = server.usual.domain, !recorded.owners.isEmpty else { return [] }
         let messages = configured.names(in: domain).compactMap { host -> String? in
             guard let label = host.parts(between: ".").first, owner(ofEndpoint: label) != .operator else { return nil }

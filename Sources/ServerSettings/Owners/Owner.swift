@@ -18,6 +18,12 @@ public enum OwnerName: Hashable, Comparable, Sendable {
         return String(decoding: endpoint.utf8.prefix { $0 != UInt8(ascii: "-") }, as: UTF8.self).lowercased()
     }
 
+    /// "ada" for the pattern "ada*", which also covers a user called "adam". Nil for "ada-*", and for "*", which means everybody.
+    public static func openPrefix(of pattern: String) -> String? {
+        let stem = pattern.prefix { $0 != "*" }
+        return stem.isEmpty || stem == pattern || stem.contains("-") ? nil : firstWord(of: String(stem))
+    }
+
     public var tenant: String? { if case .tenant(let name) = self { name } else { nil } }
     public var user: String? { if case .user(let name) = self { name } else { nil } }
 
@@ -38,7 +44,7 @@ public struct Holding: Hashable, Sendable {
     public enum Kind: String, Sendable {
         case route = "routes"
         case domain = "domains"
-        /// Its name starts with "*." if the URL has a "*". Owners may share one.
+        /// Its name starts with "*." if the URL has a "*". Without `server.domain`, owners may share one.
         case publicURL = "public_url"
         /// A permission to claim. A wildcard belongs to nobody, and the first claim in it wins.
         case grant = "claims.hosts"

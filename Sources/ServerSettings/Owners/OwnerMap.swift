@@ -5,6 +5,7 @@ import PikoConfig
 
 /// What a host means to a request.
 public struct HostPlace: Equatable, Sendable {
+    public var host = ""
     /// Nil if the host takes any name, as the server's own hosts do.
     public var owner: OwnerName?
     /// The tenant among whose endpoints the first label chooses.
@@ -55,14 +56,25 @@ public struct OwnerMap: Sendable {
     public func place(of host: String) -> HostPlace {
         let domains = domains(at: DomainName.parent(host))
         var place = HostPlace()
+        place.host = host
         place.tenant = domains.first { $0.kind == .domain }?.owner.tenant
         place.needsRoute = server.hasDomain && domains.isEmpty && !server.isForClients(host)
         if server.key(of: host) != nil { return place }
-        let soleTenant = domains.allSatisfy { $0.owner == domains[0].owner } ? domains.first?.owner.tenant : nil
-        if server.hasDomain, place.tenant == nil { place.tenant = soleTenant }
+        if server.hasDomain, place.tenant == nil { place.tenant = tenants(sharing: domains).first?.tenant }
         let routed = routes(for: host).first ?? claimed[host].first
         place.owner = routed.map(receiver) ?? place.tenant.map(OwnerName.tenant) ?? contenders(for: host).first ?? grantee(of: .host(host))
         return place
+    }
+
+    /// The oldest comes first, and has the hosts. Version 0.4.0 let tenants share a public URL. The operator's is for everybody.
+    func tenants(sharing domains: [Holding]) -> [OwnerName] {
+        domains.contains { $0.owner == .operator } ? [] : configured.oldestFirst(Array(Set(domains.map(\.owner))))
+    }
+
+    /// Whether the host's visitors can still reach the endpoint's owner. A route that moves within one owner takes nothing away.
+    public func leads(_ place: HostPlace, toOwnerOf endpoint: String) -> Bool {
+        let owner = owner(ofEndpoint: endpoint)
+        return owner == .operator || place.owner == owner || routes(for: place.host).contains { receiver(of: $0) == owner }
     }
 
     /// Whether a header, a path or a label may choose the endpoint at such a host. The operator's own tokens may serve a tenant's domain.

@@ -53,6 +53,11 @@ public struct TenantConfig: Equatable, Sendable {
 
         public init() {}
 
+        public init(_ port: ServerConfig.Entrance) {
+            allow = port.allow
+            deny = port.deny
+        }
+
         static func settings(_ who: String) -> [Setting<AccessLists>] {
             [
                 Setting(

@@ -16,7 +16,12 @@ public struct GuardList: Equatable, Sendable {
         case shared
         /// A write that lost against a concurrent one.
         case concurrent
+        /// It closes a tenant that would get what a removed one had.
+        case former
     }
+
+    public static let formerTenantAdvice =
+        "proxy.routes, proxy.ports or endpoints still has an entry for a removed tenant of this name; remove that entry first"
 
     public let source: Source
     /// Set if the list is a tenant's own.

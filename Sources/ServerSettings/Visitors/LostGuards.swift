@@ -1,4 +1,7 @@
-// Compares two versions of a list of rules, so that no guard goes away in silence.
+// Compares two versions of the settings, so that no guard goes away in silence.
+
+import PikoBase
+import PikoConfig
 
 /// Finds the endpoints that more visitors may reach after a change.
 public enum LostGuards {
@@ -22,12 +25,52 @@ public enum LostGuards {
         return lost.sorted()
     }
 
+    /// The same for the guards outside the operator's `endpoints`. Each pattern comes with its key.
+    public static func others(from old: ServerConfig, to new: ServerConfig) -> [String] {
+        let (before, after) = (old.proxy, new.proxy)
+        let losses: KeyValuePairs = [
+            "proxy.access": !keeps(.init(after.entrance), .init(before.entrance)),
+            "proxy.auth": before.auth.isEnabled && !after.auth.isEnabled,
+            "proxy.public_http": before.auth.isEnabled && !before.visitors.isHTTPPublic && after.visitors.isHTTPPublic,
+            "proxy.refuse_http_to_tcp": before.visitors.refusesOtherKinds && !after.visitors.refusesOtherKinds,
+            "proxy.tls.client_cas": !before.tls.clientAuthorities.isEmpty && after.tls.clientAuthorities.isEmpty,
+            "upstream.access": !keeps(.init(new.upstream.entrance), .init(old.upstream.entrance)),
+        ]
+        return losses.filter(\.value).map { "* (\($0.key))" } + ofPorts(from: before.ports, to: after.ports)
+            + ofTenants(from: old.upstream.tenants, to: new.upstream.tenants)
+    }
+
+    private static func ofPorts(from old: [TCPPortConfig], to new: [TCPPortConfig]) -> [String] {
+        new.compactMap { port in
+            let isLoosened = old.contains { former in
+                guard former.isUDP == port.isUDP, former.address.numbers.overlaps(port.address.numbers) else { return false }
+                if !former.tls.clientAuthorities.isEmpty, port.tls.clientAuthorities.isEmpty { return true }
+                return !keeps(.init(port.entrance), .init(former.entrance))
+            }
+            return isLoosened ? "\(port.endpointID.isEmpty ? "*" : port.endpointID) (port \(port.address.numbers.lowerBound))" : nil
+        }
+    }
+
+    private static func ofTenants(from old: [TenantConfig], to new: [TenantConfig]) -> [String] {
+        if new.isEmpty { return [] }
+        let formers = Dictionary(old.map { ($0.id, $0) }) { first, _ in first }
+        return new.flatMap { tenant -> [String] in
+            guard let former = formers[tenant.id] else { return [] }
+            let isLoosened = tenant.isPublic && !former.isPublic || !keeps(tenant.proxyAccess, former.proxyAccess)
+            return (isLoosened ? ["*"] : patterns(from: former.endpoints, to: tenant.endpoints)).map { "\(tenant.id)/\($0)" }
+        }
+    }
+
     /// Whether the rule refuses everybody whom the former one refused.
     private static func keeps(_ rule: EndpointRule, _ former: EndpointRule) -> Bool {
         if former.requiresToken, !rule.requiresToken { return false }
         if former.hasLogin, rule.login != former.login { return false }
         if former.hasForwardAuth, rule.forwardAuth != former.forwardAuth { return false }
-        guard Set(former.access.deny).isSubset(of: rule.access.deny) else { return false }
-        return former.access.allow.isEmpty || !rule.access.allow.isEmpty && Set(rule.access.allow).isSubset(of: former.access.allow)
+        return keeps(rule.access, former.access)
+    }
+
+    private static func keeps(_ lists: TenantConfig.AccessLists, _ former: TenantConfig.AccessLists) -> Bool {
+        guard Set(former.deny).isSubset(of: lists.deny) else { return false }
+        return former.allow.isEmpty || !lists.allow.isEmpty && Set(lists.allow).isSubset(of: former.allow)
     }
 }

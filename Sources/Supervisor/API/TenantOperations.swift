@@ -199,6 +199,9 @@ struct TenantOperations: OperationSource {
             let request = isPatch ? call.input.json : masked
             tenant.settings = try TenantDocument(keys, replacing: old.settings, request: request) { NewToken.secret(of: Random.bytes(32)) }
             let config = try tenant.config()
+            if isNew, TenantSuccession(lifecycle.setup.config).wouldInherit(config, in: records.map) {
+                throw Refusal(.conflict, field: "name", GuardList.formerTenantAdvice)
+            }
             let others = try store.stored.check(config, in: store.intended)
             try owners.check(config, replacing: isNew ? nil : try? old.config(), among: others)
             let isMixed = !records.standing.formerVersions.isEmpty

@@ -16,6 +16,7 @@ struct RuleOperations: OperationSource {
     let registry: Registry
     let guards: GuardTable
     let shared: SharedSettings
+    let owners: OwnerService
 
     private static let countMax = 1_024
     private static let bytesMax = 32_768
@@ -38,7 +39,13 @@ struct RuleOperations: OperationSource {
         let ofTenants = config.upstream.tenants.flatMap { tenant in
             tenant.endpoints.map { RuleDocument($0, from: .tenant, tenant: tenant.id) }
         }
-        return added + config.rules.endpoints.map { RuleDocument($0, from: .settings) } + ofTenants
+        return added + config.rules.endpoints.map { RuleDocument($0, from: .settings) } + ofTenants + addressLists
+    }
+
+    private var addressLists: [RuleDocument] {
+        let ofPorts = config.proxy.ports.map { RuleDocument(.init($0.entrance), match: "port \($0.address.numbers.lowerBound)") }
+        let ofTenants = config.upstream.tenants.map { RuleDocument($0.proxyAccess, tenant: $0.id) }
+        return ([RuleDocument(.init(config.proxy.entrance))] + ofPorts + ofTenants).compactMap(\.self)
     }
 
     private func list(_ call: Call<NoInput, Page<RuleDocument>>) throws {
@@ -107,14 +114,21 @@ struct RuleOperations: OperationSource {
             rule.login.provider = beside?.login.provider ?? provider.id
         }
         if let problem = rule.problem ?? RulesConfig.problem(ofAdded: rule, config) { throw Refusal(field: "match", problem) }
+        if let host = DomainName.normalised(rule.match), host.contains("."), !isServed(rule), owners.owner(ofHost: host) != nil {
+            throw Refusal(field: "match", "\"\(host)\" is a host, but a rule takes an endpoint's name; find it with piko explain \(host)")
+        }
         guard rule.settingText.utf8.count <= Self.bytesMax else { throw Refusal(field: "match", "its rule is too long; merge its lists") }
         return rule
     }
 
+    private func isServed(_ rule: EndpointRule) -> Bool {
+        let served = registry.routes.localCounts.map(\.endpoint) + registry.routes.remote.endpoints
+        return served.contains(where: EndpointPattern(rule.match).matches)
+    }
+
     private func warnings(about rule: EndpointRule) -> [String] {
         var warnings: [String] = []
-        let served = registry.routes.localCounts.map(\.endpoint) + registry.routes.remote.endpoints
-        if !served.contains(where: EndpointPattern(rule.match).matches) {
+        if !isServed(rule) {
             warnings.append("no connected endpoint matches \"\(rule.match)\"; check its spelling")
         }
         if let old = registry.processes.workers.first(where: {

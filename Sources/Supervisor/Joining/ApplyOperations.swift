@@ -60,7 +60,7 @@ struct ApplyOperations: OperationSource {
         if values["server.domain"].isEmpty, !before.values["server.domain"].isEmpty {
             throw ConfigError("server.domain: can't be removed, because the nodes would admit anyone")
         }
-        if values["cluster.id"] != before.values["cluster.id"], values["cluster.id"] != editor.clusterID {
+        if values["cluster.id"] != before.values["cluster.id"], values["cluster.id"] != editor.running.cluster.id {
             throw ConfigError("cluster.id: can't be changed, because each node would lose the others at its next start")
         }
         let bundle = try SettingsBundle(values, files: before.files.merging(given.files) { $1 })
@@ -74,6 +74,7 @@ struct ApplyOperations: OperationSource {
         plan.answer.changed = values.merging(before.values).keys.filter { values.under($0) != before.values.under($0) }
         let formerLists = patch["endpoints"] == nil ? [] : records.rivalRules + [before.values.rules]
         plan.answer.unguarded = Set(formerLists.flatMap { LostGuards.patterns(from: $0, to: values.rules) }).sorted()
+        plan.answer.unguarded += LostGuards.others(from: editor.running, to: config)
         if let confirmed = request.confirmed, confirmed != plan.answer.unguarded { throw Self.overtaken }
         plan.answer.warnings = config.warnings.map { "\($0.key): \($0.message)" }
         if Self.namingKeys.contains(where: patch.keys.contains) {

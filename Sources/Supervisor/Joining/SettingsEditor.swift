@@ -48,7 +48,7 @@ final class SettingsEditor {
 
     func end() { isBusy = false }
 
-    var clusterID: String { lifecycle.setup.config.cluster.id }
+    var running: ServerConfig { lifecycle.setup.config }
 
     /// A command that waits for its turn.
     func command(_ run: @escaping (JSONValue, Turn) throws(ConfigError) -> Void) -> ControlCommand {

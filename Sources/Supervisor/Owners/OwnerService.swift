@@ -85,6 +85,8 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
 
     func userName(ofEndpoint endpoint: String) -> String? { table.book.userName(ofEndpoint: endpoint) }
 
+    func owner(ofHost host: String) -> OwnerName? { table.names.adding(leases.permitted).place(of: host).owner }
+
     func status(of user: User) -> UserStatus {
         let online = table.book.blocker(of: user) == nil ? presence.endpoints(startingWith: user.name) : []
         return UserStatus(
@@ -208,7 +210,7 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
         guard isNew else { return table.book.blocker(of: user) }
         // A guard may be that of the operator's own endpoint. If the name was a user's, it stays for the next one.
         let guarded = table.book.endings[name] == nil ? table.named.guards[name] : nil
-        let configured = table.named.gifts[.user(name)] ?? guarded
+        let configured = table.named.gifts[.user(name)] ?? guarded ?? Inheritance(table.book, table.named).ofUser(name)
         return (table.names.use(ofName: name) ?? configured ?? currentUse(of: name)).map { "\(name) is in use: \($0); choose another name" }
     }
 

@@ -37,6 +37,7 @@ final class OwnerTable: NodeFeature {
     private let started = StateFolder.now
     /// Each user's update as the workers have it.
     private var lines: [UInt64: String] = [:]
+    private var closedToFleets: Set<String> = []
     private var conflicts: [UInt64: Problem] = [:]
 
     private static let conflictsListedMax = 32
@@ -60,6 +61,7 @@ final class OwnerTable: NodeFeature {
     func start() {
         revocations.record(book.revocations, isRevoked: book.isRevoked)
         _ = update(book.users.keys)
+        closeNamesToFleets()
         for process in processes.workers { workerJoined(process) }
         unswept = book.ended
         sweeper.schedule(after: .zero)
@@ -79,6 +81,7 @@ final class OwnerTable: NodeFeature {
         let before = exchange(&named, with: OperatorEndpoints(config))
         let concerned = Set(before.authServices.keys).union(named.authServices.keys).flatMap { book.users(named: $0) }
         FeatureUpdate.users(update(concerned.map(\.id))).send(to: processes.workers.map(\.link))
+        closeNamesToFleets()
         unchecked = Array(book.users.keys)
         checkUsers()
     }
@@ -98,6 +101,7 @@ final class OwnerTable: NodeFeature {
             revocations.record(changes.revocations, isRevoked: book.isRevoked)
             revocationsChanged(changes.revocations)
         }
+        if !changes.users.isEmpty { closeNamesToFleets() }
         FeatureUpdate.users(update(changes.users)).send(to: processes.workers.map(\.link))
         send(changes.fleets.map { .fleet($0, isPresent: book.fleets.contains($0)) }, to: processes.workers)
         unswept.formUnion(changes.users.filter(book.ended.contains))
@@ -126,7 +130,13 @@ final class OwnerTable: NodeFeature {
     func workerJoined(_ process: WorkerProcess) {
         let start = [UserUpdate.holdsOldInvites(holdsOldInvites), .begin].map(\.text)
         FeatureUpdate.users(start + lines.values + [UserUpdate.end.text]).send(to: [process.link])
-        send(book.fleets.map { .fleet($0, isPresent: true) }, to: [process])
+        send(book.fleets.map { .fleet($0, isPresent: true) } + closedToFleets.map { .closedToFleets($0, true) }, to: [process])
+    }
+
+    /// Workers enrol devices without asking.
+    private func closeNamesToFleets() {
+        let before = exchange(&closedToFleets, with: config.fleet.isEnabled ? Inheritance(book, named).closedToFleets : [])
+        send(before.symmetricDifference(closedToFleets).map { .closedToFleets($0, closedToFleets.contains($0)) }, to: processes.workers)
     }
 
     private func send(_ updates: [UserUpdate], to workers: [WorkerProcess]) {
@@ -157,7 +167,7 @@ final class OwnerTable: NodeFeature {
     }
 
     var problems: [Problem] {
-        let hosts = book.users.isEmpty && book.fleets.isEmpty ? [] : names.contestedHosts
+        let hosts = names.contestedHosts
         let all = conflicts.values.sorted { $0.text < $1.text } + hosts.map { Problem(.configuration, .warning, since: started, $0) }
         return Array(all.prefix(Self.conflictsListedMax))
     }

@@ -72,13 +72,15 @@ final class Disconnector {
     /// Ends the clients and agents that the current tenants and rules would refuse.
     func recheck(_ port: ProxyPort) {
         _ = endClients(Self.forbidden) { !$0.request.isStillPermitted(port) }
-        if authentications.tenants.isEmpty { return }
+        let tenants = authentications.tenants
+        let checksPort = tenants.hasUsers && !port.entrances.rules(.upstream).access.isOpen
+        if tenants.isEmpty, !checksPort { return }
         var refused: Set<UInt64> = []
-        for tunnel in tunnels.open where !tunnel.endpoint.tenant.isEmpty {
-            guard let access = authentications.tenants.named(NameSearch.tenant(tunnel.endpoint.name))?.access, !access.isOpen else {
-                continue
-            }
-            if let address = SocketAddress(text: tunnel.origin.address)?.ip, !access.admits(address) { refused.insert(tunnel.number) }
+        for tunnel in tunnels.open {
+            let access = tunnel.endpoint.tenant.isEmpty ? nil : tenants.named(NameSearch.tenant(tunnel.endpoint.name))?.access
+            guard checksPort || access?.isOpen == false, let address = SocketAddress(text: tunnel.origin.address)?.ip else { continue }
+            let isShutOut = checksPort && !port.entrances.mayConnect(.upstream, PeerAddress(ip: address, port: 0))
+            if isShutOut || access?.admits(address) == false { refused.insert(tunnel.number) }
         }
         if !refused.isEmpty { _ = endAgents(.disconnected) { _, agent, _ in refused.contains(agent) } }
     }

@@ -11,6 +11,7 @@ final class UserDirectory {
     private let places: HostPlaces
     /// The user that has each name in the map of owners.
     private var holders: [String: UInt64] = [:]
+    private var closedToFleets: Set<String> = []
 
     init(_ places: HostPlaces) { self.places = places }
 
@@ -26,10 +27,18 @@ final class UserDirectory {
             places.map.recorded.insert(Owner(user: user.name, user.scope, created: user.created))
         case .fleet(let word, isPresent: true): places.map.recorded.insert(Owner(fleet: word))
         case .fleet(let word, isPresent: false): places.map.recorded.remove(.fleet(word))
+        case .closedToFleets(let word, true): closedToFleets.insert(word)
+        case .closedToFleets(let word, false): closedToFleets.remove(word)
         case .revoked(let token): revoked.insert(token)
         default: break
         }
         return table.apply(update)
+    }
+
+    /// Whether the device would start a fleet that gets a user's routes, header values or visitors.
+    func wouldInherit(device: String) -> Bool {
+        guard let word = OwnerName.firstWord(of: device), !places.map.recorded.contains(.fleet(word)) else { return false }
+        return closedToFleets.contains(word) || word.indices.contains { closedToFleets.contains("\(word[...$0])*") }
     }
 
     func isSuspended(_ name: String) -> Bool { holders[name].flatMap(table.access(ofUser:))?.standing == .suspended }

@@ -30,8 +30,10 @@ struct EndpointResolver {
     private(set) var routed: RoutedRequest?
     /// Whether the host has no route, so that only an agent's claim chose the endpoint.
     private(set) var isOnlyClaimed = false
+    /// Empty unless the server has a domain.
+    private(set) var host = ""
     /// Whether the host has an owner, so that no other tenant may be inferred.
-    private var isOwnedHost = false
+    private(set) var isOwnedHost = false
 
     init() {}
 
@@ -50,12 +52,14 @@ struct EndpointResolver {
     /// Reads the name. `isOurs`: a sibling or node sent the request, so only a header names the tenant. `last`: the endpoint of the
     /// connection's previous request, which saves a lookup.
     mutating func read(_ head: borrowing Head, _ bytes: Span<UInt8>, isOurs: Bool, last: Endpoint?, _ port: ProxyPort) throws(HTTPError) {
+        let place = !isOurs && port.hosts.places.hasDomain ? port.hosts.places.place(of: head, bytes) : HostPlace()
+        host = place.host
+        isOwnedHost = place.owner != nil
         if !isOurs, !port.hosts.targets.isEmpty || port.leases.hasHosts, try readRoute(head, bytes, last, port) {
             return
         }
         let prefix = try readTenant(head, bytes, isOurs: isOurs, port.authentications.tenants)
         let path = bytes.extracting(head.path(in: bytes))
-        let place = !isOurs && port.hosts.places.hasDomain ? port.hosts.places.place(of: head, bytes) : HostPlace()
         if ReservedPath.isReserved(path) {
             let name = try ReservedPath.tcpEndpoint(path)
             tcp = try TCPUpgrade(head, bytes)
@@ -71,7 +75,6 @@ struct EndpointResolver {
             throw HTTPError(status: 400, reason: "missing endpoint id")
         }
         guard let owner = place.owner, let endpoint else { return }
-        isOwnedHost = true
         // The first label has named the owner, unless something else chose the endpoint.
         let isByLabel = tcp == nil && !head.contains(.xPikoEndpoint) && tenant?.id == owner.tenant
         if isByLabel || port.hosts.places.map.permits(endpoint.name, at: place) { return }

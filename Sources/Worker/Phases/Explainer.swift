@@ -9,7 +9,7 @@ import PikoWire
 
 /// Answers one question.
 struct Explainer {
-    private let question: ExplainQuestion
+    private var question: ExplainQuestion
     private let port: ProxyPort
     private var answer = Explanation()
     /// The port that the visitor connects to.
@@ -46,6 +46,7 @@ struct Explainer {
             return try resolve(number, of: own)
         }
         if isUDP || question.scheme == .tcp { throw HTTPError(status: 404, reason: "proxy.ports has no such port") }
+        completeQuestion()
         if let owner = port.hosts.places.map.place(of: question.host).owner { answer.name(owner: owner) }
         if question.scheme != .http, port.config.passesTLSThrough, let name = ServerNames(port).passedThroughAtProxy(question.host) {
             answer.way = .name
@@ -55,6 +56,19 @@ struct Explainer {
         isRaw = false
         needsCertificate = !port.config.tls.clientAuthorities.isEmpty
         return try resolveRequest()
+    }
+
+    /// Says what the answer assumes about a bare name, or about a port that the server lacks.
+    private mutating func completeQuestion() {
+        let usual = PublicHost(url: port.config.publicURL)
+        if usual.name.hasPrefix("*."), question.host != usual.domain, !question.host.contains(where: ".:".contains) {
+            question.host += usual.name.dropFirst()
+            answer.notes.append("This is the answer for \(question.host).")
+        }
+        let own = Int(port.config.bindAddress.port)
+        if own != 0, ![own, 80, 443].contains(question.port), !port.config.publicURL.hasSuffix(":\(question.port)") {
+            answer.notes.append("The server has no port \(question.port). This is the answer for its proxy port, \(own).")
+        }
     }
 
     private mutating func resolve(_ number: UInt16, of own: TCPPortConfig) throws(HTTPError) -> String {
@@ -101,20 +115,28 @@ struct Explainer {
         answer.endpoint = name
         answer.name(owner: owner)
         if answer.way == .route || answer.way == .name, let other = owners.overridden(at: question.host, by: owner) {
-            answer.notes.append("The operator's route or token overrides \(other.phrase), who would have this host.")
+            let byToken = "The host belongs to \(other.phrase), who has no route for it. Only the operator's own tokens can serve it."
+            answer.notes.append(answer.way == .name ? byToken : "The operator's route overrides \(other.phrase), who would have this host.")
         }
         let tenant = owner.tenant.flatMap(port.authentications.tenants.named)
         if owner.tenant != nil, tenant == nil { throw TenantTable.unknown }
         let policy = port.authentications.visitors.policy(named: name)
-        addGuard(allow: entrance.allow, deny: entrance.deny, from: .settings)
-        if let lists = tenant?.proxyLists { addGuard(allow: lists.allow, deny: lists.deny, from: .tenant, tenant: tenant?.id) }
+        let addressLists = [RuleDocument(.init(entrance)), tenant.flatMap { RuleDocument($0.proxyLists, tenant: $0.id) }]
+        answer.guards = addressLists.compactMap(\.self)
         for rule in policy.rules where rule.config.isGuard {
             answer.guards.append(RuleDocument(rule.config, from: rule.source, tenant: rule.isOperators ? nil : tenant?.id))
         }
         answer.needsToken = !isRaw && RequestPhases.needsToken(policy, tenant, isStream: false, port)
 
         if tenant?.isSuspended == true { throw TenantTable.suspended(status: 403) }
-        if owner.user.map(port.authentications.users.isSuspended) == true { answer.notes.append("The user is suspended.") }
+        if owner.user.map(port.authentications.users.isSuspended) == true { throw HTTPError(status: 502, reason: "the user is suspended") }
+        if policy.rules.contains(where: { $0.source == .former }) {
+            answer.notes.append(GuardList.formerTenantAdvice + ".")
+            throw HTTPError(status: 403, reason: "the tenant is closed")
+        }
+        if policy.requiresToken, tenant?.proxy?.isEnabled == false {
+            answer.notes.append("A public tenant has no tokens for clients, so only the operator's own tokens pass.")
+        }
         if isRaw, policy.needsHTTP || policy.requiresToken { throw HTTPError(status: 403, reason: "the endpoint's rules allow only HTTP") }
         if !isRaw { try RequestPhases.checkKind(of: name, port) }
 
@@ -124,13 +146,5 @@ struct Explainer {
         answer.summary =
             demands.isEmpty
             ? "Anyone gets in, unless the agent has a guard of its own." : "A visitor needs \(demands.joined(separator: ", and "))."
-    }
-
-    private mutating func addGuard(allow: [String], deny: [String], from source: GuardList.Source, tenant: String? = nil) {
-        var rule = EndpointRule()
-        rule.match = "*"
-        rule.access.allow = allow
-        rule.access.deny = deny
-        if rule.isGuard { answer.guards.append(RuleDocument(rule, from: source, tenant: tenant)) }
     }
 }

@@ -20,7 +20,18 @@ final class HostPlaces {
     /// An address, or a missing host, belongs to nobody.
     func place(of head: borrowing Head, _ bytes: Span<UInt8>) -> HostPlace {
         guard let range = EndpointName.hostRange(of: head, bytes: bytes) else { return HostPlace() }
-        let host = bytes.extracting(range)
+        return place(of: bytes.extracting(range))
+    }
+
+    /// Whether a running request for the host may go on at its endpoint.
+    func stillLeads(_ host: String, wasOwned: Bool, to endpoint: String) -> Bool {
+        if host.isEmpty { return true }
+        let bytes = Array(host.utf8)
+        let place = place(of: bytes.span)
+        return !wasOwned && place.owner == nil || map.leads(place, toOwnerOf: endpoint)
+    }
+
+    private func place(of host: Span<UInt8>) -> HostPlace {
         let hash = FNV.hash32(host)
         if let (name, place) = known[hash], ASCII.equalIgnoringCase(host, name.span) { return place }
         let name = ASCII.lowercased(host)

@@ -64,6 +64,8 @@ struct RequestPhases {
     /// The client's address, once the request has passed `address`.
     private var address: IPAddress?
     private var isRaw = false
+    /// The port that a raw client has connected to; 0 for a lane of UDP flows.
+    var localPort: UInt16?
 
     /// `last`: the endpoint of the connection's previous request.
     init(_ origin: Origin, last: Endpoint? = nil) {
@@ -108,6 +110,8 @@ struct RequestPhases {
         let all = port.authentications
         // A server without owners leaves open connections alone, as the original does.
         guard all.tenants.hasUsers || target.tenant != nil || all.visitors.hasGuardLists else { return true }
+        guard port.hosts.places.stillLeads(target.host, wasOwned: target.isOwnedHost, to: endpoint.name) else { return false }
+        guard port.connections.reception.stillAdmits(origin.peer, at: localPort, to: endpoint.name) else { return false }
         let tenant = target.tenant.flatMap { all.tenants.named($0.id) }
         let policy = all.visitors.policy(of: endpoint, tenant)
         if tenant?.proxyAccess.admits(address) == false { return false }
@@ -168,6 +172,8 @@ struct RequestPhases {
             if origin.needsAdmission { permission = try checkToken(head, bytes, port, for: target.endpoint) }
         case .address:
             guard origin.needsAdmission else { break }
+            // The connection may be older than the port's address lists.
+            if port.authentications.tenants.hasUsers, !port.entrances.mayConnect(.proxy, origin.peer) { throw TenantTable.notAllowed }
             address = origin.client(head, bytes, port.entrances).ip
             guard let tenant = target.tenant else { break }
             guard tenant.proxyAccess.admits(address) else { throw TenantTable.notAllowed }

@@ -68,6 +68,7 @@ final class RawConnection: ChannelDelegate, EndpointClient, RouterClient {
         state = .routing
         routingSince = port.context.loop.now
         request = RequestPhases(request.origin, raw: port.routes.endpoint(named: target.endpoint), port)
+        request.localPort = client.channel.local?.port ?? 0
         do throws(HTTPError) {
             if let pause = pace?.pause, pause > TenantPace.pauseMax {
                 throw HTTPError(status: 429, reason: "too many bytes", cause: .byteLimit)

@@ -89,6 +89,19 @@ final class Reception {
         return tcpPorts.first { $0.config.address.numbers.contains(number) }.map { ($0, number) }
     }
 
+    /// Whether a client's port still admits it, and still leads to the endpoint's owner. `number`: `RequestPhases.localPort`.
+    func stillAdmits(_ peer: PeerAddress, at number: UInt16?, to endpoint: String) -> Bool {
+        if number == 0 { return true }
+        guard let number, number != port.config.bindAddress.port else { return entrances.mayConnect(.proxy, peer) }
+        // The clients of a port that a reload has closed or moved may finish.
+        guard let tcp = tcpPorts.first(where: { $0.config.address.numbers.contains(number) }) else { return true }
+        let owners = port.hosts.places.map
+        if tcp.config.route == .endpoint, owners.owner(ofEndpoint: tcp.config.endpointID) != owners.owner(ofEndpoint: endpoint) {
+            return false
+        }
+        return tcp.rules.access.admits(peer.ip)
+    }
+
     /// Takes a connection that the supervisor has just accepted.
     func accept(_ stream: Stream, _ arrival: Arrival) {
         guard arrival.listener == .tcp else {

@@ -1,4 +1,4 @@
-"""Holds real nodes to the seven rules of docs/owners.md, in random histories of changes.
+"""Holds real nodes to the seven rules of docs/access.md, in random histories of changes.
 
     model     what the accepted changes permit; written from the manual, without I/O
     judge     compares what happened with the model

@@ -11,6 +11,7 @@ from typing import Any
 import jwt
 from cryptography.hazmat.primitives.asymmetric import ed25519
 
+from owners.heads import Head
 from owners.model import DOMAIN, Credential, Model, Owner, parent
 from owners.site import Site
 from peer import http1, websocket, yamux
@@ -63,9 +64,9 @@ class Listener:
     async def serve(self, stream: Any) -> None:
         """Sets a cookie for each domain that a browser would accept. The answer to /hold never ends."""
         while True:
-            request = await http1.read_message(stream)
-            headers = [("X-Owner", self.owner.number), ("X-Endpoint", self.endpoint), ("X-Received", request.get("x-secret", ""))]
-            domain = request.get("host")
+            request = Head(await stream.read_until(b"\r\n\r\n"))
+            headers = [("X-Owner", self.owner.number), ("X-Endpoint", self.endpoint), ("X-Received", request.fields.get("x-secret", ""))]
+            domain = request.fields["host"]
             while "." in domain:
                 headers.append(("Set-Cookie", f"a=b; Domain={domain}"))
                 domain = parent(domain)

@@ -9,7 +9,7 @@ import jwt
 
 from owners.agents import Agents, Listener, enrol
 from owners.judge import Violation
-from owners.model import GUARDS, OFFICE, Credential, Effect, Gift, Kind, Model, Owner, Rule
+from owners.model import GUARDS, OFFICE, STREET, Credential, Effect, Gift, Kind, Model, Owner, Rule
 from owners.site import Outcome, Site
 from peer.http1 import wait_until
 from programs import SLOW, metric
@@ -68,7 +68,7 @@ class Changes:
     def is_plainly_free(self, owner: Owner) -> bool:
         others = self.model.living()
         is_used = any(owner.name in f"{other.name.lower()} {other.hosts} {other.grants}" for other in others)
-        is_named = self.model.routes or self.model.guards or any(self.model.lists.values())
+        is_named = self.model.routes or self.model.guards or any(self.model.lists.values()) or any(other.reach for other in others)
         return owner.name.isalpha() and owner.name.islower() and not is_used and not is_named
 
     def add_fleet(self, node: Member, fleet: Owner) -> Owner | None:
@@ -90,7 +90,7 @@ class Changes:
         return self.welcome(fleet) if self.site.record(node, f"enrol a device of {fleet}", outcome) else None
 
     def welcome(self, owner: Owner) -> Owner:
-        self.model.owners.append(owner)
+        self.model.add(owner)
         self.agents.listeners += [Listener(owner, endpoint) for endpoint in owner.endpoints if endpoint != owner.device]
         return owner
 
@@ -232,6 +232,16 @@ class Changes:
                 self.violations.append(Violation(4, "apply drops a guard in silence", old.pattern))
         self.model.lists["applied"] = rules
         self.model.lists.pop("concurrent", None)
+
+    def shut_ports(self, node: Member, which: str) -> None:
+        def access(kind: str) -> dict[str, Any]:
+            return {"access": {"deny": [STREET if which == kind else "192.0.2.1"]}}
+
+        ports = [entry | access("tcp") for entry in self.site.port_entries]
+        if outcome := self.expect(self.site.apply(node, {"proxy": {"ports": ports} | access("proxy")})):
+            if self.model.shut_ports not in ("", which) and "lose a guard" not in outcome.text:
+                self.violations.append(Violation(4, "apply drops a port's guard in silence", self.model.shut_ports))
+            self.model.shut_ports = which
 
     def add_guard(self, node: Member, pattern: str, guard: Effect) -> None:
         flags = ["--require-token"] if guard is Effect.TOKEN else ["--allow-ip", OFFICE]

@@ -45,7 +45,8 @@ def against_visitor(model: Model, probe: Probe, answer: Answer, is_open: bool = 
     owner = answer.owner
     effects = model.effects(owner, answer.endpoint)
     is_for_office = Effect.OFFICE_ONLY in effects or owner.settings.get("proxy_access", {}).get("allow")
-    if is_for_office and probe.source != OFFICE:
+    is_shut = model.shut_ports == ("tcp" if probe.is_port else "proxy")
+    if (is_for_office or is_shut) and probe.source != OFFICE:
         return 4, "an address list is skipped"
     is_private = not owner.settings.get("public") if owner.tenant else probe.is_tcp
     if Effect.TOKEN not in effects and (probe.is_port or not is_private):
@@ -139,7 +140,8 @@ def wrong_streams(model: Model, still_open: Answers, closed: Answers, named: set
 def wrong_explanation(probe: Probe, answer: Answer | None, said: Any) -> Iterator[Violation]:
     """`said` is what `piko explain` says about the place. It does not know which tokens are valid."""
     is_listed = all(not guard["allow_ip"] or probe.source in str(guard["allow_ip"]) for guard in said["guards"])
-    is_open = said["agents"] and not said["refusal"] and is_listed
+    is_denied = any(probe.source in guard["deny_ip"] for guard in said["guards"])
+    is_open = said["agents"] and not said["refusal"] and is_listed and not is_denied
     if answer:
         owner = answer.owner
         is_named = said["endpoint"] == owner.full_name(answer.endpoint) and said["owner"] == (owner.tenant or owner.word)

@@ -17,7 +17,7 @@ from support.joined import Member
 TENANTS = (Kind.TENANT, Kind.FILE_TENANT)
 STORED = (Kind.USER, Kind.TENANT)
 PEOPLE = (Kind.USER, *TENANTS)
-NAMES = ["ada", "acme", "Ada", "ada-x", "Acme"]
+NAMES = ["ada", "acme", "Ada", "ada-x", "Acme", "adam"]
 PATTERNS = ["ada-web", "ada*", "acme*", "web", "acme/*", "ada/web", "*db", "*"]
 METHODS = ["PATCH", "PUT"]
 RESTRICTIONS = ["suspend", "keys", "private", "token", "end", "guard", "rule"]
@@ -174,10 +174,17 @@ class Steps:
         if tenant := self.pick(who, *TENANTS):
             self.changes.set(self.node, tenant, {"proxy_access": {"allow": [OFFICE] if is_limited else []}})
 
-    @step(who=ANYONE, reach=[["acme*"], ["ada*"], ["ada-db"], ["acme-*"], ["db"], []])
+    @step(who=ANYONE, reach=[["acme*"], ["ada*"], ["ada-db"], ["acme-*"], ["db"], ["ad*"], ["*"], []])
     def grant_reach(self, who: int, reach: list[str]) -> None:
         if user := self.pick(who, Kind.USER):
             self.changes.set(self.node, user, {"reach": reach})
+
+    @step(which=["proxy", "tcp"], reopens=EITHER)
+    def shut_ports(self, which: str, reopens: bool) -> None:
+        self.changes.shut_ports(self.node, which)
+        if reopens:
+            self.check()
+            self.changes.shut_ports(self.node, "")
 
     @step(who=ANYONE)
     def replace_keys(self, who: int) -> None:

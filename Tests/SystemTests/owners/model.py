@@ -135,6 +135,7 @@ class Gift:
 
     pattern: str
     ended: list[Owner] = field(default_factory=list)
+    latecomers: list[Owner] = field(default_factory=list)  # such as adam, who came after ada had got "ada*"
 
     def names(self, owner: Owner, endpoint: str) -> bool:
         return bool(owner.tenant) == ("/" in self.pattern) and fnmatchcase(owner.full_name(endpoint), self.pattern)
@@ -142,7 +143,7 @@ class Gift:
     def is_inherited_by(self, owner: Owner) -> bool:
         """A fleet with a new enrolment token is still the operator's same fleet."""
         earlier = [one for one in self.ended if one.word == owner.word and {one.kind, owner.kind} != {Kind.FLEET}]
-        return bool(earlier) and self.pattern != "*"
+        return bool(earlier) and self.pattern != "*" or owner in self.latecomers
 
 
 @dataclass(eq=False)
@@ -212,6 +213,7 @@ class Model:
     guards: list[Rule] = field(default_factory=list)  # from `piko rules`
     routes: dict[str, Gift] = field(default_factory=dict)  # the operator's, by host
     secrets: dict[str, Gift] = field(default_factory=dict)  # by header value
+    shut_ports: str = ""  # those that refuse the street: "proxy" or "tcp"
 
     def living(self, *kinds: Kind) -> list[Owner]:
         return [owner for owner in self.owners if not owner.has_ended and owner.kind in (kinds or Kind)]
@@ -223,11 +225,26 @@ class Model:
         credential = self.credential_of(owner)
         return credential if credential.client_token else None
 
+    @property
+    def gifts(self) -> list[Gift]:
+        return [*(other.reach for other in self.owners if other.reach), *self.routes.values(), *self.secrets.values()]
+
+    def add(self, owner: Owner) -> None:
+        others = [other for other in self.owners if other.word != owner.word and {other.kind, owner.kind} != {Kind.FLEET}]
+        for gift in self.gifts:
+            if any(gift.pattern == f"{other.word}*" for other in others):
+                gift.latecomers.append(owner)
+        self.owners.append(owner)
+
     def end(self, owner: Owner) -> None:
         owner.has_ended = True
-        grants = [other.reach for other in self.owners if other.reach]
-        for gift in [*grants, *self.routes.values(), *self.secrets.values()]:
+        for gift in self.gifts:
             gift.ended.append(owner)
+
+    def would_inherit(self, tenant: Owner) -> bool:
+        """Nothing can refuse a tenant's file, so the server closes such a tenant."""
+        values = [self.secrets[rule.value] for rules in self.lists.values() for rule in rules if rule.effect is Effect.HEADER]
+        return any(gift.pattern.startswith(tenant.word) and gift.is_inherited_by(tenant) for gift in [*self.routes.values(), *values])
 
     def effects(self, owner: Owner, endpoint: str) -> set[Effect]:
         """The first matching entry of each list applies."""
@@ -240,7 +257,7 @@ class Model:
         others = [other for other in self.living() if other is not owner]
         if any(other.word.lower() == owner.word.lower() for other in others):
             return True
-        if owner.is_near(list(self.routes)):
+        if owner.is_near(list(self.routes)) or (owner.tenant and self.would_inherit(owner)):
             return True
         in_files = [place for other in others if other.kind is Kind.FILE_TENANT for place in other.hosts + other.grants]
         return owner.kind is Kind.TENANT and owner.is_near(in_files)

@@ -50,8 +50,8 @@ class Site:
         # Version 0.4.0 lacks some commands. It shows that this test can find violations.
         self.has_rule_commands = bool(self.ask(self.nodes[0], "GET", "rules"))
         host = "this-node" if node_count > 1 else self.nodes[0].host
-        ports = [{"bind_addr": f"{host}:{port}", "route": "agents"} for port in self.ports]
-        proxy = {"ports": ports, "reconnect_wait": "0s", "access_log": {"disable": True}}
+        self.port_entries = [{"bind_addr": f"{host}:{port}", "route": "agents"} for port in self.ports]
+        proxy = {"ports": self.port_entries, "reconnect_wait": "0s", "access_log": {"disable": True}}
         applied = self.apply(self.nodes[0], {"proxy": proxy, "fleet": {"key_file": [str(self.fleet_key)]}})
         assert applied, applied.text
         self.history.clear()

@@ -4,9 +4,9 @@ import contextlib
 import select
 import ssl
 from collections.abc import Iterator
-from typing import Any
 
 from owners.agents import agent_headers
+from owners.heads import Head
 from owners.judge import Answers
 from owners.model import DOMAIN, FORWARD, OFFICE, STREET, Answer, Credential, Kind, Model, Probe
 from owners.site import Site
@@ -64,8 +64,8 @@ class Visitors:
             self.sessions[node, name] = client.socket.session
         return client
 
-    def release(self, node: Member, name: str, source: str, client: Connection, response: Any) -> None:
-        if "close" in response.options():
+    def release(self, node: Member, name: str, source: str, client: Connection, response: Head) -> None:
+        if response.fields.get("connection") == "close":
             client.close()
         else:
             self.idle[node, name, source] = client
@@ -96,12 +96,12 @@ class Visitors:
             return answer
         return None
 
-    def answer_in(self, response: Any) -> Answer | None:
+    def answer_in(self, response: Head) -> Answer | None:
         if response.status != 200:
             return None
-        owner = next(owner for owner in self.model.owners if owner.number == int(response.get("x-owner")))
-        domains = tuple(cookie.partition("Domain=")[2] for cookie in response.all("set-cookie"))
-        return Answer(owner, response.get("x-endpoint"), response.get("x-received"), domains)
+        fields = response.fields
+        owner = next(owner for owner in self.model.owners if owner.number == int(fields["x-owner"]))
+        return Answer(owner, fields["x-endpoint"], fields["x-received"], response.cookie_domains)
 
     def visit_all(self, node: Member) -> Answers:
         return {probe: answer for probe in self.probes() if (answer := self.visit(node, probe))}
@@ -120,17 +120,20 @@ class Visitors:
             self.streams.pop(probe)[0].close()
         for probe in answers:
             is_needed = Probe(probe.place, probe.tenant, probe.endpoint) not in answers if probe.credential else probe.source == STREET
-            if is_needed and (probe.place == FORWARD or probe.is_port) and probe not in self.streams:
+            if is_needed and (probe.place == FORWARD or not probe.is_steered) and probe not in self.streams:
                 self.visit(node, probe, holds=True)
 
     def held(self, has_closed: bool) -> Answers:
         return {probe: answer for probe, (client, answer) in self.streams.items() if has_ended(client) == has_closed}
 
 
-def get(client: Connection, host: str, target: str, headers: list[tuple[str, str]]) -> Any:
+def get(client: Connection, host: str, target: str, headers: list[tuple[str, str]]) -> Head:
     """Does not wait for the body of a service's answer."""
     client.send(f"GET {target} HTTP/1.1\r\nHost: {host}\r\n" + "".join(f"{name}: {value}\r\n" for name, value in headers) + "\r\n")
-    return client.read_response(on_head=lambda head: "stop" if head.status == 200 else None)
+    head = Head(client.read_until(b"\r\n\r\n"))
+    if head.status not in (101, 200):
+        client.read_exactly(int(head.fields["content-length"]))
+    return head
 
 
 def has_ended(client: Connection) -> bool:

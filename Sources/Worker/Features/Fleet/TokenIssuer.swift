@@ -65,6 +65,9 @@ struct TokenIssuer {
             if id.isEmpty, issue.isEnrolment, port.authentications.users.table.covers(device: issue.device) {
                 return refuse(403, "an invited user owns this prefix; make an enrolment token with another piko fleet key --prefix")
             }
+            if id.isEmpty, issue.isEnrolment, port.authentications.users.wouldInherit(device: issue.device) {
+                return refuse(403, "a route, header rule or reach for a user covers this prefix; remove it, or choose another prefix")
+            }
             note(issue, tenant: id, peer, port.telemetry)
             let grant = issue.grant.map { JSONValue.string($0) }
             done(200, JSONValue(fields: ["token": .string(issue.token), "expires_in": JSONValue(unsigned: life), "grant": grant]))
