@@ -112,8 +112,8 @@ public enum Hints {
 
     private static let statuses = [
         Row(words: ["status 401", "your invite covers"], hint: "use such a name"),
-        Row(words: ["status 401", "your invite"], hint: "ask the operator for a new one from piko server invite"),
-        Row(words: ["your invite has a limit"], hint: "stop one of your agents, or ask the operator for piko server invite --max-endpoints"),
+        Row(words: ["status 401", "your invite"], hint: "ask the operator for a new one from piko users invite"),
+        Row(words: ["your invite has a limit"], hint: "stop one of your agents, or ask the operator for piko users change --max-endpoints"),
         // Revoking an invite by SSH key removes its token.
         Row(words: ["/var/lib/piko-ssh/", "No such file"], hint: "your invite is revoked; ask the operator for a new one"),
         Row(words: ["status 401", "the token is revoked"], hint: "ask the operator for a new token"),

@@ -94,6 +94,12 @@ private func outcome(_ words: String, of root: CommandSpec = Commands.piko) -> S
         #expect(!outcome("--help").contains("Measure a server") && outcome("--help-all").contains("Measure a server"))
     }
 
+    @Test(arguments: [("", "forward"), ("", "token"), ("server ", "invite"), ("agent ", "http"), ("agent ", "tcp")])
+    func shortHelpDescribesOneWayForEachJob(parent: String, other: String) {
+        #expect(!outcome(parent + "--help").contains("\n  \(other)  "))
+        #expect(outcome(parent + "--help-all").contains("\n  \(other)  "))
+    }
+
     @Test func versions() {
         #expect(outcome("--version") == "piko version \(BuildInfo.version)\n")
         #expect(outcome("server -v") == "piko version \(BuildInfo.version)\n")

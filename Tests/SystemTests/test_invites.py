@@ -42,13 +42,13 @@ def refusal_of_forward(laptop, name):
 
 def test_a_refusal_says_what_the_invite_covers_and_whom_to_ask(site, laptop):
     assert laptop.log_in(site, site.invite("ada", "--max-endpoints", 1)).returncode == 0
-    for words, advice in [("http shop 1", "covers ada and ada-*"), ("http ada 1 --host shop.test", "piko server invite ada --host"),
-                          ("tcp ada 1 --port any", "piko server invite ada --port")]:
+    for words, advice in [("http shop 1", "covers ada and ada-*"), ("http ada 1 --host shop.test", "piko users invite ada --host"),
+                          ("tcp ada 1 --port any", "piko users invite ada --port")]:
         said = refusal(laptop.start(*words.split()))
         assert advice in said and "piko token" not in said and "piko.endpoints" not in said
     assert "covers ada and ada-*" in refusal_of_forward(laptop, "shop")
     laptop.share("http", "ada", 1)
-    assert "piko server invite --max-endpoints" in refusal(laptop.start("http", "ada-two", 1))
+    assert "piko users change --max-endpoints" in refusal(laptop.start("http", "ada-two", 1))
 
 
 def test_a_revoked_user_is_told_so(site, laptop):
@@ -57,7 +57,7 @@ def test_a_revoked_user_is_told_so(site, laptop):
     running = laptop.share("http", "eve", 1)
     succeeds("server", "invite", "--revoke", "eve", "--server.state-dir", site.state)
     for said in refusal(running), refusal(laptop.start("http", 1)), refusal_of_forward(laptop, "eve"), laptop.log_in(site, token).stderr:
-        assert "is revoked" in said and "piko server invite" in said
+        assert "is revoked" in said and "piko users invite" in said
     # Only the holder of the real token learns it.
     forged = laptop.log_in(site, token.split("~")[0][:-8] + "A" * 8).stderr
     assert "invalid token" in forged and "revoked" not in forged

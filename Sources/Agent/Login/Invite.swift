@@ -5,7 +5,7 @@ internal import PikoAuthentication
 internal import PikoCrypto
 internal import PikoText
 
-/// One half of a token from `piko server invite`.
+/// One half of a token from `piko users invite`.
 struct Invite: Equatable {
     let user: String
     let endpoints: [String]
@@ -34,7 +34,7 @@ struct Invite: Equatable {
     /// Rewords the server's refusal of a token, if that is an invite. `Hints` has the advice for the new words.
     static func explain(_ refusal: String, token: String) -> String {
         guard let invite = Invite(token: token) else { return refusal }
-        let command = "ask the operator to run piko server invite \(invite.user)"
+        let command = "ask the operator to run piko users invite \(invite.user)"
         let rewordings = [
             ("endpoint not permitted", "endpoint not permitted (your invite covers \(invite.endpoints.joined(separator: " and ")))"),
             ("(the token is revoked)", "(your invite is revoked)"),

@@ -40,7 +40,7 @@ enum LoginCommand {
         }
         let text = config.token.isEmpty ? Console.readSecret(prompt: "Token: ", bytesMax: 32_800) : config.token
         guard let token = InviteToken(text: text) else {
-            throw ProgramError("this is not a token; copy the whole word after --token from the output of piko server invite")
+            throw ProgramError("this is not a token; copy the whole word after --token from the output of piko users invite")
         }
         let invite = Invite(token: token.agent)
         if let invite, text.contains("~"), !invite.isCompleted(by: token.client) {
@@ -79,12 +79,12 @@ enum LoginCommand {
             let isRevoked = text.split(whereSeparator: \.isNewline).contains("x-piko-hint: the token is revoked")
             if isRevoked || message == "expired token" {
                 let reason = isRevoked ? "it is revoked" : message
-                throw ProgramError("\(url) refused the token (\(reason)); ask its operator for a new one from piko server invite")
+                throw ProgramError("\(url) refused the token (\(reason)); ask its operator for a new one from piko users invite")
             }
             let reason = token.isEmpty ? "needs a token" : "refused the token (\(message))"
             let mayBeTenant = claims != nil && Invite(token: token) == nil
             let other = mayBeTenant ? ". A tenant's token needs no login; give it to piko agent, with --connect.tenant-id" : ""
-            throw ProgramError("\(url) \(reason); ask its operator for one from piko server invite, and copy all of it\(other)")
+            throw ProgramError("\(url) \(reason); ask its operator for one from piko users invite, and copy all of it\(other)")
         }
         // The original Piko names the WebSocket version in a header, and says nothing else.
         if [400, 426].contains(response.status), text.contains("websocket") { return }

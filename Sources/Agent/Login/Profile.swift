@@ -119,7 +119,7 @@ struct Profile {
         }
         let profile = try Profile(invocation.profile, environment: environment)
         guard let server = try profile.read() else {
-            throw ProgramError("you are not logged in; run \(profile.loginCommand), with the URL and token from piko server invite")
+            throw ProgramError("you are not logged in; run \(profile.loginCommand), with the URL and token from piko users invite")
         }
         let isClient = [.forwardStart, .forwardTCP, .forwardCheck].contains(invocation.command)
         if isClient, server.forwardURL.isEmpty {

@@ -70,16 +70,20 @@ public struct FleetKeys: Sendable {
         return token.signed(with: key)
     }
 
+    /// An enrolment token's subject is this text and its ID.
+    public static let enrolmentSubjectPrefix = "enrolment-"
+
     /// A token that lets any number of devices enrol under this prefix. `expiry` is in seconds since 1970.
     public func enrolmentToken(prefix: String, id: String, expiry: UInt64?) -> String {
         var token = NewToken()
-        (token.subject, token.id, token.expiry, token.endpoints) = ("enrolment-\(id)", id, expiry, ["\(prefix)-*"])
+        (token.subject, token.id, token.expiry, token.endpoints) = (Self.enrolmentSubjectPrefix + id, id, expiry, ["\(prefix)-*"])
         return sign(token, as: "enrolment")
     }
 
     /// The prefix of device names in an enrolment token.
     public static func prefix(in claims: TokenClaims) -> String? {
-        guard claims.subject?.starts(with: "enrolment-".utf8) == true, let name = claims.endpoints?.names?.first, name.hasSuffix("-*")
+        guard claims.subject?.starts(with: enrolmentSubjectPrefix.utf8) == true, let name = claims.endpoints?.names?.first,
+            name.hasSuffix("-*")
         else { return nil }
         return String(name.dropLast(2))
     }

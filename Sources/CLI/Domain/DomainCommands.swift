@@ -23,16 +23,15 @@ enum DomainCommands {
     }()
 
     static let invite = CommandSpec(
-        name: "invite", summary: "Let someone open tunnels on a server that has a domain.",
+        name: "invite", summary: "Invite a user by SSH key, or while the server is stopped.",
         details: """
-            Prints a piko login command for the user NAME, who may then serve and reach the endpoints NAME and NAME-*. Run it on any \
-            node, as root or as the server's user. Inviting a user again adds a token and grants; piko users change takes grants back.
+            Invites the user NAME, as piko users invite does. This command also takes an SSH key, and works while the server is stopped. \
+            Run it on a node, as root or as the server's user.
             """,
         command: .serverInvite, arguments: [ArgumentSpec(name: "NAME", help: "The user: lower-case letters and digits.")],
         flags: InviteConfig.keys.map(FlagSpec.init),
         examples: [
-            ExampleSpec("piko server invite ada", "Invite ada for a year:"),
-            ExampleSpec("piko server invite ada --ssh-key ada.pub", "Let her use ssh -R, without installing Piko:"),
-            ExampleSpec("piko server invite --revoke ada", "End her access:"),
+            ExampleSpec("piko server invite ada --ssh-key ada.pub", "Let ada use ssh -R, without installing Piko:"),
+            ExampleSpec("piko server invite --revoke ada", "End her access while the server is stopped:"),
         ])
 }

@@ -26,7 +26,7 @@ enum SetupCommand {
 
     /// The outcome, and what to do next.
     static func summary(of domain: String, missing: [String]) -> String {
-        if missing.isEmpty { return "\(domain) has its DNS records and a certificate. Invite a user:\n  piko server invite NAME\n" }
+        if missing.isEmpty { return "\(domain) has its DNS records and a certificate. Invite a user:\n  piko users invite NAME\n" }
         if DomainReadiness.isOnlyWildcard(missing, of: domain) {
             return """
                 The server works, but its wildcard certificate is missing:
@@ -34,7 +34,7 @@ enum SetupCommand {
                 Without it, each endpoint's name appears in public certificate logs. Try again, check the result, and invite a user:
                   piko server certificates --retry
                   piko server certificates
-                  piko server invite NAME
+                  piko users invite NAME
 
                 """
         }
@@ -44,7 +44,7 @@ enum SetupCommand {
             Point \(domain) and *.\(domain) at this machine, and open ports 80 and 443. Then check again, and invite a user:
               piko server certificates --retry
               piko server diagnose
-              piko server invite NAME
+              piko users invite NAME
 
             """
     }

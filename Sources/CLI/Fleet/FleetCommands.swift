@@ -8,9 +8,9 @@ enum FleetCommands {
         name: "fleet", summary: "Enrol, list and configure devices.",
         details: """
             Manages agents on many devices, across the whole cluster (docs/edge.md). On a server's machine, root needs no token. Elsewhere, \
-            diagnose, apply and forget need one from piko token create --manage-fleet, and revoke needs an admin key.
+            diagnose, apply and forget need one from piko token create --manage-fleet; revoke and stop-enrolment need an admin key.
             """,
-        subcommands: [key, list, show, diagnose, apply, forget, DeviceRevocation.command])
+        subcommands: [key, list, show, diagnose, apply, forget, DeviceRevocation.command, DeviceRevocation.stopEnrolment])
 
     static let device = ArgumentSpec(name: "DEVICE", help: "The device's name, as piko fleet list shows it.")
 

@@ -128,7 +128,7 @@ enum TenantCommands {
         let use =
             isClient
             ? "Send it as \"x-piko-authorization: Bearer TOKEN\". Outside the tenant's domains, add \"x-piko-tenant-id: \(name)\"."
-            : "The customer saves it as FILE, and runs:\n  piko-agent agent http \(words) --connect.url \(url) --connect.tenant-id \(name)"
+            : "The customer saves it as FILE, and runs:\n  piko-agent http \(words) --connect.url \(url) --connect.tenant-id \(name)"
                 + (made.connectURL == nil ? "\nURL is the address of the server's upstream port, such as https://HOST:8001." : "")
         return command.print(
             secret: made.token, of: answer,

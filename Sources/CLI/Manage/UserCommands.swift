@@ -25,7 +25,8 @@ enum UserCommands {
                 ExampleSpec("piko users show ada", "Show ada:")),
             ManageCommand.spec(
                 "invite", "Invite a user, or renew an invite.",
-                "Prints a piko login command, as piko server invite does. Earlier invites and grants stay.", arguments: user,
+                "Prints a piko login command. Earlier invites and grants stay. For a user with only ssh, see piko server invite.",
+                arguments: user,
                 flags: [ManageCommand.expires("invite", "8760h")] + settings, ExampleSpec("piko users invite ada", "Invite ada for a year:")
             ),
             ManageCommand.spec(

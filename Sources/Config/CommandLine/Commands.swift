@@ -48,17 +48,20 @@ public enum Commands {
             Piko exposes services behind NAT or firewalls. An agent next to the service connects to the server and registers an \
             endpoint. The server forwards requests for that endpoint to the agent.
             """,
-        subcommands: LoginCommands.all + [agent, forward] + [bench, completion].map { $0.listed(under: .rare) })
+        subcommands: LoginCommands.all + [agent] + [forward, bench, completion].map { $0.listed(under: .rare) })
 
     // MARK: piko agent
 
     package static let agent = CommandSpec(
-        name: "agent", summary: "Make services reachable through a server.",
+        name: "agent", summary: "Share the services in a file, or check an agent.",
         details: """
             Exposes local services through a server. The agent registers endpoints at the server and forwards their traffic to the \
-            services. It only makes outbound connections, and reconnects automatically.
+            services. It only makes outbound connections, and reconnects automatically. To share one service, use piko http or piko tcp.
             """,
-        subcommands: [agentStart, agentHTTP, agentTCP, agentTLS, agentUDP, agentCheck, agentDiagnose, agentRequests, agentReplay, agentPassword])
+        subcommands: [agentStart] + longForms + [agentCheck, agentDiagnose, agentRequests, agentReplay, agentPassword])
+
+    /// `piko http` and its siblings do the same jobs, so the short help only names these.
+    private static let longForms = [agentHTTP, agentTCP, agentTLS, agentUDP].map { $0.listed(under: .rare) }
 
     private static let agentStart = CommandSpec(
         name: "start", summary: "Expose the services in a configuration file.",
@@ -129,7 +132,7 @@ public enum Commands {
     private static let agentUDP = CommandSpec(
         name: "udp", summary: "Expose one UDP service.",
         details: """
-            Forwards the endpoint's datagrams to the service at ADDR. Clients use piko forward udp, or the public port that --port \
+            Forwards the endpoint's datagrams to the service at ADDR. Clients use piko connect --udp, or the public port that --port \
             claims. Listeners in a configuration file are ignored.
             """,
         command: .agentTCP, arguments: [endpointArguments[0], udpAddress],

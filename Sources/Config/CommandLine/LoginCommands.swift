@@ -23,7 +23,7 @@ package enum LoginCommands {
             Checks that the server accepts the token, and stores both under $XDG_CONFIG_HOME/piko, where only you can read them. The \
             token is sent to no other server.
             """,
-        command: .login, arguments: [ArgumentSpec(name: "URL", help: "The server, as piko server invite prints it.")],
+        command: .login, arguments: [ArgumentSpec(name: "URL", help: "The server, as piko users invite prints it.")],
         flags: LoginConfig.keys.map(FlagSpec.init) + [ownProfile],
         examples: [
             ExampleSpec("piko login https://piko.example.com", "Log in, and type or paste the token:"),
@@ -91,8 +91,8 @@ package enum LoginCommands {
     ) -> CommandSpec {
         let long = Commands.agent.subcommands.first { $0.name == word }
         var spec = CommandSpec(
-            name: word, summary: summary, details: details + " Run piko login first.", command: long?.command, arguments: [name, address],
-            flags: long?.flags ?? [], examples: examples)
+            name: word, summary: summary, details: details + " Run piko login first, or pass --connect.url.", command: long?.command,
+            arguments: [name, address], flags: long?.flags ?? [], examples: examples)
         spec.briefFlags = rows + [profileRow]
         return spec
     }

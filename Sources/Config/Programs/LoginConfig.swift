@@ -14,7 +14,7 @@ public struct LoginConfig: Configuration {
     public static let schema = Schema<LoginConfig>([
         Setting(
             "token", \.token, placeholder: "TOKEN", isSecret: true,
-            "The token from piko server invite. Other local users can see flags; without this flag, it is read from standard input."),
+            "The token from piko users invite. Other local users can see flags; without this flag, it is read from standard input."),
         Setting(
             "ca", \.authorityFile, placeholder: "FILE", "Trust the CAs in this PEM file for this server. Defaults to the system's CAs."),
         Setting(

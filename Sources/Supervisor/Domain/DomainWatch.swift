@@ -37,7 +37,7 @@ final class DomainWatch {
         guard !name.isEmpty else { return }
         log.info(.server, "only invited users can open tunnels") {
             $0.field("domain", name)
-            $0.field("hint", "invite someone with: piko server invite NAME")
+            $0.field("hint", "invite someone with: piko users invite NAME")
         }
         // These names need no records (RFC 6761 section 6.3).
         if !".\(name)".hasSuffix(".localhost") { missing = [name: false, "*.\(name)": false] }
