@@ -6,7 +6,7 @@ public import PikoDocuments
 import PikoGossip
 public import PikoReactor
 import PikoRecords
-public import PikoServerSettings
+import PikoServerSettings
 
 /// Reads and writes them.
 public struct OwnerFiles {
@@ -63,10 +63,10 @@ public struct OwnerFiles {
         }
     }
 
-    /// Adds copies of records to the list without parsing it, and returns its new text. Nil unless the file still has that stamp.
-    public static func appendRevocations(_ entries: [Revocation], to path: String, stamp: FileStamp?) -> [UInt8]? {
+    /// Adds lines to the list without parsing it, and returns its new text. Nil unless the file still has that stamp.
+    public static func appendRevocations(_ lines: [UInt8], to path: String, stamp: FileStamp?) -> [UInt8]? {
         guard let old = try? FileContents.readFile(path, bytesMax: RevocationFile.bytesMax), old.last == 0x0a else { return nil }
-        let bytes = old + RevocationText.copies(of: entries)
+        let bytes = old + lines
         // UTF-16 has a zero among its first bytes.
         guard bytes.count <= RevocationFile.bytesMax, !old.prefix(8).contains(0) else { return nil }
         return (try? FileContents.replace(path, with: bytes, if: { FileStamp(of: path) == stamp })).map { bytes }

@@ -51,6 +51,8 @@ public struct RevocationText {
         return count > 0 && (isBlockList || !copied.isEmpty) ? RevocationFile.countMax - count : 0
     }
 
+    public static var barrierLine: [UInt8] { Array((barrier + rollbackMark + "\n").utf8) }
+
     public static func copies(of entries: [Revocation]) -> [UInt8] { entries.flatMap { (line($0) + copyMark + "\n").utf8 } }
 
     /// Adds what the records revoke, and removes the copies of withdrawn lines. Returns whether that changed anything.

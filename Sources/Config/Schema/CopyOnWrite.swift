@@ -3,20 +3,22 @@
 /// A value that its copies share until one of them is changed, so that copying it and comparing copies costs the same whatever it holds.
 @propertyWrapper
 public struct CopyOnWrite<Value: Equatable & Sendable>: Equatable, Sendable {
-    private final class Storage: Sendable {
-        let value: Value
+    @usableFromInline final class Storage: Sendable {
+        @usableFromInline let value: Value
 
         init(_ value: Value) { self.value = value }
     }
 
-    private var storage: Storage
+    @usableFromInline var storage: Storage
 
     public init(wrappedValue: Value) { storage = Storage(wrappedValue) }
 
     public var wrappedValue: Value {
-        get { storage.value }
+        @inlinable get { storage.value }
         set { storage = Storage(newValue) }
     }
 
-    public static func == (one: Self, other: Self) -> Bool { one.storage === other.storage || one.storage.value == other.storage.value }
+    @inlinable public static func == (one: Self, other: Self) -> Bool {
+        one.storage === other.storage || one.storage.value == other.storage.value
+    }
 }

@@ -5,7 +5,7 @@ import PikoBase
 import PikoConfig
 
 /// The server's own names.
-public struct OwnHosts: Sendable {
+public struct OwnHosts: Equatable, Sendable {
     /// The setting that gives each name.
     private var keys: [String: String] = [:]
 
@@ -50,4 +50,9 @@ public struct OwnHosts: Sendable {
 
     /// The setting that makes the host one of them, or nil. `host`: in lower case, without a final dot.
     public func key(of host: String) -> String? { keys[host] }
+}
+
+extension ServerConfig {
+    /// Whether the server and the operator hold the same hosts in both.
+    public func hasSameOwnHosts(as other: ServerConfig) -> Bool { proxy.routes == other.proxy.routes && OwnHosts(self) == OwnHosts(other) }
 }

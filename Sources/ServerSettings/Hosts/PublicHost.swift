@@ -1,7 +1,7 @@
 // The host of a public URL. Routes, claims and TLS pass-through must agree on which names it covers.
 
 /// A host in which "*" may stand for an endpoint's name.
-public struct PublicHost: Sendable {
+public struct PublicHost: Equatable, Sendable {
     /// In lower case, without a port or a final dot. Empty if there is no URL.
     public let name: String
     /// What follows the label with the "*"; nil if there is no "*".

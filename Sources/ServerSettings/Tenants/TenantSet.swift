@@ -15,6 +15,17 @@ public struct TenantSet {
         self.owners = owners ?? OwnerMap(config)
     }
 
+    /// Other settings with the stored tenants of this set. Nil unless adding each of them again would give the same result.
+    public func carryingStoredTenants(to new: ServerConfig) -> ServerConfig? {
+        let tenants = config.upstream.tenants
+        guard new.hasSameOwnHosts(as: config), new.upstream.tenantLimits == config.upstream.tenantLimits,
+            new.upstream.tenants[...] == tenants.prefix(while: \.ownerID.isEmpty)
+        else { return nil }
+        var whole = new
+        whole.upstream.tenants = tenants
+        return tenants.allSatisfy { whole.mistakes(of: $0, "").isEmpty } ? whole : nil
+    }
+
     /// Removes a tenant that is a record.
     public mutating func remove(ownerID: String) {
         guard let index = config.upstream.tenants.indices.first(where: { config.upstream.tenants[$0].ownerID == ownerID }) else { return }
@@ -55,5 +66,13 @@ public struct TenantSet {
         rest.domains.removeAll { domain in refused.contains { $0.disputedDomain == domain.lowercased() } }
         if let error = add(rest, path) { return (nil, error.message) }
         return (rest, problem)
+    }
+}
+
+extension ServerConfig {
+    /// Copies no other tenant.
+    public var tenantsWithKeySets: [TenantConfig] {
+        let all = upstream.tenants
+        return all.indices.filter { !all[$0].auth.jwks.endpoint.isEmpty || !all[$0].proxyAuth.jwks.endpoint.isEmpty }.map { all[$0] }
     }
 }

@@ -127,6 +127,8 @@ public struct TenantChanges: Sendable {
     fileprivate(set) var keys: [String] = []
 
     public init(from old: [TenantConfig], to new: [TenantConfig]) {
+        // Lists that share their storage compare at once.
+        if old == new { return }
         let (old, new) = Array.withoutCommonEnds(old, new, by: ==)
         var left = Dictionary(old.map { ($0.id, $0) }) { first, _ in first }
         for tenant in new {

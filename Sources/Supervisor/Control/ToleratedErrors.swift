@@ -46,6 +46,15 @@ extension GenerationSetup {
     /// Logs valid settings that are probably security mistakes.
     func reportWarnings(_ log: Logger) { report(config.warnings, log) }
 
+    /// The same without the stored tenants, which a reload does not change. There may be thousands.
+    func reportWarningsOfFiles(_ log: Logger) {
+        var ofFiles = config
+        // One stays, because some warnings apply only to a server with tenants.
+        let count = config.upstream.tenants.prefix(while: \.ownerID.isEmpty).count + 1
+        ofFiles.upstream.tenants = Array(config.upstream.tenants.prefix(count))
+        report(ofFiles.warnings, log)
+    }
+
     /// Logs what is wrong with the rules of tenants whose files have changed.
     func reportRules(of tenants: [TenantConfig], after old: GenerationSetup, _ log: Logger) {
         for error in config.tolerated.filter({ !old.config.tolerated.contains($0) }).prefix(Self.warningsMax) {

@@ -80,8 +80,12 @@ final class OwnerFileWatch: NodeFeature {
     /// One revocation must not cost a reading of all others.
     private func appendCopies() {
         let entries = exchange(&uncopied, with: [])
-        guard !entries.isEmpty, !isStale else { return }
-        func append() -> [UInt8]? { OwnerFiles.appendRevocations(entries, to: listPath, stamp: stamps.list) }
+        if !entries.isEmpty { appendToList(RevocationText.copies(of: entries)) }
+    }
+
+    private func appendToList(_ lines: [UInt8]) {
+        if isStale { return }
+        func append() -> [UInt8]? { OwnerFiles.appendRevocations(lines, to: listPath, stamp: stamps.list) }
         guard let bytes = hasDomain ? files.locking(append) : append() else { return isStale = true }
         let stamp = FileStamp(of: listPath)
         // Someone may have written the file right after us.
@@ -106,7 +110,11 @@ final class OwnerFileWatch: NodeFeature {
         barsRollback = needsSharedSettings
         listPath = config.server.revokedTokensFile
         followRecords()
-        if before != (barsRollback, listPath) || room == 0 { refreshSoon() }
+        if barsRollback, before == (false, listPath), room > 0 {
+            appendToList(RevocationText.barrierLine)
+        } else if before != (barsRollback, listPath) || room == 0 {
+            refreshSoon()
+        }
         if hasDomain { termsFile.keep(Array(terms.text.utf8), waits: true) }
     }
 

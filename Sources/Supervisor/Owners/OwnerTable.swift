@@ -83,7 +83,7 @@ final class OwnerTable: NodeFeature {
         FeatureUpdate.users(update(concerned.map(\.id))).send(to: processes.workers.map(\.link))
         closeNamesToFleets()
         unchecked = Array(book.users.keys)
-        checkUsers()
+        if unchecked.count <= Self.checkedMax { checkUsers() } else { checker.schedule(after: .milliseconds(50)) }
     }
 
     /// Another owner may have a user's name now. The supervisor accepts no client meanwhile, so it pauses often.

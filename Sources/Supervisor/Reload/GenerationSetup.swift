@@ -35,10 +35,13 @@ final class GenerationSetup {
     /// With the files that it names.
     convenience init(reading config: ServerConfig, after known: GenerationSetup? = nil) throws(ConfigError) {
         // The folder's files are only read when they change, but their keys may have changed since.
-        let inFolder = Set(config.upstream.tenants.filter(\.isFromFile).map(\.id))
-        let plain = GenerationSetup(config, after: known) { inFolder.contains($0.tenant) }
+        let inMainFile = Set(config.upstream.tenants.lazy.filter { !$0.isFromFile && $0.ownerID.isEmpty }.map(\.id))
+        let plain = GenerationSetup(config, after: known) { !$0.tenant.isEmpty && !inMainFile.contains($0.tenant) }
         let credentials = try NodeCredentials(reading: config)
         self.init(copying: plain, credentials: credentials)
+        if let known, config.upstream.tenants == known.config.upstream.tenants, config.hasSameOwnHosts(as: known.config) {
+            owners = known.owners
+        }
     }
 
     func with(credentials: NodeCredentials?) -> GenerationSetup { GenerationSetup(copying: self, credentials: credentials) }

@@ -262,7 +262,7 @@ final class Reloader {
             if !outcome.unheard.isEmpty { $0.field("unheard", outcome.unheard) }
         }
         tenants.reloaded()
-        lifecycle.setup.reportWarnings(parts.log)
+        lifecycle.setup.reportWarningsOfFiles(parts.log)
         parts.services.ready(status: "serving, generation \(outcome.generation)")
         if sockets.values.contains(where: { !$0.isEmpty }) { portsMoved() }
     }

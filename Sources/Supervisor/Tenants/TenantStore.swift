@@ -157,10 +157,12 @@ final class TenantStore: NodeFeature {
         // After an upgrade this program hasn't read the folder yet.
         folder.remember(lifecycle.setup.config.upstream.tenants.filter(\.ownerID.isEmpty), besides: config)
         refreshFolder(config)
+        let withFiles = folder.adding(to: config)
+        if isInStep, !hasRecordChanges, stored.problems.isEmpty, let whole = intended.carryingStoredTenants(to: withFiles) { return whole }
         // If the reload fails, the records are judged again by the running configuration.
         hasRecordChanges = true
         isInStep = false
-        return stored.adding(to: folder.adding(to: config))
+        return stored.adding(to: withFiles)
     }
 
     /// Reads changed files of tenants.
