@@ -82,6 +82,19 @@ struct Questioner {
         }
     }
 
+    /// Why nothing accepts a TCP connection at the address. Nil if something does.
+    static func knock(at address: SocketAddress) -> SystemError? {
+        guard let questioner = try? Questioner(within: .seconds(2)) else { return SystemError(code: timedOut, call: "connect") }
+        do throws(SystemError) {
+            let stream = try Stream(questioner.loop, connectTo: address)
+            defer { stream.closeNow() }
+            _ = try questioner.wait(on: stream) { $0.isConnected }
+            return nil
+        } catch {
+            return error
+        }
+    }
+
     private func wait(on stream: Stream, until isDone: (Answer) -> Bool) throws(SystemError) -> Answer {
         let answer = Answer()
         stream.delegate = answer

@@ -7,6 +7,7 @@ package struct ApplyRequest: Document {
     package var settings = JSONValue.null
     package var removed: [String] = []
     package var confirmed: [String]?
+    package var local: [String]?
 
     package init() {}
 
@@ -14,6 +15,7 @@ package struct ApplyRequest: Document {
         fields.map("settings", &settings)
         fields.map("remove", &removed, "The keys and sections to remove.")
         fields.optional("confirmed", &confirmed, "Fail unless exactly these patterns lose a guard.")
+        fields.optional("local", &local, "The keys of the file that nodes don't share.")
     }
 }
 

@@ -15,22 +15,42 @@ import PikoText
 enum RestoreCommand {
     private static let address = ClusterCommands.address
     private static let withoutSSH = FlagSpec(name: "without-ssh", placeholder: "BOOL", isTruth: true, help: "Leave out the ssh users.")
+    private static let wait = FlagSpec(
+        name: "wait", placeholder: "BOOL", isTruth: true, help: "For the Helm chart: read no file, and wait until a pod has been restored.")
 
     static let spec = CommandSpec(
         name: "restore", summary: "Start a server on an empty machine from a backup.",
         details: """
             With the Debian package, root's command sets up the service. Otherwise the node runs in the foreground, and a plain piko \
             server starts it again later. Flags of piko server replace the backup's settings. Revocations made after the backup are \
-            missing until the node reaches another node that has them.
+            missing until the node reaches another node that has them. In a pod of the Helm chart with restore=true, it fills the \
+            new release.
             """,
-        command: .serverRestore, arguments: [ArgumentSpec(name: "FILE", help: "The file that piko server backup wrote.")],
-        flags: [address, withoutSSH] + ServerConfig.keys.map(FlagSpec.init),
+        command: .serverRestore,
+        arguments: [ArgumentSpec(name: "FILE", help: "The file that piko server backup wrote, or - for standard input.")],
+        flags: [address, withoutSSH, wait] + ServerConfig.keys.map(FlagSpec.init),
         commonFlags: [address.name, withoutSSH.name, "server.state-dir"],
         examples: [ExampleSpec("piko server restore piko.backup", "Replace a lost server:")])
 
     static func run(_ invocation: Invocation) throws(CommandFailure) -> String {
-        let (path, archive) = (invocation.arguments[0], try read(invocation.arguments[0]))
         func flag(_ name: String) -> String? { ClusterCommands.value(name, invocation) }
+        let pod = try PodRestore()
+        if flag(wait.name)?.lowercased() == "true" {
+            guard let pod else { throw CommandFailure("piko: --wait: works only in a pod of the Helm chart with restore=true") }
+            pod.wait()
+            return ""
+        }
+        let path = invocation.arguments[0] == "-" ? "/dev/stdin" : invocation.arguments[0]
+        let archive = try read(path)
+        let sshFiles = flag(withoutSSH.name)?.lowercased() == "true" ? [:] : archive.files(in: "ssh")
+        if let pod {
+            if let other = invocation.flags.first(where: { $0.name != withoutSSH.name }) {
+                throw CommandFailure("piko: --\(other.name): a pod takes its settings from the chart's values; leave the flag out")
+            }
+            guard sshFiles.isEmpty else { throw CommandFailure("piko: the backup has ssh users, and pods have no sshd; add --without-ssh") }
+            let warnings = try pod.install(state(of: archive, at: path), domain: archive.domain)
+            return summary(of: archive, "The pods start now.", warnings: warnings)
+        }
         let folder = flag("server.state-dir") ?? DomainDefaults.stateFolder(environment: ProgramEnvironment.variables)
         let present = BackupCommand.clusterID(try? FileContents.readFile("\(folder)/\(RecordsKey.fileName)", bytesMax: 4_096))
         if archive.isOfAnother(cluster: present, domain: "") {
@@ -41,23 +61,16 @@ enum RestoreCommand {
                 "piko: \(path) is the backup of another cluster, \(VisibleText.escaping(archive.domain)); leave out --domain")
         }
         let install = try NodeInstall(invocation)
-        var files = archive.files(in: "state")
-        try checkRecords(files[RecordFile.name], of: path)
+        var files = try state(of: archive, at: path)
         let settings = try ConfigurationFile.reporting { () throws(ConfigError) in
-            func saved(_ name: String) throws(ConfigError) -> SettingValues {
-                try SettingValues(ConfigFile(name: name, bytes: files[name] ?? []))
-            }
-            return try RestoredSettings(
-                saved(StoredSettings.nodeName), shared: saved(StoredSettings.sharedName), nodeID: Hex.encode(Random.bytes(4)),
+            try RestoredSettings(
+                SettingValues(StoredSettings.nodeName, in: files), shared: SettingValues(StoredSettings.sharedName, in: files),
+                nodeID: Hex.encode(Random.bytes(4)),
                 address: flag(address.name) ?? "", overridden: Set(ServerConfig.keys.filter { flag($0.flag) != nil }.map(\.path)),
                 machine: SocketAddress.ofMachine)
         }
         files[StoredSettings.nodeName] = settings.values.merging(SettingValues(["server.state_dir": [install.folder]])).yaml
         if let origin = settings.origin { files[NodeAddress.Origin.fileName] = origin.bytes }
-        // The cluster may have imported these totals from that node already.
-        if let usage = files[NodeFiles.usage].flatMap(JSONValue.init(document:)) {
-            files[NodeFiles.usage] = usage.updating(fields: ["node": .string(archive.node)]).documentBytes
-        }
         for (name, bytes) in files where name.hasPrefix(StateCollector.tenantsFolder + "/") {
             files[name] = TenantPaths.rewrite(bytes) { $0.hasPrefix("/") ? $0 : "\(install.folder)/\($0)" }
         }
@@ -66,14 +79,27 @@ enum RestoreCommand {
             throw CommandFailure(
                 "piko: this machine already has a node's state (\(install.folder)/\(VisibleText.escaping(name))); move it away")
         }
+        let place = "Its settings, and copies of the files that they name, are in \(install.folder)."
+        let note = summary(of: archive, place, warnings: settings.warnings)
+        return try SSHBackup.restoring(sshFiles) { () throws(CommandFailure) in try install.start(files: files, note: note) }
+    }
+
+    private static func summary(of archive: BackupArchive, _ outcome: String, warnings: [String]) -> String {
         let lines = [
-            "Restored the backup of \(Timestamp.text(unixSeconds: archive.time)) from node \(archive.node).",
-            "Its settings, and copies of the files that they name, are in \(install.folder).",
+            "Restored the backup of \(Timestamp.text(unixSeconds: archive.time)) from node \(archive.node).", outcome,
             "Warning: later revocations are missing. Repeat them, unless another node of the cluster still runs.",
         ]
-        let note = (lines + settings.warnings.map { "Warning: \($0)" }).map { VisibleText.escaping($0) + "\n" }.joined()
-        let sshFiles = flag(withoutSSH.name)?.lowercased() == "true" ? [:] : archive.files(in: "ssh")
-        return try SSHBackup.restoring(sshFiles) { () throws(CommandFailure) in try install.start(files: files, note: note) }
+        return (lines + warnings.map { "Warning: \($0)" }).map { VisibleText.escaping($0) + "\n" }.joined()
+    }
+
+    private static func state(of archive: BackupArchive, at path: String) throws(CommandFailure) -> [String: [UInt8]] {
+        var files = archive.files(in: "state")
+        try checkRecords(files[RecordFile.name], of: path)
+        // The cluster may have imported these totals from that node already.
+        if let usage = files[NodeFiles.usage].flatMap(JSONValue.init(document:)) {
+            files[NodeFiles.usage] = usage.updating(fields: ["node": .string(archive.node)]).documentBytes
+        }
+        return files
     }
 
     private static func read(_ path: String) throws(CommandFailure) -> BackupArchive {

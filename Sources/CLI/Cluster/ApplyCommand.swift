@@ -29,7 +29,8 @@ enum ApplyCommand {
 
     /// Returns the exit status.
     static func run(_ invocation: Invocation) throws(CommandFailure) -> Int32 {
-        var (request, local) = try ConfigurationFile.reporting { () throws(ConfigError) in try readPatch(invocation) }
+        var request = try ConfigurationFile.reporting { () throws(ConfigError) in try readPatch(invocation) }
+        let local = request.local ?? []
         if try isSet("dry-run", invocation) {
             let plan = ApplyAnswer(try ClusterCommands.ask("apply-plan", invocation, request.json))
             return print(effects(of: plan, local: local) + ["This was a dry run; nothing has changed."], plan) ? 0 : 1
@@ -78,7 +79,7 @@ enum ApplyCommand {
         }
     }
 
-    private static func readPatch(_ invocation: Invocation) throws(ConfigError) -> (request: ApplyRequest, local: [String]) {
+    private static func readPatch(_ invocation: Invocation) throws(ConfigError) -> ApplyRequest {
         let (path, environment) = (invocation.arguments[0], ProgramEnvironment.variables)
         let file: ConfigFile
         do throws(SystemError) {
@@ -100,6 +101,7 @@ enum ApplyCommand {
         var request = ApplyRequest()
         request.settings = bundle.json
         request.removed = nulls
-        return (request, values.keys.filter { !SharedKeys.contains($0) } + localNulls)
+        request.local = values.keys.filter { !SharedKeys.contains($0) } + localNulls
+        return request
     }
 }

@@ -33,11 +33,11 @@ public struct DomainDefaults {
     func apply(to config: inout ServerConfig) throws(ConfigError) {
         guard !config.server.domain.isEmpty else { return }
         config.server.domain = config.server.domain.lowercased()
-        guard config.proxy.tls.isEnabled else {
+        guard config.proxy.tls.isEnabled || isBehindTLSProxy(config) else {
             throw ConfigError(
                 """
                 server.domain: needs certificates; add --acme.accept-terms to get them from Let's Encrypt, or set proxy.tls.cert and \
-                proxy.tls.key
+                proxy.tls.key. docs/server.md lists the keys for a proxy in front that ends TLS
                 """)
         }
         if config.server.stateFolder.isEmpty { config.server.stateFolder = Self.stateFolder(environment: given.environment) }
@@ -53,6 +53,15 @@ public struct DomainDefaults {
             throw ConfigError("server.domain: no certificate can have the name \(clientHost); choose a shorter or plainer domain")
         }
         config.acme.names.append(clientHost)
+    }
+
+    /// A certificate's path that came out empty must not turn TLS off. A proxy reuses connections, so agents need their own port.
+    private func isBehindTLSProxy(_ config: ServerConfig) -> Bool {
+        guard !given.has("proxy.tls"), !given.has("acme"), given.has("proxy.bind_addr"), given.has("upstream.bind_addr") else {
+            return false
+        }
+        return config.proxy.bindAddress != config.upstream.bindAddress && config.proxy.publicURL.hasPrefix("https://")
+            && !config.trustedProxies.blocks.isEmpty
     }
 
     private func applyPorts(to config: inout ServerConfig) {
@@ -85,7 +94,7 @@ public struct DomainDefaults {
 
     private func applyCluster(to config: inout ServerConfig) throws(ConfigError) {
         // The domain itself selects the agents' side of the shared port.
-        if !given.has("proxy.tls.client.server_name") {
+        if config.proxy.tls.isEnabled, !given.has("proxy.tls.client.server_name") {
             config.proxy.nodeTLS.serverName = "\(ServerDomain.clientLabel).\(config.server.domain)"
         }
         let gossip = config.cluster.gossip
@@ -104,7 +113,7 @@ public struct DomainDefaults {
         if !config.proxy.auth.isEnabled { config.proxy.auth.hmacSecretKeyFile = files.clientKey }
         if !given.has("proxy.public_http") { config.proxy.visitors.isHTTPPublic = !isPrivate }
         // Pass-through checks neither tokens nor client certificates, so it is only for servers whose visitors need neither.
-        if !given.has("proxy.tls.passthrough") {
+        if config.proxy.tls.isEnabled, !given.has("proxy.tls.passthrough") {
             let hasTenants = !config.upstream.tenants.isEmpty || !config.upstream.tenantsFolder.isEmpty
             config.proxy.passesTLSThrough = config.proxy.visitors.isHTTPPublic && !given.has("proxy.tls.client_cas") && !hasTenants
         }

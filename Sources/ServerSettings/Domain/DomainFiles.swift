@@ -19,7 +19,8 @@ public struct DomainFiles: Sendable {
 
     var agentKey: String { folder + "/agents.key" }
     var clientKey: String { folder + "/clients.key" }
-    var revocations: String { folder + "/revoked.yaml" }
+    public static let revocationsName = "revoked.yaml"
+    var revocations: String { "\(folder)/\(Self.revocationsName)" }
     /// Holds the server's `InviteTerms`.
     public static let termsName = "invite-terms"
     public var terms: String { "\(folder)/\(Self.termsName)" }
@@ -83,8 +84,10 @@ public struct InviteTerms: Equatable, Sendable {
             Signing(keyFile: absolute(auth.hmacSecretKeyFile), issuer: auth.issuer, audience: auth.audience)
         }
         let outside = try? ServerURL(settingText: String(config.proxy.publicURL.map { $0 == "*" ? "x" : $0 }))
-        let port = (config.sharesPort ? outside?.port : nil) ?? config.upstream.bindAddress.port
-        url = ServerURL(host: config.upstream.host, port: port, isSecure: config.sharesPort || config.upstreamTLS.isEnabled).settingText
+        // Without TLS of its own, the agents' port is behind the same proxy as the clients' port.
+        let hasOneEntrance = config.sharesPort || !config.proxy.tls.isEnabled && !config.upstreamTLS.isEnabled
+        let port = (hasOneEntrance ? outside?.port : nil) ?? config.upstream.bindAddress.port
+        url = ServerURL(host: config.upstream.host, port: port, isSecure: hasOneEntrance || config.upstreamTLS.isEnabled).settingText
         publicURL = config.proxy.publicURL
         agents = signing(config.upstream.auth)
         clients = signing(config.proxy.auth)

@@ -71,6 +71,7 @@ struct ApplyOperations: OperationSource {
         let patch = records.document.patch(to: bundle.fields) { SettingValues.isKey($0, in: named) }
         var plan = Plan(before: records, bundle: bundle, patch: patch)
         plan.answer.skipped = given.values.texts.keys.filter { $0.hasSuffix(".bind_addr") && part.texts[$0] == nil }.sorted()
+        try stored.refusePartial(bundle, before: before, removed: request.removed, local: (request.local ?? []) + plan.answer.skipped)
         plan.answer.changed = values.merging(before.values).keys.filter { values.under($0) != before.values.under($0) }
         let formerLists = patch["endpoints"] == nil ? [] : records.rivalRules + [before.values.rules]
         plan.answer.unguarded = Set(formerLists.flatMap { LostGuards.patterns(from: $0, to: values.rules) }).sorted()

@@ -9,14 +9,9 @@ import PikoOwners
 import PikoRecords
 import PikoServerSettings
 
-extension RecordKind {
-    static let settings = RecordKind("settings")
-    static let settingsField = RecordKind("settings-field")
-}
-
 /// The shared settings at one moment.
 struct SettingsRecords {
-    static let baseKey = RecordKey(.settings, "shared")
+    static let baseKey = RecordKey.sharedSettings
 
     let bundle: SettingsBundle
     let document: FieldRecords

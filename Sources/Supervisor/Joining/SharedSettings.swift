@@ -59,7 +59,7 @@ final class SharedSettings: NodeFeature {
     func stop() { timer.take()?.cancel() }
     func configurationChanged() { timer?.schedule(after: .seconds(1)) }
     func recordsChanged(_ keys: [RecordKey]) {
-        guard keys.contains(where: { $0 == Self.key || $0.kind == .settingsField || $0.kind == .rule }) else { return }
+        guard keys.contains(where: { $0 == Self.key || [.settingsField, .rule, .tokenKey].contains($0.kind) }) else { return }
         known = nil
         timer?.schedule(after: .zero)
     }
@@ -129,10 +129,23 @@ final class SharedSettings: NodeFeature {
             """
     }
 
+    /// The restored token keys that this node does not use yet.
+    private var lackingKeys: [String: [UInt8]] {
+        var files: [String: [UInt8]] = [:]
+        for name in JoinToken.tokenKeyNames {
+            guard let key = parts.records.value(RecordKey(.tokenKey, name)) else { continue }
+            if (try? FileContents.readFile("\(parts.state.path())/\(name)", bytesMax: 65_536)) != key { files[name] = key }
+        }
+        // Other nodes get their keys from `join`, and `new-keys` may have replaced them.
+        return files.isEmpty || (try? editor.read())?.isConfiguredMember == false ? [:] : files
+    }
+
+    private func isInForce(_ bundle: SettingsBundle) -> Bool { editor.isInForce(bundle) && lackingKeys.isEmpty }
+
     /// A starting node serves only once it has caught up, and has applied the settings that it missed.
     private func releaseIfCurrent() {
         guard parts.ports.holdsTraffic, parts.records.progress != .catchingUp else { return }
-        if parts.records.value(Self.key) == nil || !editor.isBusy && (try? current()).map(editor.isInForce) == true { releaseTraffic() }
+        if parts.records.value(Self.key) == nil || !editor.isBusy && (try? current()).map(isInForce) == true { releaseTraffic() }
     }
 
     private func follow() {
@@ -145,9 +158,10 @@ final class SharedSettings: NodeFeature {
         timer?.schedule(after: Self.retryTime)
         do throws(ConfigError) {
             let bundle = try current()
-            if editor.isInForce(bundle) { return followed(bundle, failure: nil) }
+            if isInForce(bundle) { return followed(bundle, failure: nil) }
             try editor.check(bundle)
-            try editor.reload(with: bundle.stateFiles(as: StoredSettings.sharedName)) { [unowned self] in followed(bundle, failure: $0) }
+            let files = bundle.stateFiles(as: StoredSettings.sharedName).merging(lackingKeys) { $1 }
+            try editor.reload(with: files) { [unowned self] in followed(bundle, failure: $0) }
         } catch {
             followed(nil, failure: error.message)
         }

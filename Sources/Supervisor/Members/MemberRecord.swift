@@ -5,10 +5,6 @@ import PikoGossip
 import PikoJSON
 import PikoRecords
 
-extension RecordKind {
-    static let node = RecordKind("node")
-}
-
 /// The record's name is the node's ID.
 struct MemberRecord: Equatable {
     /// Part of the version of a node that writes its own record and shares its usage.

@@ -5,6 +5,7 @@ import PikoControl
 import PikoDocuments
 import PikoGossip
 import PikoJSON
+import PikoNodeState
 import PikoReactor
 import PikoRecords
 import PikoServerSettings
@@ -26,6 +27,7 @@ final class RecordsFeature: NodeFeature, OperationSource {
     private lazy var announcer = CallbackTimer(parts.loop) { [unowned self] in announce() }
     private lazy var refresher = CallbackTimer(parts.loop) { [unowned self] in refresh() }
 
+    private static let beginsWithBackup = ProgramEnvironment.variables[NodeFiles.restoreVariable] != nil
     private static let refreshInterval = Duration.seconds(5)
     private static let announceInterval = Duration.milliseconds(200)
     /// How long a node waits for peers that it remembers, or whose calls fail.
@@ -123,9 +125,10 @@ final class RecordsFeature: NodeFeature, OperationSource {
         announceSoon()
     }
 
-    /// `invite-node` writes records of settings before it prints a token, so every copy has them.
+    /// `invite-node` writes records of settings before it prints a token, so every copy has them. So does a restore into a pod.
     private var lacksFirstCopy: Bool {
         guard store.progress == .catchingUp, store.map.count(of: .settings) == 0 else { return false }
+        if Self.beginsWithBackup { return store.map.count(of: .node) == 0 }
         return !lifecycle.setup.config.cluster.join.isEmpty && lifecycle.setup.config.hasStoredClusterKey
     }
 
