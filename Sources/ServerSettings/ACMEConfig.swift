@@ -27,6 +27,7 @@ public struct ACMEConfig: Equatable, Sendable {
 
     public static let invalidNameAdvice =
         "no CA certifies this name; use only letters, digits and inner hyphens, with at most 63 of them between two dots"
+    public static let ownAddressAdvice = "name an address that hostname -I shows; behind NAT, only the DNS records have the public one"
 
     public init() {}
 

@@ -93,6 +93,8 @@ public struct Upgraded {
     public var publicURL: String?
     /// How many other tunnels serve the endpoint, if the server says so.
     public var otherTunnels: Int = 0
+    /// Whether the server says that the endpoint's clients need a token.
+    public var clientsNeedToken = false
     /// Tells nodes behind one URL apart. Set if the request had `x-piko-avoid` and the server knows that header.
     public var nodeTag: UInt64?
     /// The answer to `x-piko-offer`. Nil if the server doesn't know that header.
@@ -266,6 +268,7 @@ public final class UpgradeClient: ChannelDelegate {
         for field in head.fields where field.value.count <= 256 && equalsIgnoringCase(bytes, field.name, "x-piko-offer") {
             result.offer = String(decoding: [UInt8](copying: bytes.extracting(field.value)), as: UTF8.self)
         }
+        for field in head.fields where equalsIgnoringCase(bytes, field.name, "x-piko-needs-token") { result.clientsNeedToken = true }
         for field in head.fields where field.value.count <= 9 && equalsIgnoringCase(bytes, field.name, "x-piko-other-tunnels") {
             result.otherTunnels = Int(String(decoding: [UInt8](copying: bytes.extracting(field.value)), as: UTF8.self)) ?? 0
         }

@@ -15,6 +15,7 @@ final class ListenerWatch {
     let isHTTP: Bool
     private let isTLS: Bool
     var isUDP: Bool { anyService is UDPService }
+    var clientsNeedToken: Bool { anyService?.clientsNeedToken == true }
     let asksForInspector: Bool
     let tls: ClientTLS
     /// What the agent demands of visitors, in words.

@@ -85,6 +85,7 @@ struct ScreenState {
         if listener.guards.isEmpty {
             guard listener.isConnected() else { return [] }
             let isPublic = listener.isHTTP || !listener.addresses.isEmpty || listener.passThroughAddress != nil
+            if isPublic, listener.clientsNeedToken { return [Fact("Access", "clients with a token", .good)] }
             return [Fact("Access", isPublic ? "public, unless the server restricts it" : "clients that the server admits")]
         }
         let text = "protected by " + listener.guards.joined(separator: " and ")

@@ -57,7 +57,7 @@ struct ServerDiagnosis {
         report.add(Diagnosis.longPaths(chosen: config.upstream.congestionControl, KernelFile.text))
         lookAtPorts()
         lookAtCertificates()
-        for check in DomainReadiness.records(of: config.server.domain) { report.add(check) }
+        for check in DomainReadiness.records(of: config.server.domain) + DomainReadiness.deadAddresses(of: config) { report.add(check) }
         CertificatesCommand.diagnose(config, asksAnyServer: asksAnyServer, into: &report)
         lookAtStateFolder()
         for check in ProviderCommand.checks(config) { report.add(check) }
@@ -269,7 +269,8 @@ struct ServerDiagnosis {
     }
 
     private mutating func lookAtClock() {
-        switch SystemClock.isSynchronised ?? CheckDelegation.request?.isClockSynchronised {
+        // The server's unit forbids the call, so the command that asked has made it.
+        switch CheckDelegation.request == nil ? SystemClock.isSynchronised : CheckDelegation.request?.isClockSynchronised {
         case true?: report.add("clock", .ok, "synchronized by NTP")
         case false?:
             report.add(

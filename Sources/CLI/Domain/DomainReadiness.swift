@@ -26,6 +26,44 @@ enum DomainReadiness {
         }
     }
 
+    /// One check for each other machine that DNS names and that does not answer.
+    static func deadAddresses(of config: ServerConfig) -> [Diagnosis.Check] {
+        let domain = config.server.domain
+        guard !domain.isEmpty, !".\(domain)".hasSuffix(".localhost"),
+            let port = (try? ServerURL(settingText: InviteTerms(config, folder: "").url))?.port
+        else { return [] }
+        let deadline = SystemClock.now + .seconds(6)
+        let found = [domain, "\(ServerDomain.clientLabel).\(domain)"].flatMap { host in
+            (try? Questioner(within: .seconds(1)).resolve(host, port)) ?? []
+        }
+        let addresses = Dictionary(found.map { ($0.host, $0) }) { $1 }.values.sorted { $0.host < $1.host }
+        let own = Set(SocketAddress.ofMachine.map(\.host))
+        var dead: [String] = []
+        var hasLiveAddress = addresses.contains { own.contains($0.host) }
+        for address in addresses where !own.contains(address.host) && SystemClock.now < deadline {
+            guard let error = Questioner.knock(at: address) else {
+                hasLiveAddress = true
+                continue
+            }
+            // Other errors are this machine's, which may lack IPv6.
+            if [ECONNREFUSED, ETIMEDOUT, EHOSTUNREACH].contains(error.code) { dead.append("\(address), which does not answer (\(error))") }
+        }
+        let hint = "start that node, or remove its address from DNS; behind NAT, a machine may be unable to reach its own public address"
+        return dead.map { .init("DNS", hasLiveAddress ? .fail : .warn, "a record of \(domain) leads to \($0)", hint: hint) }
+    }
+
+    /// Throws if the name server could never listen. A server would only keep trying.
+    static func checkNameServer(_ config: ServerConfig) throws(CommandFailure) {
+        guard var address = SocketAddress(text: config.acme.dnsAddress), !address.isUnspecified else { return }
+        address.port = 0
+        do throws(SystemError) {
+            _ = try DatagramSocket.bind(address)
+        } catch {
+            guard error.code == EADDRNOTAVAIL else { return }
+            throw CommandFailure("piko: acme.dns.bind_addr: this machine does not have \(address.host); \(ACMEConfig.ownAddressAdvice)")
+        }
+    }
+
     /// Waits for the running server, and returns what is still missing at the end.
     static func wait(for config: ServerConfig) -> [String] {
         let deadline = SystemClock.now + timeMax

@@ -18,6 +18,7 @@ enum SetupCommand {
         let packaged = try PackagedService()
         let config = try ConfigurationFile.load(ServerConfig.self, invocation, environment: [:])
         try ServerCheck.checkFiles(config)
+        try DomainReadiness.checkNameServer(config)
         _ = Output.print(try packaged.configure(invocation))
         var service = config
         service.server.controlSocket = ControlSocketPath.system

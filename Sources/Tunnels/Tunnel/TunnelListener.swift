@@ -325,6 +325,7 @@ package final class TunnelListener {
         }
         heedsHealth = connection.upgraded.heedsHealth
         service.otherTunnels = connection.upgraded.otherTunnels
+        service.clientsNeedToken = connection.upgraded.clientsNeedToken
         if !isHealthy { tellHealth() }
         gauge.metrics?.tried(succeeded: true)
         sessionServer = connector.target

@@ -44,6 +44,7 @@ open class TunnelService {
 
     /// How many other tunnels served the endpoint when this service's latest tunnel connected.
     package final var otherTunnels = 0
+    package final var clientsNeedToken = false
 
     /// Whether the last connection to what is behind it could not be made.
     package private(set) final var isUnreachable = false

@@ -38,6 +38,8 @@ struct TunnelExposure {
     /// The first address of a TLS endpoint at which a client needs no token.
     var publicTLSURL: String? { isRaw && !hosts.isEmpty ? rawAddresses.first?["url"]?.string : nil }
 
+    var needsToken: Bool { guards.contains("token") }
+
     private var isRaw: Bool {
         let policy = proxy.authentications.visitors.policy(named: endpoint.name)
         return !rawAddresses.isEmpty && !policy.needsHTTP && !policy.requiresToken
@@ -47,7 +49,7 @@ struct TunnelExposure {
 
     /// The agent's own hosts come first.
     private var hosts: [String] {
-        let usual = publicURL.map { [PublicHost(url: $0).name] }
+        let usual = tenant?.publicURL == "" ? nil : publicURL.map { [PublicHost(url: $0).name] }
         let label = endpoint.ownName
         return offer.hosts
             + (usual ?? (tenant?.domains ?? []).compactMap { ClaimName.hostName("\(label).\(String(decoding: $0, as: UTF8.self))") })

@@ -202,6 +202,9 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
         if !granted.isEmpty { answer.append("x-piko-transport: \(granted.joined(separator: ", "))\r\n") }
         if let url = port.publicURL(of: tunnel.endpoint) { answer.append("x-piko-public-url: \(url)\r\n") }
         if tunnel.origin.isOurs, port.connections.entrances.tls.isAutomatic(.proxy) { answer.append(AddressReport(tunnel, port).header) }
+        if tunnel.origin.isOurs, TunnelExposure(tunnel.endpoint, offer: tunnel.offer?.offer, port.connections)?.needsToken == true {
+            answer.append("x-piko-needs-token: 1\r\n")
+        }
         if avoidedNodes != nil { answer.append("x-piko-node-tag: \(port.credentials.nodeTag)\r\n") }
         if otherTunnels > 0, tunnel.origin.isOurs { answer.append("x-piko-other-tunnels: \(otherTunnels)\r\n") }
         if let offer = tunnel.offer { answer.append(OfferHeader.answer(offer.offer, for: tunnel.endpoint, port.authentications.visitors)) }

@@ -40,10 +40,19 @@ final class UpstreamPort: Port {
     /// Where clients reach the endpoint. Nil if no URL is configured, or if the name does not fit into one label of a host name.
     func publicURL(of endpoint: Endpoint) -> String? {
         let tenants = authentications.tenants
-        let pattern: String = tenants.named(String(decoding: endpoint.tenant, as: UTF8.self))?.publicURL ?? tenants.publicURL
+        let pattern: String = tenants.named(String(decoding: endpoint.tenant, as: UTF8.self)).map(urlPattern) ?? tenants.publicURL
         let isLabel: Bool = endpoint.ownName.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || $0 == "-" || $0 == "_") }
         guard !pattern.isEmpty, isLabel || !pattern.contains("*") else { return nil }
         return pattern.split(separator: "*", omittingEmptySubsequences: false).joined(separator: endpoint.ownName)
+    }
+
+    /// On a server with a domain, a tenant's first domain stands in for its own URL. The automatic certificates assume the same.
+    private func urlPattern(of tenant: Tenant) -> String {
+        let tenants = authentications.tenants
+        guard tenant.publicURL.isEmpty, tenants.hasUsers, let domain = tenant.domains.first,
+            let server = try? ServerURL(settingText: String(tenants.publicURL.map { $0 == "*" ? "x" : $0 }))
+        else { return tenant.publicURL }
+        return "https://*.\(String(decoding: domain, as: UTF8.self))" + (server.port == 443 ? "" : ":\(server.port)")
     }
 
     func connection(_ arrival: Arrival, over channel: Channel, input: consuming ByteBuffer) -> any TrackedConnection {

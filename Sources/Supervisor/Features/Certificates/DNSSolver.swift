@@ -1,10 +1,12 @@
 // The two ways to publish a TXT record for dns-01: our own name server in a helper process, or the operator's hook.
 
+import Glibc
 import PikoBase
 import PikoConfig
 import PikoHelperJobs
 import PikoJSON
 import PikoReactor
+import PikoServerSettings
 import PikoTelemetry
 
 /// Keeps the name server running and tells it the records.
@@ -57,8 +59,17 @@ final class DNSSolver {
             let text = "cannot answer DNS at acme.dns.bind_addr \(address): \(error); "
             // Right after an upgrade, the previous helper may still have the port.
             if failure == nil { log.warn(.server, "cannot start the name server; retrying") { $0.field("err", error.description) } }
-            failure = text + "name this machine's public address there, and let the server bind the port (CAP_NET_BIND_SERVICE)"
+            failure = text + Self.advice(for: error)
             restarter.schedule(after: .seconds(1))
+        }
+    }
+
+    private static func advice(for error: SystemError) -> String {
+        switch error.code {
+        case EADDRNOTAVAIL: ACMEConfig.ownAddressAdvice
+        case EADDRINUSE: "stop the program that has the port, or name only one of this machine's addresses"
+        case EACCES: "let the server bind the port (CAP_NET_BIND_SERVICE)"
+        default: "the server keeps trying"
         }
     }
 
