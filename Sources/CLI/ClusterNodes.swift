@@ -26,15 +26,6 @@ enum ClusterNodes {
         }
     }
 
-    /// The known host names, by the node's ID. A member that died before it wrote its record has only an address.
-    static func hosts(_ config: StatusConfig) -> [String: String] {
-        let nodes: [JSONValue] = (try? get("/status/cluster/nodes", from: "", config))?.array ?? []
-        let pairs: [(String, String)] = nodes.map { ($0.text("id"), $0.text($0["host"] == .string("") ? "proxy_addr" : "host")) }
-        return Dictionary(pairs) { $1 }.filter { !["", $0.key].contains($0.value) }
-    }
-
-    private static func label(_ node: String, _ hosts: [String: String]) -> String { hosts[node].map { "\(node) (\($0))" } ?? node }
-
     static func get(_ path: String, from node: String, _ config: StatusConfig) throws(CommandFailure) -> JSONValue {
         var asked: StatusConfig = config
         asked.forward = node
@@ -47,13 +38,14 @@ enum ClusterNodes {
     ) throws(CommandFailure) -> [Answer] {
         var answers: [Answer] = []
         var problems: [String] = []
+        let hosts: HostNames = HostNames(config)
         for (name, isReachable) in try list(config) {
             do throws(CommandFailure) {
                 guard isReachable else { throw CommandFailure("unreachable") }
                 answers.append((name, try get(path, from: name, config)))
             } catch {
                 silent(name, error.message)
-                problems.append(Diagnosis.plain("node \(label(name, hosts(config))): \(error.message)"))
+                problems.append(Diagnosis.plain("node \(hosts.label(name)): \(error.message)"))
             }
         }
         if answers.isEmpty, let problem: String = problems.first { throw CommandFailure(problem) }

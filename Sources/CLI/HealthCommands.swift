@@ -17,23 +17,25 @@ enum HealthCommands {
     /// The nodes' own problems become warnings.
     static func endpoints(_ config: StatusConfig, warnings: inout String) throws(CommandFailure) -> JSONValue {
         let health = try ask(config, warnings: &warnings) { _, _ in }
-        for (node, problem) in health.nodeProblems { warnings += Diagnosis.plain("warning: node \(node): \(problem.text)") + "\n" }
-        return .array(health.endpoints.map(row))
+        let hosts = HostNames(config)
+        for (node, problem) in health.nodeProblems {
+            warnings += Diagnosis.plain("warning: node \(hosts.label(node)): \(problem.text)") + "\n"
+        }
+        return .array(health.endpoints.map { row($0, hosts: config.output == .table ? hosts : nil) })
     }
 
     /// The nodes' problems come first, because they often cause those of endpoints.
     static func problems(_ config: StatusConfig) throws(CommandFailure) -> (problems: [JSONValue], endpoints: [JSONValue]) {
         var rows: [ProblemRow] = []
         var ignored = ""
+        let hosts = HostNames(config)
         let health = try ask(config, warnings: &ignored) { node, reason in
-            let text = "this node doesn't answer (\(reason)); check its machine and network"
+            let text = "this node doesn't answer (\(reason)); check its machine and network" + hosts.suffix(node)
             rows.append(ProblemRow(severity: .critical, subject: "node \(node)", kind: Problem.Kind.nodeUnreachable.rawValue, text: text))
         }
         rows += health.nodeProblems.map { node, problem in
-            ProblemRow(severity: problem.severity, subject: "node \(node)", kind: problem.kind, since: problem.since, text: problem.text)
-        }
-        for (node, host) in rows.isEmpty ? [:] : ClusterNodes.hosts(config) {
-            for index in rows.indices where rows[index].subject == "node \(node)" { rows[index].text += " (host \(host))" }
+            let text = problem.text + hosts.suffix(node)
+            return ProblemRow(severity: problem.severity, subject: "node \(node)", kind: problem.kind, since: problem.since, text: text)
         }
         for verdict in health.endpoints.map({ $0.verdict(at: now) }) {
             guard let severity = verdict.severity else { continue }
@@ -42,7 +44,7 @@ enum HealthCommands {
                 ProblemRow(severity: severity, subject: subject, kind: verdict.cause, since: verdict.since ?? "", text: verdict.text))
         }
         let sorted = Problem.Severity.allCases.flatMap { severity in rows.filter { $0.severity == severity } }
-        return (sorted.map(\.json), health.endpoints.map(row))
+        return (sorted.map(\.json), health.endpoints.map { row($0, hosts: nil) })
     }
 
     static func failures(_ config: StatusConfig, warnings: inout String) throws(CommandFailure) -> JSONValue {
@@ -67,20 +69,21 @@ enum HealthCommands {
                 reports.read(try ClusterNodes.get(failuresPath, from: node, config))
                 reports.read(try ClusterNodes.get("/status/upstream/tunnels", from: node, config))
             } catch {
-                warnings += Diagnosis.plain("warning: node \(node): \(error.message); some causes may be missing") + "\n"
+                let name = HostNames(config).label(node)
+                warnings += Diagnosis.plain("warning: node \(name): \(error.message); some causes may be missing") + "\n"
             }
             all.append(reports)
         }
         return ClusterHealth(all)
     }
 
-    private static func row(_ endpoint: EndpointHealth) -> JSONValue {
+    private static func row(_ endpoint: EndpointHealth, hosts: HostNames?) -> JSONValue {
         let verdict = endpoint.verdict(at: now)
         return JSONValue(fields: [
             "endpoint": endpoint.name.json,
             "state": verdict.state.json,
             "agents": endpoint.agents.json,
-            "nodes": .string(endpoint.nodes.joined(separator: " ")),
+            "nodes": .string(endpoint.nodes.map { hosts?.label($0) ?? $0 }.joined(separator: " ")),
             "requests": endpoint.requests.json,
             "errors": endpoint.errors.json,
             "last_failure": endpoint.lastFailureTime.json,

@@ -18,7 +18,7 @@ enum UsageCommand {
         } else {
             list = try askEachNode(config)
         }
-        for node in list.uncountedNodes {
+        for node in list.uncountedNodes.map(HostNames(config).label) {
             warnings += "warning: node \(Diagnosis.plain(node)) has stopped; its usage is missing unless it restarted with its state_dir\n"
         }
         return list.tenants.json
@@ -32,8 +32,9 @@ enum UsageCommand {
                 guard isReachable else { throw CommandFailure("unreachable") }
                 list.tenants += (try ClusterNodes.get(ownPath, from: name, config).array ?? []).map { TenantFigures($0) }
             } catch {
+                let label = HostNames(config).label(name)
                 throw CommandFailure(
-                    "node \(name): \(error.message); without it the totals are incomplete. Use --forward NODE for a single node")
+                    "node \(label): \(error.message); without it the totals are incomplete. Use --forward NODE for a single node")
             }
         }
         list.tenants = TenantFigures.sum(list.tenants)

@@ -16,6 +16,8 @@ public struct WriteOutcome: Equatable, Sendable {
     public var tooOld: [String] = []
     /// These members catch up when they return.
     public var unreachable: [String] = []
+    /// How `failure` names a node, if not by its ID.
+    public var labels: [String: String] = [:]
 
     public init(refusal: RecordRefusal? = nil) { self.refusal = refusal }
 
@@ -26,7 +28,7 @@ public struct WriteOutcome: Equatable, Sendable {
     public var failure: String? {
         if let refusal { return refusal.description }
         var parts = storageFailure.map { ["this node could not store it (\($0))"] } ?? []
-        parts += lacking.sorted { $0.key < $1.key }.map { "\($0.key) has not confirmed it (\($0.value))" }
+        parts += lacking.sorted { $0.key < $1.key }.map { "\(labels[$0.key] ?? $0.key) has not confirmed it (\($0.value))" }
         parts += tooOld.map { "\($0) lacks it (\(CallFailure.tooOld))" }
         return parts.isEmpty ? nil : "the change is in effect here, but " + parts.joined(separator: ", and ")
     }

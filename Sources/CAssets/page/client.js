@@ -5,6 +5,11 @@ const API_PATIENCE = 17_000;     // longer than the API's own limit, so that its
 
 export const session = { token: null, mayChange: false };
 
+/** The nodes' host names, by ID. */
+export const hosts = new Map();
+
+export const nodeLabel = (id) => hosts.get(id) && hosts.get(id) !== id ? `${id} (${hosts.get(id)})` : id;
+
 export class Refusal extends Error {
   constructor(status, text, body = {}) {
     super(text);

@@ -1,6 +1,6 @@
 // The page's one dialog: details, forms, confirmations, and secrets that are shown once.
 
-import { session } from "./client.js";
+import { nodeLabel, session } from "./client.js";
 import { element, setFacts, setText } from "./tables.js";
 
 const dialog = document.getElementById("dialog");
@@ -42,7 +42,7 @@ function showSecret({ title, text, value }, warning) {
 /** Which nodes lack a change; empty if all have it. */
 function shortfall({ failure, unreachable = [] } = {}) {
   if (failure) return `Not every node has the change: ${failure}.`;
-  return unreachable.length ? `These nodes are unreachable, and get the change when they return: ${unreachable.join(", ")}.` : "";
+  return unreachable.length ? `These nodes are unreachable, and get the change when they return: ${unreachable.map(nodeLabel).join(", ")}.` : "";
 }
 
 function explain(error, isNew) {

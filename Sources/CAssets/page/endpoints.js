@@ -1,6 +1,6 @@
 // The list of endpoints, and the view of one. Addresses, owners and guards come from tunnels, which are read only for the endpoints in sight.
 
-import { api, ask, askIfKnown } from "./client.js";
+import { api, ask, askIfKnown, nodeLabel } from "./client.js";
 import { confirmChange, words } from "./dialog.js";
 import { WEIGHTS, endpointKey } from "./health.js";
 import { Table, age, bytes, latency, listed, number, percent, plural, rate, setFacts, setText } from "./tables.js";
@@ -21,7 +21,7 @@ async function askTunnels(key, node) {
   const { tunnels } = await askIfKnown(`upstream/tunnels/${encodeURIComponent(key)}`, name, null)
     ?? (node.now.upstreams <= TUNNELS_MAX ? await ask("upstream/tunnels", name) : { tunnels: [] });
   return tunnels.filter((one) => endpointKey(one) === key)
-    .map((one) => ({ ...one, node: node.id, age: (Date.parse(node.now.now) - Date.parse(one.since)) / 1000 }));
+    .map((one) => ({ ...one, node: nodeLabel(node.id), age: (Date.parse(node.now.now) - Date.parse(one.since)) / 1000 }));
 }
 
 /** A request may go to any agent, so one tunnel without guards makes the endpoint public. Older nodes report no guards. */
@@ -95,7 +95,7 @@ const traffic = new Table($("traffic"), "Endpoints: state and traffic at all nod
   { name: "To clients/s", isFigure: true, value: (row) => row.bytesOut, text: (row) => bytes(row.bytesOut), kind: (row) => muted(!row.bytesOut) },
   { name: "From clients/s", isFigure: true, value: (row) => row.bytesIn, text: (row) => bytes(row.bytesIn), kind: (row) => muted(!row.bytesIn) },
   { name: "Requests", isFigure: true, value: (row) => row.total, text: (row) => number(row.total), title: () => "since the nodes started" },
-  { name: "Nodes", value: (row) => row.nodes.join(", "), kind: () => "name muted", title: (row) => row.nodes.join(", ") },
+  { name: "Nodes", value: (row) => row.nodes.map(nodeLabel).join(", "), kind: () => "name muted", title: (row) => row.nodes.map(nodeLabel).join(", ") },
 ], listOptions);
 
 const addresses = new Table($("addresses"), "The endpoint's addresses", [

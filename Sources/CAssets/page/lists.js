@@ -1,6 +1,6 @@
 // The tables of what changes seldom: devices, routes and ports.
 
-import { api } from "./client.js";
+import { api, nodeLabel } from "./client.js";
 import { confirmChange, showDetails } from "./dialog.js";
 import { endpointKey } from "./health.js";
 import { ApiTable, Table, age, ago, day, listed, stateColumn } from "./tables.js";
@@ -26,7 +26,7 @@ function showDevice(device) {
   });
   showDetails(key, {
     "Status": device.state, "Last seen": lastSeen(device), "Endpoints": listed(device.endpoints, 50), "Labels": labels(device), "Host": device.host,
-    "Version": device.version, "Address": device.address, "Node": device.node, "Config": device.config, "Token expires": day(device.token_expires),
+    "Version": device.version, "Address": device.address, "Node": nodeLabel(device.node), "Config": device.config, "Token expires": day(device.token_expires),
   }, [device.state === "offline" && ["Forget", forget], device.enrolled && ["Revoke", revoke, "bad"]]);
 }
 
@@ -39,7 +39,7 @@ export function deviceTable(section) {
     { name: "Host", value: (row) => row.host, kind: () => "name minor" },
     { name: "Version", value: (row) => row.version, kind: () => "name minor" },
     { name: "Address", value: (row) => row.address, kind: () => "name minor" },
-    { name: "Node", value: (row) => row.node, kind: () => "name minor" },
+    { name: "Node", value: (row) => nodeLabel(row.node), kind: () => "name minor" },
   ], "No agent has connected.");
 }
 
@@ -52,8 +52,8 @@ export function portTable(section) {
     { name: "Route", value: (row) => row.route },
     { name: "Endpoint", value: (row) => row.endpoint, kind: () => "name", link: endpointLink },
     { name: "TLS", value: (row) => row.tls },
-    { name: "Node", value: (row) => row.node, kind: () => "name" },
-  ], { searched: (row) => [row.address, row.state, row.route, row.endpoint, row.node] });
+    { name: "Node", value: (row) => nodeLabel(row.node), kind: () => "name" },
+  ], { searched: (row) => [row.address, row.state, row.route, row.endpoint, nodeLabel(row.node)] });
 }
 
 export function routeTable(section) {

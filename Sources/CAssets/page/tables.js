@@ -1,7 +1,7 @@
 // What the page draws with: figures as text, tables that are sorted and searched, charts. All text that came from elsewhere is
 // written as text (textContent), never as HTML.
 
-import { api } from "./client.js";
+import { api, nodeLabel } from "./client.js";
 import { currentView, linkTo } from "./views.js";
 
 /** An element with properties and children. */
@@ -250,7 +250,7 @@ export class ApiTable extends Table {
     if (!error && !items.length && this.page) return this.turn(this.page - 1);
     if (next) this.cursors[this.page + 1] = next;
     this.drawPage(items, total, Boolean(next), error ? `Can't read the list: ${error.reason}.` : Object.keys(this.query).length ? "No matches." : this.empty);
-    setText(this.count, number(total) + (missing.length ? `; no answer from ${listed(missing, 3)}` : ""));
+    setText(this.count, number(total) + (missing.length ? `; no answer from ${listed(missing.map(nodeLabel), 3)}` : ""));
   }
 }
 

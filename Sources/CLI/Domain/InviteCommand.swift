@@ -92,7 +92,8 @@ struct InviteCommand {
 
     /// Names the nodes that have the change. Returns whether all live nodes do.
     private func report(_ answer: LocalInviteAnswer) -> Bool {
-        func nodes(_ names: [String]?) -> String? { names == [] ? nil : names?.joined(separator: ", ") }
+        let hosts = HostNames(socket: terms.controlSocket)
+        func nodes(_ names: [String]?) -> String? { names == [] ? nil : names.map(hosts.list) }
         let isAlone = [answer.confirmed, answer.tooOld, answer.unreachable].flatMap { $0 ?? [] }.count < 2 && answer.failure == nil
         for warning in answer.warnings ?? [] { Output.complain("warning: \(VisibleText.escaping(warning))\n") }
         let lines = [

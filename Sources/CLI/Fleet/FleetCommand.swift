@@ -96,6 +96,10 @@ enum FleetCommand {
         var devices = try client.list()
         devices.removeAll { !$0.matches(config, now: now) }
         let hasTenants = devices.contains { $0.key.utf8.contains(UInt8(ascii: "/")) }
+        if config.status.output == .table {
+            let hosts = HostNames(config)
+            for index in devices.indices { devices[index].node = hosts.label(devices[index].node) }
+        }
         let rows = devices.map { $0.row(isFlat: isFlat, hasTenants: hasTenants) }
         // Fresh copies lie close together, so sorting them rarely waits for memory.
         let keys = devices.map { Array($0.key.utf8) }

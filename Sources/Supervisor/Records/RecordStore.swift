@@ -136,6 +136,7 @@ final class RecordStore: ReplicaHost {
                 (outcome.tooOld, outcome.unreachable) = (standing.olderNodes, standing.unreachable.filter { !isRemoved($0) })
                 if standing.members.isEmpty { outcome.unreachable = formerPeers.addresses }
                 for node in standing.unshared { outcome.lacking[node] = CallFailure.noClusterKey.description }
+                for node in outcome.lacking.keys where members[node] != nil { outcome.labels[node] = roster.label(node) }
                 if outcome.isComplete { writes.complete += 1 } else { writes.incomplete += 1 }
             } else {
                 writes.refused += 1
