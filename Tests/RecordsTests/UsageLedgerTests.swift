@@ -132,6 +132,17 @@ private struct History {
         #expect(next.ledger.total(of: "acme")[.requests] == 5)
     }
 
+    @Test func aRunThatWasFoldedTooEarlyCountsOnAfterAnUpgrade() {
+        var account = UsageAccount(run: 1)
+        account.count(rows(["acme": 3])) { $0 }
+        account.ledger.merge(UsageSheet(runs: [1, 100], rows: rows(["acme": 3])))
+        account.count(rows(["acme": 8])) { $0 }
+        var upgraded = UsageAccount(run: 1)
+        upgraded.follow(account, totals: rows(["acme": 8])) { $0 }
+        upgraded.count(rows(["acme": 10])) { $0 }
+        #expect(upgraded.ledger.total(of: "acme")[.requests] == 10)
+    }
+
     @Test func manyTenantsTravelInPages() throws {
         var full = UsageAccount(run: 1)
         let tenants = rows(Dictionary(uniqueKeysWithValues: (0..<4_096).map { ("t\($0)", 1) }))

@@ -14,11 +14,7 @@ public struct UsageAccount: Equatable, Sendable {
     /// Enters what the node's totals have gained. `owner` gives the ID for a name. Returns whether they have gained anything.
     @discardableResult
     public mutating func count(_ totals: UsageRows, owner: (String) -> String) -> Bool {
-        // Others took this run for ended while it was cut off. Their sum would hide its growth.
-        while ledger.isFolded(run) {
-            run &+= 1
-            own = [:]
-        }
+        leaveFoldedRun()
         var hasGrown = false
         for (name, row) in totals {
             let growth = row.growth(since: entered[name] ?? UsageRow())
@@ -30,6 +26,14 @@ public struct UsageAccount: Equatable, Sendable {
         entered = totals
         if hasGrown { ledger.merge(UsageSheet(runs: [run], rows: own)) }
         return hasGrown
+    }
+
+    /// Others took this run for ended while it was cut off. Their sum would hide its growth.
+    private mutating func leaveFoldedRun() {
+        while ledger.isFolded(run) {
+            run &+= 1
+            own = [:]
+        }
     }
 
     /// The node's totals have gained these rows from a file, and not from new traffic.
@@ -47,6 +51,7 @@ public struct UsageAccount: Equatable, Sendable {
         last.count(totals, owner: owner)
         merge(last)
         entered = totals
+        leaveFoldedRun()
         if last.run == run { own = last.own }
     }
 

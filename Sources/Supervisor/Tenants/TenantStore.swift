@@ -69,7 +69,11 @@ final class TenantStore: NodeFeature {
         isInStep = true
     }
 
-    func start() { repairer.schedule(after: Self.repairDelay) }
+    func start() {
+        configurationChanged()
+        repairer.schedule(after: Self.repairDelay)
+    }
+
     func stop() { repairer.cancel() }
 
     func recordsChanged(_ keys: [RecordKey]) {
@@ -114,12 +118,24 @@ final class TenantStore: NodeFeature {
 
     /// A tenant that has a removed tenant's name starts without its totals.
     func configurationChanged() {
-        if newIDs.isEmpty { return }
-        for tenant in lifecycle.setup.config.upstream.tenants where newIDs.remove(tenant.ownerID) != nil {
-            // A removed file leaves no ending. An older tenant may come from a late volume, together with its own totals.
-            let isYoung = stored[tenant.ownerID].map { $0.created >= started } ?? false
-            if isYoung || stored.endedNames.contains(tenant.id) { usage.reset(tenant.id) }
+        for tenant in lifecycle.setup.config.upstream.tenants {
+            let hasArrived = newIDs.remove(tenant.ownerID) != nil
+            let former = usage.owners[tenant.id]
+            if former == tenant.ownerID { continue }
+            // A file that hides a stored tenant must not erase its bill. The totals stay with whichever of the two remains.
+            if tenant.ownerID.isEmpty, !stored.named(tenant.id).isEmpty {
+                usage.owners[tenant.id] = nil
+                continue
+            }
+            usage.owners[tenant.id] = tenant.ownerID
+            if former != nil || hasArrived && mayFollowAnother(tenant) { usage.reset(tenant.id) }
         }
+    }
+
+    /// For totals whose owner is unknown. An older tenant may come from a late volume, together with its own totals.
+    private func mayFollowAnother(_ tenant: TenantConfig) -> Bool {
+        let isYoung = stored[tenant.ownerID].map { $0.created >= started } ?? false
+        return isYoung || stored.endedNames.contains(tenant.id)
     }
 
     var problems: [Problem] {

@@ -47,7 +47,7 @@ final class UsageBook {
         let current = UsageRows(totals.memory.totals)
         let lastRun = totals.source?.run
         if let found, lastRun == nil || lastRun == found.run {
-            account.follow(found, totals: current, owner: owners.id)
+            account.follow(found, totals: current, owner: formerID)
         } else if lastRun != nil {
             // The two files are of different runs, so only the other nodes know what is in a sheet.
             account.skip(current)
@@ -60,13 +60,16 @@ final class UsageBook {
         if lastRun == nil, hasNews { file.saveNow() } else { file.save() }
     }
 
+    /// Stored totals may be those of a tenant that lost its name while the node was down.
+    private func formerID(_ name: String) -> String { totals.owners[name].map { "\(name)/\($0)" } ?? owners.id(name) }
+
     /// Totals from before the sheets become a sheet that is named after their node. A second import then changes nothing.
     private func take(_ source: UsageFile.Source) {
         let rows = UsageRows(source.totals)
         account.skip(rows)
         guard source.run == nil, found == nil else { return }
         var imported = UsageAccount(run: FNV.hash64(Array((source.node ?? nodeID).utf8)))
-        if imported.count(rows, owner: owners.id) { hasNews = true }
+        if imported.count(rows, owner: formerID) { hasNews = true }
         account.merge(imported)
     }
 

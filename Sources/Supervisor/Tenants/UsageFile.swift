@@ -1,4 +1,5 @@
 // Keeps this node's own totals over a restart, in `usage.json`. Metrics show them, and a server without a cluster key has no others.
+// Version 0.4.0 bills from this file after a rollback.
 
 import PikoControl
 import PikoJSON
@@ -10,7 +11,7 @@ import PikoTelemetry
 final class UsageFile {
     /// Totals that came from a file.
     struct Source {
-        let totals: [TenantUsage]
+        fileprivate(set) var totals: [TenantUsage]
         /// The run that was entering them into its sheet. Nil if they may be in no sheet.
         let run: UInt64?
         /// The node that counted them, if they come from a backup.
@@ -28,6 +29,9 @@ final class UsageFile {
     var added: (Source) -> Void = { _ in }
     var wasReset: (_ tenant: String) -> Void = { _ in }
     var run: UInt64? { didSet { if run != oldValue { file.save() } } }
+    /// Whose totals each name has: a stored tenant's ID, or "" for a tenant from a file. Version 0.4.0 did not note that.
+    var owners: [String: String] = [:] { didSet { hasNewOwners = true } }
+    private var hasNewOwners = false
     let memory: UsageMemory
     private let file: StateFile
     private let folder: StateFolder
@@ -51,8 +55,10 @@ final class UsageFile {
         file.contents = { [unowned self] in
             let totals = memory.totals
             let retired: JSONValue? = memory.retired.isEmpty ? nil : TenantUsage.file(Array(memory.retired.values))
+            let owned = totals.compactMap { usage in owners[usage.tenant].map { JSONMember(usage.tenant, .string($0)) } }
             return TenantUsage.file(totals).updating(fields: [
                 "writer": totals.isEmpty ? nil : writer, "retired": retired, "run": run.map { .string(String($0)) },
+                "owners": owned.isEmpty ? nil : .object(owned),
             ]).documentBytes
         }
         file.refresh()
@@ -66,13 +72,14 @@ final class UsageFile {
 
     func update() {
         let totals = memory.totals
-        guard totals != saved else { return }
+        guard exchange(&hasNewOwners, with: false) || totals != saved else { return }
         saved = totals
         file.save()
     }
 
     func reset(_ tenant: String) {
         memory.reset(tenant)
+        source?.totals.removeAll { $0.tenant == tenant }
         wasReset(tenant)
         update()
     }
@@ -82,6 +89,7 @@ final class UsageFile {
             return .incomplete("usage totals can't be read; counting goes on without them")
         }
         if source == nil { source = Source(stored, json) }
+        for owner in json["owners"]?.allMembers ?? [] where owners[owner.name] == nil { owners[owner.name] = owner.value.string }
         if stored.isEmpty || json["writer"] == writer { return .merged }
         if !hasStoredTotals {
             hasStoredTotals = true
