@@ -62,9 +62,7 @@ public struct GossipMachine {
     /// No stream is opened before this: the last one brought nothing, so what differs is beyond a limit.
     var nextStream = Instant(nanoseconds: 0)
     var leaving = Leaving.no
-    /// How often this node had to take a new incarnation, and when last.
-    var raises = 0
-    var lastRaise = Instant(nanoseconds: 0)
+    public var contest = IDContest()
 
     enum Leaving: Equatable {
         case no

@@ -40,13 +40,13 @@ extension GossipMachine {
 
     /// Begins a new life under an incarnation above one that somebody has of this node's id.
     mutating func raise(above incarnation: UInt64, _ now: Instant) {
-        if raises >= 3 {
-            guard now - lastRaise > .seconds(10) else { return }
+        if contest.raises >= 3 {
+            guard now - contest.lastRaise > .seconds(10) else { return }
             outputs.append(.change(.idConflict))
         }
         guard incarnation < UInt64.max else { return }
-        raises += 1
-        lastRaise = now
+        contest.raises += 1
+        contest.lastRaise = now
         let life = random.next() | 1
         envelope.beginLife(life)
         members.renameLocal(life: life, incarnation: incarnation + 1)
@@ -165,6 +165,7 @@ extension GossipMachine {
     mutating func learn(_ life: UInt64, _ introduction: Introduction, refutation: UInt32, _ now: Instant) -> Int? {
         if let place = members.place(of: life) { return place == 0 ? nil : place }
         if introduction.id == members[0].id {
+            if introduction.address != members[0].address { contest.namesake = introduction.address }
             if introduction.incarnation >= members[0].incarnation {
                 raise(above: introduction.incarnation, now)
             } else {

@@ -50,8 +50,8 @@ extension GossipMachine {
             writer.write(varint: lost.until.nanoseconds)
         }
         writer.write(byte: (isJoined ? 1 : 0) | (isJoining ? 2 : 0) | (leaving == .no ? 0 : 4))
-        writer.write(varint: raises)
-        writer.write(varint: lastRaise.nanoseconds)
+        writer.write(varint: contest.raises)
+        writer.write(varint: contest.lastRaise.nanoseconds)
         writer.write(varint: GossipCounter.allCases.count)
         for counter in GossipCounter.allCases { writer.write(varint: counters[counter]) }
         return writer.bytes
@@ -163,8 +163,8 @@ extension GossipMachine {
         isJoined = flags & 1 != 0
         isJoining = flags & 2 != 0
         if flags & 4 != 0 { leaving = .rounds(3) }
-        raises = Int(try reader.varint(most: UInt64(UInt32.max)))
-        lastRaise = Instant(nanoseconds: try reader.varint())
+        contest.raises = Int(try reader.varint(most: UInt64(UInt32.max)))
+        contest.lastRaise = Instant(nanoseconds: try reader.varint())
         // A newer program has more counters, an older one fewer; those that both have are the first ones.
         for index in 0..<(try reader.varint(most: 1_024)) {
             let value = try reader.varint()

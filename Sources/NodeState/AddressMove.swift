@@ -25,6 +25,7 @@ package struct AddressMove {
     package let new: SocketAddress
     /// The new contents of `node.yaml`.
     package let settings: SettingValues
+    private let formerSettings: SettingValues
 
     /// Nil if the address stays. Use it only for a node with a cluster key.
     package init?(node: SettingValues, shared: SettingValues, origin: NodeAddress.Origin?, network: Network) throws(ConfigError) {
@@ -57,7 +58,11 @@ package struct AddressMove {
         self.old = old
         self.new = new
         self.settings = settings
+        formerSettings = node
     }
+
+    /// Whether `node.yaml` is still as it was before the move.
+    package func isMissing(from node: SettingValues) -> Bool { node.texts == formerSettings.texts }
 
     private static func host(of address: SocketAddress) -> String { address.isIPv4 ? address.host : "[\(address.host)]" }
 }

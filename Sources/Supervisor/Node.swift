@@ -68,7 +68,9 @@ final class Node {
             for feature in features { feature.recordsStateChanged() }
             readiness.announce()
         },
-        sheets, membership, ClockWatch(parts, cluster: currentCluster),
+        sheets, membership, ClockWatch(parts, cluster: currentCluster), UnsavedAddress(parts),
+        CloneWatch(
+            parts, lifecycle: lifecycle, started: identity.started, reloader: { [unowned self] in reloader }, cluster: currentCluster),
         ownerTable, leases, ownerFiles, presence, owners, guardDemands,
         fleet,
         CertificateFeature(parts, lifecycle: lifecycle, registry: registry, leases: leases, counters: counters, memory: memory),

@@ -2,6 +2,7 @@
 
 import PikoControl
 import PikoConfig
+import PikoNodeState
 import PikoReactor
 import PikoServerSettings
 import PikoTelemetry
@@ -26,6 +27,8 @@ final class NodeParts {
     let state: StateFolder
     let calls: NodeCalls
     let records: RecordStore
+    /// The node's new address, until `node.yaml` has it.
+    var unsavedMove: AddressMove?
 
     init(
         loop: Loop, log: Logger, ports: ListenerTable, invocation: Invocation, own: HeldProgram, program: HeldProgram, room: WorkerRoom,
@@ -46,7 +49,7 @@ final class NodeParts {
 
     /// Reads the configuration again, without the tenants folder.
     func readConfig() throws(ConfigError) -> ServerConfig {
-        try DomainState.load(invocation.strictly, formerFolder: state.path())
+        try DomainState.load(invocation.strictly, formerFolder: state.path(), unsavedMove: unsavedMove)
     }
 }
 

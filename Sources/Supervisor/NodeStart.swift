@@ -6,6 +6,7 @@ import PikoConfig
 import PikoControl
 import Glibc
 import PikoMemory
+import PikoNodeState
 import PikoReactor
 import PikoServerSettings
 import PikoTelemetry
@@ -41,7 +42,9 @@ enum NodeStart {
     }
 
     /// Runs until the node ends; the exit status.
-    static func run(_ invocation: Invocation, _ setup: GenerationSetup, _ tenants: TenantFolder, log: Logger) throws(StartError) -> Int32 {
+    static func run(
+        _ invocation: Invocation, _ setup: GenerationSetup, _ tenants: TenantFolder, move: AddressMove?, log: Logger
+    ) throws(StartError) -> Int32 {
         let config = setup.config
         if let problem = setup.tokenKeys.problemOfPorts { throw StartError("config: \(problem)") }
         let surroundings = try Surroundings()
@@ -73,6 +76,7 @@ enum NodeStart {
         }
         let controlServer = try makeControlServer(loop, config, log: log) { [unowned made] in made.commands.answer($0, $1) }
         made.processes.confinement = confinement
+        made.parts.unsavedMove = move
         made.tenants.adopt(tenants)
         do throws(SystemError) {
             made.cluster = try Cluster(made, config, gossip)

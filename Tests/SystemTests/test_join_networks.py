@@ -6,6 +6,7 @@ import shlex
 import socket
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import pytest
 
@@ -28,8 +29,8 @@ class Machine(namespaces.Host):
     def piko(self, *words):
         return subprocess.run(map(str, self.command(BIN / "piko", *words)), capture_output=True, text=True, timeout=DEADLINE, check=False)
 
-    def start(self, *words):
-        self.server = Program(self.command(BIN / "piko", "server", *words, *self.flags), name=self.address)
+    def start(self, *words, wrapper=()):
+        self.server = Program(self.command(*wrapper, BIN / "piko", "server", *words, *self.flags), name=self.address)
         self.server.wait_log("server ready")
         wait_until(lambda: self.get("/ready").status == 200, DEADLINE, self.server.tail, 0.05)
 
@@ -156,3 +157,22 @@ def test_nodes_ignore_a_bridge_and_survive_new_addresses(network, tmp_path):
     second.sees("192.0.2.7", "10.2.0.7")
     network.machine("10.3.0").start("restore", tmp_path / "backup", "--cluster.join", "192.0.2.7")
     first.sees("192.0.2.7", "10.2.0.7", "10.3.0.2")
+
+
+def test_a_full_disk_does_not_stop_a_node_with_a_new_address(network):
+    first, second = network.machine("10.1.0"), network.machine("10.2.0")
+    first.start(*network.first_words)
+    second.start(*first.invite())
+    assert second.server.stop() == 0
+    second.move("10.2.0.7")
+    script = 'cd "$0" && mount -t tmpfs -o size=1m,mode=700 none "$0" && cp -a . "$0" && ! cat /dev/zero >"$0/fill" 2>&- && exec "$@"'
+    second.start(wrapper=["unshare", "--mount", "sh", "-c", script, second.state])
+    first.sees("10.1.0.2", "10.2.0.7")
+    assert b"new address is not saved" in second.get("/status/problems").body
+    done = second.piko("server", "reload", *second.control)
+    assert done.returncode == 0 and "_addr" not in done.stdout, done
+
+    disk = Path(f"/proc/{second.server.pid}/root{second.state}")
+    (disk / "fill").unlink()
+    wait_until(lambda: "10.2.0.7" in (disk / "node.yaml").read_text(), DEADLINE, second.server.tail, 0.1)
+    assert b"new address is not saved" not in second.get("/status/problems").body

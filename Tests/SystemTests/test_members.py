@@ -4,6 +4,7 @@
 import json
 import random
 import shutil
+import signal
 import socket
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
@@ -130,6 +131,9 @@ def test_a_lost_node_is_named_until_it_is_removed(site):
     assert done.returncode == 1 and machine in done.stderr, done
     assert site.api()("GET", "devices")["missing_nodes"] == [first.id]
     assert site.api()("PUT", "users/ada", {})["nodes"]["unreachable"] == [first.id]
+    label = f"{first.id} ({socket.gethostname()})"
+    assert label in piko("server", "invite", "bob", "--server.state-dir", second.state).stderr
+    assert label in piko("server", "status", "endpoints", "--server.url", site.api().url).stderr
 
     done = piko("nodes", "remove", socket.gethostname(), *second.control)
     assert done.returncode == 0 and "new-keys" in done.stdout + done.stderr, done
@@ -195,6 +199,30 @@ def test_a_cloned_disk_is_a_problem_and_fails_no_request(site):
     for node in first, second, copy:
         site.visit(node)
         site.visit(node, tenant="beta")
+    site.check()
+
+
+def test_clones_that_miss_each_other_at_the_start_separate_later(site):
+    site = site(2)
+    first, second = site.cluster.nodes
+    second.server.process.send_signal(signal.SIGSTOP)
+    try:
+        copy = site.clone(second)
+    finally:
+        second.server.process.send_signal(signal.SIGCONT)
+    assert copy.id == second.id
+    for node in second, copy:
+        node.server.expected_errors.append("another running node has this node's name")
+    copy.id = copy.server.wait_log("continuing under a new one")["node-id"]
+    copy.server.wait_log("^reloaded")
+    site.cluster.settle()
+    site.connect(second)
+    site.connect(copy, "beta")
+    assert f"two running machines have the ID {second.id}" in str(problems(copy))
+    for node in first, second, copy:
+        site.visit(node)
+        site.visit(node, tenant="beta")
+        assert copy.status(f"node?forward={node.id}")["node_id"] == node.id
     site.check()
 
 
@@ -281,19 +309,50 @@ def test_a_single_servers_totals_become_the_clusters(site):
     site.check()
 
 
-def test_a_tenant_inherits_no_total_from_a_removed_file(joined, program, service, tmp_path):
-    (tmp_path / "acme.yaml").write_text(json.dumps({"auth": {"hmac_secret_key": SECRET}, "public": True}))
-    (node,) = joined(1, "--upstream.tenants-dir", tmp_path).nodes
+def test_a_tenant_inherits_no_total_from_an_earlier_one(joined, program, service, tmp_path):
+    file, text = tmp_path / "tenants/acme.yaml", json.dumps({"auth": {"hmac_secret_key": SECRET}, "public": True})
+    file.parent.mkdir()
+    file.write_text(text)
+    cluster = joined(1, "--upstream.tenants-dir", file.parent)
+    (node,) = cluster.nodes
     api = Api(node.admin, new_key(node.control[1]), node.host)
-    agent = program("agent", "http", "web", service().port, *node.agent_flags(token()), "--connect.tenant-id", "acme")
-    agent.wait_log("^connected")
-    assert node.get("forward", headers=[("x-piko-tenant-id", "acme"), ("x-piko-endpoint", "web")]).status == 200
-    agent.stop()
-    assert api("GET", "tenants/acme/usage")["requests"] == 1
-    (tmp_path / "acme.yaml").unlink()
+
+    def requests():
+        return api("GET", "tenants/acme/usage")["requests"]
+
+    def visit(key):
+        assert requests() == 0
+        agent = program("agent", "http", "web", service().port, *node.agent_flags(key), "--connect.tenant-id", "acme")
+        agent.wait_log("^connected")
+        assert node.get("forward", headers=[("x-piko-tenant-id", "acme"), ("x-piko-endpoint", "web")]).status == 200
+        agent.stop()
+        assert requests() == 1
+
+    def restart(has_file):
+        assert node.server.stop() == 0
+        file.write_text(text) if has_file else file.unlink()
+        cluster.config.write_text('{"cluster.gossip.bind_addr": "127.0.0.1:0"}')
+        node.start(*cluster.first_words)
+
+    visit(token())
+    file.unlink()
     assert node.run("reload").returncode == 0
+    api("PUT", "tenants/acme", {"public": True})
+    visit(api.token("acme"))
+    # A file that only hides the stored tenant for a while erases nothing.
+    restart(has_file=True)
+    restart(has_file=False)
+    assert requests() == 1
+    api("DELETE", "tenants/acme")
+    restart(has_file=True)
+    visit(token())
+    restart(has_file=False)
     api("PUT", "tenants/acme", {})
-    assert api("GET", "tenants/acme/usage")["requests"] == 0
+    assert requests() == 0
+    # The first invitation turns the server's totals into the cluster's.
+    cluster.config.write_text("{}")
+    node.invite_node()
+    assert requests() == 0
 
 
 @pytest.mark.soak

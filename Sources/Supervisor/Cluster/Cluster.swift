@@ -47,6 +47,8 @@ final class Cluster {
     var farewells: [(_ done: @escaping () -> Void) -> Void] = []
     /// Another node has displaced this one under the same ID.
     private(set) var conflicts = Episode(endingAfter: .seconds(60))
+    /// Gets the gossip address of a machine that may have this node's ID.
+    var namesakeFound: (String) -> Void = { _ in }
     /// Addresses to join besides those of `cluster.join`.
     var formerPeers: [String] = [] { didSet { if formerPeers != oldValue { joinAll() } } }
     private var configuredPeers: [String] = []
@@ -194,7 +196,7 @@ final class Cluster {
 
     var id: String { machine.local.id }
 
-    /// Whether another machine had the configured ID when this node started.
+    /// Whether this node has left the configured ID to another machine.
     var isClone: Bool { !["", id].contains(owner.setup.config.cluster.nodeID) }
 
     /// Begins to talk. The workers' tunnels are known by now, if there are any.
@@ -270,8 +272,24 @@ final class Cluster {
             port.close()
             port = next
         }
+        beginLife(as: id, config)
+    }
+
+    /// Leaves this node's ID to the machine at that address.
+    func rename(_ id: String, beside address: String) {
+        let peers = known.values.map(\.address.text) + [address]
+        registry.nodeID = id
+        beginLife(as: id, owner.setup.config)
+        formerPeers += peers
+        owner.clusterChanged(.membersChanged)
+    }
+
+    /// The other machine with this node's ID has taken another.
+    func reclaimID() { machine.contest.end() }
+
+    private func beginLife(as id: String, _ config: ServerConfig) {
         port.exchanges.closeAll()
-        let entries = machine.endpoints(of: id)
+        let entries = machine.endpoints(of: self.id)
         keys = GossipConfiguration(config).keys
         advertised = AdvertisedAddresses(config, gossip: port.address, ports: ports)
         let local = LocalNode(
@@ -398,6 +416,7 @@ final class Cluster {
         var outputs: [GossipOutput] = []
         machine.handle(event, now: loop.now, into: &outputs)
         for output in outputs where !isClosed { perform(output) }
+        if let address = machine.contest.namesake.take() { namesakeFound(address.text) }
     }
 
     private func perform(_ output: GossipOutput) {

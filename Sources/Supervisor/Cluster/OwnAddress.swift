@@ -21,10 +21,13 @@ enum OwnAddress {
             addresses: SocketAddress.ofMachine, towardsPeers: NodeAddress.routed(towards: peers.compactMap { SocketAddress(text: $0) }),
             usual: usual)
         guard let move = try AddressMove(node: stored.node, shared: stored.shared, origin: origin, network: network) else { return nil }
-        let files = [StoredSettings.nodeName: move.settings.yaml, NodeAddress.Origin.fileName: NodeAddress.Origin.routed.bytes]
-        _ = try FolderChange(writing: files, in: stored.folder)
         stored.node = move.settings
         return move
+    }
+
+    static func save(_ move: AddressMove, in folder: String) throws(ConfigError) {
+        let files = [StoredSettings.nodeName: move.settings.yaml, NodeAddress.Origin.fileName: NodeAddress.Origin.routed.bytes]
+        _ = try FolderChange(writing: files, in: folder)
     }
 
     static func report(_ move: AddressMove?, _ log: Logger) {

@@ -18,8 +18,10 @@ enum DomainState {
     }
 
     /// Reads the configuration again. `formerFolder`: the running server's state folder.
-    static func load(_ invocation: Invocation, formerFolder: String) throws(ConfigError) -> ServerConfig {
-        try load(try read(invocation), formerFolder: formerFolder)
+    static func load(_ invocation: Invocation, formerFolder: String, unsavedMove: AddressMove?) throws(ConfigError) -> ServerConfig {
+        var stored = try read(invocation)
+        if let unsavedMove, unsavedMove.isMissing(from: stored.node) { stored.node = unsavedMove.settings }
+        return try load(stored, formerFolder: formerFolder)
     }
 
     private static func read(_ invocation: Invocation) throws(ConfigError) -> StoredSettings {

@@ -24,7 +24,11 @@ enum CloneCheck {
         let suspects = Set([stored.gossipAddress, known ?? ""]).subtracting([address]).map { MemberRecord(id: id, gossipAddress: $0) }
         // Only the node with that ID answers a call for it.
         guard firstAnswer(of: suspects, about: id, secret) != nil else { return id }
-        return "\(id.prefix(100))\(mark)\(String(FNV.hash32(address.utf8), radix: 16))"
+        return Self.id(ofCopy: id, at: address)
+    }
+
+    static func id(ofCopy id: String, at address: String) -> String {
+        "\(id.prefix(100))\(mark)\(String(FNV.hash32(address.utf8), radix: 16))"
     }
 
     /// Uses a loop of its own, because the node can't handle events yet.

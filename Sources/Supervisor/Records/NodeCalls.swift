@@ -53,13 +53,18 @@ final class NodeCalls {
 
     // MARK: Calling
 
-    /// Calls `done` once, and never before it returns. `node` may be this node.
-    func call(_ node: String, _ service: String, _ body: [UInt8], timeout: Duration = .seconds(5), done: @escaping Completion) {
+    /// Calls `done` once, and never before it returns. `node` may be this node. `address` replaces the one that gossip knows.
+    func call(
+        _ node: String, at address: SocketAddress? = nil, _ service: String, _ body: [UInt8], timeout: Duration = .seconds(5),
+        done: @escaping Completion
+    ) {
         let request = NodeRequest(from: cluster()?.id ?? "", to: node, service: service, body: body)
-        if node == request.sender { return loop.afterTurn(DeferredCall { [self] in answer(request) { done(Self.result($0)) } }) }
+        if node == request.sender, address == nil {
+            return loop.afterTurn(DeferredCall { [self] in answer(request) { done(Self.result($0)) } })
+        }
         made += 1
         do throws(CallFailure) {
-            let (connection, number) = (try connect(request, timeout: timeout), made)
+            let (connection, number) = (try connect(request, at: address, timeout: timeout), made)
             outgoing[number] = connection
             connection.received = { [unowned self] answer in
                 outgoing[number]?.close()
@@ -91,10 +96,12 @@ final class NodeCalls {
         }
     }
 
-    private func connect(_ request: NodeRequest, timeout: Duration) throws(CallFailure) -> CallConnection {
+    private func connect(_ request: NodeRequest, at given: SocketAddress?, timeout: Duration) throws(CallFailure) -> CallConnection {
         guard !isStopped else { throw .failed("this node is stopping") }
         guard outgoing.count < Self.outgoingMax else { throw .failed("this node has too many open calls") }
-        guard let address = try cluster()?.callAddress(of: request.receiver) else { throw .failed("its address is not resolved yet") }
+        guard let address = given == nil ? try cluster()?.callAddress(of: request.receiver) : given else {
+            throw .failed("its address is not resolved yet")
+        }
         guard let secret = try secrets().get().first, let wire = CallWire(calling: secret, request: request.bytes) else {
             throw .failed("the request is too large, or OpenSSL refuses TLS 1.3")
         }

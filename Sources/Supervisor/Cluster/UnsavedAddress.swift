@@ -1,0 +1,37 @@
+// Saves the address that a node has found at its start. If the disk is full, the node serves, and tries again.
+
+import PikoConfig
+import PikoJSON
+import PikoNodeState
+import PikoReactor
+import PikoTelemetry
+
+final class UnsavedAddress: NodeFeature {
+    private let parts: NodeParts
+    private let since = StateFolder.now
+    private var failure: String?
+    private lazy var timer = CallbackTimer(parts.loop) { [unowned self] in save() }
+
+    init(_ parts: NodeParts) { self.parts = parts }
+
+    func start() { save() }
+    func stop() { timer.cancel() }
+
+    private func save() {
+        guard let move = parts.unsavedMove else { return }
+        do throws(ConfigError) {
+            let stored = try StoredSettings(parts.invocation, environment: ProgramEnvironment.variables)
+            if move.isMissing(from: stored.node) { try OwnAddress.save(move, in: stored.folder) }
+            parts.unsavedMove = nil
+            failure = nil
+        } catch {
+            failure = "this node's new address is not saved: \(error.message)"
+            timer.schedule(after: .seconds(2))
+        }
+    }
+
+    var problems: [Problem] { failure.map { [Problem(.stateFolder, .warning, since: since, $0)] } ?? [] }
+
+    /// The next program would read the old address.
+    func objection(toProgram report: JSONValue) -> String? { failure }
+}
