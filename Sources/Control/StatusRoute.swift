@@ -8,6 +8,7 @@ public enum StatusRoute: String, CaseIterable, Sendable {
     case tunnelsOfEndpoint = "upstream/tunnels/"
     case impairedTunnels = "upstream/impaired"
     case traffic = "upstream/traffic"
+    case clusterHealth = "cluster/health"
     case clusterUsage = "cluster/usage"
     case clusterNodes = "cluster/nodes"
     case clusterNode = "cluster/nodes/"

@@ -37,9 +37,28 @@ import Testing
         var reports = NodeReports()
         if !row.entry.isEmpty { reports.endpoints = objects(row.entry).map { EndpointEntry($0) } }
         if !row.failure.isEmpty { reports.failures = objects(row.failure).map { FailureEntry($0) } }
-        let health = ClusterHealth([reports], agentsElsewhere: ["checkout": 1])
+        let health = ClusterHealth([reports], agents: ["checkout": 1])
         let verdict = try #require(health.endpoints.first).verdict(at: UnixTime(seconds: 3_600))
         let words = [verdict.state.rawValue, verdict.severity?.rawValue].compactMap { $0 }
         #expect(words.joined(separator: " ") == row.verdict)
+    }
+
+    private func verdict(agents: UInt64, _ reports: String...) throws -> Verdict {
+        let parsed = try reports.map { NodeReports(try #require(JSONValue(document: Array($0.utf8)))) }
+        return try #require(ClusterHealth(parsed, agents: ["a": agents]).endpoints.first).verdict(at: UnixTime(seconds: 3_600))
+    }
+
+    @Test(arguments: [(UInt64(1), "proxy", "client_left"), (0, "upstream", "token_missing")])
+    func aLaterVisitorDoesNotHideTheCause(agents: UInt64, port: String, later: String) throws {
+        let cause = #"{"failures":[{"endpoint":"a","ongoing":true,"last":"1","cause":"token_expired","port":"\#(port)"}]}"#
+        let noise = #"{"failures":[{"endpoint":"a","ongoing":true,"last":"2","cause":"\#(later)"}]}"#
+        #expect(try verdict(agents: agents, cause, noise).cause == "token_expired")
+    }
+
+    @Test func aWrongSettingIsNoStall() throws {
+        let report = #"{"problems":[{"endpoint":"a","problem":"\#(Problem.Kind.configuration.rawValue)","text":"why"}]}"#
+        let found = try verdict(agents: 1, report)
+        #expect(found.state == .impaired)
+        #expect(found.text == "why")
     }
 }

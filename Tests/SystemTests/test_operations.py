@@ -264,7 +264,7 @@ def test_the_page_and_the_commands_get_the_same_verdicts(nodes, api, program, se
     expected = {"sharer-dead": ("impaired", "warning"), "sharer-closed": ("offline", None), "www": ("unknown", None)}
 
     def for_page():
-        verdicts = sorted((one for node in nodes for one in node.status("health")), key=lambda one: -one["rank"])
+        verdicts = nodes[0].status("cluster/health")["verdicts"]
         return {one["endpoint"]: (one["state"], one["severity"]) for one in verdicts if one["endpoint"] in expected}
 
     def listed(what):
@@ -280,3 +280,19 @@ def test_the_page_and_the_commands_get_the_same_verdicts(nodes, api, program, se
     finally:
         agent.process.kill()
         agent.process.wait()
+
+
+def test_the_failures_of_all_nodes_add_up_to_one_verdict(nodes, api, program):
+    invite = api("PUT", "users/spread", {})["invite"]["token"]
+    for node in nodes:
+        node.agent(program, invite, "http", "spread", free_port())
+        assert [node.get("spread").status for _ in range(2)] == [502, 502]
+
+    def severities(verdicts):
+        return [one["severity"] for one in verdicts if one["endpoint"] == "spread"]
+
+    for node in nodes:
+        health = node.status("cluster/health")
+        assert (len(health["nodes"]), severities(health["verdicts"]), severities(node.status("health"))) == (2, ["critical"], ["warning"])
+    problems = json.loads(succeeds("server", "status", "problems", "--output", "json", "--server.url", api.url))
+    assert [one["severity"] for one in problems if one["subject"] == "endpoint spread"] == ["critical"]

@@ -18,6 +18,8 @@ const $ = (id) => document.getElementById(id);
 
 const nodes = new Map();         // by name
 let listDue = 0;                 // when to read the current view's list again
+let health = { nodes: [], verdicts: [] };   // the verdicts of the nodes that share their reports
+let healthDue = 0;
 let knowsAccess = false;
 let isPaused = false;
 let isSignedOut = false;
@@ -113,6 +115,17 @@ function readHistory(node, { samples, current }) {
   });
 }
 
+/** Nodes without a cluster key, and older ones, can't share their reports. Each of them is asked for its own verdicts. */
+const isJudged = (node) => health.nodes.includes(node.now.node_id);
+
+async function readHealth() {
+  if (performance.now() < healthDue) return;
+  healthDue = Infinity;
+  // After a failure, the verdicts stay for one more round, until the nodes have given their own.
+  health = await ask("cluster/health").catch(() => ({ now: health.now, nodes: [], verdicts: health.nodes.length ? health.verdicts : [] }));
+  healthDue = performance.now() + Math.max(0, ...[...nodes.values()].map((node) => node.traffic?.size ?? 0));
+}
+
 async function read(node) {
   // An unreachable node would only make each round wait.
   if (node.status === "unreachable") Object.assign(node, { now: null, problem: "", rates: null, history: [] });
@@ -128,7 +141,7 @@ async function read(node) {
     if (!node.traffic || performance.now() - node.trafficTime > node.traffic.size) {
       const entries = await askEndpoints(name);
       readEndpoints(node, entries);
-      node.verdicts = await askIfKnown("health", name, null) ?? verdictsOfOlderNode(entries);
+      node.verdicts = isJudged(node) ? [] : await askIfKnown("health", name, null) ?? verdictsOfOlderNode(entries);
     }
     node.failures = (await askIfKnown("failures", name, { failures: [] })).failures;
     node.reports = (await askIfKnown("problems", name, { problems: [] })).problems;
@@ -189,7 +202,7 @@ async function round() {
     $("content").hidden = false;
     readView();
     const drawIfLive = () => { if (!isSignedOut && !isPaused) draw(); };
-    const readings = Promise.all([...nodes.values()].map(read));
+    const readings = Promise.all([readHealth(), ...[...nodes.values()].map(read)]);
     const isOnTime = await Promise.race([readings, new Promise((done) => setTimeout(done, EVERY * 0.75))]);
     if (!isOnTime && !hasHistory) readings.then(drawIfLive);
     drawIfLive();
@@ -466,7 +479,8 @@ function draw() {
   const measured = answering.filter((node) => node.rates);
   const failures = mergeFailures(answering.map((node) => ({ node: node.id, now: node.now.now, failures: node.failures })));
   const reports = mergeReports(answering.map((node) => ({ node: node.id, now: node.now.now, problems: node.reports })));
-  const verdicts = mergeVerdicts(answering.map((node) => ({ now: node.now.now, verdicts: node.verdicts })));
+  const apart = answering.filter((node) => !isJudged(node)).map((node) => ({ now: node.now.now, verdicts: node.verdicts }));
+  const verdicts = mergeVerdicts([health, ...apart]);
   const endpoints = endpointRows(answering, verdicts);
   const lacksNodes = Boolean(clusterProblem) || all.some((node) => node.problem);
   for (const row of endpoints) row.lacksNodes = lacksNodes;

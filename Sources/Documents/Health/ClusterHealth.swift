@@ -1,8 +1,10 @@
 // Merges the reports of nodes into the health of each endpoint, and the problems of the nodes.
 
 import PikoConfig
+package import PikoHelperJobs
+import PikoTelemetry
 
-/// The commands give it the reports of all nodes. A node gives it its own, and the number of agents elsewhere.
+/// What the reports of several nodes say together.
 package struct ClusterHealth {
     /// Those with problems come first.
     package private(set) var endpoints: [EndpointHealth] = []
@@ -12,7 +14,8 @@ package struct ClusterHealth {
     /// How many pairs of names are compared to find typos. Strangers choose the unknown ones.
     private static let comparisonsMax = 2_000
 
-    package init(_ reports: [NodeReports], agentsElsewhere: [String: UInt64] = [:]) {
+    /// `agents`: the routing table's counts, for reports that leave out healthy endpoints.
+    package init(_ reports: [NodeReports], agents: [String: UInt64] = [:]) {
         var found: [String: EndpointHealth] = [:]
         for report in reports {
             for entry in report.endpoints {
@@ -20,7 +23,8 @@ package struct ClusterHealth {
                 found[name, default: EndpointHealth(name: name)].add(entry, of: report.node)
             }
             for tunnel in report.tunnels where !tunnel.isGoingAway && tunnel.service != .ok {
-                found[tunnel.name.whole]?.impaired.append(tunnel)
+                let name = tunnel.name.whole
+                found[name, default: EndpointHealth(name: name)].impaired.append(tunnel)
             }
         }
         for failure in FailureEntry.merged(reports.flatMap(\.failures)) where failure.isOngoing {
@@ -31,17 +35,19 @@ package struct ClusterHealth {
             let name = problem.name.whole
             if name.isEmpty {
                 nodeProblems.append((problem.otherNode ?? node, problem))
+            } else if problem.kind == Problem.Kind.configuration.rawValue {
+                found[name, default: EndpointHealth(name: name)].mistake = problem
             } else {
                 found[name, default: EndpointHealth(name: name)].stall = problem
             }
         }
-        for (name, count) in agentsElsewhere { found[name]?.agents &+= count }
+        for (name, count) in agents { found[name]?.agents = count }
         let byState = Dictionary(grouping: found.values, by: \.state)
         endpoints = Verdict.State.allCases.flatMap { (byState[$0] ?? []).sorted { $0.name < $1.name } }
-        findTypos(among: endpoints.filter { $0.agents > 0 }.map(\.name) + agentsElsewhere.keys)
+        findTypos(among: Set(agents.keys).union(endpoints.filter { $0.agents > 0 }.map(\.name)))
     }
 
-    private mutating func findTypos(among served: [String]) {
+    private mutating func findTypos(among served: Set<String>) {
         let unknown = endpoints.indices.filter { endpoints[$0].state == .unknown }
         for index in unknown.prefix(Self.comparisonsMax / max(served.count, 1)) {
             // A tenant's name must not make its endpoints look alike.
@@ -59,5 +65,26 @@ package struct ClusterHealth {
             let subject = problem.otherNode ?? problem.name.whole
             return subject.isEmpty || seen.insert([problem.kind, subject]).inserted
         }
+    }
+}
+
+/// The answer of /status/cluster/health.
+package struct ClusterVerdicts: Document {
+    private var now: DateTime?
+    private var nodes: [String] = []
+    private var verdicts: [Verdict] = []
+
+    package init() {}
+
+    package init(_ verdicts: [Verdict], by reports: [NodeReports], at time: UnixTime) {
+        now = DateTime(time)
+        nodes = reports.map(\.node)
+        self.verdicts = verdicts
+    }
+
+    package mutating func map(_ fields: inout Fields) {
+        fields.map("now", &now)
+        fields.map("nodes", &nodes, "The nodes whose reports were judged.")
+        fields.map("verdicts", &verdicts)
     }
 }

@@ -17,7 +17,7 @@ package struct Verdict: Document {
         case stalled
         /// Clients or rejected agents use the name, but no agent has served it lately.
         case unknown
-        /// Some agents can't reach their service.
+        /// Some agents can't reach their service, or a setting does not fit the endpoint.
         case impaired
         /// Clients or agents were rejected within the last minute.
         case rejecting
@@ -42,7 +42,7 @@ package struct Verdict: Document {
         fields.map("endpoint", &endpoint)
         fields.map("state", &state)
         fields.map("severity", &severity, "Null if nobody needs to act.")
-        fields.map("rank", &rank, "Of several nodes' verdicts, the one with the lowest rank counts.")
+        fields.map("rank", &rank, "If nodes can't share their reports, the verdict with the lowest rank counts.")
         fields.map("cause", &cause)
         fields.map("text", &text)
         fields.map("since", &since)
@@ -59,6 +59,8 @@ package struct EndpointHealth {
     /// The failures of the last minute, the latest first.
     var ongoing: [FailureEntry] = []
     var stall: ProblemEntry?
+    /// A setting that does not fit the endpoint.
+    var mistake: ProblemEntry?
     /// The tunnels whose agent can't reach its service.
     var impaired: [TunnelEntry] = []
     /// A served name that clients may have meant.
@@ -100,7 +102,7 @@ package struct EndpointHealth {
         if isFailing { return .failing }
         if stall != nil { return .stalled }
         if agents == 0 { return ongoing.isEmpty ? .idle : .unknown }
-        if !impaired.isEmpty { return .impaired }
+        if !impaired.isEmpty || mistake != nil { return .impaired }
         return rejection == nil ? .serving : .rejecting
     }
 
@@ -110,15 +112,19 @@ package struct EndpointHealth {
         verdict.state = state
         verdict.severity = severity(at: now)
         (verdict.cause, verdict.text) = reason
-        verdict.since = offlineSince ?? (state == .stalled ? stall?.since : ongoing.map(\.since).min())
+        verdict.since = offlineSince ?? (state == .stalled ? stall?.since : ongoing.map(\.since).min() ?? mistake?.since)
         // The severity decides, then the state, and then whether a reason is known.
         let level = [.critical, .warning, nil].firstIndex(of: verdict.severity) ?? 0
         verdict.rank = 100 * level + 10 * state.order + (rejection == nil ? 1 : 0)
         return verdict
     }
 
-    /// The latest failure that is not the endpoint's own: a token or a limit, for example.
-    private var rejection: FailureEntry? { ongoing.first { $0.knownCause?.isOfEndpoint != true } }
+    /// The latest failure that is not the endpoint's own: a token or a limit, for example. Everyday failures must not hide it.
+    private var rejection: FailureEntry? {
+        let rejections = ongoing.filter { $0.knownCause?.isOfEndpoint != true }
+        if agents == 0, let ofAgent = rejections.first(where: \.isOfAgent) { return ofAgent }
+        return rejections.first { $0.isOfAgent || !Self.everyday.contains($0.knownCause) } ?? rejections.first
+    }
 
     private var failedRequests: UInt64 { ongoing.filter { $0.knownCause?.isOfEndpoint == true }.reduce(0) { $0 &+ $1.count } }
 
@@ -152,6 +158,7 @@ package struct EndpointHealth {
         case .serving, .idle:
             return ("", "")
         case .impaired:
+            if let mistake { return (mistake.kind, mistake.text) }
             let cause: FailureCause = impaired[0].service == .unhealthy ? .serviceUnhealthy : .serviceUnreachable
             return ("\(cause.name)", "\(impaired.count) of \(agents) agents (\(impaired[0].agentAddress)): \(cause.text)")
         case .stalled:

@@ -194,6 +194,8 @@ package struct NodeReports: Document {
     package init() {}
 
     package mutating func map(_ fields: inout Fields) {
+        fields.map("node", &node)
+        fields.map("endpoints", &endpoints)
         fields.map("failures", &failures)
         fields.map("problems", &problems)
         fields.map("tunnels", &tunnels)

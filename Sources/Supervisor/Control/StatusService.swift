@@ -4,7 +4,6 @@ import PikoBase
 import PikoConfig
 import PikoControl
 import PikoDocuments
-import PikoHelperJobs
 import PikoJSON
 import PikoMemory
 import PikoReactor
@@ -27,6 +26,9 @@ final class StatusService: OperationSource {
     private let userOfEndpoint: (String) -> String?
     private var history = LoadHistory()
     private var online = OnlineSearch()
+    private lazy var health = HealthOperations(
+        parts, registry: registry, endpoints: { [unowned self] in endpoints },
+        askWorkers: { [unowned self] route, list, reply in ask(route.rawValue, list, [], reply) })
 
     init(
         _ parts: NodeParts, lifecycle: Lifecycle, identity: NodeIdentity, memory: NodeMemory, traffic: NamedTraffic?, registry: Registry,
@@ -51,14 +53,13 @@ final class StatusService: OperationSource {
         let ofCluster = [StatusRoute.clusterNodes, .clusterNode, .gossipNodes, .gossipNode].map { route in
             Operation(status: route) { [self] path, reply in reply(cluster()?.report(path) ?? .failure(503, "this node is in no cluster")) }
         }
-        return ofCluster + workerReports + [
+        return ofCluster + workerReports + health.operations + [
             Operation(command: "info") { [self] _, reply in reply(.object(info)) },
             Operation(command: "workers") { [self] _, reply in reply(JSONValue(fields: ["workers": workers])) },
             Operation(status: .node) { [self] in .object(status) },
             Operation(status: .ports) { [self] in PortReport.json(lifecycle.setup.config, parts.ports, registry.routes) },
             Operation(status: .traffic) { [self] in trafficReport },
             Operation(status: .endpoints) { [self] in endpoints.json },
-            Operation(status: .health) { [self] _, reply in judgeEndpoints(reply) },
             Operation(status: .usage) { [self] in usageReport },
             Operation(status: .online) { [self] path, reply in reply(online.report(at: path, registry.routes)) },
             Operation(status: .history) { [self] in
@@ -92,31 +93,6 @@ final class StatusService: OperationSource {
     }
 
     private var endpoints: [EndpointEntry] { EndpointReport.entries(registry, traffic, now: parts.loop.now, user: userOfEndpoint) }
-
-    /// The verdicts on the endpoints that are neither serving nor idle, by this node's own reports.
-    private func judgeEndpoints(_ reply: @escaping (Report) -> Void) {
-        var reports = NodeReports()
-        var questions = [("failures", "failures"), ("problems", "problems"), (StatusRoute.impairedTunnels.rawValue, "tunnels")]
-        func askNext() {
-            guard let (question, list) = questions.popLast() else { return reply(Report(verdicts(by: reports).json)) }
-            ask(question, list, []) { report in
-                guard report.status == 200 else { return reply(report) }
-                reports.read((try? JSONValue.parse(report.body.span, bytesMax: Report.bodyBytesMax)) ?? .null)
-                askNext()
-            }
-        }
-        askNext()
-    }
-
-    private func verdicts(by workers: NodeReports) -> [Verdict] {
-        var reports = workers
-        reports.endpoints = endpoints
-        let remote = registry.routes.remote
-        let elsewhere = Dictionary(remote.reachableEndpoints.map { ($0, UInt64(remote.listeners(of: $0))) }, uniquingKeysWith: +)
-        let now = UnixTime(nanoseconds: SystemClock.unixNanoseconds)
-        let judged = ClusterHealth([reports], agentsElsewhere: elsewhere).endpoints
-        return judged.filter { $0.state != .serving && $0.state != .idle }.map { $0.verdict(at: now) }
-    }
 
     /// A report with what the workers answer as its member `name`. `isShort`: they may have more than they tell.
     /// `own`: the supervisor's elements of the list.
