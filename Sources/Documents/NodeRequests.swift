@@ -1,4 +1,4 @@
-// The control socket's requests about the node itself.
+// The control socket's requests about the node itself, and their answers.
 
 package struct ReloadRequest: RequestDocument {
     package var wantsNewWorkers: Bool?
@@ -61,5 +61,45 @@ package struct DisconnectRequest: RequestDocument {
         condition("agent_id", &agent)
         condition("sub", &subject)
         condition("jti", &tokenID)
+    }
+}
+
+package struct NodeInviteRequest: RequestDocument {
+    package var address: String?
+    package var milliseconds: UInt64 = 0
+
+    package init() {}
+
+    package mutating func map(_ fields: inout Fields) {
+        fields.map("address", &address, "Where other nodes reach this one. With null, the node chooses.")
+        fields.map("milliseconds", &milliseconds, "How long the token works.")
+    }
+}
+
+package struct NodeInvite: Document {
+    package var address = ""
+    package var token = ""
+    package var flags = Labels()
+
+    package init() {}
+
+    package mutating func map(_ fields: inout Fields) {
+        fields.map("address", &address)
+        fields.map("token", &token)
+        fields.map("flags", &flags, "The flags that each node needs for itself, with this node's values.")
+    }
+}
+
+package struct NewKeysAnswer: Document {
+    package var nodes: [String] = []
+    package var secrets: [String] = []
+    package var tenants = 0
+
+    package init() {}
+
+    package mutating func map(_ fields: inout Fields) {
+        fields.map("nodes", &nodes, "The nodes that are now locked out.")
+        fields.map("secrets", &secrets, "The secret settings that those nodes know.")
+        fields.map("tenants", &tenants, "The number of tenants whose secrets they know.")
     }
 }

@@ -2,6 +2,7 @@
 
 internal import PikoBase
 internal import PikoConfig
+internal import PikoDocuments
 internal import PikoHelpers
 internal import PikoJSON
 internal import PikoNodeState
@@ -54,16 +55,15 @@ enum ClusterCommands {
         guard let life = try? Duration(settingText: value("ttl", invocation) ?? "1h"), life > .zero, life <= JoinToken.lifeMax else {
             throw CommandFailure("piko: --ttl: is not a duration of up to 1h (for example 10m)")
         }
-        let request = JSONValue(fields: [
-            "address": .text(value("address", invocation)), "milliseconds": .count(life.clampedNanoseconds / 1_000_000),
-        ])
-        let answer = try ask("invite-node", invocation, request)
-        let address = SocketAddress(text: answer.text("address"))
-        let short = address.flatMap { $0.port == JoinCommand.usualPort && $0.isIPv4 ? $0.host : nil } ?? answer.text("address")
-        let flags = (answer["flags"]?.allMembers ?? []).flatMap { ["--\($0.name)", $0.value.string ?? ""] }
-        Output.complain(
-            "The new machine must reach \(answer.text("address")) by TCP and UDP. Run this there within \(life.settingText):\n")
-        return (["piko", "server", "join", short, "--token", answer.text("token")] + flags).map(shellWord).joined(separator: " ") + "\n"
+        var request = NodeInviteRequest()
+        request.address = value("address", invocation)
+        request.milliseconds = life.clampedNanoseconds / 1_000_000
+        let invite = NodeInvite(try ask("invite-node", invocation, request.json))
+        let address = SocketAddress(text: invite.address)
+        let short = address.flatMap { $0.port == JoinCommand.usualPort && $0.isIPv4 ? $0.host : nil } ?? invite.address
+        let flags = invite.flags.json.allMembers.flatMap { ["--\($0.name)", $0.value.string ?? ""] }
+        Output.complain("The new machine must reach \(invite.address) by TCP and UDP. Run this there within \(life.settingText):\n")
+        return (["piko", "server", "join", short, "--token", invite.token] + flags).map(shellWord).joined(separator: " ") + "\n"
     }
 
     private static func shellWord(_ text: String) -> String {
@@ -76,12 +76,13 @@ enum ClusterCommands {
             throw CommandFailure(
                 "piko: new keys end every invite and admin key, and separate this node from all others; add --yes to go on")
         }
-        let answer = try ask("new-keys", invocation, .null)
-        let (nodes, secrets) = (answer["nodes"]?.allStrings ?? [], answer["secrets"]?.allStrings ?? [])
+        let answer = NewKeysAnswer(try ask("new-keys", invocation, .null))
+        let nodes = answer.nodes.joined(separator: ", ")
+        let secrets = answer.secrets.joined(separator: ", ")
         var lines = ["This node has new keys. Give each user a new invite. All admin keys are revoked."]
-        if !nodes.isEmpty { lines.append("These nodes are locked out until they join again: \(nodes.joined(separator: ", "))") }
-        if !secrets.isEmpty { lines.append("They also know these settings, so replace them: \(secrets.joined(separator: ", "))") }
-        if answer.number("tenants") > 0 { lines.append("They also know the tenants' secrets, so set new ones with piko tenants put.") }
+        if !nodes.isEmpty { lines.append("These nodes are locked out until they join again: \(nodes)") }
+        if !secrets.isEmpty { lines.append("They also know these settings, so replace them: \(secrets)") }
+        if answer.tenants > 0 { lines.append("They also know the tenants' secrets, so set new ones with piko tenants put.") }
         return (lines + ["docs/running-a-cluster.md lists the remaining steps."]).map { VisibleText.escaping($0) + "\n" }.joined()
     }
 }

@@ -82,7 +82,7 @@ final class FleetClient {
     }
 
     private func get(_ page: String?, from node: String) throws(CommandFailure) -> JSONValue {
-        guard config.controlSocket.isEmpty else { return try askSocket(["page": page.map { .string($0) }, "node": .string(node)]) }
+        guard config.controlSocket.isEmpty else { return try askSocket(FleetRequest(node: node, page: page)) }
         return try ClusterNodes.get("/status/devices" + (page.map { "/\($0)" } ?? ""), from: node, config.status)
     }
 
@@ -104,7 +104,7 @@ final class FleetClient {
             let answer =
                 config.controlSocket.isEmpty
                 ? try StatusCommand.get("/fleet/orders", asked, posting: ["x-piko-order: \(DeviceProof.encode(request.documentBytes))"])
-                : try askSocket(["order": request, "node": .string(node)])
+                : try askSocket(FleetRequest(node: node, order: request))
             reached += answer["reached"]?.allStrings ?? []
         }
         return reached
@@ -112,14 +112,14 @@ final class FleetClient {
 
     /// An older server answers with the page, which names no nodes.
     func nodesOfSocket() throws(CommandFailure) -> [(name: String, isReachable: Bool)] {
-        let answer = try askSocket(["list_nodes": .bool(true), "page": .string("0")])
-        guard let live = answer["live"]?.allStrings else { return [("local", true)] }
+        let answer = FleetNodes(try askSocket(FleetRequest(page: "0", listsNodes: true)))
+        guard let live = answer.live else { return [("local", true)] }
         if !config.status.forward.isEmpty { return [(config.status.forward, true)] }
-        return live.map { ($0, true) } + (answer["unreachable"]?.allStrings ?? []).map { ($0, false) }
+        return live.map { ($0, true) } + (answer.unreachable ?? []).map { ($0, false) }
     }
 
-    private func askSocket(_ fields: KeyValuePairs<String, JSONValue?>) throws(CommandFailure) -> JSONValue {
-        let request = JSONValue(fields: fields).updating([JSONMember("command", .string("devices"))])
+    private func askSocket(_ question: FleetRequest) throws(CommandFailure) -> JSONValue {
+        let request = question.json.updating([JSONMember("command", .string("devices"))])
         func parse(_ bytes: [UInt8]) throws(CommandFailure) -> JSONValue {
             guard let value = try? JSONValue.parse(bytes.span, bytesMax: Questioner.answerBytesMax) else {
                 throw CommandFailure("the answer is not JSON; is this a server's control socket?")
@@ -129,7 +129,7 @@ final class FleetClient {
         }
         func ask() throws(CommandFailure) -> JSONValue {
             let answer = try parse(try Questioner().ask(request.documentBytes + [UInt8(ascii: "\n")], at: config.controlSocket))
-            return try parse(Array(answer.text("body").utf8))
+            return try parse(Array(FleetAnswer(answer).body.utf8))
         }
         // A node that is being handed over refuses orders and closes its connections. The next connection waits for the new program.
         if let answer = try? ask() { return answer }

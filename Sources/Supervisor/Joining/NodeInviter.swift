@@ -3,6 +3,7 @@
 import PikoBase
 import PikoConfig
 import PikoCrypto
+import PikoDocuments
 import PikoGossip
 import PikoJSON
 import PikoNodeState
@@ -51,12 +52,7 @@ final class NodeInviter: NodeFeature, OperationSource {
         }
     }
 
-    var operations: [Operation] {
-        [
-            Operation(command: "invite-node", answer: editor.command(invite)),
-            Operation(command: "new-keys", answer: editor.command(replaceKeys)),
-        ]
-    }
+    var operations: [Operation] { [editor.operation("invite-node", invite), editor.operation("new-keys", replaceKeys)] }
 
     var unfinishedWork: UnfinishedWork? { editor.isBusy ? .brief : nil }
 
@@ -81,14 +77,14 @@ final class NodeInviter: NodeFeature, OperationSource {
 
     // MARK: Inviting
 
-    private func invite(_ request: JSONValue, _ turn: Turn) throws(ConfigError) {
+    private func invite(_ request: NodeInviteRequest, _ turn: Turn) throws(ConfigError) {
         guard !config.server.domain.isEmpty, let cluster = cluster() else {
             throw ConfigError("only a server with --domain can invite nodes; other servers need cluster.join (docs/cluster-by-hand.md)")
         }
         if let refusal = parts.records.refusal { throw ConfigError(refusal.description) }
-        let life = min(.milliseconds(request.number("milliseconds")), JoinToken.lifeMax)
+        let life = min(.milliseconds(request.milliseconds), JoinToken.lifeMax)
         var stored = try editor.read()
-        let text = request.text("address")
+        let text = request.address ?? ""
         if !config.isAlone, text.isEmpty || [text, "\(text):\(cluster.gossipAddress.port)"].contains(cluster.machine.local.address.text) {
             return publish(try firstSettings(stored), life: life, turn)
         }
@@ -166,11 +162,11 @@ final class NodeInviter: NodeFeature, OperationSource {
                 throw ConfigError("\(Invitations.countMax) tokens are unused; use one, or wait until they expire")
             }
             AuditLog(parts.log).note(action: "node.invite", object: config.server.domain, detail: "for \(life.settingText)")
-            turn.finish(
-                JSONValue(fields: [
-                    "address": .text(cluster()?.machine.local.address.text), "token": .string(token.text),
-                    "flags": .object(flags.map { JSONMember($0.name, .string($0.value)) }),
-                ]))
+            var invite = NodeInvite()
+            invite.address = cluster()?.machine.local.address.text ?? ""
+            invite.token = token.text
+            invite.flags.json = .object(flags.map { JSONMember($0.name, .string($0.value)) })
+            turn.finish(invite.json)
         }
     }
 
@@ -228,7 +224,7 @@ final class NodeInviter: NodeFeature, OperationSource {
     // MARK: New keys
 
     /// Leaves the cluster with all its records. The new keys reach other machines only through `join`.
-    private func replaceKeys(_ request: JSONValue, _ turn: Turn) throws(ConfigError) {
+    private func replaceKeys(_: NoInput, _ turn: Turn) throws(ConfigError) {
         var stored = try editor.read()
         guard stored.hasClusterKey || config.isAlone else {
             throw ConfigError("this server's keys come from its own configuration; replace them there (docs/cluster-by-hand.md)")
@@ -238,7 +234,9 @@ final class NodeInviter: NodeFeature, OperationSource {
             stored.node = stored.node.removing(["cluster.join"])
             (files[StoredSettings.nodeName], files[StoredSettings.clusterKeyName]) = (stored.node.yaml, DomainState.newKey())
         }
-        let (nodes, secrets) = (cluster()?.activeNodes ?? [], try shared.current().values.secretKeys)
+        var answer = NewKeysAnswer()
+        answer.nodes = cluster()?.activeNodes ?? []
+        answer.secrets = try shared.current().values.secretKeys
         invitations = Invitations()
         try editor.reload(with: files) { [unowned self] failure in
             if let failure { return turn.fail(failure) }
@@ -250,16 +248,13 @@ final class NodeInviter: NodeFeature, OperationSource {
             AuditLog(parts.log).note(action: "keys.replace", object: config.server.domain)
             // The other machine has seen the admin keys in use, and could make its own.
             let endings = parts.records.records(of: .adminKey).filter { !$0.isEnded }.map { RecordChange.end($0.key) }
-            let tenants = parts.records.records(of: .tenant).count { !$0.isEnded }
+            answer.tenants = parts.records.records(of: .tenant).count { !$0.isEnded }
             let removals = parts.records.roster.others.map { RecordChange.delete($0.key) }
             parts.records.write([.set(Self.digestKey, keyDigest)] + endings + removals, isBestEffort: true) { outcome in
                 if let reason = outcome.refusal?.description ?? outcome.storageFailure {
                     return turn.fail("cannot revoke the admin keys: \(reason); run the command again")
                 }
-                turn.finish(
-                    JSONValue(fields: [
-                        "nodes": JSONValue(strings: nodes), "secrets": JSONValue(strings: secrets), "tenants": .count(tenants),
-                    ]))
+                turn.finish(answer.json)
             }
         }
     }

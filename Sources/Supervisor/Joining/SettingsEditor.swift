@@ -1,6 +1,7 @@
 // Changes the settings and keys in a running node's state folder: writes them, reloads, and takes them back if the reload fails.
 
 import PikoConfig
+import PikoDocuments
 import PikoJSON
 import PikoNodeState
 import PikoReactor
@@ -49,6 +50,14 @@ final class SettingsEditor {
     func end() { isBusy = false }
 
     var running: ServerConfig { lifecycle.setup.config }
+
+    /// The row of a command that checks its request, and then waits for its turn.
+    func operation<Request: Document>(_ name: String, _ run: @escaping (Request, Turn) throws(ConfigError) -> Void) -> Operation {
+        Operation(command: name) { [unowned self] (call: Call<Request, JSONValue>) in
+            let waiting = command { _, turn throws(ConfigError) in try run(call.input, turn) }
+            waiting(.null) { call.reply(outcome: $0) }
+        }
+    }
 
     /// A command that waits for its turn.
     func command(_ run: @escaping (JSONValue, Turn) throws(ConfigError) -> Void) -> ControlCommand {

@@ -41,7 +41,7 @@ final class FleetFeature: NodeFeature, OperationSource {
         duplicates = DuplicateWatch(parts, inventory, registry: registry, oldNodes: oldNodes, counters: counters, cluster: cluster)
         records = parts.records
         shared = DeviceRecords(parts, inventory)
-        question = ClusterQuestion("devices", parts, cluster: cluster) { [unowned self] in answer($0).body }
+        question = ClusterQuestion("devices", parts, cluster: cluster) { [unowned self] in answer(FleetRequest($0)).body }
     }
 
     func start() {
@@ -86,30 +86,36 @@ final class FleetFeature: NodeFeature, OperationSource {
         let reports = [StatusRoute.devices, .devicePage].map { route in
             Operation(status: route) { [inventory] path, reply in reply(inventory.report(page: path.dropFirst(route.rawValue.count))) }
         }
-        return devices.operations + reports + [Operation(command: "devices", answer: command)]
+        return devices.operations + reports + [Operation(command: "devices", run: command)]
     }
 
     var agents: any AgentDirectory { devices }
 
     var problems: [Problem] { duplicates.problems }
 
-    /// The answer is passed as text, so that the supervisor need not parse a long list.
-    private func command(_ request: JSONValue, _ reply: @escaping (JSONValue) -> Void) {
-        func send(_ body: [UInt8]) { reply(JSONValue(fields: ["body": .string(String(decoding: body, as: UTF8.self))])) }
-        if request["list_nodes"] != nil {
-            // Without shared settings, a control socket speaks for its own node only.
-            if records.records(of: .settings).isEmpty { return send(JSONValue.object([]).documentBytes) }
-            let (live, lost) = (JSONValue(strings: question.liveNodes), JSONValue(strings: question.nodes(.unreachable)))
-            return send(JSONValue(fields: ["live": live, "unreachable": lost]).documentBytes)
+    private func command(_ call: Call<FleetRequest, FleetAnswer>) {
+        func send(_ body: [UInt8]) { call.reply(FleetAnswer(body: body)) }
+        if call.input.listsNodes == true { return send(nodes.json.documentBytes) }
+        guard let node = call.input.node, node != "local" else { return send(answer(call.input).body) }
+        question.ask(call.input.json, of: [node]) { answers, failures in
+            send(answers[node] ?? Report.failure(502, failures[node] ?? "").body)
         }
-        guard let node = request["node"]?.string, node != "local" else { return send(answer(request).body) }
-        question.ask(request, of: [node]) { answers, failures in send(answers[node] ?? Report.failure(502, failures[node] ?? "").body) }
     }
 
-    private func answer(_ request: JSONValue) -> Report {
-        var order = request["order"].flatMap(FleetOrder.init(json:))
-        order?.author = "control socket"
-        return request["order"] == nil ? inventory.report(page: request.text("page")[...]) : carryOut(order)
+    private var nodes: FleetNodes {
+        var nodes = FleetNodes()
+        // Without shared settings, a control socket speaks for its own node only.
+        if records.records(of: .settings).isEmpty { return nodes }
+        nodes.live = question.liveNodes
+        nodes.unreachable = question.nodes(.unreachable)
+        return nodes
+    }
+
+    private func answer(_ request: FleetRequest) -> Report {
+        guard let json = request.order else { return inventory.report(page: Substring(request.page ?? "")) }
+        var order = FleetOrder(json: json)
+        order?.author = AuditLog.controlSocket
+        return carryOut(order)
     }
 
     private func carryOut(_ order: FleetOrder?) -> Report {
