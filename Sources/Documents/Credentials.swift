@@ -27,6 +27,7 @@ package struct AccessDocument: Document {
     package var mayChange = false
     package var author: String?
     package var node = ""
+    package var version: String?
 
     package init() {}
 
@@ -34,6 +35,7 @@ package struct AccessDocument: Document {
         fields.map("may_change", &mayChange)
         fields.map("author", &author, "The caller's name in the audit log.")
         fields.map("node", &node)
+        fields.optional("version", &version, "The node's version. Missing before 0.5.0.")
     }
 }
 

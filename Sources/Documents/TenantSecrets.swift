@@ -27,12 +27,17 @@ package enum TenantSecrets {
             return value
         }
         var missing: Place?
+        var kept: [(place: Place, value: String)] = []
         let restored = changing(settings, at: Place()) { place, value in
             if place.header.isEmpty { return value }
             let before = known[place]?.isEmpty == false ? known[place]?.removeFirst() : nil
             guard value == mask else { return value }
-            if before == nil { missing = place }
+            if let before { kept.append((place, before)) } else { missing = place }
             return before ?? value
+        }
+        // One of several rules with the same pattern and header is gone.
+        for (place, value) in kept where known[place, default: []].contains(where: { $0 != value }) {
+            throw Refusal(field: TenantKeys.rules, "*** does not tell which \(place.header) stays for \"\(place.rule)\"; write it out")
         }
         guard let missing else { return restored }
         throw Refusal(field: TenantKeys.rules, "the rule for \"\(missing.rule)\" has no value of \(missing.header) to keep; write it out")

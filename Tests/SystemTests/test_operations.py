@@ -211,6 +211,20 @@ def test_a_change_without_effect_is_refused_or_warns(nodes, api, program, servic
         assert done.returncode == 0 and "alex already exists" in done.stderr
 
 
+def test_no_change_ignores_a_condition(nodes, api):
+    api("PUT", "users/stale", {})
+    api("PUT", "tenants/stale", {})
+    paths = api("GET", "openapi.json")["paths"]
+    changes = [(method.upper(), path[1:].format(name="stale")) for path in paths for method in paths[path] if method != "get"]
+    statuses, lines = audited(nodes[0], lambda: {api.send(*change, headers=[("If-Match", '"0"')]).status for change in changes})
+    assert (statuses, lines) == ({412}, [])
+
+
+def test_the_control_socket_names_a_bad_field(nodes):
+    assert nodes[0].ask(command="invite-node", address=None, milliseconds="1h")["field"] == "milliseconds"
+    assert nodes[0].ask(command="devices", node=1)["field"] == "node"
+
+
 def test_the_audit_log_has_all_of_a_long_change(nodes, api):
     api("PUT", "users/long", {})
     change = {"note": '"\\é' * 250, "reach": [f"{number}{'x' * 250}" for number in range(64)]}
@@ -241,6 +255,13 @@ def test_header_values_are_masked_and_kept(nodes, api, rule):
     assert api("PUT", "tenants/ruled", first["settings"])["revision"] == api("PATCH", "tenants/ruled", {})["revision"] == first["revision"]
     moved = json.loads(json.dumps(first["settings"]).replace("web", "other"))
     assert api("PUT", "tenants/ruled", moved, status=400)["field"] == "endpoints"
+
+
+def test_a_mask_never_takes_the_value_of_a_removed_rule(api):
+    rules = [{"match": "web", "request_headers": {"set": {"X-Key": value}}} for value in ("old", "new")]
+    first = api("PUT", "tenants/twice", {"endpoints": rules})
+    assert api("PUT", "tenants/twice", first)["revision"] == first["revision"]
+    assert api("PATCH", "tenants/twice", {"endpoints": first["settings"]["endpoints"][1:]}, status=400)["field"] == "endpoints"
 
 
 @pytest.mark.parametrize("path, settings", [("users/back", {"reach": ["db"]}), ("tenants/again", {"limits": {"max_streams": 5}})])

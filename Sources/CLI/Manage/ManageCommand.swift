@@ -50,7 +50,10 @@ struct ManageCommand {
     static func run(_ invocation: Invocation) throws(CommandFailure) -> Int32 {
         var command = ManageCommand(invocation: invocation, client: try APIClient(invocation))
         command.chosenFormat = try command.value("output")
-        if invocation.arguments.first?.isEmpty == true { throw CommandFailure("piko: NAME is empty") }
+        if invocation.arguments.first?.isEmpty == true {
+            let words = invocation.path.dropFirst().joined(separator: " ")
+            throw CommandFailure("piko: the argument after \"\(words)\" is empty; if it is a shell variable, check that it is set")
+        }
         switch invocation.path.dropLast().last {
         case _ where command.verb == "explain": return try RuleCommands.explain(command)
         case "rules": return try RuleCommands.run(command)
@@ -84,6 +87,11 @@ struct ManageCommand {
     func list(_ flag: String) -> JSONValue? {
         let values = invocation.flags.filter { $0.name == flag }.map(\.value)
         return values.isEmpty ? nil : JSONValue(strings: values.flatMap { $0.split { $0 == "," || $0 == " " } }.map(String.init))
+    }
+
+    /// An empty variable in a script must not change what a command means.
+    func refuseEmpty(_ flag: String) throws(CommandFailure) {
+        if list(flag) == .array([]) { throw CommandFailure("piko: --\(flag): is empty; give it a value, or leave it out") }
     }
 
     /// The request that its fields' flags give. It gets the checks that the server would make.

@@ -48,10 +48,7 @@ enum RuleCommands {
         let name = VisibleText.escaping(command.name)
         switch command.verb {
         case "add":
-            // An empty variable in a script must not leave a guard out.
-            for flag in ManageCommand.flags(of: RuleRequest.self) where command.list(flag.name) == .array([]) {
-                throw CommandFailure("piko: --\(flag.name): is empty; give it a value, or leave it out")
-            }
+            for flag in ManageCommand.flags(of: RuleRequest.self) { try command.refuseEmpty(flag.name) }
             let request = try command.request(RuleRequest.self, with: [JSONMember("match", .string(command.name))])
             let answer = try command.client.call(.post, "rules", request.json)
             return command.print(answer, saying: "Visitors of \(name) now need \(VisibleText.escaping(RuleDocument(answer).summary)).")

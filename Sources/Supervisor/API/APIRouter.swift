@@ -116,6 +116,7 @@ final class APIRouter: NodeFeature {
         access.mayChange = call.caller.standing >= .admin
         access.author = call.caller.author
         access.node = parts.records.nodeID
+        access.version = BuildInfo.version
         call.reply(access)
     }
 

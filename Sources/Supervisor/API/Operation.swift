@@ -78,6 +78,8 @@ struct Operation {
         self.init(status: route) { _, reply in reply(Report(report())) }
     }
 
+    func takes(_ parameter: Parameter) -> Bool { parameters.contains { $0.field.name == parameter.field.name } }
+
     /// Its method, if it is a route of the API at this path.
     func method(at segments: [String]) -> String? {
         guard case .api(let method, let path) = entrance else { return nil }

@@ -50,6 +50,10 @@ struct OperationTable {
 
     private func run(_ operation: Operation, _ request: OperationRequest, _ reply: @escaping (Reply) -> Void) {
         guard request.caller.standing >= operation.standing else { return reply(Reply(Self.denial(needing: operation.standing))) }
+        // Otherwise the change would be made, although its author has set a condition.
+        if let condition = request.ifMatch, condition != "*", !operation.takes(.ifMatch) {
+            return reply(Reply(Refusal(.outdated, field: "If-Match", "this route has no ETag to compare; leave the header out")))
+        }
         func note(_ given: AuditEntry) {
             guard let action = operation.action else { return }
             var entry = given

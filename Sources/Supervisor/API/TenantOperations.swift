@@ -217,8 +217,6 @@ struct TenantOperations: OperationSource {
             changes += isSuspended ? [.restrict(tenant.suspensionKey, [1])] : stored(tenant.name).map { .delete($0.suspensionKey) }
             changed.append(isSuspended ? "suspended" : "resumed")
         }
-        // An earlier tenant of this name may have left some.
-        if isNew, records.refusal == nil { owners.releaseClaims(ofTenant: tenant.name) }
         // A full disk must not refuse a suspension.
         let isUrgent = suspends == true && !isNew && (settings == nil || records.refusal == nil)
         records.write(changes, isBestEffort: isUrgent) { [tenant, changed] outcome in
@@ -227,6 +225,8 @@ struct TenantOperations: OperationSource {
                 call.reply(details(tenant), isNew: isNew, audit: entry, after: outcome)
             }
         }
+        // An earlier tenant of this name may have left claims. After a refused write, there is no record and they stay.
+        if isNew, records.value(tenant.copy.key) != nil { owners.releaseClaims(ofTenant: tenant.name) }
     }
 
     /// Also removes records that a file or an older record hides. Otherwise they would take the name over.
