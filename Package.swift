@@ -130,7 +130,7 @@ let package = Package(
         library("Reactor", ["Base", "CIOCore", "Memory"]),
         library("Crypto", ["Base", "CTLS", "Text"]),
         library("Authentication", ["Base", "Crypto", "JSON", "Memory", "Text"]),
-        library("Transport", ["Base", "Crypto", "Memory", "Reactor", "Telemetry", "Wire"]),
+        library("Transport", ["Base", "Crypto", "Memory", "Reactor", "Telemetry", "Text", "Wire"]),
         library("Datagrams", ["Base", "Memory", "Reactor", "Telemetry"]),
         library("Tunnels", ["Base", "Config", "Crypto", "JSON", "Memory", "Reactor", "Telemetry", "Text", "Transport", "Wire"]),
         library(

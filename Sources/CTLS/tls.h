@@ -36,6 +36,7 @@ struct ctls_context {
     SSL_CTX *library;
     bool is_server;
     bool trusts_everyone;
+    BIO *unread_authorities; /* NULL: none, or they are in the store */
     struct pair *pairs;
     size_t pairs_count;
     struct certificate_name *names; /* sorted by text, then as configured */
@@ -60,6 +61,8 @@ struct ctls_session {
     bool is_established;
     bool offers_http2;
     bool offers_link;
+    bool offers_zero_copy;
+    bool takes_any_protocol;
     struct shared_keys *shared_keys; /* NULL: only certificates prove a peer */
     bool finish_waits; /* the alert of the end waits for room in the socket */
 };
@@ -68,9 +71,19 @@ struct ctls_session {
 #define ALPN_PROTOCOLS ((const unsigned char *)"\002h2\010http/1.1")
 #define ALPN_HTTP2_BYTES 3u
 #define ALPN_BYTES 12u
-/* What a node offers to another one. The link alone is the first ALPN_LINK_BYTES. */
+/* What a node offers to another one. */
 #define ALPN_NODE "\013" CTLS_LINK_PROTOCOL "\010http/1.1"
-#define ALPN_LINK_BYTES 12u
+/* What an agent offers on a data connection that may leave TLS. */
+#define ALPN_ZERO_COPY "\020" CTLS_ZERO_COPY_PROTOCOL "\010http/1.1"
+
+/* A socket that the kernel encrypts can never leave TLS. */
+static inline void kernel_tls_forbid(SSL *ssl) {
+#ifdef SSL_OP_ENABLE_KTLS
+    SSL_clear_options(ssl, SSL_OP_ENABLE_KTLS);
+#else
+    (void)ssl;
+#endif
+}
 
 /* Wipes and frees them (psk.c). */
 void shared_keys_free(struct shared_keys *keys);

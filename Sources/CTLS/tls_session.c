@@ -236,6 +236,16 @@ void ctls_session_offer_http2(ctls_session *session) {
     if (!session->context->is_server) (void)SSL_set_alpn_protos(session->ssl, ALPN_PROTOCOLS, ALPN_BYTES);
 }
 
+void ctls_session_take_any_protocol(ctls_session *session) { session->takes_any_protocol = true; }
+
+void ctls_session_offer_zero_copy(ctls_session *session) {
+    session->offers_zero_copy = true;
+    if (session->context->is_server) return;
+    kernel_tls_forbid(session->ssl);
+    /* If this fails, the client offers HTTP/1.1 alone. */
+    (void)SSL_set_alpn_protos(session->ssl, (const unsigned char *)ALPN_ZERO_COPY, sizeof ALPN_ZERO_COPY - 1);
+}
+
 bool ctls_session_binding(ctls_session *session, uint8_t *binding) {
     static const char label[] = "EXPORTER-Channel-Binding";
     return SSL_version(session->ssl) >= TLS1_3_VERSION &&

@@ -50,6 +50,8 @@ public enum TLSTrust: Sendable, Equatable {
     case system
     /// Those that are given (PEM), and what they signed.
     case authorities([UInt8])
+    /// The same, but parsed only when a server first shows a certificate. For a bundle that another process has checked.
+    case checkedAuthorities([UInt8])
     /// Any.
     case everyone
 }
@@ -99,6 +101,9 @@ public final class TLSContext {
             var fault = ctls_fault()
             if unsafe !ctls_context_trust_system(core, &fault) { throw Self.error(fault) }
         case .authorities(let bytes): try self.trust(bytes)
+        case .checkedAuthorities(let bytes):
+            var fault = ctls_fault()
+            if unsafe !ctls_context_trust_later(core, bytes, bytes.count, &fault) { throw Self.error(fault) }
         case .everyone: unsafe ctls_context_trust_everyone(core)
         }
     }

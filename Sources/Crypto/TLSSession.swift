@@ -46,6 +46,14 @@ public final class TLSSession {
 
     package var agreedOnLink: Bool { agreedProtocol == CTLS_LINK_PROTOCOL }
 
+    /// Offers to leave TLS later (ALPN), which rules out kernel TLS. Call it before the handshake.
+    package func offerZeroCopy() { unsafe ctls_session_offer_zero_copy(core) }
+
+    package var agreedOnZeroCopy: Bool { agreedProtocol == CTLS_ZERO_COPY_PROTOCOL && !sendsInKernel }
+
+    /// Lets a client name protocols other than HTTP (ALPN). Call it before the handshake.
+    package func takeAnyProtocol() { unsafe ctls_session_take_any_protocol(core) }
+
     /// Bytes that only the two ends of this connection know. Nil before TLS 1.3.
     package var binding: [UInt8]? {
         var bytes = [UInt8](repeating: 0, count: Int(CTLS_BINDING_BYTES))

@@ -6,6 +6,7 @@ import PikoMemory
 public enum PortCounter: Int, CaseIterable, Sendable {
     case tcp = 238
     case passedThrough, redirected, unknown, invalid, timedOut
+    case zeroCopy = 445
 }
 
 extension Counters {
@@ -30,5 +31,8 @@ extension MetricsText {
         for (counter, reason) in [(PortCounter.unknown, "unknown"), (.invalid, "invalid"), (.timedOut, "timeout")] {
             metrics.value(slot(snapshot, counter.rawValue), [("reason", reason)])
         }
+        metrics.counter(
+            "piko_zero_copy_streams_total", "Streams that left TLS between this node and an agent with zero_copy.",
+            slot(snapshot, PortCounter.zeroCopy.rawValue))
     }
 }

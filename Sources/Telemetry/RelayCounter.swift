@@ -10,6 +10,7 @@ public enum RelayCounter: Int, CaseIterable, Sendable {
     case notSteered = 442
     /// Not a count: when the worker last answered a ping, in nanoseconds.
     case heartbeat = 443
+    case malformedLinks = 444
 }
 
 extension Counters {
@@ -29,5 +30,8 @@ extension MetricsText {
         metrics.counter(
             "piko_connections_not_steered_total", "TLS clients that stayed at their worker because their endpoint or its worker was busy.",
             slot(snapshot, RelayCounter.notSteered.rawValue))
+        metrics.counter(
+            "piko_node_links_malformed_total", "Links between nodes that were closed because of a malformed frame.",
+            slot(snapshot, RelayCounter.malformedLinks.rawValue))
     }
 }

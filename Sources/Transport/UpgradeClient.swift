@@ -81,6 +81,10 @@ public struct Upgraded {
     public var heedsHealth = false
     /// Whether later raw connections may send data before their 101.
     public var permitsEarlyData: Bool = false
+    /// Whether the server has accepted a `ZeroCopyOffer`, and what it says beside that (`Direct.addressList`, `Direct.home`).
+    package var permitsZeroCopy = false
+    package var hasAddressList = false
+    package var isHome = false
     /// Whether an HTTP proxy has changed the request.
     public var wasRewritten: Bool = false
     /// Whether the session's server answers path probes.
@@ -283,6 +287,9 @@ public final class UpgradeClient: ChannelDelegate {
         }
         result.sendsPreambles = Direct.names(head, bytes, .xPikoTransport, Direct.preambles)
         result.permitsEarlyData = Direct.names(head, bytes, .xPikoTransport, Direct.earlyData)
+        result.permitsZeroCopy = Direct.names(head, bytes, .xPikoTransport, Direct.zeroCopy)
+        result.hasAddressList = Direct.names(head, bytes, .xPikoTransport, Direct.addressList)
+        result.isHome = Direct.names(head, bytes, .xPikoTransport, Direct.home)
         result.wasRewritten = Direct.names(head, bytes, .xPikoTransport, Direct.rewritten)
         result.answersProbes = Direct.names(head, bytes, .xPikoTransport, Direct.probes)
         // Our oldest release may send only Date. A proxy that adds Date usually adds Server too.

@@ -20,7 +20,7 @@ final class WorkerTLS {
     private var contexts: [ListenerKind: TLSContext] = [:]
     /// Of `proxy.ports`, by each entry's first port.
     private var tcpContexts: [UInt16: TLSContext] = [:]
-    /// Towards other nodes. The context is made when it is needed first: it may be of many authorities.
+    /// Towards other nodes. The context is made when it is first needed.
     private var nodeMaterial: TLSClientMaterial?
     private var nodeContext: TLSContext?
     /// The name that other nodes' certificates must be for; empty: their address.
@@ -150,7 +150,7 @@ final class WorkerTLS {
             case (.ticketKey, nil): tickets.append(SecretBytes(copying: bundle.extracting(entry.range)))
             case (.nodeAuthorities, nil):
                 let authorities = [UInt8](copying: bundle.extracting(entry.range))
-                nodes = TLSClientMaterial(trust: authorities.isEmpty ? .everyone : .authorities(authorities))
+                nodes = TLSClientMaterial(trust: authorities.isEmpty ? .everyone : .checkedAuthorities(authorities))
             case (.nodeKey, nil): nodes?.certificate = TLSCertificate(certificate: certificate, key: SecretBytes(copying: bundle.extracting(entry.range)))
             default: throw ControlError.invalidValue
             }

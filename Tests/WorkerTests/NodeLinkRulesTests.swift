@@ -17,20 +17,20 @@ private final class Link: PlacedLink {
 
     @Test func allOwnersShareTheFirstLinkWhileItIsFree() {
         let first = Link(.free)
-        #expect(places.choose(for: [0]).wantsAnother && places.add(first))
+        #expect(places.choose(for: .endpoint("0")).wantsAnother && places.add(first))
         for owner in 0..<UInt8(50) {
-            let choice = places.choose(for: [owner])
+            let choice = places.choose(for: .endpoint("\(owner)"))
             #expect(choice.link === first && !choice.wantsAnother)
         }
     }
 
     @Test(arguments: [true, false]) func oneOwnerTakesOnlyHalfOfTheLinks(fillsThem: Bool) {
-        while places.choose(for: [0]).wantsAnother, places.add(Link(fillsThem ? .full : .busy)) {}
+        while places.choose(for: .endpoint("0")).wantsAnother, places.add(Link(fillsThem ? .full : .busy)) {}
         #expect(places.all.count == 4)
-        #expect((places.choose(for: [0]).link == nil) == fillsThem)
+        #expect((places.choose(for: .endpoint("0")).link == nil) == fillsThem)
         while places.add(Link(.free)) {}
         // One owner in 35 has the same places.
-        let served = (1...UInt8(200)).count { places.choose(for: [$0]).link?.state == .free }
+        let served = (1...UInt8(200)).count { places.choose(for: .endpoint("\($0)")).link?.state == .free }
         #expect(served > 150)
     }
 

@@ -278,6 +278,7 @@ final class AgentDiagnosis {
         let upgraded = add(names[0]) { upgrade(listener, channel, early) }
         guard let upgraded else { return skip(Array(names.dropFirst()), "there is no tunnel") }
         judge(upgraded, names[1])
+        if listener.protocol != .udp { judgeSplicing(upgraded, listener) }
         guard case .webSocket(let carrier) = upgraded.carrier else { return }
         let started = SystemClock.now
         let (time, refused) = probe.leave(carrier)
@@ -300,6 +301,7 @@ final class AgentDiagnosis {
         if config.connect.transport != .mux { request.fields.append("x-piko-transport: \(Direct.transport)") }
         if !config.connect.token.tenantID.isEmpty { request.fields.append("x-piko-tenant-id: \(config.connect.token.tenantID)") }
         if !token.isEmpty { request.fields.append("Authorization: Bearer \(token)") }
+        if listener.isZeroCopy, let offer = ZeroCopyOffer.field(on: channel) { request.fields.append(offer) }
         request.hasDigest = config.connect.transport == .auto
         if isLarge { request.fields.append("x-piko-padding: \(String(repeating: "x", count: Self.packetBytes))") }
         channel.setNoDelay()
@@ -348,6 +350,12 @@ final class AgentDiagnosis {
                 name, .note,
                 "mux: the server does not offer direct (upstream.direct.enabled is false there, it is another version, or a proxy drops X-Piko-Transport)")
         }
+    }
+
+    private func judgeSplicing(_ upgraded: Upgraded, _ listener: ListenerConfig) {
+        let splicing = Splicing(upgraded, isSecure: url.isSecure, isZeroCopy: listener.isZeroCopy)
+        let verdict: Diagnosis.Verdict = listener.isZeroCopy && !splicing.isSpliced ? .warn : .ok
+        report.add("\(prefix)\(listener.endpointID): splice", verdict, "\(splicing.isSpliced ? "yes" : "no"): \(splicing.reason)")
     }
 
     // MARK: A service

@@ -490,6 +490,7 @@ extension TCPServiceSettings {
     init(_ listener: ListenerConfig) {
         self.init()
         timeout = listener.timeout.forConnecting
+        isZeroCopy = listener.isZeroCopy
         switch listener.proxyProtocol {
         case .off: break
         case .v1: proxyProtocol = .one

@@ -51,6 +51,8 @@ bool ctls_context_add(ctls_context *context, const uint8_t *certificate, size_t 
 /* Trusts the certificates (PEM) and, through them, what they signed. For a server: from now on its clients must have one
  * that they signed. */
 bool ctls_context_trust(ctls_context *context, const uint8_t *authorities, size_t length, struct ctls_fault *fault);
+/* The same for a client, but they are parsed only when a server first shows a certificate. Unreadable ones are not trusted. */
+bool ctls_context_trust_later(ctls_context *context, const uint8_t *authorities, size_t length, struct ctls_fault *fault);
 /* Where systems keep the certificates of public authorities in one file, the likeliest first; NULL behind the last. */
 const char *ctls_system_bundle(size_t index);
 /* Trusts what the system does (clients only). */
@@ -104,6 +106,14 @@ void ctls_session_leave_socket(ctls_session *session, ctls_sink sink, void *user
 
 /* Offers HTTP/2 before HTTP/1.1 (ALPN). Call it before the handshake. */
 void ctls_session_offer_http2(ctls_session *session);
+
+/* Servers only: the bytes are a service's, so a client may name protocols other than HTTP. Call it before the handshake. */
+void ctls_session_take_any_protocol(ctls_session *session);
+
+#define CTLS_ZERO_COPY_PROTOCOL "piko-zero-copy/1"
+
+/* Offers that protocol before HTTP/1.1. If both sides do, neither uses kernel TLS. Call it before the handshake. */
+void ctls_session_offer_zero_copy(ctls_session *session);
 
 #define CTLS_LINK_PROTOCOL "piko-link/1"
 #define CTLS_BINDING_BYTES 32

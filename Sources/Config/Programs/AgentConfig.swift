@@ -237,6 +237,7 @@ public struct ListenerConfig: Equatable, Sendable {
     /// For a service with an https URL.
     public var tls = ClientTLS()
     public var proxyProtocol = ProxyProtocolChoice.off
+    public var isZeroCopy = false
     /// The `Host` that an HTTP service gets; empty: as it came; `hostOfService`: the service's own address.
     public var hostHeader = ""
 
@@ -341,7 +342,13 @@ public struct ListenerConfig: Equatable, Sendable {
             """
             TCP only: send the client's address to the service in a PROXY protocol header of this version. The service must expect \
             the header. If the server does not report client addresses, the header has none.
-            """)
+            """),
+        Setting(
+            "zero_copy", \.isZeroCopy,
+            """
+            TCP and TLS only: carry the streams of public ports outside the tunnel's TLS, so that the kernel can splice them. Use it \
+            only for protocols that encrypt themselves, such as TLS and SSH.
+            """),
     ]
 
     func validate(_ path: String) throws(ConfigError) {
@@ -351,6 +358,9 @@ public struct ListenerConfig: Equatable, Sendable {
         try rules.validate(path, self.protocol)
         if self.protocol == .http && proxyProtocol != .off {
             throw ConfigError("\(path).proxy_protocol: applies only to TCP listeners; HTTP services get X-Forwarded-For")
+        }
+        if isZeroCopy, self.protocol == .http || self.protocol == .udp {
+            throw ConfigError("\(path).zero_copy: applies only to tcp and tls listeners; remove it or change the protocol")
         }
         if self.protocol != .http && !health.path.isEmpty {
             throw ConfigError("\(path).health.path: applies only to HTTP listeners; set health.enabled to check that a TCP service accepts connections")

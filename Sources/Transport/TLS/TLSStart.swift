@@ -17,6 +17,7 @@ public final class TLSStart: ChannelDelegate {
     public var inspect: ((TLSSession) -> Void)?
     /// Whether the handshake offers HTTP/2.
     public var offersHTTP2 = false
+    package var offersZeroCopy = false
 
     /// Takes over the stream, on which nothing was sent or received. `name`: the server's host name or address. `completion` runs
     /// once, later, unless it is cancelled: with the channel, whose handshake is done, or nil and why there is none.
@@ -53,6 +54,7 @@ public final class TLSStart: ChannelDelegate {
             channel.delegate = self
             channel.inspect = inspect
             if offersHTTP2 { channel.offerHTTP2() }
+            if offersZeroCopy { channel.offerZeroCopy() }
             channel.secured = { [self] in
                 channel.delegate = nil
                 finish(channel, "")

@@ -14,6 +14,7 @@ public struct TLSTarget {
     package let name: String
     /// Whether the handshake offers HTTP/2.
     package var offersHTTP2 = false
+    var offersZeroCopy = false
 
     /// The same target, with HTTP/2 on offer.
     package var withHTTP2: TLSTarget { TLSTarget(engine: engine, context: context, name: name, offersHTTP2: true) }
@@ -124,6 +125,7 @@ package final class ChannelDial {
             if let channel { finish(.success(channel)) } else { finish(.failure(.insecure(failure))) }
         }
         start?.offersHTTP2 = tls.offersHTTP2
+        start?.offersZeroCopy = tls.offersZeroCopy
     }
 
     private func finish(_ result: Result<Channel, DialError>) {

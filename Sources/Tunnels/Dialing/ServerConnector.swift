@@ -40,6 +40,8 @@ package struct ConnectTarget {
     /// Whether `raw` may be offered only after a probe of the path.
     var needsClearPath: Bool = false
     var isProbe: Bool = false
+    /// Whether the request has a `ZeroCopyOffer`.
+    var offersZeroCopy = false
     /// Whether a WebSocket needs pings of its own. A session already has those of yamux.
     var needsPings: Bool = false
     /// Whether the attempt waits for its turn among the sessions to this server. Its time begins with its turn.
@@ -370,8 +372,10 @@ package final class ConnectAttempt {
 
     private func start(_ dialer: Dialer, _ tunnel: ProxyTunnel?) {
         proxy = tunnel?.proxy.proxy.authority
+        var tls = connector.tls
+        tls?.offersZeroCopy = target.offersZeroCopy && !target.offersWebSocket
         dial = ChannelDial(
-            dialer, to: tunnel == nil ? target.addresses : .any, tunnel: tunnel, tls: connector.tls, timeout: deadline - connector.loop.now,
+            dialer, to: tunnel == nil ? target.addresses : .any, tunnel: tunnel, tls: tls, timeout: deadline - connector.loop.now,
             prepare: { [connector] stream in connector.prepare(stream) }, completion: { [self] result in dialed(result) })
     }
 
@@ -410,6 +414,7 @@ package final class ConnectAttempt {
                 webSocket: target.offersWebSocket)
             request.fields = target.fields
             request.fields += authorization
+            if target.offersZeroCopy, let offer = ZeroCopyOffer.field(on: channel) { request.fields.append(offer) }
             if target.isPaced, connector.keeper != nil { request.fields.append("x-piko-calls: 1") }
             request.hasDigest = target.hasDigest
             prepareEarlyData(&request)

@@ -14,6 +14,8 @@ struct DataPoolMachine {
     struct Limits: Equatable {
         /// Connections being opened at a time.
         var openingMax = 64
+        /// The search for a reserve ends when this many wait.
+        var reserveMax = 64
         /// Without demand for so long, none is kept; the busiest second is forgotten after one to two times as long.
         var demandLife: Duration = .seconds(60)
         /// Waits after a refused or failed connection.
@@ -60,6 +62,8 @@ struct DataPoolMachine {
     /// No attempt before this, after one failed.
     private var blockedUntil: Instant?
     private var isStopped = false
+    /// While this is set, one connection after another is opened, even without demand.
+    var lacksReserve = false
 
     init(limits: Limits = Limits(), seed: UInt64) {
         self.limits = limits
@@ -74,7 +78,8 @@ struct DataPoolMachine {
 
     /// When `tick` is due.
     var nextDeadline: Instant {
-        guard !isStopped, lastDemand != nil else { return .never }
+        guard !isStopped else { return .never }
+        guard lastDemand != nil else { return lacksReserve ? blockedUntil ?? .never : .never }
         return min(periodEnd, blockedUntil ?? .never)
     }
 
@@ -121,6 +126,7 @@ struct DataPoolMachine {
         case .tick: tick(now)
         case .stop: isStopped = true
         }
+        if lacksReserve, opening == 0, idle < limits.reserveMax { least = 1 }
         return open(atLeast: least, atMost: allowed, now)
     }
 
@@ -142,7 +148,7 @@ struct DataPoolMachine {
     }
 
     private mutating func open(atLeast least: Int, atMost allowed: Int, _ now: Instant) -> Int {
-        guard !isStopped, let server, lastDemand != nil else { return 0 }
+        guard !isStopped, let server, lastDemand != nil || lacksReserve else { return 0 }
         if let until = blockedUntil, now < until { return 0 }
         let missing = max(min(wanted, server.idleMax) - idle - opening, least)
         let room = min(

@@ -15,6 +15,7 @@ package struct TCPServiceSettings {
     package var timeout: Duration = .seconds(10)
     /// The header that the service gets in front of a connection's bytes; nil: none.
     package var proxyProtocol: ProxyVersion?
+    package var isZeroCopy = false
     package var accessLog = AccessLogSettings()
 
     package init() {}
@@ -38,6 +39,7 @@ package final class TCPService: TunnelService {
 
     package override var needsClients: Bool { true }
     package override var saysUnreached: Bool { true }
+    override var isZeroCopy: Bool { settings.isZeroCopy }
 
     package override func change(_ accessLog: AccessLogSettings) { settings.accessLog = accessLog }
 
@@ -49,10 +51,13 @@ package final class TCPService: TunnelService {
 /// A stream of the tunnel whose connection to the service is being made. Nothing is read from it until then.
 private final class TCPConnection: ChannelDelegate, DrainableConnection {
     private let service: TCPService
-    private let channel: Channel
+    private var channel: Channel
     private let owner: any StreamOwner
     private let client: SocketAddress?
     private let asks: Bool
+    private let leavesTLS: Bool
+    /// The connection to the service, while the channel leaves TLS.
+    private var waitingService: Stream?
     private var early: [UInt8]
     private let started: Instant
     private var dial: Dial?
@@ -65,6 +70,7 @@ private final class TCPConnection: ChannelDelegate, DrainableConnection {
         owner = stream.owner
         client = stream.client
         asks = stream.asks
+        leavesTLS = stream.leavesTLS
         early = [UInt8](copying: stream.early.span)
         started = service.loop.now
     }
@@ -83,11 +89,26 @@ private final class TCPConnection: ChannelDelegate, DrainableConnection {
             switch result {
             case .success(let stream):
                 service.note(isUnreachable: false)
-                join(stream)
+                reached(stream)
             case .failure(let error):
                 service.note(isUnreachable: true)
                 unreachable(error)
             }
+        }
+    }
+
+    private func reached(_ stream: Stream) {
+        if asks { say(DirectPreamble.reached) }
+        guard leavesTLS, let secure = channel as? TLSChannel else { return join(stream) }
+        waitingService = stream
+        stream.delegate = self
+        secure.leave { [self] remainder in
+            waitingService = nil
+            channel = remainder.stream
+            early += remainder.early
+            hasEnded = remainder.hasEnded
+            owner.leftTLS(for: remainder.stream)
+            join(stream)
         }
     }
 
@@ -96,7 +117,6 @@ private final class TCPConnection: ChannelDelegate, DrainableConnection {
         stream.limitUnsent()
         stream.setKeepAlive(idle: .seconds(30), interval: .seconds(30), count: 3, userTimeout: .zero)
         log("connection opened")
-        if asks { say(DirectPreamble.reached) }
         if let version = service.settings.proxyProtocol { writeHeader(version, to: stream) }
         let waiting = early
         early = []
@@ -150,6 +170,7 @@ private final class TCPConnection: ChannelDelegate, DrainableConnection {
         service.logger.log(settings.level, .proxyTCPAccess, text) {
             $0.field("endpoint-id", service.endpoint)
             if let client { $0.field("client_addr", client.description) }
+            if service.isZeroCopy { $0.field("zero_copy", channel is Stream) }
             guard let outcome else { return }
             $0.field("duration", service.loop.now - started)
             $0.field("bytes_in", outcome.leftBytes)
@@ -160,6 +181,8 @@ private final class TCPConnection: ChannelDelegate, DrainableConnection {
 
     /// The stream was reset before the service answered.
     override func channelFailed(_ channel: Channel, error: ChannelError) {
+        waitingService.take()?.abort()
+        self.channel.abort()
         dial?.cancel()
         dial = nil
         owner.remove(self)

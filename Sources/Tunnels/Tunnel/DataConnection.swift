@@ -19,7 +19,8 @@ final class DataConnection: ChannelDelegate, StreamOwner {
 
     let peerHost: String
     private let pool: DataPool
-    private let channel: Channel
+    private var channel: Channel
+    private let mayLeaveTLS: Bool
     private let server: ServerConnector
     private var outlastsAbsence = false
     private var input = ByteBuffer()
@@ -30,6 +31,7 @@ final class DataConnection: ChannelDelegate, StreamOwner {
     init(_ channel: Channel, leftover: [UInt8], _ connection: ServerConnection, pool: DataPool) {
         self.channel = channel
         server = connection.server
+        mayLeaveTLS = pool.service.isZeroCopy && connection.upgraded.permitsZeroCopy && channel is TLSChannel
         peerHost = connection.peer?.host ?? ""
         self.pool = pool
         input.append(leftover.span)
@@ -96,7 +98,7 @@ final class DataConnection: ChannelDelegate, StreamOwner {
     private func look() {
         guard case .waiting = state, input.count >= DirectPreamble.byteCount else { return }
         let preamble = input.withSpan(0..<DirectPreamble.byteCount) { bytes in
-            DirectPreamble.clientRange(bytes).map { SocketAddress(encoded: bytes.extracting($0)) }
+            DirectPreamble.clientRange(bytes, mayLeaveTLS: mayLeaveTLS).map { SocketAddress(encoded: bytes.extracting($0)) }
         }
         guard let client = preamble else {
             pool.preambleRefused()
@@ -105,13 +107,16 @@ final class DataConnection: ChannelDelegate, StreamOwner {
             return
         }
         let asks = input.withSpan(0..<DirectPreamble.byteCount) { DirectPreamble.asks($0) }
+        let leavesTLS = input.withSpan(0..<DirectPreamble.byteCount) { DirectPreamble.leavesTLS($0) }
         var early = ByteBuffer()
         swap(&early, &input)
         early.consume(DirectPreamble.byteCount)
         state = .serving(nil)
         channel.delegate = nil
         beUsed()
-        pool.service.serve(IncomingStream(channel, owner: self, client: client?.isUnspecified ?? true ? nil : client, asks: asks, early: early))
+        var stream = IncomingStream(channel, owner: self, client: client?.isUnspecified ?? true ? nil : client, asks: asks, early: early)
+        stream.leavesTLS = leavesTLS
+        pool.service.serve(stream)
     }
 
     override func channelEnded(_ channel: Channel) {
@@ -146,10 +151,12 @@ final class DataConnection: ChannelDelegate, StreamOwner {
         guard countsAsIdle else { return }
         countsAsIdle = false
         if !exchange(&outlastsAbsence, with: true) { channel.outlastAbsence(probingAfter: server.keepAlive) }
-        pool.taken()
+        pool.taken(self)
     }
 
     func becameRaw() { pool.consumed() }
+
+    func leftTLS(for socket: Stream) { channel = socket }
 
     func exchangeEnded() {
         guard !countsAsIdle, case .serving = state else { return }

@@ -23,6 +23,10 @@ final class DataPool {
     private let isEager: Bool
     /// Whether heavy traffic has missed a connection since the last one opened. A full server then makes room.
     private var isInNeed = false
+    /// Whether the session's server lets streams leave TLS.
+    private var isZeroCopy = false
+    /// The unused connections at the session's worker. Other workers send a visitor there if they have none themselves.
+    private var atHome: Set<ObjectIdentifier> = []
     /// Set before the first session.
     var budget = IdleBudget()
     /// That of the last session; nil: it had none.
@@ -69,6 +73,8 @@ final class DataPool {
         addresses = connection.proxy == nil ? connection.peer.map(AddressChoice.first) ?? .any : .any
         credential = connection.upgraded.credential
         session += 1
+        isZeroCopy = service.isZeroCopy && connection.upgraded.permitsZeroCopy
+        atHome = []
         for old in connections.values { old.doubtIfIdle() }
         send(.granted(credential == nil ? nil : connection.upgraded.pool))
     }
@@ -102,7 +108,7 @@ final class DataPool {
     /// Lost packets delay the session's requests.
     func sessionLostPackets() { demand.noteLoss(now: loop.now) }
 
-    var level: DataDemand.Level { isEager ? .heavy : demand.level(at: loop.now) }
+    var level: DataDemand.Level { isEager || isZeroCopy ? .heavy : demand.level(at: loop.now) }
 
     /// Whether the session alone would serve the traffic as well.
     var isSurplus: Bool { level == .none }
@@ -125,7 +131,8 @@ final class DataPool {
 
     // MARK: From the connections
 
-    func taken() {
+    func taken(_ connection: DataConnection) {
+        if isZeroCopy { atHome.remove(ObjectIdentifier(connection)) }
         used()
         demand.noteRequest(now: loop.now)
         send(.taken)
@@ -135,6 +142,7 @@ final class DataPool {
 
     func ended(_ connection: DataConnection, wasIdle: Bool) {
         connections[ObjectIdentifier(connection)] = nil
+        atHome.remove(ObjectIdentifier(connection))
         send(.closed(wasIdle: wasIdle))
         tellIfEmpty()
     }
@@ -148,6 +156,8 @@ final class DataPool {
     private func send(_ event: DataPoolMachine.Event) {
         // An eager listener misses connections that it does not need.
         if event == .missed { isInNeed = demand.level(at: loop.now) == .heavy } else if event == .opened { isInNeed = false }
+        // A stream that begins in the session stays in TLS, so even the first one must find a connection.
+        machine.lacksReserve = isZeroCopy && atHome.isEmpty
         let before = machine.idle + machine.opening
         // The listener's only spare connection may be the one that this event takes away.
         let own = event == .taken || event == .closed(wasIdle: true) ? before - 1 : before
@@ -168,6 +178,7 @@ final class DataPool {
         target.raw = Direct.dataProtocol
         target.offersWebSocket = false
         target.showsToken = false
+        target.offersZeroCopy = isZeroCopy
         target.addresses = addresses
         target.needsClearPath = needsClearPath
         var key: ObjectIdentifier?
@@ -190,6 +201,7 @@ final class DataPool {
             if session == self.session, !hasOldToken, let fresh = connection.upgraded.credential { credential = fresh }
             let data = DataConnection(stream, leftover: leftover, connection, pool: self)
             connections[ObjectIdentifier(data)] = data
+            if session == self.session, connection.upgraded.isHome { atHome.insert(ObjectIdentifier(data)) }
             send(.opened)
             data.start()
         case .failure(let error):

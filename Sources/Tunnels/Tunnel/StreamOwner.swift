@@ -1,6 +1,6 @@
 // What a stream came through, session or data connection, as the connections that serve it see it.
 
-internal import PikoReactor
+package import PikoReactor
 
 /// A connection of an owner that can be asked to come to an end.
 package protocol DrainableConnection: AnyObject {
@@ -23,10 +23,13 @@ package protocol StreamOwner: AnyObject {
     func exchangeEnded()
     /// The stream carries bytes until its end: it is a TCP listener's, or was upgraded.
     func becameRaw()
+    /// The stream has left TLS, and goes on over this socket.
+    func leftTLS(for socket: Stream)
     /// The size of an HTTP exchange that is about to end.
     func carried(bodyBytes: UInt64)
 }
 
 extension StreamOwner {
+    package func leftTLS(for socket: Stream) {}
     package func carried(bodyBytes: UInt64) {}
 }

@@ -57,6 +57,8 @@ package final class TunnelListener {
     package var isHealthy = true { didSet { if isHealthy != oldValue { tellHealth() } } }
     /// Whether the current session's server goes by that.
     private var heedsHealth = false
+    /// What the last session meant for `zero_copy`.
+    private var splicing: Splicing?
     /// Receives each event after `isConnected` and `hasTried` are up to date.
     var report: (TunnelEvent) -> Void = { _ in }
     /// Called when a session follows one that broke or fell silent.
@@ -323,6 +325,7 @@ package final class TunnelListener {
             $0.field("transport", isDirect ? "direct" : "mux")
             if connection.upgraded.wasRewritten, let obstacle = PathVerdict.httpProxy.obstacle { $0.field("reason", obstacle) }
         }
+        if service.isZeroCopy { note(Splicing(connection.upgraded, isSecure: connector.url.isSecure, isZeroCopy: true)) }
         heedsHealth = connection.upgraded.heedsHealth
         service.otherTunnels = connection.upgraded.otherTunnels
         service.clientsNeedToken = connection.upgraded.clientsNeedToken
@@ -346,6 +349,14 @@ package final class TunnelListener {
         report(.certificates(missing: connection.upgraded.certificateDelay == 0 ? .unknown : .hosts([:])))
         if let addresses = claims?.addresses, !addresses.isEmpty { report(.claimed(addresses: addresses)) }
         report(.connected(server: sessionServer, isDirect: isDirect, publicURL: connection.upgraded.publicURL))
+    }
+
+    private func note(_ current: Splicing) {
+        guard exchange(&splicing, with: current) != current, !current.isSpliced else { return }
+        logger.warn(.client, "zero_copy has no effect; streams work as without it") {
+            $0.field("endpoint-id", endpoint)
+            $0.field("reason", current.reason)
+        }
     }
 
     package func serviceChanged() { current?.serviceReport?.serviceChanged() }
@@ -445,6 +456,7 @@ package final class TunnelListener {
         if !siblings().isEmpty { target.fields.append("x-piko-avoid: \(([0] + takenNodes).map(String.init).joined(separator: ","))") }
         target.hasDigest = transport == .auto
         target.isPaced = true
+        target.offersZeroCopy = service.isZeroCopy
         target.triesAllAddresses = !machine.outage.isLongRefusal
         if isDoubted { connector.tuning.suspectSmallMTU() }
         refusedWay = nil

@@ -14,6 +14,8 @@ public struct IncomingStream: ~Copyable {
     package let client: SocketAddress?
     /// Whether the server wants to hear first whether the service is reached.
     package let asks: Bool
+    /// Whether the channel is to leave TLS before the stream's first byte.
+    var leavesTLS = false
     /// What was read of it already.
     package let early: ByteBuffer
 
@@ -39,6 +41,8 @@ open class TunnelService {
     open var needsClients: Bool { false }
     /// Whether it tells the server when it could not reach what is behind it.
     open var saysUnreached: Bool { false }
+    /// Whether its streams may travel outside TLS.
+    var isZeroCopy: Bool { false }
     /// Whether it speaks HTTP/2 with gRPC services.
     open var carriesGRPC: Bool { false }
 

@@ -17,6 +17,12 @@ public enum Direct {
     public static let unhealthy: StaticString = "unhealthy/1"
     /// In `x-piko-transport`, of a data connection: a stream that the session serves badly has just missed one.
     public static let needed: StaticString = "needed/1"
+    /// In `x-piko-transport`, of a 101: streams may leave TLS.
+    public static let zeroCopy: StaticString = "zero-copy/1"
+    /// Beside it, for a session: an address list of the endpoint or its tenant prevents that for now.
+    public static let addressList: StaticString = "address-list/1"
+    /// Beside it, for a data connection: it has reached the worker that has the session.
+    public static let home: StaticString = "home/1"
     /// In `Upgrade`, of a data connection.
     public static let dataProtocol: StaticString = "piko-direct/1"
     /// In `Upgrade`, of a raw TCP connection through the proxy port.

@@ -20,6 +20,8 @@ public enum DirectPreamble {
 
     /// The flag with which the server asks for `reached` or `unreached` as the stream's first byte.
     private static let asksFlag: UInt8 = 1
+    /// The flag that says that both sides close TLS, and that the stream follows outside it.
+    private static let leavesTLSFlag: UInt8 = 2
     /// The service has taken a connection; its bytes follow.
     public static let reached: UInt8 = 0x06
     /// The service could not be reached, and the stream ends.
@@ -27,11 +29,11 @@ public enum DirectPreamble {
 
     /// Appends the preamble of a client whose address has these 18 bytes: 16 of the address, then the port. `asks`: the agent is to say
     /// first whether it reached its service.
-    public static func write(client: Span<UInt8>, asks: Bool = false, into buffer: inout ByteBuffer) {
+    public static func write(client: Span<UInt8>, asks: Bool = false, leavesTLS: Bool = false, into buffer: inout ByteBuffer) {
         precondition(client.count == addressBytes, "an address of 18 bytes")
         buffer.append(magic)
         buffer.append(version)
-        buffer.append(asks ? asksFlag : 0)
+        buffer.append((asks ? asksFlag : 0) | (leavesTLS ? leavesTLSFlag : 0))
         for _ in 6..<addressStart { buffer.append(0) }
         buffer.append(client)
         for _ in (addressStart + addressBytes)..<byteCount { buffer.append(0) }
@@ -40,14 +42,17 @@ public enum DirectPreamble {
     /// Where the client's 18 address bytes lie; nil when `bytes`, of which there must be 32, are no preamble of a version
     /// that we know. Reserved bytes may have a meaning in a later minor change and are not looked at; flags change how the
     /// stream is read, so an unknown one is refused.
-    public static func clientRange(_ bytes: Span<UInt8>) -> Range<Int>? {
+    public static func clientRange(_ bytes: Span<UInt8>, mayLeaveTLS: Bool = false) -> Range<Int>? {
         precondition(bytes.count == byteCount)
         let magicBytes: [4 of UInt8] = [0x50, 0x49, 0x4b, 0x4f]
         for index in 0..<4 where bytes[index] != magicBytes[index] { return nil }
-        guard bytes[4] == version, bytes[5] & ~asksFlag == 0 else { return nil }
+        let knownFlags = mayLeaveTLS ? asksFlag | leavesTLSFlag : asksFlag
+        guard bytes[4] == version, bytes[5] & ~knownFlags == 0 else { return nil }
         return addressStart..<addressStart + addressBytes
     }
 
     /// Whether the server of such a preamble asks whether the service is reached.
     public static func asks(_ bytes: Span<UInt8>) -> Bool { bytes[5] & asksFlag != 0 }
+
+    public static func leavesTLS(_ bytes: Span<UInt8>) -> Bool { bytes[5] & leavesTLSFlag != 0 }
 }

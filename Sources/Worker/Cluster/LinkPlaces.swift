@@ -3,6 +3,19 @@
 // All requests share the first link while it is free, because their frames then share system calls. Large transfers make it busy. Each
 // owner then has three of the other seven places, so that one owner can neither fill nor slow down all links.
 
+import PikoServerSettings
+
+/// Who has one set of places. The operator's endpoints may serve different people, so each has its own.
+enum LinkShare: Hashable {
+    case owner(OwnerName)
+    case endpoint(String)
+
+    init(_ endpoint: String, _ owners: OwnerMap) {
+        let owner = owners.owner(ofEndpoint: endpoint)
+        self = owner == .operator ? .endpoint(endpoint) : .owner(owner)
+    }
+}
+
 /// What a new request would find on a link.
 enum LinkLoad {
     case free, busy, full
@@ -28,13 +41,13 @@ final class LinkPlaces<Link: PlacedLink> {
     var all: [Link] { places.compactMap { $0 } }
     var hasRoom: Bool { places.contains { $0 == nil } }
 
-    func choose(for owner: [UInt8]) -> Choice {
+    func choose(for share: @autoclosure () -> LinkShare) -> Choice {
         if let first = places[0], first.load() == .free { return Choice(link: first) }
         guard places.contains(where: { $0 != nil }) else {
             wanted = 0
             return Choice(wantsAnother: true)
         }
-        let own = Self.places(of: owner)
+        let own = Self.places(of: share())
         let links = own.compactMap { places[$0] }
         if let free = links.first(where: { $0.load() == .free }) { return Choice(link: free) }
         let empty = own.first { places[$0] == nil }
@@ -56,9 +69,9 @@ final class LinkPlaces<Link: PlacedLink> {
     }
 
     /// Each process has its own seed for hashes, so nobody can choose a name to share another owner's places.
-    private static func places(of owner: [UInt8]) -> [Int] {
+    private static func places(of share: LinkShare) -> [Int] {
         var others = Array(1..<8)
-        var rest = owner.hashValue.magnitude
+        var rest = share.hashValue.magnitude
         var chosen = [0]
         for _ in 0..<3 {
             let (quotient, index) = rest.quotientAndRemainder(dividingBy: UInt(others.count))

@@ -51,7 +51,7 @@ final class NodeLinks {
 
     /// A link has ended for its peer's fault.
     func refused(_ peer: SocketAddress?, hadProof: Bool) {
-        if !hadProof { telemetry.nodeProofRefused() }
+        if hadProof { telemetry.count(RelayCounter.malformedLinks) } else { telemetry.nodeProofRefused() }
         guard warning.isDue(loop.now) else { return }
         telemetry.log.warn(.cluster, "closed a link between nodes") {
             if let peer { $0.field("addr", peer.description) }

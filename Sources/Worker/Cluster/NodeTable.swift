@@ -258,9 +258,9 @@ final class NodeTable {
 
     /// Gets the request a connection to the node: its `nodeConnected` follows, at once or later, or `nodeFailed`.
     /// `isRepeatable`: the request may be sent again, so that an old connection may be tried; `isFresh`: one was, in vain.
-    func connect(_ request: Router, to node: PeerNode, for endpoint: Endpoint, isRepeatable: Bool, isFresh: Bool) {
+    func connect(_ request: Router, to node: PeerNode, for share: @autoclosure () -> LinkShare, isRepeatable: Bool, isFresh: Bool) {
         guard node.status != .unreachable else { return request.nodeFailed(node) }
-        let choice = node.links.choose(for: endpoint.tenant.isEmpty ? endpoint.bytes : endpoint.tenant)
+        let choice = node.links.choose(for: share())
         // The other links may lead to the worker that has just broken one.
         if !(isFresh && node.links.hasRoom), let upstream = choice.link?.take() {
             if choice.wantsAnother, node.dialing == 0, loop.now >= node.doubtedUntil { dialOnce(node) }

@@ -142,7 +142,7 @@ final class ProxyConnection: HTTPConnection, TrackedConnection, EndpointClient, 
         // A sibling that got the socket would have to repeat the search, and an older one would not find the endpoint.
         let isMovable = canMove && !request.target.isRenamed && request.visit?.policy.pinsClient != true
         return RouteNeeds(
-            isTCP: isTCP, becomesStream: isTCP || head.upgradePresent,
+            isTCP: isTCP, becomesStream: isTCP || head.upgradePresent, mayLeaveTLS: isTCP && ZeroCopy.isPermitted(by: self),
             needsGRPC: head.isGRPC && withHeadBytes { Direct.names(head, $0, .xPikoTransport, GRPC.offer) },
             isRepeatable: head.method.isIdempotent, isRetry: summary.attempts > 0, hasBody: hasBodyToSend, isMovable: isMovable,
             affinity: AffinityCookie.affinity(of: self))
@@ -168,14 +168,17 @@ final class ProxyConnection: HTTPConnection, TrackedConnection, EndpointClient, 
     }
 
     /// Tells a sibling or node what this worker has decided.
-    private var targetFields: [UInt8] { request.target.nameField + (request.target.tcp?.earlyDataField(self) ?? []) }
+    private var targetFields: [UInt8] {
+        guard let upgrade = request.target.tcp else { return request.target.nameField }
+        return request.target.nameField + upgrade.earlyDataField(self) + (ZeroCopy.isPermitted(by: self) ? ZeroCopy.permissionField : [])
+    }
 
     func join(_ service: StreamConnection.End) {
         guard let upgrade = request.target.tcp else { preconditionFailure("only a TCP request gets a stream") }
         let stream = StreamConnection(port, request, router)
         request.drawn = QuotaHold()
         stream.log = ExchangeReport.upgraded(self)
-        let client = upgrade.accept(self)
+        let client = upgrade.accept(self, hasLeftTLS: service.hasLeftTLS)
         port.connections.untrack(self, isOpen: true)
         stream.join(client, service, pace: pace)
     }

@@ -16,6 +16,8 @@ final class StreamConnection: EndpointClient {
         var hasEnded = false
         /// False for a stream of an HTTP/2 connection.
         var hasOwnSocket = true
+        /// Whether the stream reaches its agent outside TLS, from this worker or from another.
+        var hasLeftTLS = false
     }
 
     private let port: ProxyPort
@@ -26,6 +28,8 @@ final class StreamConnection: EndpointClient {
     var log: (entry: AccessEntry, requestID: [UInt8])?
     private var counted = CountedBytes()
     private var relay: Relay?
+    /// The visitor's socket, if the stream has left TLS.
+    var zeroCopyVisitor: Channel?
     /// Whether the client's connection ends with this stream.
     private(set) var hasOwnSocket = true
 
@@ -50,7 +54,11 @@ final class StreamConnection: EndpointClient {
         self.relay = relay
         relay.start()
         if client.hasEnded { relay.channelEnded(client.channel) }
+        if service.hasEnded { relay.channelEnded(service.channel) }
     }
+
+    /// A stream can't return to TLS, so a new address list ends it.
+    var evadesAddressList: Bool { zeroCopyVisitor.map { !ZeroCopy.isPermitted(for: $0, of: request.target.endpoint, port) } ?? false }
 
     func revoke(_ error: HTTPError) -> Bool { relay?.abort() != nil }
 

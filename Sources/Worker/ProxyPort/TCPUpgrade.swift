@@ -29,13 +29,13 @@ enum TCPUpgrade {
     }
 
     /// Answers with 101 and takes the channel away from the HTTP connection.
-    func accept(_ client: HTTPConnection) -> StreamConnection.End {
+    func accept(_ client: HTTPConnection, hasLeftTLS: Bool) -> StreamConnection.End {
         var answer = ByteBuffer()
         switch self {
         case .raw: RawUpgrade.writeAcceptance(Direct.rawProtocol, into: &answer)
         case .webSocket: client.withHeadBytes { WebSocketUpgrade.writeAcceptance(client.head, $0, into: &answer) }
         }
-        let field = earlyDataField(client)
+        let field = earlyDataField(client) + (hasLeftTLS ? ZeroCopy.answerField : [])
         answer.append(field.span)
         answer.append("\r\n")
         var leftover = ByteBuffer()

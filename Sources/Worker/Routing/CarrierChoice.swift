@@ -30,6 +30,8 @@ struct Carrier {
     let agent: ServingAgent
     /// Whether the agent first reports if it reached its service, so that another agent can have the request.
     let mayDecline: Bool
+    /// Whether the stream leaves TLS after that report.
+    var leavesTLS = false
 }
 
 /// One attempt to find a carrier.
@@ -78,11 +80,13 @@ struct CarrierChoice {
         else { return nil }
         let number = DataUpstream.number(of: connection.agent)
         let place = port.agents.place(of: number, endpoint)
-        let mayDecline = mayDecline(place)
-        connection.open(for: client.bytes.span, asks: needs.isTCP && mayDecline)
+        let leavesTLS = needs.mayLeaveTLS && connection.mayLeaveTLS
+        let mayDecline = leavesTLS || mayDecline(place)
+        connection.open(for: client.bytes.span, asks: needs.isTCP && mayDecline, leavesTLS: leavesTLS)
         return Carrier(
             kind: needs.isTCP ? .stream(connection.takeChannel()) : .exchange(connection), way: .data(pool.id),
-            agent: ServingAgent(place: place, number: number, token: connection.token, traits: connection.traits), mayDecline: mayDecline)
+            agent: ServingAgent(place: place, number: number, token: connection.token, traits: connection.traits), mayDecline: mayDecline,
+            leavesTLS: leavesTLS)
     }
 
     /// The sessions take turns.

@@ -9,6 +9,7 @@ import PikoControl
 import PikoMemory
 import PikoReactor
 import PikoServerSettings
+import PikoTelemetry
 import PikoTransport
 
 /// Places the requests of one client, one at a time.
@@ -199,17 +200,18 @@ final class Router {
                 return tryAnother(502)
             }
             guard carrier.mayDecline else { return join(.init(channel: channel)) }
-            route.opening = StreamOpening(channel) { [self] in opened(channel, $0) }
+            route.opening = StreamOpening(channel, leavesTLS: carrier.leavesTLS) { [self] in opened($0) }
             client.limitRouting()
         }
     }
 
-    private func opened(_ channel: Channel, _ outcome: consuming StreamOpening.Outcome) {
+    private func opened(_ outcome: StreamOpening.Outcome) {
         route.opening = nil
-        switch consume outcome {
-        case .reached(let early):
+        switch outcome {
+        case .reached(let service):
             answered()
-            join(.init(channel: channel, early: [UInt8](copying: early.span)))
+            if service.hasLeftTLS { port.telemetry.count(PortCounter.zeroCopy) }
+            join(service)
         case .refused: unreached(502)
         case .lost:
             giveUpAgent()
@@ -253,7 +255,9 @@ final class Router {
         guard route.nodes.mayTryAnother, let node = port.nodes.choose(endpoint.remote, avoiding: route.nodes.tried)
         else { return advance(.nodesExhausted) }
         route.nodes.waiting = node
-        port.nodes.connect(self, to: node, for: endpoint, isRepeatable: needs.isRepeatable, isFresh: route.nodes.wantsFresh)
+        port.nodes.connect(
+            self, to: node, for: LinkShare(endpoint.name, port.hosts.places.map), isRepeatable: needs.isRepeatable,
+            isFresh: route.nodes.wantsFresh)
         if route.nodes.waiting != nil { client.limitRouting() }
     }
 

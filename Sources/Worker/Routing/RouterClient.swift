@@ -10,6 +10,8 @@ struct RouteNeeds {
     var isTCP = false
     /// TCP, or any other upgrade.
     var becomesStream = false
+    /// Whether a TCP stream may go to its agent outside TLS (`ZeroCopy`).
+    var mayLeaveTLS = false
     var needsGRPC = false
     /// Whether the request may be sent twice, and whether it has been sent before.
     var isRepeatable = false

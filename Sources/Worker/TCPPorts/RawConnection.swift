@@ -38,6 +38,7 @@ final class RawConnection: ChannelDelegate, EndpointClient, RouterClient {
     private var summary = ExchangeSummary()
     private var routingSince: Instant
     private var answer: [UInt8] = []
+    private var hasLeftTLS = false
     private var timer: CallbackTimer?
 
     /// Connections to siblings and nodes that may break before the client is refused.
@@ -91,8 +92,13 @@ final class RawConnection: ChannelDelegate, EndpointClient, RouterClient {
 
     var needs: RouteNeeds {
         let isMovable = client.channel is Stream && request.visit?.policy.pinsClient != true
-        return RouteNeeds(isTCP: true, becomesStream: true, isRepeatable: true, isRetry: summary.attempts > 0, isMovable: isMovable)
+        return RouteNeeds(
+            isTCP: true, becomesStream: true, mayLeaveTLS: mayLeaveTLS, isRepeatable: true, isRetry: summary.attempts > 0,
+            isMovable: isMovable)
     }
+
+    private var mayLeaveTLS: Bool { ZeroCopy.isPermitted(for: client.channel, of: request.target.endpoint, port) }
+    private var zeroCopyField: [UInt8] { mayLeaveTLS ? ZeroCopy.permissionField : [] }
 
     func limitRouting() {
         let time = port.context.settings.routingTimeout
@@ -110,7 +116,7 @@ final class RawConnection: ChannelDelegate, EndpointClient, RouterClient {
     func send(toSibling upstream: HTTPUpstream) {
         guard let endpoint = request.target.endpoint else { return }
         let visit = request.visit?.proof?.siblingField ?? []
-        hop(upstream, RawHop.request(endpoint.ownBytes, fields: HopProof.tenantField(endpoint.tenant) + visit))
+        hop(upstream, RawHop.request(endpoint.ownBytes, fields: HopProof.tenantField(endpoint.tenant) + visit + zeroCopyField))
     }
 
     func send(toNode upstream: HTTPUpstream) {
@@ -123,7 +129,7 @@ final class RawConnection: ChannelDelegate, EndpointClient, RouterClient {
             head, bare.span, endpoint: endpoint.bytes, tenant: endpoint.tenant, now: SystemClock.unixSeconds)
         let address = Array("X-Forwarded-For: ".utf8) + clientAddress.hostText + [0x0D, 0x0A]
         let visit = request.visit?.proof?.nodeField(host: [], after: proof, port.hopProof) ?? []
-        hop(upstream, RawHop.request(endpoint.ownBytes, fields: proof + address + visit))
+        hop(upstream, RawHop.request(endpoint.ownBytes, fields: proof + address + visit + zeroCopyField))
     }
 
     private func hop(_ upstream: HTTPUpstream, _ request: [UInt8]) {
@@ -149,9 +155,9 @@ final class RawConnection: ChannelDelegate, EndpointClient, RouterClient {
         case .incomplete: break
         case .declined: hopFailed(channel, .declined)
         case .unreached(let status): hopFailed(channel, .unreached(status: status))
-        case .accepted(let length):
+        case .accepted(let length, let hasLeftTLS):
             router.answered()
-            join(StreamConnection.End(channel: channel, early: Array(bytes[length...])))
+            join(StreamConnection.End(channel: channel, early: Array(bytes[length...]), hasLeftTLS: hasLeftTLS))
         }
     }
 
@@ -200,16 +206,22 @@ final class RawConnection: ChannelDelegate, EndpointClient, RouterClient {
     // MARK: Joining
 
     func join(_ service: StreamConnection.End) {
+        hasLeftTLS = service.hasLeftTLS
         guard target.isPostgres else { return carry(service) }
         state = .greeting(service.channel)
-        if service.early.isEmpty { ask(service.channel, TLSOpening.sslRequest) } else { fail(Self.noPostgresTLS) }
+        if service.early.isEmpty, !service.hasEnded { ask(service.channel, TLSOpening.sslRequest) } else { fail(Self.noPostgresTLS) }
     }
 
     private static let noPostgresTLS = HTTPError(status: 502, reason: "the service refused Postgres' SSLRequest", cause: .invalidResponse)
 
     private func carry(_ service: StreamConnection.End) {
+        guard !hasLeftTLS || mayLeaveTLS else {
+            service.channel.abort()
+            return fail(HTTPError(status: 403, reason: "an address list came while the stream left TLS", cause: .disconnected))
+        }
         summary.status = 101
         let stream = StreamConnection(port, request, router)
+        if hasLeftTLS { stream.zeroCopyVisitor = client.channel }
         request.drawn = QuotaHold()
         if port.telemetry.accessLog.isEnabled { stream.log = (entry, []) }
         leave(isOpen: true)

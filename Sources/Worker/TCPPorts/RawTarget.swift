@@ -35,7 +35,7 @@ enum RawHop {
     enum Answer: Equatable {
         case incomplete
         /// The service's bytes start after `length`.
-        case accepted(length: Int)
+        case accepted(length: Int, hasLeftTLS: Bool = false)
         case declined
         case unreached(status: Int)
     }
@@ -56,7 +56,9 @@ enum RawHop {
         var head = Head()
         guard let progress = try? parser.parse(bytes, into: &head) else { return .unreached(status: 502) }
         guard progress == .complete else { return .incomplete }
-        if head.status == 101 { return .accepted(length: head.length) }
+        if head.status == 101 {
+            return .accepted(length: head.length, hasLeftTLS: Direct.names(head, bytes, .xPikoTransport, Direct.zeroCopy))
+        }
         if let field = head.firstValue(of: .xPikoNode), !equalsIgnoringCase(bytes, field, "unreached") { return .declined }
         return .unreached(status: (501...504).contains(head.status) ? head.status : 502)
     }

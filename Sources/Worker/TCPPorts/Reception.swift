@@ -102,6 +102,9 @@ final class Reception {
         return tcp.rules.access.admits(peer.ip)
     }
 
+    /// The address list of the port at which a raw client came in.
+    func access(at stream: Stream) -> AddressAccess { (tcpPort(of: stream)?.port.rules ?? entrances.rules(.proxy)).access }
+
     /// Takes a connection that the supervisor has just accepted.
     func accept(_ stream: Stream, _ arrival: Arrival) {
         guard arrival.listener == .tcp else {
@@ -307,6 +310,7 @@ final class Reception {
             }
             entrances.secure(stream, arrival, tls.beginning(tcp), input) { [self] channel, arrival, _ in
                 guard let channel else { return port.connections.notServed(.proxy) }
+                (channel as? TLSChannel)?.takeAnyProtocol()
                 RawConnection(port, arrival, target, channel: channel, early: Span()).start()
             }
         }

@@ -24,6 +24,8 @@ final class DataUpstream: HTTPUpstream {
     /// Which agent's listener opened it.
     let agent: [UInt8]
     let token: TokenMarks
+    /// Whether its agent has asked for zero-copy.
+    fileprivate(set) var mayLeaveTLS = false
     private let owner: DataPool
     fileprivate let group: DataGroup
     fileprivate var place = -1
@@ -43,11 +45,11 @@ final class DataUpstream: HTTPUpstream {
     }
 
     /// Writes the preamble, which goes before the first bytes of the first stream. `asks`: the agent says first whether it reached its service.
-    func open(for client: Span<UInt8>, asks: Bool = false) {
+    func open(for client: Span<UInt8>, asks: Bool = false, leavesTLS: Bool = false) {
         guard !isReused else { return }
         channel.outlastAbsence(probingAfter: Self.probeAfter)
         var preamble = ByteBuffer()
-        DirectPreamble.write(client: client, asks: asks, into: &preamble)
+        DirectPreamble.write(client: client, asks: asks, leavesTLS: leavesTLS, into: &preamble)
         channel.write(preamble.span)
     }
 
@@ -154,11 +156,12 @@ final class DataPool {
     // MARK: Coming and going
 
     /// Takes over a data connection whose upgrade is done, or which a sibling gave. `limit`: when the agent's token ends.
-    func add(_ channel: Channel, agent: [UInt8], isUsed: Bool, limit: UInt64? = nil, token: TokenMarks) {
+    func add(_ channel: Channel, agent: [UInt8], isUsed: Bool, limit: UInt64? = nil, token: TokenMarks, mayLeaveTLS: Bool = false) {
         let group = self.group(of: agent, token)
         group.traits = traits(of: group)
         if let limit, limit > group.expiry ?? 0 { extend(group, to: limit, token: token) }
         let connection = DataUpstream(channel, of: group, isUsed: isUsed, owner: self)
+        connection.mayLeaveTLS = mayLeaveTLS
         connection.place = connections.count
         connections.append(connection)
         group.count += 1

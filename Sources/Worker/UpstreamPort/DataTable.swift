@@ -54,7 +54,10 @@ final class DataTable {
     // MARK: Connections
 
     /// Takes over a data connection of the endpoint: its upgrade is done, or a sibling gave it. `limit`: when the agent's token ends.
-    func adopt(_ channel: Channel, endpoint: Endpoint, agent: [UInt8], isUsed: Bool, limit: UInt64? = nil, token: TokenMarks) {
+    func adopt(
+        _ channel: Channel, endpoint: Endpoint, agent: [UInt8], isUsed: Bool, limit: UInt64? = nil, token: TokenMarks,
+        mayLeaveTLS: Bool = false
+    ) {
         guard !hasLeft(agent) else {
             telemetry.connectionClosed(.upstream)
             return channel.close()
@@ -64,7 +67,8 @@ final class DataTable {
         // A peer that vanished is noticed before long while nothing is sent. No user timeout: that would also end a stream
         // whose reader merely pauses, and would count instead of the probes.
         if !isUsed { channel.setKeepAlive(idle: DataUpstream.probeAfter, interval: .seconds(2), count: 3, userTimeout: .zero) }
-        pool(of: routes.endpoint(named: endpoint.name)).add(channel, agent: agent, isUsed: isUsed, limit: limit, token: token)
+        pool(of: routes.endpoint(named: endpoint.name))
+            .add(channel, agent: agent, isUsed: isUsed, limit: limit, token: token, mayLeaveTLS: mayLeaveTLS)
     }
 
     private func pool(of endpoint: Endpoint) -> DataPool {

@@ -6,6 +6,7 @@ import PikoAuthentication
 import PikoBase
 import PikoConfig
 import PikoControl
+import PikoCrypto
 import PikoMemory
 import PikoReactor
 import PikoServerSettings
@@ -33,7 +34,10 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
         peer = arrival.peer
         super.init(port.context, channel: channel, clientHost: arrival.peer.hostText, input: input)
         isSecure = channel is TLSChannel
+        (channel as? TLSChannel)?.offerZeroCopy()
     }
+
+    private var offersZeroCopy: Bool { withHeadBytes { ZeroCopyOffer.isMade(head, $0, on: channel) } }
 
     override func movedAway(descriptor: consuming OwnedDescriptor, input: Span<UInt8>) {
         port.connections.moveOn(self, descriptor, peer: peer, input: input)
@@ -194,9 +198,11 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
         answer.append("\r\n")
         let heedsHealth = withHeadBytes { bytes in Direct.names(head, bytes, .xPikoTransport, Direct.health) }
         let path = withHeadBytes { bytes in HeadDigest.check(head, bytes) }
+        let isZeroCopy = tunnel.agent != nil && offersZeroCopy
         let elements: [(Bool, StaticString)] = [
             (tunnel.agent != nil, Direct.transport), (tunnel.hasPreambles, Direct.preambles), (heedsHealth, Direct.health),
-            (path == .intact, Direct.probes), (path == .rewritten, Direct.rewritten),
+            (path == .intact, Direct.probes), (path == .rewritten, Direct.rewritten), (isZeroCopy, Direct.zeroCopy),
+            (isZeroCopy && ZeroCopy.hasAddressList(tunnel.endpoint, port.authentications), Direct.addressList),
         ]
         let granted = elements.filter(\.0).map { "\($0.1)" }
         if !granted.isEmpty { answer.append("x-piko-transport: \(granted.joined(separator: ", "))\r\n") }
@@ -283,6 +289,11 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
         var answer = ByteBuffer()
         RawUpgrade.writeAcceptance(Direct.dataProtocol, into: &answer)
         writeCredential(credential.agent, endpoint, limit: credential.limit, token: credential.token, into: &answer)
+        let mayLeaveTLS = offersZeroCopy && (self.channel as? TLSChannel)?.facts?.agreedOnZeroCopy == true
+        if mayLeaveTLS {
+            let isHome = endpoint.tunnels.contains { $0.agent == credential.agent }
+            answer.append("x-piko-transport: \(Direct.zeroCopy)\(isHome ? ", \(Direct.home)" : "")\r\n")
+        }
         answer.append("\r\n")
         var leftover = ByteBuffer()
         let hasEnded = clientHasEnded
@@ -297,7 +308,8 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
         }
         channel.write(answer.span)
         port.data.adopt(
-            channel, endpoint: endpoint, agent: credential.agent, isUsed: false, limit: credential.limit, token: credential.token)
+            channel, endpoint: endpoint, agent: credential.agent, isUsed: false, limit: credential.limit, token: credential.token,
+            mayLeaveTLS: mayLeaveTLS)
     }
 
     /// The credential that the request has, when a data connection of the endpoint may be taken, and the endpoint: it is the credential
