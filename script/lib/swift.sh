@@ -7,10 +7,10 @@ swift_build() {
     if [ -e "$allocator" ]; then LD_PRELOAD=$allocator MALLOC_CONF=thp:always swift build "$@"; else swift build "$@"; fi
 }
 
-# release_build [FOLDER,…]: the optimised programs, and those of the given folders of Tests. Debug information takes an eighth of the time,
+# release_build [FOLDER,… [ARGUMENT…]]: the optimised programs, and those of the given folders of Tests. Debug information takes an eighth of the time,
 # and backtraces name functions without it. PIKO_BUILD_FLAGS='' includes it, as script/release does.
 release_build() {
     local flags
     read -ra flags <<<"${PIKO_BUILD_FLAGS--debug-info-format none}"
-    PIKO_TESTS=${1:-} swift_build -c release "${flags[@]}"
+    PIKO_TESTS=${1:-} swift_build -c release "${flags[@]}" "${@:2}"
 }
