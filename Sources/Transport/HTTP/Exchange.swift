@@ -72,6 +72,9 @@ struct Exchange: ~Copyable {
 
     func responseTimeout(_ context: HTTPContext) -> Duration { ownTimeout ?? context.settings.responseTimeout }
 
+    /// Whether the request has no response yet, and another upstream could take it.
+    func isRepeatable(_ method: Method) -> Bool { stage == .awaited && method.isIdempotent && (!bodyWasSent || keepsBody) }
+
     /// How long the response's head may take.
     func headTimeout(_ context: HTTPContext) -> Duration { isGivenUp ? context.settings.routingTimeout : responseTimeout(context) }
 }

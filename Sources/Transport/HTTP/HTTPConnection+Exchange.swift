@@ -507,7 +507,7 @@ extension HTTPConnection {
     /// sent again, is. Any other request doesn't wait as long as it would for a slow service.
     final func upstreamGivenUp(_ upstream: HTTPUpstream) {
         guard state == .exchanging, self.upstream === upstream, exchange.stage == .awaited else { return }
-        if head.method.isIdempotent, !exchange.bodyWasSent || exchange.keepsBody { return upstreamLost() }
+        if exchange.isRepeatable(head.method) { return upstreamLost() }
         exchange.isGivenUp = true
         awaitHead()
     }

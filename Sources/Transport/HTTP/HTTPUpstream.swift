@@ -76,11 +76,21 @@ open class HTTPUpstream: ChannelDelegate {
     /// The connection is over, or its channel was handed on. Called once.
     open func ended() {}
 
+    /// `takeChannel` was called.
+    open func willHandOver() {}
+
     /// An exchange ended well and the connection waits for the next one.
     open func becameIdle() {}
 
     /// Whether it waits for an exchange.
     public final var isIdle: Bool { connection == nil && !isDead }
+
+    /// Whether losing it would cost nothing but a retry.
+    public final var isReplaceable: Bool {
+        if isDedicated { return false }
+        guard let connection else { return true }
+        return connection.exchange.isRepeatable(connection.head.method)
+    }
 
     /// A request is about to go out: whether it should be asked after `doubtTime` whether it `isDead`. `limits`: of the response's heads.
     final func beginExchange(_ limits: HeadLimits) -> Bool {
@@ -162,6 +172,7 @@ open class HTTPUpstream: ChannelDelegate {
 
     /// Hands the channel to a relay after an upgrade, or to whoever serves it from now on.
     public final func takeChannel() -> Channel {
+        willHandOver()
         connection = nil
         isDead = true
         channel.delegate = nil

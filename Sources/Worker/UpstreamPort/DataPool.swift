@@ -18,9 +18,6 @@ import PikoWire
 
 /// One data connection.
 final class DataUpstream: HTTPUpstream {
-    /// The quiet time before a keep-alive probe.
-    static let probeAfter = Duration.seconds(5)
-
     /// Which agent's listener opened it.
     let agent: [UInt8]
     let token: TokenMarks
@@ -29,6 +26,7 @@ final class DataUpstream: HTTPUpstream {
     private let owner: DataPool
     fileprivate let group: DataGroup
     fileprivate var place = -1
+    fileprivate var keepAlive = DataKeepAlive.brief { didSet { if keepAlive != oldValue { keepAlive.apply(to: channel) } } }
     var traits: AgentTraits { owner.traits(of: group) ?? [] }
 
     fileprivate init(_ channel: Channel, of group: DataGroup, isUsed: Bool, owner: DataPool) {
@@ -37,6 +35,7 @@ final class DataUpstream: HTTPUpstream {
         self.owner = owner
         self.group = group
         super.init(channel, pool: group.idle, isReused: isUsed)
+        keepAlive.apply(to: channel)
     }
 
     /// The number of the agent with that identifier.
@@ -47,11 +46,12 @@ final class DataUpstream: HTTPUpstream {
     /// Writes the preamble, which goes before the first bytes of the first stream. `asks`: the agent says first whether it reached its service.
     func open(for client: Span<UInt8>, asks: Bool = false, leavesTLS: Bool = false) {
         guard !isReused else { return }
-        channel.outlastAbsence(probingAfter: Self.probeAfter)
         var preamble = ByteBuffer()
         DirectPreamble.write(client: client, asks: asks, leavesTLS: leavesTLS, into: &preamble)
         channel.write(preamble.span)
     }
+
+    override func willHandOver() { keepAlive = .patient }
 
     override func ended() { owner.remove(self) }
 
@@ -151,6 +151,10 @@ final class DataPool {
             group.idle.idleMax = table.limits.connectionsMax
             group.idle.idleTimeout = table.limits.idleTimeout
         }
+    }
+
+    func reviewKeepAlive() {
+        for connection in connections { connection.keepAlive = connection.isReplaceable ? .brief : .patient }
     }
 
     // MARK: Coming and going

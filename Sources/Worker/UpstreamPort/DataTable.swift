@@ -27,6 +27,7 @@ final class DataTable {
     private var leftAgents = LeftAgents()
     private var pools: [UInt64: DataPool] = [:]
     private var idleLimit = IdleDataLimit()
+    private lazy var review = CallbackTimer(loop) { [unowned self] in reviewKeepAlive() }
     /// Called when there is one less.
     var fell: () -> Void = {}
 
@@ -64,11 +65,14 @@ final class DataTable {
         }
         count += 1
         entrances.lease(channel, .upstream)
-        // A peer that vanished is noticed before long while nothing is sent. No user timeout: that would also end a stream
-        // whose reader merely pauses, and would count instead of the probes.
-        if !isUsed { channel.setKeepAlive(idle: DataUpstream.probeAfter, interval: .seconds(2), count: 3, userTimeout: .zero) }
+        if !review.isScheduled { review.schedule(after: DataKeepAlive.reviewInterval) }
         pool(of: routes.endpoint(named: endpoint.name))
             .add(channel, agent: agent, isUsed: isUsed, limit: limit, token: token, mayLeaveTLS: mayLeaveTLS)
+    }
+
+    private func reviewKeepAlive() {
+        for pool in pools.values { pool.reviewKeepAlive() }
+        if count > 0 { review.schedule(after: DataKeepAlive.reviewInterval) }
     }
 
     private func pool(of endpoint: Endpoint) -> DataPool {
