@@ -55,6 +55,12 @@ import Testing
         #expect(ConnectError(status: 503, text: "status 503: draining").failure == .refused(status: 503))
     }
 
+    @Test func onlyARefusalOfTheWholeTokenIsALockout() {
+        #expect(ConnectError(status: 503, text: "status 503: user suspended").isLockout)
+        #expect(ConnectError(status: 401, text: "status 401: the device or its enrolment token is revoked").isLockout)
+        #expect(!ConnectError(status: 401, text: "status 401: endpoint not permitted").isLockout)
+    }
+
     @Test func aNewTokenEndsALongWait() throws {
         var token = "old"
         var retries = 0

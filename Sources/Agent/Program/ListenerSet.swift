@@ -136,6 +136,7 @@ final class ListenerSet {
     /// Endpoints whose service did not answer last.
     private var unreachable: Set<String> = []
     private var network: NetworkWatch?
+    private let lockout = Lockout()
     private var nextAsking = Instant(nanoseconds: 0)
     private static let askingInterval = Duration.seconds(2)
     /// How long a listener that was replaced waits for its successor.
@@ -288,7 +289,10 @@ final class ListenerSet {
         entry.watch.isConnected = { [weak entry] in entry?.isConnected == true }
         group.finished = { [unowned self, unowned entry] in self.ended(entry) }
         group.observe { [unowned self, weak entry] event in if let entry { self.note(event, of: entry) } }
-        for tunnel in entry.group.tunnels { tunnel.recovered = { [unowned self] in askServers() } }
+        for tunnel in entry.group.tunnels {
+            tunnel.recovered = { [unowned self] in askServers() }
+            tunnel.lockout = lockout
+        }
         entry.service.isReported = !listener.health.isEnabled
         // A replay can keep the service alive after its listener has ended.
         entry.service.reachabilityChanged = { [weak self, weak entry] in if let entry { self?.noteReachability(of: entry) } }

@@ -12,6 +12,8 @@ final class RetryTimer: Timer {
     private let token: () -> String?
     private let retry: () -> Void
     private var long: (end: Instant, token: String?)?
+    /// Whether a long wait goes on beyond its end.
+    var isHeld: () -> Bool = { false }
 
     init(_ loop: Loop, token: @escaping () -> String?, retry: @escaping () -> Void) {
         self.token = token
@@ -27,7 +29,8 @@ final class RetryTimer: Timer {
     }
 
     override func fired() {
-        guard let long, loop.now < long.end, token() == long.token else { return retry() }
-        schedule(at: min(long.end, loop.now + Self.lookInterval))
+        guard let long, token() == long.token else { return retry() }
+        if loop.now < long.end { return schedule(at: min(long.end, loop.now + Self.lookInterval)) }
+        if isHeld() { schedule(after: Self.lookInterval) } else { retry() }
     }
 }

@@ -27,6 +27,9 @@ extension ConnectError {
         return status == 503 && description.contains(" suspended") ? .suspended : .refused(status: status)
     }
 
+    /// Whether the server would refuse this token for every endpoint.
+    var isLockout: Bool { failure == .suspended || status == 401 && description.contains(" is revoked") }
+
     /// Whether another attempt may succeed without a change of configuration.
     package var isTransient: Bool { failure.isTransient }
 }

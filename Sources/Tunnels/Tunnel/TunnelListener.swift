@@ -47,6 +47,9 @@ package final class TunnelListener {
     private var absent: TunnelSession?
     private var isStopping = false
     private var timer: RetryTimer?
+    package var lockout: Lockout?
+    /// Whether the last attempt met a suspension or revocation, and another will follow.
+    private(set) var isLockedOut = false
     /// Set before the first session, to share it with other listeners.
     lazy var memory = SessionMemory(MemoryPlan(), loop: loop, logger: logger)
     private let finished: () -> Void
@@ -120,6 +123,7 @@ package final class TunnelListener {
         retiredSessionsMax = limits.retiredSessionsMax
         machine = ListenerMachine(limits: limits, seed: Random.number())
         timer = RetryTimer(loop, token: { [unowned self] in self.connector.readableToken }, retry: { [unowned self] in send(.timerFired) })
+        timer?.isHeld = { [unowned self] in lockout?.holds(self) ?? false }
         pool?.emptied = { [unowned self] in self.tellIfFinished() }
         pool?.used = { [unowned self] in self.current?.noteUse() }
     }
@@ -133,6 +137,7 @@ package final class TunnelListener {
     /// Takes nothing new and ends when what runs is done.
     package func stop() {
         isStopping = true
+        isLockedOut = false
         pool?.stop()
         send(.stop)
     }
@@ -140,6 +145,7 @@ package final class TunnelListener {
     /// Ends at once.
     package func abandon() {
         pool?.abandon()
+        isLockedOut = false
         send(.abandon)
     }
 
@@ -334,6 +340,7 @@ package final class TunnelListener {
         sessionServer = connector.target
         way = current?.way
         absent = nil
+        isLockedOut = false
         hasLostWay = false
         isDoubted = false
         silence?.end()
@@ -373,6 +380,7 @@ package final class TunnelListener {
         attempt = nil
         gauge.metrics?.tried(succeeded: false)
         let failure: ListenerMachine.ConnectFailure = error.failure
+        isLockedOut = error.isLockout
         if !failure.isTransient { refusals += 1 }
         // The long wait after a refusal is for when all have refused.
         let waitsLong = failure.isTransient || refusals % serverCount == 0 || machine.outage.isLongRefusal
