@@ -2,7 +2,7 @@
 // nodes up and draws. Each node is read on its own time (`isBusy`), so that one that hangs
 // holds up nobody; and always by its name, for behind a load balancer any node may answer.
 
-import { api, ask, askIfKnown, session, takeKey } from "./client.js";
+import { api, ask, askIfKnown, hosts, nodeLabel, session, takeKey } from "./client.js";
 import { drawEndpoint, endpointTables } from "./endpoints.js";
 import { WEIGHTS, endpointKey, findProblems, mergeFailures, mergeReports, mergeVerdicts, summarize, verdictsOfOlderNode } from "./health.js";
 import { deviceTable, portTable, routeTable } from "./lists.js";
@@ -192,6 +192,7 @@ async function round() {
   const { token } = session;
   try {
     const [known] = await Promise.all([askNodes(), readAccess()]);
+    for (const one of known) hosts.set(one.id, one.host);
     const members = known.filter((one) => one.status !== "left");
     clusterProblem = members.length > NODES_MAX ? `The cluster has ${members.length} nodes; the first ${NODES_MAX} are shown.` : "";
     for (const id of nodes.keys()) if (!members.some((one) => one.id === id)) nodes.delete(id);
@@ -268,9 +269,10 @@ function showProblems(all) {
   shown.forEach((one, index) => {
     const line = list.children[index] ?? list.appendChild(element("p", {}, element("a"), element("span"), element("small"), element("small", { className: "names" })));
     if (line.className !== `problem ${one.mark}`) line.className = `problem ${one.mark}`;
-    setText(line.children[0], one.subject);
+    const label = (name) => one.noun === "node" ? nodeLabel(name) : name;
+    setText(line.children[0], label(one.subject));
     setLink(line.children[0], problemLink(one));
-    setText(line.children[3], one.names?.size > 1 ? listed([...one.names], 4) : "");
+    setText(line.children[3], one.names?.size > 1 ? listed([...one.names].map(label), 4) : "");
     setText(line.children[1], one.names?.size > 1 ? one.text.replace("this endpoint", "them") : one.text);
     const share = one.share > 0 ? `${percent(one.share)} of requests fail` : "";
     const since = one.since === null || one.since === undefined ? "" : `since ${clock(one.since)} (${age(one.since)})`;
@@ -356,7 +358,7 @@ const certificateMark = (row) => row.state === "failed" ? "bad" : row.last_error
 
 const tables = {
   nodes: new Table($("members"), "Nodes of the cluster", [
-    { name: "Node", value: (row) => row.host && row.host !== row.id ? `${row.id} (${row.host})` : row.id },
+    { name: "Node", value: (row) => nodeLabel(row.id) },
     { name: "Status", value: (row) => row.shown, kind: (row) => `badge ${row.mark}`, title: (row) => row.problem },
     { name: "Version", value: (row) => row.now?.version ?? "–", kind: () => "name" },
     { name: "Up for", isFigure: true, value: (row) => row.now?.uptime_seconds, text: (row) => age(row.now?.uptime_seconds) },
@@ -378,7 +380,7 @@ const tables = {
     { name: "Status", isFigure: true, value: (row) => row.status, text: (row) => row.status || "–" },
     { name: "Request", value: (row) => `${row.method ?? ""} ${row.path ?? ""}`.trim() || "–", kind: () => "name", title: (row) => row.request_id ? `request ${row.request_id}` : "" },
     { name: "From", value: (row) => row.client_addr ?? row.agent_addr ?? "–", kind: () => "name" },
-    { name: "Nodes", value: (row) => row.nodes.join(", "), kind: () => "name muted" },
+    { name: "Nodes", value: (row) => row.nodes.map(nodeLabel).join(", "), kind: () => "name muted" },
   ], { sortBy: 0, descending: true, searched: (row) => [row.key, row.text, row.cause, row.client_addr ?? row.agent_addr ?? ""], empty: "Nothing has failed." }),
   people: userTable(),
   tenants: tenantTable(),
@@ -393,7 +395,7 @@ const tables = {
     { name: "Last error", value: (row) => row.last_error, kind: () => "cause", title: (row) => row.last_error },
   ], { sortBy: 1, descending: true, searched: (row) => [row.name, row.state, row.last_error], empty: "This server has no automatic certificates." }),
   workers: new Table($("workers"), "Workers: the processes that carry the traffic", [
-    { name: "Node", value: (row) => row.node },
+    { name: "Node", value: (row) => nodeLabel(row.node) },
     { name: "Worker", isFigure: true, value: (row) => row.id, text: (row) => String(row.id) },
     { name: "Generation", isFigure: true, value: (row) => row.generation, text: (row) => String(row.generation) },
     { name: "State", value: (row) => row.state, kind: (row) => `badge ${row.state === "ready" ? "good" : ["ended", "stalled"].includes(row.state) ? "bad" : "warning"}` },
@@ -404,7 +406,7 @@ const tables = {
     { name: "CPU", isFigure: true, value: (row) => row.cpu, text: (row) => percent(row.cpu) },
     { name: "CPU time", isFigure: true, value: (row) => row.cpu_seconds, text: (row) => `${number(row.cpu_seconds)} s` },
     { name: "Memory", isFigure: true, value: (row) => row.memory_bytes, text: (row) => bytes(row.memory_bytes) },
-  ], { searched: (row) => [row.node, row.state] }),
+  ], { searched: (row) => [nodeLabel(row.node), row.state] }),
   busiest: new Table($("busiest"), "The endpoints with the most requests", endpointTables.traffic.columns.filter(({ name }) => name !== "Cause"),
     { sortBy: 4, descending: true, empty: "No requests yet." }),
 };
@@ -515,7 +517,7 @@ function draw() {
     Object.assign(worker, { node: node.id, cpu: node.rates?.workers.get(worker.pid) }))));
   const reloads = answering.flatMap((node) => {
     const generations = [...new Set(node.now.workers.map((worker) => worker.generation))].sort((left, right) => left - right);
-    return generations.length > 1 ? [`${node.id}: generation ${generations.at(-1)} takes over from generation ${generations.slice(0, -1).join(", ")}.`] : [];
+    return generations.length > 1 ? [`${nodeLabel(node.id)}: generation ${generations.at(-1)} takes over from generation ${generations.slice(0, -1).join(", ")}.`] : [];
   });
   setText($("reloads"), reloads.join(" "));
 

@@ -71,7 +71,7 @@ export const verdictsOfOlderNode = (entries) => entries.filter(({ state }) => st
 export function findProblems(rows, verdicts, nodes, reports) {
   const found = [];
   for (const node of nodes.filter((one) => !one.isExplained)) {
-    if (node.mark === "bad") found.push({ mark: "bad", noun: "node", subject: node.id, text: `this node ${node.shown === "no answer" ? "doesn't answer" : `is ${node.shown}`}${node.problem ? ` (${node.problem})` : ""}; check its machine${node.host ? ` ${node.host}` : ""} and network. Its numbers are missing here`, since: null });
+    if (node.mark === "bad") found.push({ mark: "bad", noun: "node", subject: node.id, text: `this node ${node.shown === "no answer" ? "doesn't answer" : `is ${node.shown}`}${node.problem ? ` (${node.problem})` : ""}; check its machine and network. Its numbers are missing here`, since: null });
     else if (node.mark === "warning") found.push({ mark: "warning", noun: "node", subject: node.id, text: node.shown === "draining" ? "this node is draining, as planned" : `this node is ${node.shown}`, since: null });
   }
   // The nodes' problems come first, because they often cause those of endpoints.

@@ -17,6 +17,7 @@ final class FleetClient {
     private(set) var nodes: [String] = []
     /// The nodes that did not.
     private(set) var missing: Set<String> = []
+    private lazy var hosts = HostNames(config)
     private var warnedOf: Set<String> = []
 
     /// An order travels in a header, and the admin port takes heads of 16 KiB.
@@ -59,7 +60,7 @@ final class FleetClient {
                 nodes.append(node)
             } catch {
                 missing.insert(node)
-                failure = CommandFailure(Diagnosis.plain("node \(node): \(error.message)"))
+                failure = CommandFailure(Diagnosis.plain("node \(hosts.label(node)): \(error.message)"))
                 if let failure, warnedOf.insert(node).inserted {
                     Output.complain("warning: \(failure.message); its devices are missing here\n")
                 }

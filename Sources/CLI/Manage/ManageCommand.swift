@@ -140,7 +140,7 @@ struct ManageCommand {
         let nodes = Receipt(answer).nodes?.confirmed ?? []
         let shown = answer.allMembers.filter { !["nodes", "warnings", "revision"].contains($0.name) && $0.value != .null }
         let text = sentence.map { $0 + "\n" } ?? StatusCommand.text(of: .object(shown), .yaml)
-        return finish(text + (nodes.count > 1 ? "These nodes have the change: \(nodes.joined(separator: ", ")).\n" : ""), answer)
+        return finish(text + (nodes.count > 1 ? "These nodes have the change: \(HostNames(client).list(nodes)).\n" : ""), answer)
     }
 
     /// Prints only the secret, so that a script can keep it. The explanation goes to standard error.
@@ -156,7 +156,7 @@ struct ManageCommand {
         guard Output.print(text) else { return 1 }
         let receipt = Receipt(answer)
         for warning in receipt.warnings ?? [] { Output.complain("warning: \(VisibleText.escaping(warning))\n") }
-        for node in receipt.nodes?.unreachable ?? [] {
+        for node in (receipt.nodes?.unreachable ?? []).map(HostNames(client).label) {
             Output.complain("warning: node \(VisibleText.escaping(node)) is unreachable; it gets the change when it returns\n")
         }
         guard let failure = receipt.nodes?.failure else { return 0 }
