@@ -139,7 +139,8 @@ def test_each_entrance_releases_a_claim_and_forgets_a_device(nodes, api, program
 
 def test_each_entrance_revokes_a_device(nodes, api, program, service, tmp_path):
     api("PUT", "tenants/pumps", {})
-    (tmp_path / "token").write_text(api.token("pumps", role="enrolment"))
+    made = api("POST", "tenants/pumps/tokens", {"role": "enrolment"})
+    (tmp_path / "token").write_text(made["token"])
     flags = [*nodes[1].agent_flags(), "--connect.tenant-id", "pumps", "--enrol.token-file", tmp_path / "token"]
     ways = entrances(nodes[0], api, ("POST", "devices/NAME/revocation?tenant=pumps", None), "fleet revoke NAME --tenant-id pumps")
     for number, revoke in enumerate(ways):
@@ -151,6 +152,8 @@ def test_each_entrance_revokes_a_device(nodes, api, program, service, tmp_path):
         assert (refusal, [(line["action"], line["object"]) for line in lines]) == (None, [("device.revoke", name)])
         wait_until(lambda: not api.names("devices?tenant=pumps&state=online"), DEADLINE)
         device.kill()
+    for token_id, warns in (made["jti"], False), ("typo", True):
+        assert ("warning" in piko("fleet", "stop-enrolment", token_id, "--tenant-id=pumps", *nodes[0].control).stderr) == warns
 
 
 def test_changes_of_the_node_have_an_audit_line(nodes):

@@ -1,5 +1,6 @@
 // /api/v1/revocations: tokens and subjects that are locked out.
 
+import PikoAuthentication
 import PikoConfig
 import PikoDocuments
 import PikoOwners
@@ -90,6 +91,11 @@ struct RevocationOperations: OperationSource {
         if entry.tenant.isEmpty, let user = store.user(named: String(entry.value.prefix { $0 != "-" })) {
             let values = entry.part == .id ? user.invites.map(\.id) : [user.name]
             if values.contains(entry.value) { return done(true) }
+        }
+        // Devices inherit an enrolment token's ID, but not its subject.
+        if entry.part == .subject, entry.value.hasPrefix(FleetKeys.enrolmentSubjectPrefix) {
+            let id = String(entry.value.dropFirst(FleetKeys.enrolmentSubjectPrefix.count))
+            return agents.findAgent(lockedOutBy: Revocation(.id, id, tenant: entry.tenant), done)
         }
         agents.findAgent(lockedOutBy: entry, done)
     }
