@@ -15,7 +15,7 @@ package enum TenantSecrets {
 
     private typealias Change = (Place, String) -> String
 
-    private static let mask = "***"
+    package static let mask = "***"
 
     package static func masked(_ settings: JSONValue) -> JSONValue { changing(settings, at: Place()) { _, _ in mask } }
 

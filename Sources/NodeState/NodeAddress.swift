@@ -52,7 +52,7 @@ package struct NodeAddress: Equatable, Sendable {
         if advertised != bound { values.texts["cluster.gossip.advertise_addr"] = [advertised.description] }
         // A proxy port that listens on another address advertises that one.
         if ["", "0.0.0.0", "::", SharedKeys.ownHost, bound.host].contains((try? BindAddress(settingText: proxy))?.host ?? "") {
-            values.texts["proxy.advertise_addr"] = [advertised.isIPv4 ? advertised.host : "[\(advertised.host)]"]
+            values.texts["proxy.advertise_addr"] = [advertised.hostInURL]
         }
         return values
     }

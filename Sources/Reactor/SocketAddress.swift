@@ -190,7 +190,10 @@ public struct SocketAddress: Equatable, Hashable, Sendable, CustomStringConverti
     public var isLinkLocal: Bool { isIPv4 ? low & 0xffff_0000 == 0xa9fe_0000 : high >> 54 == 0x3fa }
 
     /// `127.0.0.1:80` or `[::1]:80`.
-    public var description: String { isIPv4 ? "\(host):\(port)" : "[\(host)]:\(port)" }
+    public var description: String { "\(hostInURL):\(port)" }
+
+    /// With brackets for IPv6.
+    public var hostInURL: String { isIPv4 ? host : "[\(host)]" }
 
     /// Appends `host` to a buffer, without any allocation but the buffer's own.
     public func writeHost(into buffer: inout ByteBuffer) {

@@ -30,7 +30,7 @@ final class APIRouter: NodeFeature {
     private let sources: () -> [any OperationSource]
     private lazy var audit = AuditLog(parts.log)
     private lazy var table: OperationTable = OperationTable(
-        operations: ownOperations + keys.operations + sources().flatMap(\.operations), clock: Self.now, audit: audit.note(_:by:))
+        operations: ownOperations + keys.operations + sources().flatMap(\.operations), clock: { .now }, audit: audit.note(_:by:))
     private lazy var openAPI: Report = Report(OpenAPI(table.operations).json)
     private var isPaused = false
     /// Readers can't use up the admins' share.
@@ -51,8 +51,6 @@ final class APIRouter: NodeFeature {
             key.domain = lifecycle.setup.config.server.domain
         }
     }
-
-    private static func now() -> UnixTime { UnixTime(nanoseconds: SystemClock.unixNanoseconds) }
 
     // MARK: Entrances
 
@@ -151,7 +149,7 @@ final class APIRouter: NodeFeature {
         // It may not know yet that a key was revoked.
         if parts.records.progress == .catchingUp { throw Refusal(.tryAgain, "the node is catching up with the cluster; try again") }
         guard let key else { return sender }
-        guard let author = keys.author(of: key, at: Self.now()) else {
+        guard let author = keys.author(of: key, at: .now) else {
             if refusedKeys.isDue(parts.loop.now) { audit.noteRefusedKey(id: AdminKeys.id(of: key), client: sender.address) }
             throw Refusal(.unauthenticated, "the admin key is unknown, expired or revoked")
         }

@@ -38,8 +38,6 @@ final class HealthOperations: OperationSource {
         ]
     }
 
-    private var now: UnixTime { UnixTime(nanoseconds: SystemClock.unixNanoseconds) }
-
     private func judgeNode(_ reply: @escaping (Report) -> Void) {
         collect { [self] reports in
             guard let reports else { return reply(.busy) }
@@ -54,7 +52,7 @@ final class HealthOperations: OperationSource {
         let nodes = [parts.records.nodeID] + parts.records.currentPeers
         Gathering.ask(nodes, { parts.calls.call($0, Self.service, [], timeout: .seconds(3), done: $1) }) { [self] gathering in
             let reports = gathering.answers.values.compactMap(Self.parse).map { NodeReports($0) }.sorted { $0.node < $1.node }
-            let report = Report(ClusterVerdicts(verdicts(by: reports), by: reports, at: now).json)
+            let report = Report(ClusterVerdicts(verdicts(by: reports), by: reports, at: .now).json)
             for reply in exchange(&waiting, with: []) { reply(report) }
         }
     }
@@ -86,6 +84,6 @@ final class HealthOperations: OperationSource {
         for (name, count) in routes.localCounts where count > 0 { agents[name, default: 0] += UInt64(count) }
         for name in routes.remote.reachableEndpoints { agents[name, default: 0] += UInt64(routes.remote.listeners(of: name)) }
         let judged = ClusterHealth(reports, agents: agents).endpoints
-        return judged.filter { $0.state != .serving && $0.state != .idle }.map { $0.verdict(at: now) }
+        return judged.filter { $0.state != .serving && $0.state != .idle }.map { $0.verdict(at: .now) }
     }
 }

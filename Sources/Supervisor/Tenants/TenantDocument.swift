@@ -21,7 +21,7 @@ struct TenantDocument: Equatable {
     private static let sections = ["auth", clientSection]
     private static let secret = "hmac_secret_key"
     private static let extraSecrets = "extra_hmac_secret_keys"
-    private static let mask = JSONValue.string("***")
+    private static let mask = JSONValue.string(TenantSecrets.mask)
 
     init(_ json: JSONValue, dormant: JSONValue? = nil) {
         self.json = json
