@@ -223,6 +223,15 @@ def test_no_change_ignores_a_condition(nodes, api):
     assert (statuses, lines) == ({412}, [])
 
 
+@pytest.mark.parametrize(
+    "line, subject",
+    [("fleet revoke a --tenant-id", "--tenant-id:"), ("fleet stop-enrolment a --tenant-id", "--tenant-id:"), ("explain", '"explain"')],
+)
+def test_an_empty_word_is_refused(nodes, line, subject):
+    done = piko(*line.split(), "", *nodes[0].control)
+    assert done.returncode == 1 and f"{subject} is empty" in done.stderr
+
+
 def test_the_control_socket_names_a_bad_field(nodes):
     assert nodes[0].ask(command="invite-node", address=None, milliseconds="1h")["field"] == "milliseconds"
     assert nodes[0].ask(command="devices", node=1)["field"] == "node"

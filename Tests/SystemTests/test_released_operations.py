@@ -147,6 +147,8 @@ def test_commands_and_servers_of_both_versions_work_together(tmp_path, program, 
         api = admin_of(node)
         wait_until(lambda: api.names("devices"), DEADLINE)
         assert "serving" in run("server status endpoints --server.url", api.url)
+        run("users invite ada --host second.test", *node.control)
+        assert api("GET", "users/ada")["hosts"] == ["ada.test", "second.test"]
         for line in REMOTE.split(";"):
             run(line, "--server.url", api.url)
         for line in LOCAL.replace("\n", ";").split(";"):

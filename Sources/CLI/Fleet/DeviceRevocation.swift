@@ -22,6 +22,7 @@ enum DeviceRevocation {
         ExampleSpec("piko fleet stop-enrolment image-1", "Once all devices of an image are online:"))
 
     static func run(_ command: ManageCommand) throws(CommandFailure) -> Int32 {
+        try command.refuseEmpty(tenantFlag.name)
         let tenant: String = try command.value("tenant-id") ?? ""
         if command.verb == stopEnrolment.name { return try endToken(command, of: tenant) }
         let path = command.path(in: "devices") + "/revocation?" + PercentText.query([("tenant", tenant)])

@@ -63,6 +63,14 @@ struct APIClient {
         return answer.status == Refusal.Kind.unknown.rawValue ? nil : try Self.body(of: answer)
     }
 
+    /// A server of version 0.4.0 replaces the lists that an invite names, so it must get the user's grants too.
+    func keepGrants(of path: String, in change: inout UserChange) throws(CommandFailure) {
+        let lists = [\UserChange.hosts, \.ports, \.reach].filter { change[keyPath: $0] != nil }
+        guard !lists.isEmpty, AccessDocument(try call(.get, "access")).version == nil, let user = try find(path) else { return }
+        let current = UserDocument(user).stored.settings
+        for list in lists { change[keyPath: list] = Set(current[keyPath: list] ?? []).union(change[keyPath: list] ?? []).sorted() }
+    }
+
     var isLocal: Bool { if case .socket = way { true } else { false } }
 
     /// The items of all pages.

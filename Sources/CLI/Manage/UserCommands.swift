@@ -113,6 +113,7 @@ enum UserCommands {
     private static func invite(_ command: ManageCommand, _ path: String) throws(CommandFailure) -> Int32 {
         var request = UserSettings()
         request.change = try command.request(UserChange.self)
+        try command.client.keepGrants(of: path, in: &request.change)
         request.lifetime = try command.lifetime()
         let answer = try command.client.call(.post, path + "/invites", request.json)
         let invite = InviteDocument(answer)
