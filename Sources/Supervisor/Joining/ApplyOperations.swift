@@ -27,16 +27,16 @@ struct ApplyOperations: OperationSource {
 
     /// A dry run is a command of its own, because version 0.4.0 would ignore a new field and apply the settings.
     var operations: [Operation] {
-        [Operation(command: "apply", answer: editor.command(apply)), Operation(command: "apply-plan", answer: editor.command(describe))]
+        [editor.operation("apply", apply), editor.operation("apply-plan", describe)]
     }
 
-    private func describe(_ request: JSONValue, _ turn: SettingsEditor.Turn) throws(ConfigError) {
-        let plan = try plan(ApplyRequest(request))
+    private func describe(_ request: ApplyRequest, _ turn: SettingsEditor.Turn) throws(ConfigError) {
+        let plan = try plan(request)
         checkAtPeers(plan, turn) { turn.finish(plan.answer.json) }
     }
 
-    private func apply(_ request: JSONValue, _ turn: SettingsEditor.Turn) throws(ConfigError) {
-        let plan = try plan(ApplyRequest(request))
+    private func apply(_ request: ApplyRequest, _ turn: SettingsEditor.Turn) throws(ConfigError) {
+        let plan = try plan(request)
         checkAtPeers(plan, turn) { () throws(ConfigError) in
             guard try shared.current() == plan.before.bundle else { throw Self.overtaken }
             try editor.reload(with: plan.bundle.stateFiles(as: StoredSettings.sharedName)) { failure in

@@ -54,26 +54,18 @@ final class SettingsEditor {
     /// The row of a command that checks its request, and then waits for its turn.
     func operation<Request: Document>(_ name: String, _ run: @escaping (Request, Turn) throws(ConfigError) -> Void) -> Operation {
         Operation(command: name) { [unowned self] (call: Call<Request, JSONValue>) in
-            let waiting = command { _, turn throws(ConfigError) in try run(call.input, turn) }
-            waiting(.null) { call.reply(outcome: $0) }
-        }
-    }
-
-    /// A command that waits for its turn.
-    func command(_ run: @escaping (JSONValue, Turn) throws(ConfigError) -> Void) -> ControlCommand {
-        { [unowned self] request, reply in
             var (timer, pauses): (CallbackTimer?, Int) = (nil, 0)
             timer = CallbackTimer(parts.loop) { [unowned self] in
                 let (hasTurn, own) = (begin(), timer.take())
                 pauses += 1
                 if hasTurn {
-                    let turn = Turn(end: end, reply: reply)
-                    turn.attempt { () throws(ConfigError) in try run(request, turn) }
+                    let turn = Turn(end: end) { call.reply(outcome: $0) }
+                    turn.attempt { () throws(ConfigError) in try run(call.input, turn) }
                 } else if pauses < Self.pausesMax {
                     timer = own
                     own?.schedule(after: Self.pause)
                 } else {
-                    reply(JSONValue(fields: ["error": .string("the node is busy with another change, or is shutting down; try again")]))
+                    call.refuse(Refusal(.tryAgain, "the node is busy with another change, or is shutting down; try again"))
                 }
             }
             timer?.schedule(after: .zero)
