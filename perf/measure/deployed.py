@@ -23,6 +23,8 @@ DOMAIN = "piko.localhost"
 ENDPOINTS = 8
 # The role of each user's agent. Bob only sends the small requests beside Ada's downloads.
 AGENTS = {"ada": "agent", "bob": "neighbour"}
+# The user of each agent whose TLS is passed through.
+PASSING = {"piko-zero-copy": "ada", "without-zero-copy": "bob"}
 Load = Callable[[Bench, System], Figures]
 
 
@@ -43,8 +45,8 @@ def with_both_nodes(shares: Figures) -> Figures:
 
 class Deployed:
     name = "deployed"
-    columns = ["rate", "server_us", "agent_us", "cpu_us", "p50", "p99"]
-    compared = ["cpu_us", "p99"]
+    columns = ["rate", "server_us", "agent_us", "cpu_us", "p50", "p99", "gb_s", "server_s_gb", "agent_s_gb", "cpu_s_gb"]
+    compared = ["cpu_us", "p99", "cpu_s_gb"]
 
     def __init__(self, options: Namespace) -> None:
         self.options = options
@@ -57,12 +59,12 @@ class Deployed:
         node.wait_for('"server ready"')
         return node
 
-    def start_agent(self, bench: Bench, user: str, state: Path, url: str) -> Program:
+    def start_agent(self, bench: Bench, user: str, state: Path, url: str, **keys: object) -> Program:
         words = printed_words(bench, "invite", user, "--server.state-dir", state)
         tls = {"root_cas": str(peer_tls.make_certificate(bench.folder)), "server_name": DOMAIN}
         config = {
             "connect": {"url": url, "token": words[words.index("--token") + 1].partition("~")[0], "tls": tls},
-            "listeners": [{"endpoint_id": host.partition(".")[0], "addr": f"127.0.0.1:{bench.service_port}"} for host in hosts(user)],
+            "listeners": [{"endpoint_id": host.partition(".")[0], "addr": f"127.0.0.1:{bench.service_port}", **keys} for host in hosts(user)],
         }
         path = bench.folder / f"agent-{bench.started}.yaml"
         path.write_text(json.dumps(config, indent=1))
@@ -70,7 +72,8 @@ class Deployed:
         agent.wait_for(rf'(?s)("connected".*?){{{ENDPOINTS}}}')
         return agent
 
-    def start_piko(self, bench: Bench, crosses: bool) -> System:
+    def start_cluster(self, bench: Bench) -> tuple[dict[str, Program], Path, int]:
+        """The two nodes, the first one's state folder, and their port."""
         certificate, port = peer_tls.make_certificate(bench.folder), free_port()
         state = bench.folder / f"state-{bench.started}"
         # The default gossip port may be taken. Once this key is gone again, invite-node chooses the address.
@@ -83,6 +86,10 @@ class Deployed:
         join = printed_words(bench, "invite-node", "--address", f"127.0.0.1:{free_port()}", *control)[2:]
         roles["node"] = self.start_node(bench, bench.folder / f"state-{bench.started}", *join, "--address", "127.0.0.2")
         time.sleep(2)
+        return roles, state, port
+
+    def start_piko(self, bench: Bench, crosses: bool) -> System:
+        roles, state, port = self.start_cluster(bench)
         for user, role in AGENTS.items():
             roles[role] = self.start_agent(bench, user, state, f"https://127.0.0.{2 if crosses else 1}:{port}")
         # Gossip brings the routes.
@@ -130,6 +137,40 @@ class Deployed:
             downloads.end()
         return {"p50": result["p50"], "p99": result["p99"]}
 
+    def passed_through(self, direction: str, bench: Bench, system: System) -> Figures:
+        host = hosts(PASSING[system.name])[0]
+        result, shares = loads.load(bench, system, direction, self.options.seconds, hello=1, host=host)
+        return dict(loads.figures(result, with_both_nodes(shares), bulk=True))
+
+    def measure(self, bench: Bench, rounds: int, report: Report, systems: list[System], variant: str, load: Load) -> None:
+        def once(system: System) -> Figures:
+            figures = load(bench, system)
+            for program in system.roles.values():
+                os.truncate(program.log_path, 0)
+            return figures
+
+        # This opens the connections between the hops.
+        for system in systems:
+            once(system)
+        values: dict[str, list[Figures]] = {system.name: [] for system in systems}
+        while len(values[systems[0].name]) < rounds or report.needs_more_rounds(values):
+            for system in systems:
+                values[system.name].append(once(system))
+        report.add(self, variant, values, {})
+
+    def compare_zero_copy(self, bench: Bench, rounds: int, report: Report) -> None:
+        nodes, state, port = self.start_cluster(bench)
+        systems: list[System] = []
+        try:
+            for name, user in PASSING.items():
+                agent = self.start_agent(bench, user, state, f"https://127.0.0.1:{port}", protocol="tls", zero_copy=user == "ada")
+                systems.append(System(name, port, {**nodes, "agent": agent}))
+            for direction in ("down", "up"):
+                self.measure(bench, rounds, report, systems, f"passed-through TLS, {direction}", partial(self.passed_through, direction))
+        finally:
+            for program in [*(system.roles["agent"] for system in systems), *nodes.values()]:
+                program.end()
+
     def compare(self, bench: Bench, rounds: int, report: Report, crosses: bool) -> None:
         way = "through another node" if crosses else "at the agent's node"
         variants: dict[str, Load] = {"4 KiB": self.small, "1 MiB": self.large, "beside 32 downloads": self.beside_downloads}
@@ -138,14 +179,7 @@ class Deployed:
             systems += bench.both_builds(partial(self.start_piko, bench, crosses))
             systems.append(self.start_haproxy(bench, crosses))
             for name, load in variants.items():
-                values: dict[str, list[Figures]] = {system.name: [] for system in systems}
-                for _ in range(rounds + 1):
-                    for system in systems:
-                        values[system.name].append(load(bench, system))
-                        for program in system.roles.values():
-                            os.truncate(program.log_path, 0)
-                # The first round only opens the connections between the hops.
-                report.add(self, f"{name}, {way}", {system: figures[1:] for system, figures in values.items()}, {})
+                self.measure(bench, rounds, report, systems, f"{name}, {way}", load)
         finally:
             for system in reversed(systems):
                 system.end()
@@ -153,3 +187,4 @@ class Deployed:
     def run(self, bench: Bench, rounds: int, report: Report) -> None:
         for crosses in (True, False):
             self.compare(bench, rounds, report, crosses)
+        self.compare_zero_copy(bench, rounds, report)

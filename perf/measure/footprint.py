@@ -7,7 +7,10 @@ import subprocess
 import threading
 import time
 import urllib.request
+from functools import partial
+from itertools import count as count_up
 
+from .limits import earlier_name
 from .loads import body_digest
 from .processes import Failure, cpu_seconds, family, memory
 
@@ -22,8 +25,12 @@ class Footprint:
 
     def run(self, bench, rounds, report):
         for variant, measures in self.variants.items():
+            for system in [name for name in measures if name.startswith("piko-") and bench.earlier]:
+                measures[earlier_name(system)] = partial(bench.on_earlier, measures[system])
             values, failures = {system: [] for system in measures}, {}
-            for _ in range(rounds):
+            for done in count_up():
+                if done >= rounds and not report.needs_more_rounds(values):
+                    break
                 for system in list(values):
                     try:
                         values[system].append(measures[system](bench))

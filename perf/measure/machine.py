@@ -11,6 +11,7 @@ from .processes import Failure
 from .systems import ENVOY, find_program
 
 ROOT = Path(__file__).resolve().parents[2]
+PREVIOUS_RELEASE = "942bf17a2baa9102205fa5f86a1360dc12645599"    # 0.4.0
 PACKAGES = {"haproxy": "haproxy", "nginx": "nginx-light", "wrk": "wrk", "h2load": "nghttp2-client", "ss": "iproute2"}
 STREAM_MODULE = Path("/usr/lib/nginx/modules/ngx_stream_module.so")
 
@@ -62,13 +63,26 @@ def build_tools(folder, with_tls=False):
         subprocess.run(command, check=True, stdin=subprocess.DEVNULL)
 
 
-def build_release():
+def build_release(root=ROOT):
     """The folder of the programs."""
     command = ["swift", "build", "-c", "release"]
-    done = subprocess.run(command, cwd=ROOT, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+    done = subprocess.run(command, cwd=root, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
     if done.returncode != 0:
         raise Failure(f"{' '.join(command)} failed:\n{done.stdout[-4000:]}")
-    return Path(subprocess.run([*command, "--show-bin-path"], cwd=ROOT, check=True, capture_output=True, text=True).stdout.strip())
+    return Path(subprocess.run([*command, "--show-bin-path"], cwd=root, check=True, capture_output=True, text=True).stdout.strip())
+
+
+def build_previous_release() -> Path:
+    """The folder of its programs, which are built once."""
+    folder = ROOT / ".build" / "earlier" / PREVIOUS_RELEASE
+    if not (folder / ".build" / "release" / "piko-worker").exists():
+        archive = subprocess.run(["git", "-C", ROOT, "archive", PREVIOUS_RELEASE], capture_output=True)
+        if archive.returncode != 0:
+            raise Failure("this clone lacks the previous release. Run git fetch --unshallow, or name its programs with --earlier.")
+        folder.mkdir(parents=True, exist_ok=True)
+        subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)
+        build_release(folder)
+    return folder / ".build" / "release"
 
 
 def first_line(command):

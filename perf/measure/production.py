@@ -64,7 +64,7 @@ def take_log(program: Program, requests: int) -> None:
 
 
 def with_faster_haproxy(values: dict[str, list[Figures]]) -> dict[str, list[Figures]]:
-    """Limits refer to "haproxy", which is the faster version."""
+    """Adds "haproxy", which is the faster version."""
     versions = [figures for name, figures in values.items() if name.startswith("haproxy")]
     if not versions:
         return values
@@ -187,7 +187,7 @@ class Production:
                     if not self.warm(bench, system, clients):
                         report.say(f"{system.name}: its connections were still growing after {WARM_SECONDS_MAX} s")
                 values: dict[str, list[Figures]] = {system.name: [] for system in systems}
-                while len(values[systems[0].name]) < rounds or report.needs_more_rounds(self.name, variant, with_faster_haproxy(values)):
+                while len(values[systems[0].name]) < rounds or report.needs_more_rounds(values):
                     for system in systems:
                         values[system.name].append(self.measure(bench, system, clients, self.options.seconds))
                 report.add(self, variant, with_faster_haproxy(values), {})

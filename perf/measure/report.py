@@ -1,4 +1,4 @@
-"""Results: collected, put into tables, compared with a baseline, written as JSON.
+"""Results: collected, put into tables, compared with an earlier build, written as JSON.
 
 A figure is the median of its rounds. A ratio is made in each round, of the two figures of that round, and then its median and range
 are shown.
@@ -27,24 +27,22 @@ HEADINGS = {
 }
 
 
-def earlier_name(system):
-    return system.replace("piko", "earlier", 1)
-
-
 def spread(values):
     return {"median": statistics.median(values), "min": min(values), "max": max(values), "values": values}
 
 
 class Report:
-    def __init__(self, machine, command, say, thresholds=()):
+    def __init__(self, machine, command, say, is_check=False):
         self.machine, self.command, self.say, self.results = machine, command, say, []
-        self.thresholds = thresholds
+        self.is_check, self.factors = is_check, {}
 
-    def needs_more_rounds(self, scenario: str, variant: str, values: dict[str, list[dict[str, float]]]) -> bool:
-        return any(limits.is_close(one, values) for one in self.thresholds if (one["scenario"], one["variant"]) == (scenario, variant))
+    def needs_more_rounds(self, values: dict[str, list[dict[str, float]]]) -> bool:
+        return self.is_check and any(map(limits.is_close, limits.factors(values).values()))
 
     def add(self, scenario, variant, values, failures):
         """`values`: system -> the figures of each round. `failures`: system -> why there are none."""
+        for (system, figure), factors in limits.factors(values).items():
+            self.factors[f"{scenario.name}, {variant}: {HEADINGS[figure][0]} of {system}"] = factors
         systems = {}
         for system, rounds in values.items():
             names = [name for name in rounds[0] if all(name in figures for figures in rounds)]
@@ -81,14 +79,14 @@ class Report:
             lines += aligned(rows)
         return "\n".join(lines) + "\n"
 
-    def factors(self):
-        """Says the CPU time of this build over that of the earlier one."""
-        rows = [["CPU time over the earlier build's", "factor", "its range"]]
-        for result in self.results:
-            for ratio in result["ratios"]:
-                if ratio["figure"].startswith("cpu_") and ratio["against"] == earlier_name(ratio["of"]):
-                    rows.append([f"{result['scenario']}, {result['variant']}: {ratio['of']}", f"{ratio['median']:.2f}", f"{ratio['min']:.2f}-{ratio['max']:.2f}"])
+    def compare_builds(self) -> bool:
+        """Says the costs of this build over those of the earlier one. True: none has regressed."""
+        rows = [["over the earlier build", "factor", "its range", ""]]
+        for name, factors in self.factors.items():
+            median = statistics.median(factors)
+            rows.append([name, f"{median:.2f}", f"{min(factors):.2f}-{max(factors):.2f}", "REGRESSED" if median > limits.FACTOR_MAX else ""])
         self.say("\n".join(aligned(rows)) + "\n")
+        return not any(row[-1] for row in rows)
 
     @property
     def has_failures(self):
@@ -100,38 +98,6 @@ class Report:
     def write(self, path):
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text(json.dumps(self.as_json(), indent=1) + "\n")
-
-    def check(self, thresholds):
-        """Holds what was measured to a baseline's thresholds. True: none is missed."""
-        rows, passed, found_any = [["", "measured", "limit", "goal", ""]], True, False
-        for threshold in thresholds:
-            value = self.value_of(threshold)
-            if value is None:
-                continue
-            found_any = True
-            is_most = "at_most" in threshold
-            limit, goal = threshold["at_most" if is_most else "at_least"], threshold.get("goal")
-            holds = value <= limit if is_most else value >= limit
-            reached = goal is None or (value <= goal if is_most else value >= goal)
-            passed = passed and holds
-            against = f" / {threshold['against']}" if "against" in threshold else ""
-            name = f"{threshold['scenario']}, {threshold['variant']}: {HEADINGS[threshold['figure']][0]} of {threshold['of']}{against}"
-            sign = "<=" if is_most else ">="
-            rows.append([name, f"{value:,.2f}", f"{sign} {limit:,g}", f"{sign} {goal:,g}" if goal is not None else "",
-                         "MISSED" if not holds else "holds" if reached else "holds, short of the goal"])
-        self.say("\n".join(["thresholds of baseline.json", *aligned(rows)]) if found_any else "no threshold is about what was measured")
-        return passed
-
-    def value_of(self, threshold):
-        for result in self.results:
-            if (result["scenario"], result["variant"]) != (threshold["scenario"], threshold["variant"]):
-                continue
-            if "against" not in threshold:
-                return result["systems"].get(threshold["of"], {}).get(threshold["figure"], {}).get("median")
-            for ratio in result["ratios"]:
-                if all(ratio[key] == threshold[key] for key in ("figure", "of", "against")):
-                    return ratio["median"]
-        return None
 
 
 def aligned(rows):

@@ -37,7 +37,7 @@ class Scenario:
             for variant in self.variants:
                 values, failures = {system.name: [] for system in systems}, {}
                 for round in count():
-                    if round > rounds and not report.needs_more_rounds(self.name, variant.name, values):
+                    if round > rounds and not report.needs_more_rounds(values):
                         break
                     for system in systems:
                         if system.name in failures:

@@ -8,8 +8,8 @@ is a third process that the load of raw TCP goes through where a user would run 
 from pathlib import Path
 
 from . import peer_tls
+from .limits import earlier_name
 from .processes import Failure, Program, family, free_port
-from .report import earlier_name
 
 PEERS = Path(__file__).resolve().parents[1] / "peers"
 ENVOY = PEERS.parents[1] / ".build" / "envoy"    # a virtual environment
@@ -50,16 +50,20 @@ class Bench:
 
     # ---- Ours ----
 
-    def both_builds(self, start):
-        """The system that `start` gives. If it is ours and there is an earlier build, the same of that build follows it."""
-        system, binaries = start(), self.binaries
-        if not self.earlier or not system.name.startswith("piko-"):
-            return [system]
-        self.binaries = Path(self.earlier)
+    def on_earlier(self, work, *arguments):
+        """What `work` gives with the programs of the earlier build."""
+        binaries, self.binaries = self.binaries, Path(self.earlier)
         try:
-            earlier = start()
+            return work(*arguments)
         finally:
             self.binaries = binaries
+
+    def both_builds(self, start):
+        """The system that `start` gives. If it is ours and there is an earlier build, the same of that build follows it."""
+        system = start()
+        if not self.earlier or not system.name.startswith("piko-"):
+            return [system]
+        earlier = self.on_earlier(start)
         earlier.name = earlier_name(system.name)
         return [system, earlier]
 
