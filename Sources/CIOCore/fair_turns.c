@@ -9,17 +9,22 @@
 #define LARGE_BYTES 16384u
 /* A stream that was sent this much since its last receive only asks for more of a transfer. */
 #define ANSWER_BYTES_MAX 49152u
+/* A session's ping, with WebSocket and TLS around it. Agents send many while they carry transfers. */
+#define PING_BYTES 40u
 /* So many transfers make a turn long. */
 #define CROWD 8u
 #define CROWD_NS 100000000ull
-#define NEIGHBOUR_NS 1000000000ull
+#define NEIGHBOUR_NS 250000000ull
+/* For this long after a large piece in either direction, a stream's small messages belong to its transfer. */
+#define TRANSFER_NS 1000000000ull
 
 void fair_turns_note(cio_loop *loop, struct slot *slot, size_t length) {
     struct fair_turns *turns = &loop->fair_turns;
     uint64_t answered = slot->output.totals.sent - slot->output.sent_at_receive;
     slot->output.sent_at_receive = slot->output.totals.sent;
+    if (length >= LARGE_BYTES || answered >= ANSWER_BYTES_MAX) slot->output.transfer_until = loop->now + TRANSFER_NS;
     if (length < LARGE_BYTES) {
-        bool is_neighbour = answered < ANSWER_BYTES_MAX && loop->now - slot->output.large_at > NEIGHBOUR_NS;
+        bool is_neighbour = length > PING_BYTES && loop->now >= slot->output.transfer_until;
         if (is_neighbour && loop->now < turns->crowded_until) turns->neighbour_until = loop->now + NEIGHBOUR_NS;
         return;
     }

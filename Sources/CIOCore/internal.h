@@ -187,6 +187,7 @@ struct slot {
             uint64_t acknowledged; /* by the peer, when a lingering stream last looked */
             struct cio_stream_totals totals;
             uint64_t large_at, sent_at_receive; /* the time of its last large receive, and `totals.sent` at its last one */
+            uint64_t transfer_until; /* until then, it is nobody's neighbour (fair_turns.c) */
             /* The pump that takes from this stream, and the one that gives to it: index + 1, 0 for none. */
             uint32_t pump_from, pump_to;
             bool expects_body; /* the next receive takes HEAD_BYTES at most */

@@ -16,16 +16,19 @@ extension ReactorTests {
             let piece = [UInt8](repeating: 1, count: 60_000)
 
             /// What each transfer got in the last turn. Sends more for the next one.
-            func received(withNeighbour: Bool) -> [Int] {
+            func received(besideMessagesOf size: Int) -> [Int] {
                 let counts = readers.dropFirst().map(\.bytes.count)
+                // Two messages in one receive would look like a larger one.
+                let isHeard = !readers[0].bytes.isEmpty
                 for reader in readers { reader.bytes = [] }
                 for (_, sender) in pairs.dropFirst() { _ = send(sender, piece, piece.count, Int32(MSG_DONTWAIT)) }
-                if withNeighbour { _ = send(pairs[0].1, piece, 1, Int32(MSG_DONTWAIT)) }
+                if isHeard { _ = send(pairs[0].1, piece, size, Int32(MSG_DONTWAIT)) }
                 return counts
             }
 
-            pump(loop, "short turns") { received(withNeighbour: true).allSatisfy { $0 == Self.recordBytes } }
-            pump(loop, "long turns") { received(withNeighbour: false).count { $0 > Self.recordBytes } >= 8 }
+            _ = send(pairs[0].1, piece, 1, 0)
+            pump(loop, "short turns") { received(besideMessagesOf: 100).allSatisfy { $0 == Self.recordBytes } }
+            pump(loop, "long turns beside pings") { received(besideMessagesOf: 40).count { $0 > Self.recordBytes } >= 8 }
             for (stream, sender) in pairs {
                 stream.abort()
                 close(sender)

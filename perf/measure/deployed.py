@@ -21,6 +21,7 @@ from .systems import Bench, System, find_program
 
 DOMAIN = "piko.localhost"
 ENDPOINTS = 8
+WARM_ROUNDS = 2
 # The role of each user's agent. Bob only sends the small requests beside Ada's downloads.
 AGENTS = {"ada": "agent", "bob": "neighbour"}
 # The user of each agent whose TLS is passed through.
@@ -150,7 +151,7 @@ class Deployed:
             return figures
 
         # This opens the connections between the hops.
-        for system in systems:
+        for system in systems * WARM_ROUNDS:
             once(system)
         values: dict[str, list[Figures]] = {system.name: [] for system in systems}
         while len(values[systems[0].name]) < rounds or report.needs_more_rounds(values):
