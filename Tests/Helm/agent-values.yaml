@@ -21,3 +21,16 @@ server: {url: "http://piko:8001"}
 listeners: [{endpoint_id: web, addr: "web:80"}]
 controller: {namespaces: [shop]}
 says: set either listeners or controller.namespaces
+---
+invite: piko login https://piko.example.com --token e30.eyJzdWIiOiJldTEifQ.agent~e30.eyJzdWIiOiJldTEifQ.client
+---
+invite: piko login https://piko.example.com --token e30.eyJzdWIiOiJldTEifQ.agent~e30.eyJzdWIiOiJldTEifQ.client
+controller: {endpointPrefix: us-}
+says: controller.endpointPrefix must begin with eu1-
+---
+invite: piko login https://piko.example.com --token e30.eyJzdWIiOiJldTEifQ.agent~e30.eyJzdWIiOiJldTEifQ.client
+server: {tokenSecretName: piko}
+says: set either invite or server.tokenSecretName
+---
+invite: e30.e30.agent
+says: invite must be the whole line

@@ -63,3 +63,37 @@
   says: use networkPolicy.proxyFrom
 - values: {server: {publicUrl: "*.piko.example.com"}}
   says: publicUrl
+- values: {domain: "https://a.test", acme: {acceptTerms: true}}
+  says: domain
+- values: {domain: a.test}
+  says: set acme.acceptTerms=true
+- values: {acme: {acceptTerms: true}}
+  says: acme.acceptTerms needs domain
+- values: {acme: {email: a@a.test}}
+  says: acme.email has no effect
+- values: {restore: true}
+  says: restore needs domain
+- values: {domain: a.test, acme: {acceptTerms: true}, state: {persistent: false}}
+  says: state.persistent
+- values: {domain: a.test, acme: {acceptTerms: true}, gossip: {auth: false}}
+  says: gossip.auth
+- values: {domain: a.test, acme: {acceptTerms: true}, gossip: {existingSecret: a}}
+  says: gossip.recordsKey
+- values: {domain: a.test, acme: {acceptTerms: true}, server: {agentHost: b.test}}
+  says: server.agentHost differs
+- values: {domain: a.test, acme: {acceptTerms: true}, server: {publicUrl: "https://*.b.test"}}
+  says: server.publicUrl
+- values: {domain: a.test, acme: {acceptTerms: true}, server: {config: {server: {domain: b.test}}}}
+  says: server.config.server.domain
+- values: {domain: a.test, acme: {acceptTerms: true}, server: {config: {proxy: {ports: []}}}}
+  says: use server.ports
+- values: {domain: a.test, acme: {acceptTerms: true}, ingress: {upstream: {enabled: true}}}
+  says: ingress.upstream.enabled
+- values: {domain: a.test, ingress: {proxy: {enabled: true}}}
+  says: server.config.trusted_proxies
+- values: {domain: a.test, ingress: {proxy: {enabled: true}}, acme: {acceptTerms: true}}
+  says: acme.acceptTerms does not work
+- values: {domain: a.test, ingress: {proxy: {enabled: true}}, tls: {proxy: {secretName: a}}}
+  says: tls.proxy.secretName does not work
+- values: {domain: a.test, ingress: {proxy: {enabled: true}}, server: {config: {trusted_proxies: [10.0.0.0/8]}}, service: {upstream: {type: NodePort}}}
+  says: service.upstream.type

@@ -57,6 +57,8 @@ def make(path, folder):
     elif path.name == "ecdsa.pem":
         run("openssl", "ecparam", "-genkey", "-name", "prime256v1", "-out", folder / "private")
         run("openssl", "pkey", "-in", folder / "private", "-pubout", "-out", path)
+    elif path == folder / "var/lib/piko":
+        path.mkdir(exist_ok=True)
     elif path.name == "keys.json":
         path.write_text(json.dumps(KEY_SET))
     elif path.name not in ("tls.key", "server.sock"):

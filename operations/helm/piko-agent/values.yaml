@@ -19,8 +19,11 @@ image:
 # -- Secrets for private registries, as [{name: …}].
 imagePullSecrets: []
 
+# -- The line that piko users invite prints; pass it with --set-file. It gives the server's URL, the token and the endpoints' prefix.
+invite: ""
+
 server:
-  # -- Required: the URL of the server's upstream port.
+  # -- Required without an invite: the URL of the server's upstream port.
   url: ""
   # -- The tenant, if the server has tenants.
   tenantId: ""
@@ -42,7 +45,7 @@ controller:
   namespaces: []
   # -- The Ingress class, and the prefix of the label and the annotations. Give each controller in a cluster its own.
   class: piko
-  # -- Goes in front of every endpoint name, so that several clusters can share a server.
+  # -- Goes in front of every endpoint name, so that several clusters can share a server. An invite makes it the user's name and a hyphen.
   endpointPrefix: ""
   # -- Also expose ExternalName Services and Services without a selector, which can lead to any address.
   allowExternal: false

@@ -1,7 +1,25 @@
 # Values of the Piko chart. Every value is here, with its default; values.schema.json refuses others.
 
-# -- How many nodes the cluster has. With autoscaling, what it begins with is autoscaling.minReplicas.
-replicaCount: 1
+# -- Makes this a public server for invited users and tenants, like piko server --domain. Agents connect to this name, and endpoints get
+# the names below it. It needs acme.acceptTerms, tls.proxy.secretName, or an ingress.proxy or gateway.proxy that ends TLS.
+domain: ""
+
+acme:
+  # -- Accept the CA's terms of service, and get certificates automatically. Needs domain.
+  acceptTerms: false
+  # -- The contact address for the account at the CA.
+  email: ""
+  # -- The CA's ACME directory. Empty: Let's Encrypt.
+  directory: ""
+  # -- The Secret with the roots (ca.crt) of a private CA: those of its directory and of the certificates that it issues.
+  caSecretName: ""
+
+# -- Whether a new release waits for a backup (docs/guides/kubernetes.md). It can stay set afterwards. Needs domain.
+restore: false
+
+# -- How many nodes the cluster has. null: 3 with domain, and otherwise 1.
+# With autoscaling, what it begins with is autoscaling.minReplicas.
+replicaCount: null
 
 # -- Replaces the chart's name in names and labels. Alerts and dashboards in monitoring/ expect the job "piko", which is this name.
 nameOverride: ""
@@ -167,10 +185,10 @@ auth:
 
 service:
   proxy:
-    # -- ClusterIP, NodePort or LoadBalancer.
-    type: ClusterIP
-    # -- The port of the Service.
-    port: 8000
+    # -- ClusterIP, NodePort or LoadBalancer. Empty: LoadBalancer if the pods end TLS for domain, and otherwise ClusterIP.
+    type: ""
+    # -- The port of the Service. null: 443 if the pods end TLS for domain, and otherwise 8000.
+    port: null
     # -- The port on every machine, with NodePort and LoadBalancer. Empty: Kubernetes chooses.
     nodePort: null
     # -- Annotations, which many load balancers are configured by.
@@ -179,7 +197,7 @@ service:
     loadBalancerClass: ""
     # -- Addresses that may connect to the load balancer.
     loadBalancerSourceRanges: []
-    # -- Cluster, or Local: clients' addresses are then kept.
+    # -- Cluster, or Local: clients' addresses are then kept. The load balancer of a domain defaults to Local.
     externalTrafficPolicy: ""
   # -- The same for agents. Where they come from outside, let it be a LoadBalancer that carries TCP (docs/kubernetes.md).
   upstream:
@@ -207,7 +225,7 @@ ingress:
     className: ""
     # -- Annotations, which many Ingress controllers are configured by: time limits, TLS to the backend.
     annotations: {}
-    # -- Hosts. The first label of a request's host names the endpoint, so a wildcard is what is wanted.
+    # -- Hosts. The first label of a request's host names the endpoint, so a wildcard is what is wanted. domain adds its own wildcard.
     hosts: ["*.piko.example.com"]
     # -- Certificates, as in an Ingress: [{secretName: …, hosts: […]}].
     tls: []
@@ -318,7 +336,7 @@ networkPolicy:
   adminFrom:
     - podSelector: {}
   egress:
-    # -- Whether connections from the pods are restricted to the cluster's nodes, DNS and the rules below.
+    # -- Whether connections from the pods are restricted to the cluster's nodes, DNS and the rules below. domain adds HTTPS.
     enabled: true
     # -- Further rules, as in a policy's egress. A jwksEndpoint needs one for its server.
     rules: []
@@ -394,12 +412,12 @@ podManagementPolicy: Parallel
 
 state:
   # -- Whether each node keeps tenants' usage totals and agents' claims on a persistent volume. Otherwise a replaced pod loses the
-  # totals, and the claims are lost if all pods end at once.
+  # totals, and the claims are lost if all pods end at once. null: true with domain, and otherwise false.
   # To change this for an installed release, first run: kubectl delete statefulset NAME --cascade=orphan
-  persistent: false
+  persistent: null
   # -- The storage class of the volumes. Empty: the cluster's default.
   storageClassName: ""
-  # -- The size of each volume. A node needs less than a megabyte.
+  # -- The size of each volume.
   size: 1Gi
 
 # -- Volumes, as in a pod, such as further Secrets for server.config.

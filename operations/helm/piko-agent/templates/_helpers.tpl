@@ -24,13 +24,36 @@ labels:
   {{- include "agent.labels" . | nindent 2 }}
 {{- end }}
 
+{{/* The URL, the agent's token and the endpoints' prefix of the invite, as JSON. No message may show the token. */}}
+{{- define "agent.invite" -}}
+{{- $invite := dict }}
+{{- with .Values.invite }}
+{{- $url := regexFind "piko login https://[^ ]+" . | trimPrefix "piko login " }}
+{{- $token := regexFind "--token [-_A-Za-z0-9]+[.][-_A-Za-z0-9]+[.][-_A-Za-z0-9]+" . | trimPrefix "--token " }}
+{{- if not (and $url $token) }}{{ fail "invite must be the whole line that piko users invite prints: piko login URL --token TOKEN" }}{{ end }}
+{{- $claims := index (splitList "." $token) 1 | replace "-" "+" | replace "_" "/" }}
+{{- $padding := repeat (int (mod (sub 4 (mod (len $claims) 4)) 4)) "=" }}
+{{- $user := required "invite is damaged: copy it again" (print $claims $padding | b64dec | fromJson).sub }}
+{{- $invite = dict "url" $url "token" $token "prefix" (printf "%s-" $user) }}
+{{- end }}
+{{- toJson $invite }}
+{{- end }}
+
 {{/* Mistakes that the schema can't see. */}}
 {{- define "agent.check" -}}
 {{- if not .Values.image.repository }}
 {{- fail "image.repository is needed: no image is published (docs/containers.md)" }}
 {{- end }}
-{{- if not (or .Values.server.url (dig "connect" "urls" "" .Values.config)) }}
-{{- fail "server.url is needed: the URL of the Piko server's upstream port" }}
+{{- with include "agent.invite" . | fromJson }}
+{{- range $key := list "url" "tenantId" "tokenSecretName" }}
+{{- if get $.Values.server $key }}{{ fail (printf "set either invite or server.%s" $key) }}{{ end }}
+{{- end }}
+{{- if not (hasPrefix .prefix (default .prefix $.Values.controller.endpointPrefix)) }}
+{{- fail (printf "controller.endpointPrefix must begin with %s, because the invite permits no other names" .prefix) }}
+{{- end }}
+{{- end }}
+{{- if not (or .Values.invite .Values.server.url (dig "connect" "urls" "" .Values.config)) }}
+{{- fail "invite or server.url is needed: the URL of the Piko server's upstream port" }}
 {{- end }}
 {{- if and .Values.listeners .Values.controller.namespaces }}
 {{- fail "set either listeners or controller.namespaces: one release runs a plain agent or the controller" }}
@@ -42,7 +65,7 @@ labels:
 
 {{/* The mounted Secrets, by the name of their folder in /etc/piko-secrets. */}}
 {{- define "agent.secrets" -}}
-{{- with .Values.server.tokenSecretName }}
+{{- with ternary .Values.server.tokenSecretName (include "agent.name" .) (empty .Values.invite) }}
 token: {{ quote . }}
 {{- end }}
 {{- with .Values.server.caSecretName }}
@@ -56,9 +79,10 @@ client: {{ quote . }}
 {{- define "agent.config" -}}
 {{- $server := .Values.server }}
 {{- $connect := dict }}
-{{- with $server.url }}{{ $_ := set $connect "url" . }}{{ end }}
+{{- $invite := include "agent.invite" . | fromJson }}
+{{- with default $invite.url $server.url }}{{ $_ := set $connect "url" . }}{{ end }}
 {{- with $server.tenantId }}{{ $_ := set $connect "tenant_id" . }}{{ end }}
-{{- if $server.tokenSecretName }}{{ $_ := set $connect "token_file" (printf "/etc/piko-secrets/token/%s" $server.tokenSecretKey) }}{{ end }}
+{{- if or $invite $server.tokenSecretName }}{{ $_ := set $connect "token_file" (printf "/etc/piko-secrets/token/%s" $server.tokenSecretKey) }}{{ end }}
 {{- $tls := dict }}
 {{- if $server.caSecretName }}{{ $_ := set $tls "root_cas" "/etc/piko-secrets/ca/ca.crt" }}{{ end }}
 {{- if $server.clientCertSecretName }}
@@ -75,7 +99,7 @@ client: {{ quote . }}
 {{- $_ := set $config "namespaces" (default (list .Release.Namespace) $controller.namespaces) }}
 {{- $_ := set $config "class" $controller.class }}
 {{- $_ := set $config "allow_external" $controller.allowExternal }}
-{{- with $controller.endpointPrefix }}{{ $_ := set $config "endpoint_prefix" . }}{{ end }}
+{{- with default $invite.prefix $controller.endpointPrefix }}{{ $_ := set $config "endpoint_prefix" . }}{{ end }}
 {{- $_ := set $config "ingress" (dict "enabled" $controller.ingress.enabled) }}
 {{- with $controller.ingress.address }}{{ $_ := set $config.ingress "address" . }}{{ end }}
 {{- end }}

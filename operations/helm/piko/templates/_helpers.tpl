@@ -82,7 +82,7 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- end }}
 {{- end }}
 {{- if and .Values.server.agentHost .Values.networkPolicy.upstreamFrom }}
-{{- fail "networkPolicy.upstreamFrom has no effect with server.agentHost, because agents use the proxy port: use networkPolicy.proxyFrom" }}
+{{- fail "networkPolicy.upstreamFrom has no effect with domain or server.agentHost, because agents use the proxy port: use networkPolicy.proxyFrom" }}
 {{- end }}
 {{- include "piko.checkPorts" . }}
 {{- if and .Values.tls.proxy.secretName (not .Values.tls.nodes.serverName) }}
@@ -231,6 +231,7 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- $_ := set $config "shutdown_delay" (printf "%ds" (int $values.server.shutdownDelay)) }}
 {{- $_ := set $config "grace_period" (printf "%ds" (sub (int $values.terminationGracePeriodSeconds) (add 5 (int $values.server.shutdownDelay)))) }}
 {{- $_ := set $config "server" (dict "workers" (int $values.server.workers) "control_socket" "/run/piko/server.sock" "io_backend" $values.server.ioBackend "state_dir" "/var/lib/piko") }}
+{{- if $values.domain }}{{ include "piko.configureDomain" (dict "config" $config "values" $values) }}{{ end }}
 {{- include "piko.yaml" (mergeOverwrite $config (deepCopy $values.server.config)) | trim }}
 {{- end }}
 
@@ -263,5 +264,6 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- with (index $.Values.tls $port).clientCaSecretName }}{{ $volumes = append $volumes (dict "name" (printf "%s-clients" $port) "secret" .) }}{{ end }}
 {{- end }}
 {{- with .Values.tls.nodes.caSecretName }}{{ $volumes = append $volumes (dict "name" "nodes-ca" "secret" .) }}{{ end }}
+{{- with .Values.acme.caSecretName }}{{ $volumes = append $volumes (dict "name" "acme-ca" "secret" .) }}{{ end }}
 {{- toYaml $volumes }}
 {{- end }}

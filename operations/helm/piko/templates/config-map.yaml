@@ -1,3 +1,4 @@
+{{- include "piko.complete" . -}}
 {{- include "piko.check" . }}
 apiVersion: v1
 kind: ConfigMap

@@ -1,3 +1,4 @@
+{{- include "piko.complete" . -}}
 {{- range $port := list "proxy" "upstream" }}
 {{- $route := index $.Values.gateway $port }}
 {{- if $route.enabled }}

@@ -1,3 +1,4 @@
+{{- include "piko.complete" . -}}
 {{- range $port := list "proxy" "upstream" }}
 {{- $ingress := index $.Values.ingress $port }}
 {{- if $ingress.enabled }}

@@ -1,3 +1,4 @@
+{{- include "piko.complete" . -}}
 {{- if .Values.networkPolicy.enabled }}
 {{- $policy := .Values.networkPolicy }}
 {{- $server := .Values.server }}

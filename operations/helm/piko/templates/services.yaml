@@ -1,3 +1,4 @@
+{{- include "piko.complete" . -}}
 {{- /* Names the pods to each other, ready or not: the first nodes would wait for one another otherwise. */ -}}
 apiVersion: v1
 kind: Service

@@ -1,3 +1,4 @@
+{{- include "piko.complete" . -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -43,8 +44,11 @@ spec:
         {{- with .Values.podLabels }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
-      {{- if or .Values.rollOnConfigChange .Values.podAnnotations }}
+      {{- if or .Values.rollOnConfigChange .Values.podAnnotations .Values.restore }}
       annotations:
+        {{- if .Values.restore }}
+        kubectl.kubernetes.io/default-container: piko
+        {{- end }}
         {{- if .Values.rollOnConfigChange }}
         # A ConfigMap's change is read on SIGHUP only, when somebody tells the server; so new pods read it instead. Secrets are not in
         # it: the server notices by itself when their files change (keys of gossip need a reload).
@@ -70,6 +74,15 @@ spec:
         {{- toYaml .Values.podSecurityContext | nindent 8 }}
         seccompProfile:
           {{- toYaml .Values.seccompProfile | nindent 10 }}
+      {{- if .Values.restore }}
+      initContainers:
+        - name: restore
+          image: {{ include "piko.image" . }}
+          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          command: [piko, server, restore, --wait, "-"]
+          {{- include "piko.environment" . | nindent 10 }}
+          {{- include "piko.confinement" . | nindent 10 }}
+      {{- end }}
       containers:
         - name: piko
           image: {{ include "piko.image" . }}
@@ -82,31 +95,7 @@ spec:
           args:
             {{- toYaml . | nindent 12 }}
           {{- end }}
-          env:
-            - name: POD_NAME
-              valueFrom:
-                fieldRef:
-                  fieldPath: metadata.name
-            - name: POD_IP
-              valueFrom:
-                fieldRef:
-                  fieldPath: status.podIP
-            {{- /* Variables, because an earlier image would refuse unknown keys and flags. */}}
-            {{- with and .Values.gossip.auth (ternary "records-key" .Values.gossip.recordsKey (empty .Values.gossip.existingSecret)) }}
-            - name: PIKO_RECORDS_KEY_FILE
-              value: {{ printf "/etc/piko-secrets/gossip/%s" . | quote }}
-            {{- end }}
-            {{- if not .Values.state.persistent }}
-            - name: PIKO_STATE_IS_TEMPORARY
-              value: "1"
-            {{- end }}
-            {{- with .Values.env }}
-            {{- toYaml . | nindent 12 }}
-            {{- end }}
-          {{- with .Values.envFrom }}
-          envFrom:
-            {{- toYaml . | nindent 12 }}
-          {{- end }}
+          {{- include "piko.environment" . | nindent 10 }}
           ports:
             - name: proxy
               containerPort: {{ .Values.server.proxyPort }}
@@ -131,44 +120,7 @@ spec:
           lifecycle:
             {{- toYaml . | nindent 12 }}
           {{- end }}
-          resources:
-            {{- toYaml .Values.resources | nindent 12 }}
-          securityContext:
-            {{- toYaml .Values.securityContext | nindent 12 }}
-            seccompProfile:
-              {{- toYaml .Values.seccompProfile | nindent 14 }}
-          # Whole folders and no subPath: only those are renewed when a ConfigMap or Secret changes. Secrets are not below /etc/piko,
-          # because nothing can be mounted in what is read-only.
-          volumeMounts:
-            - name: config
-              mountPath: /etc/piko
-              readOnly: true
-            - name: run
-              mountPath: /run/piko
-            - name: tmp
-              mountPath: /tmp
-            - name: state
-              mountPath: /var/lib/piko
-            {{- if .Values.gossip.auth }}
-            - name: gossip
-              mountPath: /etc/piko-secrets/gossip
-              readOnly: true
-            {{- end }}
-            {{- range $port := list "proxy" "upstream" "admin" }}
-            {{- if (index $.Values.auth $port).secretName }}
-            - name: auth-{{ $port }}
-              mountPath: /etc/piko-secrets/auth/{{ $port }}
-              readOnly: true
-            {{- end }}
-            {{- end }}
-            {{- range $volume := include "piko.tlsVolumes" . | fromYamlArray }}
-            - name: tls-{{ $volume.name }}
-              mountPath: /etc/piko-secrets/tls/{{ $volume.name }}
-              readOnly: true
-            {{- end }}
-            {{- with .Values.extraVolumeMounts }}
-            {{- toYaml . | nindent 12 }}
-            {{- end }}
+          {{- include "piko.confinement" . | nindent 10 }}
         {{- with .Values.extraContainers }}
         {{- toYaml . | nindent 8 }}
         {{- end }}

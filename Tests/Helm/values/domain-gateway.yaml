@@ -1,0 +1,6 @@
+# A public server behind a Gateway that ends TLS.
+domain: tunnels.example.org
+gateway:
+  proxy: {enabled: true, parentRefs: [{name: public, namespace: gateways}]}
+server:
+  config: {trusted_proxies: [10.244.0.0/16]}
