@@ -11,31 +11,34 @@ from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parents[2] / "Image"))
 import controller_parts  # noqa: E402
+import domain_parts  # noqa: E402
 import gateway_api  # noqa: E402
-import guide_part  # noqa: E402
 import server_parts  # noqa: E402
 from cluster import Cluster, Failure  # noqa: E402
 from enclosure import ROOT, run_enclosed, write_images  # noqa: E402
 from report import bad, finish, say, step  # noqa: E402
 
-EARLIER = "21491d6e01c735d135744802f19a265aefe32035"
+# The parts that upgrade, each with its image's tag and the commit that it starts from.
+EARLIER = {"updates": ("earlier", "21491d6e01c735d135744802f19a265aefe32035"),
+           "released": ("released", "942bf17a2baa9102205fa5f86a1360dc12645599")}
 SERVER_PROGRAMS = ["piko", "piko-supervisor", "piko-worker"]
 PARTS = {part.__name__: part for part in (
-    server_parts.installs, server_parts.updates, server_parts.manifests, server_parts.ports, guide_part.guide, gateway_api.gateways,
+    server_parts.installs, server_parts.updates, server_parts.manifests, server_parts.ports, gateway_api.gateways,
+    domain_parts.guide, domain_parts.machine, domain_parts.released, domain_parts.proxied,
     controller_parts.services, controller_parts.ingress, controller_parts.balance,
     controller_parts.namespaces, controller_parts.many, controller_parts.faults)}
 
 
-def unpack_earlier(folder, *paths):
+def unpack_earlier(commit, folder, *paths):
     folder.mkdir(parents=True, exist_ok=True)
-    subprocess.run(["tar", "-x", "-C", folder], input=subprocess.check_output(["git", "-C", ROOT, "archive", EARLIER, *paths]), check=True)
+    subprocess.run(["tar", "-x", "-C", folder], input=subprocess.check_output(["git", "-C", ROOT, "archive", commit, *paths]), check=True)
 
 
-def build_earlier():
+def build_earlier(commit):
     """In the same place as the system tests do, so that it is built once."""
-    folder = ROOT / ".build/earlier" / EARLIER
+    folder = ROOT / ".build/earlier" / commit
     if not (folder / ".build/debug/piko-worker").exists():
-        unpack_earlier(folder)
+        unpack_earlier(commit, folder)
         subprocess.run(["swift", "build", "--package-path", folder], check=True)
     return folder / ".build/debug"
 
@@ -47,15 +50,16 @@ def outside(given):
     images = {"localhost/piko:test": [binaries / name for name in [*SERVER_PROGRAMS, "piko-agent", "piko-kubernetes"]],
               "localhost/services:test": [binaries / "piko-demo-service", Path(shutil.which("etcd"))],
               "localhost/pause:test": [Path(shutil.which("sleep"))]}
-    if "updates" in given.parts:
-        images["localhost/piko:earlier"] = [(given.earlier or build_earlier()) / name for name in SERVER_PROGRAMS]
+    earlier = [EARLIER[part] for part in given.parts if part in EARLIER]
+    for tag, commit in earlier:
+        images[f"localhost/piko:{tag}"] = [(vars(given)[tag] or build_earlier(commit)) / name for name in SERVER_PROGRAMS]
     os.environ["PATH"] = f"{binaries}:{os.environ['PATH']}"
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     with tempfile.TemporaryDirectory(prefix="piko-kubernetes-", dir="/var/tmp") as name:
         folder = Path(name)
         write_images(folder, images)
-        if "updates" in given.parts:
-            unpack_earlier(folder, "operations/helm")
+        for tag, commit in earlier:
+            unpack_earlier(commit, folder / tag, "operations/helm", "docs")
         return run_enclosed(folder.name, [sys.executable, "-B", __file__, "--inside", folder, *given.parts])
 
 
@@ -76,7 +80,7 @@ def inside(given):
 
 def main():
     parser = argparse.ArgumentParser(prog="script/check kubernetes")
-    for name in ("--binaries", "--earlier", "--inside"):
+    for name in ("--binaries", "--earlier", "--released", "--inside"):
         parser.add_argument(name, type=Path)
     parser.add_argument("parts", nargs="*", default=list(PARTS))
     given = parser.parse_args()

@@ -11,6 +11,8 @@ import time
 from pathlib import Path
 
 NODE = "10.244.0.1"
+# Every name below .test leads here.
+PUBLIC = "10.97.0.1"
 
 
 class Failure(Exception):
@@ -124,7 +126,8 @@ class Cluster:
               "--oom-score-adj 0")
         # As in most distributions, the cache also remembers that a name does not exist.
         Path("Corefile").write_text(
-            f"cluster.local {{\n bind {NODE}\n kubernetes cluster.local {{\n  kubeconfig kubeconfig test\n  ttl 30\n }}\n cache 30\n}}\n")
+            f"cluster.local {{\n bind {NODE}\n kubernetes cluster.local {{\n  kubeconfig kubeconfig test\n  ttl 30\n }}\n cache 30\n}}\n"
+            f'test {{\n bind {NODE}\n template IN A {{\n  answer "{{{{ .Name }}}} 5 IN A {PUBLIC}"\n }}\n template ANY ANY\n}}\n')
         start("coredns")
         wait_until(lambda: " Ready" in run("kubectl get nodes", check=False), 180, "the node is ready", 1)
 
@@ -177,7 +180,7 @@ class Cluster:
     def describe(self):
         """What helps to understand a failure."""
         text = run("kubectl get pods -A -o wide", check=False) + run("kubectl get events -A --field-selector type=Warning", check=False)[-3000:]
-        for path in sorted(Path("/var/log/pods").glob("*/piko/*.log")):
+        for path in sorted(Path("/var/log/pods").glob("*/*/*.log")):
             lines = [line[:400] for line in path.read_text().splitlines() if '"level":"info"' not in line]
             text += "\n".join([f"{path.parts[4]}:", *lines[-5:], ""])
-        return text
+        return text + run("tail -n 12 piko.log haproxy.log", check=False)

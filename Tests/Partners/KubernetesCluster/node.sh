@@ -28,7 +28,7 @@ ip link set lo up
 ip link add cni0 type bridge
 ip link set cni0 address 02:00:00:00:00:01 up
 ip address add 10.244.0.1/24 dev cni0
-ip route add 10.96.0.0/16 dev cni0
+ip route add 10.96.0.0/15 dev cni0
 
 "$@" &
 wait $!
