@@ -43,8 +43,9 @@ enum ApplyCommand {
         }
         let answer = ApplyAnswer(try ClusterCommands.ask("apply", invocation, request.json))
         let nodes = answer.nodes.allMembers.map { (name: $0.name, complaint: $0.value.string ?? "") }
-        var lines = nodes.map { "\($0.name): \($0.complaint.isEmpty ? "applied" : $0.complaint)" }
-        lines += answer.unreachable.map { "\($0): unreachable; it gets the settings when it returns" }
+        let hosts = HostNames(try? APIClient(invocation))
+        var lines = nodes.map { "\($0.name): \($0.complaint.isEmpty ? "applied" : $0.complaint)" + hosts.suffix($0.name) }
+        lines += answer.unreachable.map { "\($0): unreachable; it gets the settings when it returns" + hosts.suffix($0) }
         let isPrinted = print(lines + effects(of: answer, local: local), answer)
         if let failure = answer.failure { throw CommandFailure("piko: \(failure)") }
         return isPrinted && nodes.allSatisfy(\.complaint.isEmpty) ? 0 : 1
