@@ -58,6 +58,11 @@ class Users(contextlib.ExitStack):
     def arrive(self, piko=POD, has_rules=True):
         self.invite, self.revoked = run(f"{piko} server invite ada"), run(f"{piko} users invite eve")
         run(f"{piko} users revoke eve")
+        if piko == POD:
+            run(f"{POD} server apply /dev/stdin", RULES)
+        else:
+            Path("machine.yaml").write_text(RULES)
+            run("piko server reload")
         outside.log_in(self.invite)
         self.share("ada", 200)
         self.share("ada-applied", 403)
@@ -204,7 +209,6 @@ def guide(cluster):
         outside.give_address(cluster)
         expect(f"*.{DOMAIN}.  A" in notes and "invite ada" in notes, "the notes have the DNS records and the next command", notes)
         settle(cluster)
-        run(f"{POD} server apply /dev/stdin", RULES)
         users.arrive()
         ok("a laptop shares over HTTPS, and a customer from the API has a certificate")
         mixed = json.dumps({"endpoints": [], "proxy": {"ports": [{"bind_addr": ":5432", "endpoint_id": "db"}]}})
@@ -228,7 +232,7 @@ def machine(cluster):
     """A server with rules in its own file moves into the chart."""
     with Users(cluster) as users:
         outside.prepare()
-        Path("machine.yaml").write_text(RULES)
+        Path("machine.yaml").write_text("{}")
         with outside.at_public_address(f"piko server --domain {DOMAIN} --config.path machine.yaml --proxy.bind-addr {PUBLIC}:443 "
                                        f"--acme.accept-terms --acme.directory {outside.DIRECTORY} --acme.root-cas {ROOTS}"):
             wait_until(lambda: visitor().get(f"forward.{DOMAIN}")[0], 120, "the machine has its certificate", 1)
@@ -250,7 +254,6 @@ def released(cluster):
         release("install", "--set image.tag=released", values, "released/operations/helm/piko")
         outside.give_address(cluster)
         settle(cluster)
-        run(f"{POD} server apply /dev/stdin", RULES)
         users.arrive(has_rules=False)
         change_gracefully(cluster, "the upgrade from 0.4.0", values=values)
         users.check_pods("after the upgrade")
@@ -266,7 +269,6 @@ def proxied(cluster):
         release("install", values={"domain": DOMAIN, "ingress": {"proxy": {"enabled": True, "hosts": [f"*.acme.{DOMAIN}"]}},
                                    "server": {"config": {"trusted_proxies": ["10.244.0.0/24"]}}})
         settle(cluster)
-        run(f"{POD} server apply /dev/stdin", RULES)
         with outside.ingress_controller(cluster):
             users.arrive()
             run(f"{POD} rules add ada --allow-ip {PUBLIC}/32")
