@@ -11,6 +11,7 @@ import gc
 import inspect
 import itertools
 import os
+import re
 
 import pytest
 
@@ -121,9 +122,17 @@ def pytest_runtest_teardown(item):
                     copy.unlink()
 
 
+def lacks_root(error):
+    """The programs hide their descriptors and memory from every user but root."""
+    return os.geteuid() != 0 and isinstance(error, PermissionError) and re.match(r"/proc/\d+/", str(error.filename))
+
+
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_makereport(item, call):
     report = (yield).get_result()
+    if report.failed and call.excinfo and lacks_root(call.excinfo.value):
+        report.outcome = "skipped"
+        report.longrepr = (str(item.path), item.location[1], "only root can look into the programs")
     if report.failed:
         for program in list(Program.living):
             report.sections.append((f"log of {program.name}", program.tail(int(os.environ.get("PIKO_LOG_TAIL", 30)))))

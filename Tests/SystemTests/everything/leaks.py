@@ -1,5 +1,6 @@
 """What a site without clients may still hold: processes, descriptors and memory. The first inspection sets the baseline."""
 
+import os
 from pathlib import Path
 
 from programs import HEAVY, Program, command_of, descriptors, is_alive, resident_bytes
@@ -73,6 +74,8 @@ class Leaks:
                 return f"{command_of(pid)} (pid {pid}) is left over from {program.name}"
 
     def extra_descriptors(self):
+        if os.geteuid() != 0:      # only root may list them
+            return None
         names = self.processes()
         # On a busy machine, reading the tables takes seconds, and agents replace their idle connections meanwhile.
         # The tables describe only the sockets that were open throughout, which includes every leaked one.
