@@ -27,7 +27,7 @@ import markdown
 # Programs that stay, and what they have written when they are ready.
 STAYS = [
     (re.compile(r"piko server( --\S+|$)"), '"server ready"'),
-    (re.compile(r"piko(-agent agent| agent)? (http|tcp|udp|start) "), '"connected"'),
+    (re.compile(r"piko(-agent)?( agent)? (http|tcp|udp|start) "), '"connected"'),
     (re.compile(r"piko (forward|connect) "), '"listening"'),
     (re.compile(r"piko test cluster"), "nodes serve"),
     (re.compile(r"piko-demo-service "), ":"),
