@@ -48,7 +48,7 @@ background() {
     "${@:2}" >"$work/$1.log" 2>&1 </dev/null &
 }
 
-# prepare_debian [FOLDER]: builds the packages, and bootstraps Debian unless the folder has it.
+# prepare_debian [FOLDER [PACKAGE,…]]: builds our packages, and bootstraps Debian with the named ones unless the folder has it.
 prepare_debian() {
     need_programs release
     check 'the packages are built' script/build-packages --binaries "$PIKO_BIN" --output "$work/packages"
@@ -57,7 +57,7 @@ prepare_debian() {
     expiry=true
     eval "$(apt-config shell expiry Acquire::Check-Valid-Until/b)"
     [ -d "$base/etc" ] || check 'a clean Debian' mmdebstrap --variant=apt --aptopt="Acquire::Check-Valid-Until \"$expiry\"" \
-        --include=systemd-sysv,dbus,procps,adduser,ca-certificates,openssh-server bookworm "$base" "$(debian_mirror)"
+        --include="systemd-sysv,dbus,procps,adduser,ca-certificates,openssh-server${2:+,$2}" bookworm "$base" "$(debian_mirror)"
 }
 
 # copy_debian NAME DNS_SERVER: a machine's disk at $work/NAME.
