@@ -60,7 +60,7 @@ class Machine:
 
     @property
     def home(self):
-        return Path("/root" if self.user == "root" else f"/home/{self.user}")
+        return Path("/root") if self.user == "root" else Path("/home", self.user)
 
     def file(self, path):
         return self.work / self.name / (self.home / path).relative_to("/")
