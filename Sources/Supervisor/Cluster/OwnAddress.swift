@@ -3,6 +3,7 @@
 import PikoConfig
 import PikoNodeState
 import PikoReactor
+import PikoRecords
 import PikoTelemetry
 
 enum OwnAddress {
