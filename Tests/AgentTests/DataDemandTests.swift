@@ -10,6 +10,21 @@ import Testing
 @Suite struct DataDemandTests {
     private let start = Instant(nanoseconds: 1_000_000_000_000)
 
+    @Test func theSearchForAReserveEndsUntilTheNextSession() {
+        var machine = DataPoolMachine(seed: 1)
+        machine.lacksReserve = true
+        for _ in 0..<2 {
+            var opened = 0
+            var wanted = machine.handle(.granted(DirectPoolLimits(connectionsMax: 1_024, idleMax: 128)), now: start)
+            while wanted == 1, opened < 1_000 {
+                opened += 1
+                wanted = machine.handle(.opened, now: start)
+                wanted += machine.handle(.closed(wasIdle: true), now: start)
+            }
+            #expect(opened == 64 && machine.nextDeadline == .never)
+        }
+    }
+
     /// Ten seconds of requests: how many a second, and the size of each.
     @Test(arguments: [
         (1, 4_096, DataDemand.Level.none), (8, 4_096, .none), (8, 30_000, .none), (12, 13, .busy), (900, 13, .busy), (1_100, 13, .heavy),

@@ -82,6 +82,9 @@ open class HTTPUpstream: ChannelDelegate {
     /// An exchange ended well and the connection waits for the next one.
     open func becameIdle() {}
 
+    /// A pool keeps one such connection beyond its idle timeout.
+    open var isReserve: Bool { false }
+
     /// Whether it waits for an exchange.
     public final var isIdle: Bool { connection == nil && !isDead }
 
@@ -312,6 +315,7 @@ public final class UpstreamPool {
     }
 
     private func sweep() {
+        idle.first(where: \.isReserve)?.idleSince = loop.now
         close { $0.idleSince + idleTimeout <= loop.now }
         var oldest = Instant.never
         for upstream in idle { oldest = min(oldest, upstream.idleSince) }

@@ -14,7 +14,7 @@ struct DataPoolMachine {
     struct Limits: Equatable {
         /// Connections being opened at a time.
         var openingMax = 64
-        /// The search for a reserve ends when this many wait.
+        /// The search for a reserve pauses after this many connections, until the next stream or session.
         var reserveMax = 64
         /// Without demand for so long, none is kept; the busiest second is forgotten after one to two times as long.
         var demandLife: Duration = .seconds(60)
@@ -64,6 +64,8 @@ struct DataPoolMachine {
     private var isStopped = false
     /// While this is set, one connection after another is opened, even without demand.
     var lacksReserve = false
+    private var reserveMisses = 0
+    private var seeksReserve: Bool { lacksReserve && max(idle, reserveMisses) < limits.reserveMax }
 
     init(limits: Limits = Limits(), seed: UInt64) {
         self.limits = limits
@@ -79,7 +81,7 @@ struct DataPoolMachine {
     /// When `tick` is due.
     var nextDeadline: Instant {
         guard !isStopped else { return .never }
-        guard lastDemand != nil else { return lacksReserve ? blockedUntil ?? .never : .never }
+        guard lastDemand != nil else { return seeksReserve ? blockedUntil ?? .never : .never }
         return min(periodEnd, blockedUntil ?? .never)
     }
 
@@ -90,6 +92,7 @@ struct DataPoolMachine {
         case .granted(let server):
             // A session just came about: what stood in the way is gone.
             self.server = server
+            reserveMisses = 0
             backoff.reset()
             blockedUntil = nil
         case .missed:
@@ -97,6 +100,7 @@ struct DataPoolMachine {
             // What waits may wait at another worker.
             least = 1
         case .consumed:
+            reserveMisses = 0
             noteDemand(now)
             if now - second >= .seconds(1) {
                 second = now
@@ -112,6 +116,7 @@ struct DataPoolMachine {
             busy -= 1
             idle += 1
         case .opened:
+            reserveMisses = lacksReserve ? reserveMisses + 1 : 0
             opening -= 1
             idle += 1
             backoff.reset()
@@ -126,7 +131,7 @@ struct DataPoolMachine {
         case .tick: tick(now)
         case .stop: isStopped = true
         }
-        if lacksReserve, opening == 0, idle < limits.reserveMax { least = 1 }
+        if seeksReserve, opening == 0 { least = 1 }
         return open(atLeast: least, atMost: allowed, now)
     }
 
@@ -148,7 +153,7 @@ struct DataPoolMachine {
     }
 
     private mutating func open(atLeast least: Int, atMost allowed: Int, _ now: Instant) -> Int {
-        guard !isStopped, let server, lastDemand != nil || lacksReserve else { return 0 }
+        guard !isStopped, let server, lastDemand != nil || seeksReserve else { return 0 }
         if let until = blockedUntil, now < until { return 0 }
         let missing = max(min(wanted, server.idleMax) - idle - opening, least)
         let room = min(

@@ -79,6 +79,9 @@ final class DataPool {
         send(.granted(credential == nil ? nil : connection.upgraded.pool))
     }
 
+    /// No worker has the session, so the search for a connection to that worker ends.
+    func sessionLost() { isZeroCopy = false }
+
     /// The session's token was renewed.
     func renewed(_ credential: String) {
         guard self.credential != nil else { return }

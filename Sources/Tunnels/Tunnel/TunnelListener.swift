@@ -256,6 +256,7 @@ package final class TunnelListener {
 
     private func lostSession(reason: String) {
         silence?.end()
+        pool?.sessionLost()
         _ = chooseServer(.lost)
         let action = machine.handle(.lost, now: loop.now)
         logger.warn(.client, "connection to server lost") {

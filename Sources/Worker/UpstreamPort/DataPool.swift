@@ -53,12 +53,20 @@ final class DataUpstream: HTTPUpstream {
 
     override func willHandOver() { keepAlive = .patient }
 
+    /// The agent would only replace it, with a handshake for each worker that it tries.
+    override var isReserve: Bool { mayLeaveTLS && !isReused && owner.endpoint.hasSession(of: agent) }
+
     override func ended() { owner.remove(self) }
 
     override func becameIdle() {
         owner.endpoint.serveWaiting()
         if isIdle { owner.giveIfRetiring() }
     }
+}
+
+extension Endpoint {
+    /// Whether this worker has the session of that agent.
+    func hasSession(of agent: [UInt8]) -> Bool { tunnels.contains { $0.agent == agent } }
 }
 
 /// The data connections of one agent's session: a unit of load, as a session is.

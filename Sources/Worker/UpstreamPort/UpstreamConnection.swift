@@ -291,7 +291,7 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
         writeCredential(credential.agent, endpoint, limit: credential.limit, token: credential.token, into: &answer)
         let mayLeaveTLS = offersZeroCopy && (self.channel as? TLSChannel)?.facts?.agreedOnZeroCopy == true
         if mayLeaveTLS {
-            let isHome = endpoint.tunnels.contains { $0.agent == credential.agent }
+            let isHome = endpoint.hasSession(of: credential.agent)
             answer.append("x-piko-transport: \(Direct.zeroCopy)\(isHome ? ", \(Direct.home)" : "")\r\n")
         }
         answer.append("\r\n")
