@@ -269,6 +269,13 @@ def test_header_values_are_masked_and_kept(nodes, api, rule):
     assert api("PUT", "tenants/ruled", moved, status=400)["field"] == "endpoints"
 
 
+@pytest.mark.parametrize("text", ["hush-hush", "proxy: {auth: hush-hush}", "endpoints: [{match: web, request_headers: 'X: hush-hush'}]"])
+def test_a_secret_in_the_place_of_its_section_is_not_repeated(tmp_path, text):
+    (tmp_path / "server.yaml").write_text(text)
+    done = piko("server", "check", "--config.path", tmp_path / "server.yaml")
+    assert "must contain keys" in done.stderr and "hush" not in done.stdout + done.stderr
+
+
 def test_a_mask_never_takes_the_value_of_a_removed_rule(api):
     rules = [{"match": "web", "request_headers": {"set": {"X-Key": value}}} for value in ("old", "new")]
     first = api("PUT", "tenants/twice", {"endpoints": rules})

@@ -45,7 +45,12 @@ package struct ConfigDecoder<Root> {
         if node.isNull { return [] }
         guard case .map(let entries) = node.content else {
             let name = prefix.isEmpty ? "a configuration" : "\(prefix.dropLast())"
-            throw failure(at: node.position, "\(name) must contain keys (\"key: value\"), not \(Self.kind(of: node))")
+            var found = Self.kind(of: node)
+            // Whoever writes "auth: SECRET" must not find it in a log. A short word is no secret.
+            if case .scalar(let text, _) = node.content, text.utf8.count > 5 {
+                if settings.contains(where: { $0.isSecret && $0.path.hasPrefix(prefix) }) { found = "one value" }
+            }
+            throw failure(at: node.position, "\(name) must contain keys (\"key: value\"), not \(found)")
         }
         var paths: Set<String> = []
         for entry in entries {
