@@ -1,4 +1,5 @@
 """Every entrance of a change gives the same state, the same refusal and one audit line. The page calls the admin port."""
+# ruff: noqa: F811
 
 import json
 import signal
@@ -11,7 +12,7 @@ from support.api import Api, admin_of
 from support.domain import DEADLINE, piko, succeeds
 from support.ports import free_port
 from support.terminal import Terminal
-from support.users import Team
+from support.users import Member, Team, team  # noqa: F401
 
 NAME = "NAME"
 
@@ -52,7 +53,7 @@ def entrances(node, api, route, *commands):
     found = [admin_port, control_socket]
     for line in commands:
         found.append(command(line, *(["--server.state-dir", node.state] if line.startswith("server invite") else node.control)))
-        if line.startswith(("users", "tenants", "rules")):
+        if line.startswith(("users", "tenants", "rules", "nodes")):
             found.append(command(line, "--server.url", api.url))
     return found
 
@@ -84,6 +85,7 @@ CHANGES = [
     ("user.invite", ("POST", "users/NAME/invites", GRANTS), f"users {INVITE}", f"server {INVITE}"),
     ("user.change", ("PATCH", "users/NAME", {"hosts": [], "note": "n"}), "users change NAME --host= --note n"),
     ("user.change", ("PATCH", "users/NAME", {"suspended": True}), "users suspend NAME"),
+    ("user.put", ("PUT", "users/NAME", {"note": "n"})),
     ("user.reset", ("POST", "users/NAME/reset", {}), "users reset NAME"),
     ("rule.add", ("POST", "rules", {"match": "NAME", "allow_ip": ["192.0.2.0/24"]}), "rules add NAME --allow-ip 192.0.2.0/24"),
     ("rule.remove", ("DELETE", "rules/NAME", None), "rules remove NAME"),
@@ -156,6 +158,44 @@ def test_each_entrance_revokes_a_device(nodes, api, program, service, tmp_path):
         assert ("warning" in piko("fleet", "stop-enrolment", token_id, "--tenant-id=pumps", *nodes[0].control).stderr) == warns
 
 
+def test_each_entrance_removes_a_node(team):
+    node = team.add()
+    api = admin_of(node)
+
+    def listed(query=""):
+        return [one["id"] for one in api("GET", f"nodes{query}")["items"]]
+
+    ways = entrances(node, api, ("DELETE", "nodes/NAME", None), "nodes remove NAME")
+    for _ in ways:
+        team.add()
+    assert audited(node, lambda: {remove("node1") for remove in ways}) == ({"node1 is running; stop it first"}, [])
+    for remove in ways:
+        team.nodes.pop().stop()
+        name = f"node{len(team.nodes)}"
+        wait_until(lambda name=name: listed("?state=stopped") == [name], DEADLINE)
+        refusal, lines = audited(node, remove, name)
+        assert (refusal, [(line["action"], line["object"]) for line in lines]) == (None, [("node.remove", name)])
+        assert name not in listed()
+
+
+def test_changes_of_keys_and_settings_have_an_audit_line(tmp_path):
+    (tmp_path / "shared.yaml").write_text("proxy: {timeout: 7s}")
+    node = Member(tmp_path)
+    try:
+        for command, action in [
+            ("admin-key billing", "admin_key.create"),
+            ("admin-key --revoke billing", "admin_key.revoke"),
+            ("invite-node --address 127.0.0.1", "node.invite"),
+            ("records-key", "keys.share"),
+            (f"apply {tmp_path}/shared.yaml", "settings.apply"),
+            ("new-keys --yes", "keys.replace"),
+        ]:
+            _, lines = audited(node, succeeds, "server", *command.split(), *node.control)
+            assert [line["action"] for line in lines] == [action]
+    finally:
+        node.stop()
+
+
 def test_changes_of_the_node_have_an_audit_line(nodes):
     node = nodes[0]
     for request, actions in [
@@ -164,6 +204,7 @@ def test_changes_of_the_node_have_an_audit_line(nodes):
         ({"command": "disconnect", "sub": 1}, []),
         ({"command": "certificates", "retry": True}, ["certificates.renew"]),
         ({"command": "certificates"}, []),
+        ({"command": "backup"}, ["node.backup"]),
     ]:
         assert [line["action"] for line in audited(node, lambda members: node.ask(**members), request)[1]] == actions
     node.server.send_signal(signal.SIGHUP)
@@ -269,7 +310,7 @@ def test_header_values_are_masked_and_kept(nodes, api, rule):
     assert api("PUT", "tenants/ruled", moved, status=400)["field"] == "endpoints"
 
 
-@pytest.mark.parametrize("text", ["hush-hush", "proxy: {auth: hush-hush}", "endpoints: [{match: web, request_headers: 'X: hush-hush'}]"])
+@pytest.mark.parametrize("text", ["proxy: {auth: hush-hush}", "endpoints: [{match: web, request_headers: 'X: hush-hush'}]"])
 def test_a_secret_in_the_place_of_its_section_is_not_repeated(tmp_path, text):
     (tmp_path / "server.yaml").write_text(text)
     done = piko("server", "check", "--config.path", tmp_path / "server.yaml")

@@ -171,7 +171,7 @@ final class RecordsFeature: NodeFeature, OperationSource {
     var operations: [Operation] {
         [
             Operation(status: .records) { [unowned self] in report.json },
-            Operation(command: "records-key") { [store] _, reply in
+            Operation(command: "records-key", audit: "keys.share") { [store] _, reply in
                 store.ensureKey {
                     switch $0 {
                     case .success(let key): reply(.object([JSONMember("fingerprint", .string(key.clusterID))]))
