@@ -64,6 +64,9 @@ def command(words):
         if word == "--set":
             for one in next(rest).split(","):
                 set_value(values, *one.split("=", 1))
+        elif word == "--set-file":
+            key, path = next(rest).split("=", 1)
+            set_value(values, key, Path(path).read_text())
         elif word in ("--values", "-f"):
             with open(next(rest)) as file:
                 merge(values, yaml.safe_load(file))
