@@ -32,7 +32,13 @@ struct ChartState {
         let own = try SettingValues(StoredSettings.nodeName, in: saved)
         let shared = try SettingValues(StoredSettings.sharedName, in: saved)
         let before = shared.merging(own).filter { SharedKeys.contains($0) || $0 == "acme.dns.hook" }.removing(Self.placeKeys)
-        let unused = chart["acme.accept_terms"] == "true" ? [] : ["acme"]
+        let isAutomatic = chart["acme.accept_terms"] == "true"
+        let endsTLS = isAutomatic || !chart.under("proxy.tls").texts.isEmpty
+        if !endsTLS, let key = ["proxy.tls.client_cas", "upstream.tls.client_cas"].first(where: { !before[$0].isEmpty }) {
+            throw ConfigError(
+                "\(key): the backup demands client certificates, so the pods must end TLS; install without Ingress or Gateway")
+        }
+        let unused = (isAutomatic ? [] : ["acme"]) + (endsTLS ? [] : ["proxy.tls", "upstream.tls"])
         let kept = before.removing(Self.entranceKeys + unused).removing(chart.keys)
         let after = kept.merging(chart)
         if !own["upstream.tenants_dir"].isEmpty, chart["upstream.tenants_dir"].isEmpty {

@@ -1,5 +1,6 @@
 // `piko server restore`.
 
+import Glibc
 import PikoBase
 import PikoConfig
 import PikoHelpers
@@ -13,6 +14,7 @@ import PikoText
 
 /// Makes a new node from a backup.
 enum RestoreCommand {
+    private static let standardInput = "standard input"
     private static let address = ClusterCommands.address
     private static let withoutSSH = FlagSpec(name: "without-ssh", placeholder: "BOOL", isTruth: true, help: "Leave out the ssh users.")
     private static let wait = FlagSpec(
@@ -40,7 +42,7 @@ enum RestoreCommand {
             pod.wait()
             return ""
         }
-        let path = invocation.arguments[0] == "-" ? "/dev/stdin" : invocation.arguments[0]
+        let path = invocation.arguments[0] == "-" ? standardInput : invocation.arguments[0]
         let archive = try read(path)
         let sshFiles = flag(withoutSSH.name)?.lowercased() == "true" ? [:] : archive.files(in: "ssh")
         if let pod {
@@ -104,13 +106,21 @@ enum RestoreCommand {
 
     private static func read(_ path: String) throws(CommandFailure) -> BackupArchive {
         do {
-            let archive = try BackupArchive(reading: try FileContents.read(path, bytesMax: BackupArchive.bytesMax))
+            let bytes = path == standardInput ? readInput() : try FileContents.read(path, bytesMax: BackupArchive.bytesMax)
+            let archive = try BackupArchive(reading: bytes)
             // Without settings, the node would start with open ports.
             guard archive.files["state/\(StoredSettings.nodeName)"] != nil else { throw BackupArchive.Failure.damaged }
             return archive
         } catch {
             throw CommandFailure("piko: " + ((error as? BackupArchive.Failure).map { "\(path) \($0.rawValue)" } ?? "\(error)"))
         }
+    }
+
+    /// Opening /dev/stdin fails for a socket, and for another user's file or pipe.
+    private static func readInput() -> [UInt8] {
+        var bytes: [UInt8] = []
+        while bytes.count < BackupArchive.bytesMax, let byte = UInt8(exactly: getchar()) { bytes.append(byte) }
+        return bytes
     }
 
     private static func checkRecords(_ bytes: [UInt8]?, of path: String) throws(CommandFailure) {

@@ -2,5 +2,8 @@
 domain: tunnels.example.org
 gateway:
   proxy: {enabled: true, parentRefs: [{name: public, namespace: gateways}]}
+service:
+  proxy: {type: LoadBalancer}
 server:
+  ports: [{name: tls, port: 8443, route: sni}]
   config: {trusted_proxies: [10.244.0.0/16]}

@@ -118,6 +118,9 @@
 {{- if and $values.gateway.upstream.enabled (ne $values.gateway.upstream.kind "HTTPRoute") }}
 {{- fail "gateway.upstream.kind must be HTTPRoute with domain, because the Gateway ends TLS for agents too" }}
 {{- end }}
+{{- if and (has $values.service.proxy.type (list "NodePort" "LoadBalancer")) (not $values.server.ports) }}
+{{- fail "service.proxy.type publishes only server.ports with domain behind an Ingress or a Gateway, and there are none: remove it" }}
+{{- end }}
 {{- if ne $values.service.upstream.type "ClusterIP" }}
 {{- fail "service.upstream.type must be ClusterIP with domain behind an Ingress or a Gateway, because that port has no TLS" }}
 {{- end }}

@@ -46,6 +46,13 @@ spec:
 {{- if $morePorts.udp }}
 {{- $_ := set $services "udp" $udp }}
 {{- end }}
+{{- /* Behind a proxy, the proxy port has no TLS and believes forwarded addresses, so only the other ports may be public. */}}
+{{- if and (include "piko.isBehindProxy" .) (ne .Values.service.proxy.type "ClusterIP") }}
+{{- if $morePorts.proxy }}{{ $_ := set $services "tcp" .Values.service.proxy }}{{ end }}
+{{- $_ := set $services "proxy" (dict "type" "ClusterIP" "port" .Values.service.proxy.port) }}
+{{- $_ := set $morePorts "tcp" $morePorts.proxy }}
+{{- $_ := set $morePorts "proxy" list }}
+{{- end }}
 {{- range $port, $service := $services }}
 ---
 apiVersion: v1
@@ -75,7 +82,7 @@ spec:
   selector:
     {{- include "piko.selectorLabels" $ | nindent 4 }}
   ports:
-    {{- if ne $port "udp" }}
+    {{- if has $port (list "proxy" "upstream") }}
     - name: {{ $port }}
       port: {{ $service.port }}
       targetPort: {{ ternary $port "proxy" (empty $.Values.server.agentHost) }}
