@@ -1,6 +1,7 @@
 """A cluster remembers its nodes, and keeps their usage totals and devices."""
 # ruff: noqa: F811
 
+import itertools
 import json
 import random
 import shutil
@@ -235,7 +236,7 @@ def test_totals_through_a_random_history(site, tmp_path, seed):
     cluster, (first, node) = site.cluster, site.cluster.nodes
     for tenant in site.sent:
         site.connect(first, tenant)
-    events = ["crash", "restart", "upgrade", "partition", "restore", "clone"] * 3
+    events = ["crash", "restart", "upgrade", "partition", "restore", "clone"] * 3 + ["sudden crash"] * 2
     chance.shuffle(events)
 
     def traffic():
@@ -254,6 +255,16 @@ def test_totals_through_a_random_history(site, tmp_path, seed):
             assert node.server.stop() == 0
         if event in ("crash", "restart"):
             node.start()
+        elif event == "sudden crash":
+            # Nobody has asked for these requests yet, so they may be lost, but no others.
+            site.check()
+            site.visit(node, 3)
+            node.server.kill()
+            node.start()
+            cluster.settle()
+            counted, _ = wait_until(lambda: site.total(first, "acme"), DEADLINE, every=0.1)
+            assert counted >= site.sent["acme"] - 3
+            site.sent["acme"] = counted
         elif event == "restore":
             site.remove(node)
             node = site.restore(tmp_path / "backup")
@@ -395,6 +406,22 @@ def test_a_restart_keeps_the_drain_and_replaces_a_random_id(clusters, tmp_path):
     node = clusters.node([first], arguments=flags)
     wait_until(lambda: sorted(row["status"] for row in status(first, "cluster/nodes")) == ["active", "draining"], DEADLINE, node.tail, 0.1)
     assert get(node, "/ready").status == 503
+
+
+def test_writes_during_a_peers_upgrade_reach_it(site):
+    site = site(2)
+    first, second = site.cluster.nodes
+    with ThreadPoolExecutor() as pool:
+        upgrade = pool.submit(second.run, "upgrade")
+
+        def write():
+            answer = site.api(first).send("PUT", "users/ada", {"note": str(next(numbers))})
+            assert answer.status in (200, 201) and second.id in json.loads(answer.body)["nodes"]["confirmed"], answer.body
+            return upgrade.done()
+
+        numbers = itertools.count()
+        wait_until(write, DEADLINE, every=0.01)
+    assert upgrade.result().returncode == 0
 
 
 def test_a_wrong_clock_is_named(joined):
