@@ -35,7 +35,7 @@ package struct AddressMove {
         guard var new = network.towardsPeers ?? (isPresent ? nil : network.usual), !new.isLoopback, new.host != old.host else { return nil }
         new.port = old.port
 
-        let followers = node.texts.keys.filter { $0 != Self.key && node[$0].hasPrefix(Self.host(of: old) + ":") && $0.hasSuffix("_addr") }
+        let followers = node.texts.keys.filter { $0 != Self.key && node[$0].hasPrefix(old.hostInURL + ":") && $0.hasSuffix("_addr") }
         let sharedFollowers = shared.texts.keys.filter { $0.hasSuffix(".bind_addr") && shared[$0].hasPrefix(SharedKeys.ownHost) }
         // A private address may be all that guards another port.
         if old.isPrivate, !new.isPrivate, let port = (followers + sharedFollowers).min() {
@@ -48,9 +48,9 @@ package struct AddressMove {
         }
 
         var settings = node
-        for key in followers + [Self.key] { settings.texts[key] = [Self.host(of: new) + node[key].dropFirst(Self.host(of: old).count)] }
+        for key in followers + [Self.key] { settings.texts[key] = [new.hostInURL + node[key].dropFirst(old.hostInURL.count)] }
         let advertisedKey = "proxy.advertise_addr"
-        if ["", Self.host(of: old)].contains(node[advertisedKey]) {
+        if ["", old.hostInURL].contains(node[advertisedKey]) {
             let address = try NodeAddress("", usual: new, machine: [new])
             settings.texts[advertisedKey] =
                 address.settings(nodeID: "", proxy: shared.merging(settings)["proxy.bind_addr"]).texts[advertisedKey]
@@ -63,6 +63,4 @@ package struct AddressMove {
 
     /// Whether `node.yaml` is still as it was before the move.
     package func isMissing(from node: SettingValues) -> Bool { node.texts == formerSettings.texts }
-
-    private static func host(of address: SocketAddress) -> String { address.isIPv4 ? address.host : "[\(address.host)]" }
 }
