@@ -136,7 +136,7 @@ final class ListenerSet {
     /// Endpoints whose service did not answer last.
     private var unreachable: Set<String> = []
     private var network: NetworkWatch?
-    private let lockout = Lockout()
+    private lazy var lockout = Lockout { [unowned self] in endLongWaits() }
     private var nextAsking = Instant(nanoseconds: 0)
     private static let askingInterval = Duration.seconds(2)
     /// How long a listener that was replaced waits for its successor.
@@ -197,6 +197,8 @@ final class ListenerSet {
         for entry in entries { entry.start() }
     }
 
+    private func endLongWaits() { for tunnel in entries.flatMap(\.group.tunnels) { tunnel.endLongWait() } }
+
     /// A router that has forgotten one tunnel has probably forgotten the idle ones too.
     private func askServers() {
         guard context.loop.now >= nextAsking else { return }
@@ -216,7 +218,7 @@ final class ListenerSet {
                 server.token = next.connect.token
                 server.route = credentials.routes[index]
             }
-            for tunnel in entries.flatMap(\.group.tunnels) { tunnel.endLongWait() }
+            endLongWaits()
         } else {
             servers = context.tunnels.connectors(next.connect, credentials)
         }

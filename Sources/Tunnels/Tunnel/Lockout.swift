@@ -4,8 +4,10 @@
 /// Shared by tunnels that show the same token.
 package final class Lockout {
     private weak var scout: TunnelListener?
+    /// Called when a tunnel that was locked out has connected.
+    let ended: () -> Void
 
-    package init() {}
+    package init(ended: @escaping () -> Void) { self.ended = ended }
 
     /// Whether the tunnel leaves its next attempt to another one.
     func holds(_ tunnel: TunnelListener) -> Bool {

@@ -341,7 +341,7 @@ package final class TunnelListener {
         sessionServer = connector.target
         way = current?.way
         absent = nil
-        isLockedOut = false
+        if exchange(&isLockedOut, with: false) { lockout?.ended() }
         hasLostWay = false
         isDoubted = false
         silence?.end()
