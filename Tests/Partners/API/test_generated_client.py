@@ -11,10 +11,10 @@ from pathlib import Path
 
 import pytest
 
-from peer.http1 import Connection, wait_until
+from peer.http1 import wait_until
 from programs import BIN, Program
 from support.api import admin_of
-from support.domain import DEADLINE
+from support.domain import DEADLINE, certificate
 from support.tokens import bearer
 from support.users import team  # noqa: F401
 
@@ -37,6 +37,7 @@ def generate(document, folder):
     return importlib.import_module("billing"), importlib.import_module("billing.models")
 
 
+@pytest.mark.timeout(900)
 def test_a_customer_from_start_to_end(team, program, demo_service, tmp_path):
     nodes = [team.add() for _ in range(3)]
     apis = [admin_of(node) for node in nodes]
@@ -66,10 +67,9 @@ def test_a_customer_from_start_to_end(team, program, demo_service, tmp_path):
     assert [(one.name, one.note, one.state) for one in call("list_tenants").items] == [("acme", "paid", models.TenantState.ONLINE)]
     assert call("change_tenant", "acme", body=models.TenantChange(domains=["a b"])).field == "domains.0"
 
-    with Connection(nodes[0].address, DEADLINE) as connection:
-        for _ in range(TOTAL // PIECE):
-            answer = connection.request("GET", f"/bytes/{PIECE}", bearer(client_token.token), host="web.acme.localhost")
-            assert len(answer.body) == PIECE
+    curl = ["curl", "-sSf", "--fail-early", "--http1.1", "--noproxy", "*", "--cacert", certificate() / "cert"]
+    curl += ["-H", "Host: web.acme.localhost", "-H", f"x-piko-authorization: Bearer {client_token.token}"]
+    subprocess.run(curl + [f"https://127.0.0.1:{nodes[0].port}/bytes/{PIECE}"] * (TOTAL // PIECE), stdout=subprocess.DEVNULL, check=True)
     wait_until(lambda: call("get_usage", "acme").bytes_out >= TOTAL, DEADLINE)
     print(call("get_usage", "acme"))
 

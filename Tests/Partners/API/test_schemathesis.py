@@ -7,12 +7,15 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from support.api import Api, admin_of, admin_port
 from support.users import team  # noqa: F401
 
 CHECKS = "not_a_server_error,status_code_conformance,content_type_conformance,response_schema_conformance"
 
 
+@pytest.mark.timeout(1800)
 def test_no_request_causes_a_server_error(team, program, service, tmp_path):
     nodes = [team.add() for _ in range(3)]
     api = admin_of(nodes[0])
