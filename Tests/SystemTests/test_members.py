@@ -202,6 +202,12 @@ def test_a_cloned_disk_is_a_problem_and_fails_no_request(site):
         site.visit(node, tenant="beta")
     site.check()
 
+    assert second.server.stop() == 0
+    wait_until(lambda: "two running machines" not in str(problems(copy)), DEADLINE, lambda: problems(copy), 0.1)
+    copy.server.kill()
+    copy.start(*copy.flags, "--proxy.advertise-addr", copy.host)
+    assert copy.id.startswith(f"{second.id}-copy-")
+
 
 def test_clones_that_miss_each_other_at_the_start_separate_later(site):
     site = site(2)
@@ -217,6 +223,7 @@ def test_clones_that_miss_each_other_at_the_start_separate_later(site):
     copy.id = copy.server.wait_log("continuing under a new one")["node-id"]
     copy.server.wait_log("^reloaded")
     site.cluster.settle()
+    assert not copy.server.logged("replaces an earlier member")
     site.connect(second)
     site.connect(copy, "beta")
     assert f"two running machines have the ID {second.id}" in str(problems(copy))
@@ -455,6 +462,7 @@ def test_25_nodes_start_together_and_a_write_calls_each_once(joined):
     calls = calls_when_quiet() - before
     print(f"a write made {calls} calls")
     assert calls <= 30
+    # A program ends with the thread that started it.
     with ThreadPoolExecutor(25) as pool:
         for _ in range(10):
             list(pool.map(lambda node: node.server.kill(), cluster.nodes))

@@ -19,12 +19,14 @@ enum CloneCheck {
     static func freeID(_ config: ServerConfig, address: String, _ store: RecordStore) -> String {
         let id = config.cluster.nodeID
         guard let stored = store.members[id], let secret = try? store.keyring.secrets(config).get().first else { return id }
+        let copyID = Self.id(ofCopy: id, at: address)
+        // A known copy stays one, because its original may be starting too.
+        if store.members[copyID] != nil, stored.gossipAddress != address { return copyID }
         let peers = store.members.values.filter { $0.id != id && $0.stopped == nil }.shuffled().prefix(peersMax)
         let known = firstAnswer(of: Array(peers), about: id, secret)
         let suspects = Set([stored.gossipAddress, known ?? ""]).subtracting([address]).map { MemberRecord(id: id, gossipAddress: $0) }
         // Only the node with that ID answers a call for it.
-        guard firstAnswer(of: suspects, about: id, secret) != nil else { return id }
-        return Self.id(ofCopy: id, at: address)
+        return firstAnswer(of: suspects, about: id, secret) == nil ? id : copyID
     }
 
     static func id(ofCopy id: String, at address: String) -> String {

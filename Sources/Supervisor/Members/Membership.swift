@@ -143,11 +143,11 @@ final class Membership: NodeFeature {
         let record = own.member
         let config = lifecycle.setup.config.cluster
         let takesOver = parts.loop.now < takesOverUntil
-        // A clone leaves the configured ID to its original.
         file.contents.ids.removeAll { $0 != record.id && (!takesOver || store.members[$0] == nil || $0 == config.nodeID) }
         guard takesOver else { return [] }
         let prefix = config.nodeID.isEmpty ? config.nodeIDPrefix : ""
-        let gone = roster.others.filter { !$0.state.isLive && store.members[$0.id] != nil }
+        // A clone leaves the configured ID to its original.
+        let gone = roster.others.filter { !$0.state.isLive && store.members[$0.id] != nil && $0.id != config.nodeID }
         let replaced = gone.filter { file.contents.ids.contains($0.id) || record.replaces($0.member, idPrefix: prefix) }
         for entry in replaced { parts.log.info(.cluster, "this node replaces an earlier member") { $0.field("other_node", entry.id) } }
         return replaced.map { .delete($0.key) }
@@ -177,8 +177,9 @@ final class Membership: NodeFeature {
             let text = "\(entry.member.machine) is unreachable; check that machine and its network, or run piko nodes remove \(entry.id)"
             return Problem(.nodeLost, .warning, of: .node(entry.id), since: lastSeen(entry) ?? startedAt, text)
         }
-        if cluster.isClone || cluster.conflicts.since(at: parts.loop.now) != nil {
-            let id = lifecycle.setup.config.cluster.nodeID
+        let id = lifecycle.setup.config.cluster.nodeID
+        let hasNamesake = cluster.isClone ? roster[id]?.state.isLive == true : cluster.conflicts.since(at: parts.loop.now) != nil
+        if hasNamesake {
             let text = "two running machines have the ID \(id); give \(own.member.machine) its own cluster.node_id, or join it again"
             problems.append(Problem(.configuration, cluster.isClone ? .warning : .critical, since: startedAt, text))
         }
