@@ -95,13 +95,11 @@ class Users(contextlib.ExitStack):
         for pod in self.cluster.pods("piko", "piko"):
             address = pod["status"]["podIP"]
             self.wait_served(visitor(address, 8000))
-            ask = f"curl -s -o /dev/null -w %{{http_code}} --cacert {ROOTS} --connect-to ::{address}:8000 https://forward.{DOMAIN}/_piko/v1/tcp"
-            valid, revoked = (run(f"{ask}/{name}-db -H 'Authorization: Bearer {invite.split('~')[1].strip()}'")
-                              for name, invite in (("ada", self.invite), ("eve", self.revoked)))
-            agent = self.invite.split()[-1].split("~")[0]
-            status = run(f"{ask.partition('https://')[0]} https://{DOMAIN}/piko/v1/upstream/ada -H 'Authorization: Bearer {agent}'")
-            expect(revoked == "401" and not {valid, status} & {"401", "403"}, f"{when}, {pod['metadata']['name']} has the users and rules",
-                   f"{valid} {status} {revoked}")
+            curl = f"curl -s -o /dev/null -w %{{http_code}} --cacert {ROOTS} --connect-to ::{address}:8000"
+            found = [run(f"{curl} https://{host}/_piko/v1/status -H 'Authorization: Bearer {token}'")
+                     for invite in (self.invite, self.revoked)
+                     for host, token in zip((DOMAIN, f"forward.{DOMAIN}"), invite.split()[-1].split("~"), strict=True)]
+            expect(found == ["200", "200", "401", "401"], f"{when}, {pod['metadata']['name']} has the users and rules", str(found))
         expect_no_problem(self.cluster, when)
 
 
