@@ -59,7 +59,9 @@ final class Node {
     private lazy var sharedSettings: SharedSettings = .init(parts, editor: editor) { [unowned self] in releaseTraffic() }
     private lazy var fleet = FleetFeature(
         parts, lifecycle: lifecycle, registry: registry, oldNodes: oldNodes, counters: counters, cluster: currentCluster)
-    private lazy var guards = GuardTable(parts, lifecycle: lifecycle, processes: processes, shared: sharedSettings, tenants: tenants)
+    private lazy var formers = FormerTenants(parts, lifecycle: lifecycle, table: ownerTable, owners: owners, fleet: fleet)
+    private lazy var guards = GuardTable(
+        parts, lifecycle: lifecycle, processes: processes, shared: sharedSettings, tenants: tenants, formers: formers)
     private lazy var membership = Membership(parts, lifecycle: lifecycle, readiness: readiness, cluster: currentCluster)
     private lazy var sheets = UsageExchange(parts, lifecycle: lifecycle, identity: identity, totals: usage, cluster: currentCluster)
     /// They get each event in this order, and stop in reverse.
@@ -81,7 +83,7 @@ final class Node {
         },
         LoginService(parts, lifecycle: lifecycle, counters: counters, helper: keySets.helper),
         BackupSource(parts, lifecycle: lifecycle),
-        tenants, guards,
+        tenants, formers, guards,
         commands,
     ]
     private(set) lazy var tenants = TenantStore(

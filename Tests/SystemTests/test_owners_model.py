@@ -1,11 +1,17 @@
 """A few seeded histories of the model test. `script/soak owners` plays hundreds, also on three nodes with faults."""
 
+import contextlib
+
 import pytest
 
 from owners import histories
+from owners.agents import Listener, enrol
+from owners.changes import PATIENCE, claims_of
 from owners.machine import OneNode
-from owners.model import Effect, Kind
+from owners.model import Credential, Effect, Kind
+from peer.http1 import wait_until
 from programs import SLOW
+from support.domain import succeeds
 
 
 @pytest.mark.timeout(600 * SLOW)
@@ -45,6 +51,7 @@ FOUND = {
         ("restart", {}),
         rule("acme/*"),
     ],
+    "file over tenant": [add(Kind.TENANT, "acme"), rule("acme/*"), add(Kind.FILE_TENANT, "acme")],
     "reach to all": [add(Kind.USER, "ada"), add(Kind.TENANT, "acme"), reach("*"), rule("acme/*", Effect.TOKEN)],
     "shared url": [add(Kind.TENANT, "acme"), add(Kind.TENANT, "ada"), share_url(1), share_url(0)],
     "shut ports": [
@@ -59,3 +66,27 @@ FOUND = {
 @pytest.mark.parametrize("name", FOUND)
 def test_a_history_that_once_broke_a_rule(name):
     histories.play(OneNode, FOUND[name])
+
+
+@pytest.mark.timeout(600 * SLOW)
+def test_a_file_with_new_keys_gets_no_device_claim_or_total_of_a_removed_one():
+    with contextlib.closing(OneNode(histories.fail)) as world:
+        site, node = world.site, world.node
+        world.add(Kind.FILE_TENANT, "acme", True)
+        world.grant_and_claim(0, "shop.test", 0, False)
+        old = world.model.owners[0]
+        key = succeeds("fleet", "key", "--key-file", site.fleet_key, "--prefix", "pump", "--jti", "image", "--tenant-id", "acme")
+        token = enrol(node, key.strip(), "acme")
+        device = Listener(old, claims_of(token)["sub"])
+        world.agents.peers.call(device.connect(node, Credential(old, 0, token, "")))
+        wait_until(lambda: device.endpoint in site.ask(node, "GET", "devices").text, PATIENCE)
+        world.agents.disconnect(device)
+        world.end(0, Kind.FILE_TENANT)
+        assert "shop.test" not in site.ask(node, "GET", "claims").text
+        assert device.endpoint not in site.ask(node, "GET", "devices").text
+        world.agents.reconnect()
+        assert not world.visitors.visit_all(node)
+        wait_until(lambda: "revoke the jti" in str(node.status("problems")), PATIENCE)
+        assert site.change(node, "POST", "revocations", {"jti": "image", "tenant": "acme"})
+        world.check()
+        assert world.answers

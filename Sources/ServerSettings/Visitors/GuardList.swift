@@ -20,9 +20,6 @@ public struct GuardList: Equatable, Sendable {
         case former
     }
 
-    public static let formerTenantAdvice =
-        "proxy.routes, proxy.ports or endpoints still has an entry for a removed tenant of this name; remove that entry first"
-
     public let source: Source
     /// Set if the list is a tenant's own.
     public let tenant: String?

@@ -200,7 +200,7 @@ struct TenantOperations: OperationSource {
             tenant.settings = try TenantDocument(keys, replacing: old.settings, request: request) { NewToken.secret(of: Random.bytes(32)) }
             let config = try tenant.config()
             if isNew, TenantSuccession(lifecycle.setup.config).wouldInherit(config, in: records.map) {
-                throw Refusal(.conflict, field: "name", GuardList.formerTenantAdvice)
+                throw Refusal(.conflict, field: "name", TenantSuccession.giftAdvice)
             }
             let others = try store.stored.check(config, in: store.intended)
             try owners.check(config, replacing: isNew ? nil : try? old.config(), among: others)

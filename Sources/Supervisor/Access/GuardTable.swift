@@ -22,14 +22,12 @@ final class GuardTable: NodeFeature {
     /// The last shared settings that this version could read.
     private var settings: SettingsRecords?
     private var contests: [String: UInt64] = [:]
-    private var succession: TenantSuccession
-    /// The tenants that are closed, and since when.
-    private var heirs: [String: UInt64] = [:]
     private let parts: NodeParts
     private let lifecycle: Lifecycle
     private let processes: ProcessTable
     private let shared: SharedSettings
     private let tenants: TenantStore
+    private let formers: FormerTenants
 
     /// Other settings that decide who gets in. A node that can't apply a change of them closes all endpoints.
     private static let accessKeys = [
@@ -38,37 +36,34 @@ final class GuardTable: NodeFeature {
     private static let closure = GuardList([.closed], from: .shared)
     private static let problemsMax = 20
 
-    init(_ parts: NodeParts, lifecycle: Lifecycle, processes: ProcessTable, shared: SharedSettings, tenants: TenantStore) {
+    init(
+        _ parts: NodeParts, lifecycle: Lifecycle, processes: ProcessTable, shared: SharedSettings, tenants: TenantStore,
+        formers: FormerTenants
+    ) {
+        self.formers = formers
         self.parts = parts
         self.lifecycle = lifecycle
         self.processes = processes
         self.shared = shared
         self.tenants = tenants
-        succession = TenantSuccession(lifecycle.setup.config)
         shared.failureChanged = { [unowned self] in update() }
     }
 
     func start() {
-        succession = TenantSuccession(lifecycle.setup.config)
         readRules()
         update()
         // After an upgrade, a node without a state folder lacks its records for a moment. Its workers keep what they have.
         if parts.records.whyWritesWouldNotLast == nil { send(to: processes.workers) }
     }
 
-    func configurationChanged() {
-        let before = exchange(&succession, with: TenantSuccession(lifecycle.setup.config))
-        let changes = succession.changes(since: before, in: parts.records.map)
-        if !changes.isEmpty { parts.records.write(changes, isBestEffort: true) }
-        update()
-    }
-
+    func configurationChanged() { update() }
     func workerJoined(_ process: WorkerProcess) { if !lists.isEmpty { send(to: [process]) } }
 
     func recordsChanged(_ keys: [RecordKey]) {
         let kinds = Set(keys.map(\.kind))
         if kinds.contains(.rule) { readRules() }
-        if !kinds.isDisjoint(with: [.rule, .settings, .settingsField, .tenant, .tenantField, .formerTenant]) { update() }
+        let mayReopen = lists.contains { $0.source == .former }
+        if mayReopen || !kinds.isDisjoint(with: [.rule, .settings, .settingsField, .tenant, .tenantField, .formerTenant]) { update() }
     }
 
     /// The rules of one record. Those that several nodes have added at once all apply.
@@ -88,8 +83,7 @@ final class GuardTable: NodeFeature {
         var next = (settings.map(unusedGuards) ?? []) + added
         next += (settings?.rivalRules ?? []).map { GuardList($0, from: .concurrent) }
         next += contested.flatMap(\.rivalRules)
-        heirs = Dictionary(uniqueKeysWithValues: succession.heirs(in: parts.records.map).map { ($0, heirs[$0] ?? StateFolder.now) })
-        next += heirs.keys.sorted().map { GuardList([.closed], from: .former, tenant: $0) }
+        next += formers.closed.keys.sorted().map { GuardList([.closed], from: .former, tenant: $0) }
         next.removeAll { !$0.entries.contains(where: \.isGuard) }
 
         var fields = (settings?.document.rivals ?? [:]).keys.map { "the shared setting \($0)" }
@@ -115,15 +109,7 @@ final class GuardTable: NodeFeature {
 
     private func send(to workers: [WorkerProcess]) { FeatureUpdate.guards(GuardList.lines(of: lists)).send(to: workers.map(\.link)) }
 
-    var problems: [Problem] { contestProblems + heirProblems }
-
-    private var heirProblems: [Problem] {
-        heirs.sorted { $0.key < $1.key }.prefix(Self.problemsMax).map { name, since in
-            Problem(.configuration, .warning, since: since, "the tenant \(name) gets no visitors: \(GuardList.formerTenantAdvice)")
-        }
-    }
-
-    private var contestProblems: [Problem] {
+    var problems: [Problem] {
         contests.sorted { $0.key < $1.key }.prefix(Self.problemsMax).map { field, since in
             let text = "several nodes changed \(field) at the same time; one value and the guards of all apply until you set it again"
             return Problem(.configuration, .warning, since: since, text)

@@ -77,6 +77,7 @@ final class TenantStore: NodeFeature {
     func stop() { repairer.cancel() }
 
     func recordsChanged(_ keys: [RecordKey]) {
+        if keys.contains(where: { $0.kind == .tenantFileID }) { configurationChanged() }
         let keys = keys.filter { TenantRecords.kinds.contains($0.kind) }
         if keys.isEmpty { return }
         let before = Set(keys.map(FieldRecords.id)).map { (id: $0, name: stored[$0]?.name) }
@@ -121,13 +122,14 @@ final class TenantStore: NodeFeature {
         for tenant in lifecycle.setup.config.upstream.tenants {
             let hasArrived = newIDs.remove(tenant.ownerID) != nil
             let former = usage.owners[tenant.id]
-            if former == tenant.ownerID { continue }
+            let id = parts.records.map.id(of: tenant)
+            if former == id { continue }
             // A file that hides a stored tenant must not erase its bill. The totals stay with whichever of the two remains.
             if tenant.ownerID.isEmpty, !stored.named(tenant.id).isEmpty {
                 usage.owners[tenant.id] = nil
                 continue
             }
-            usage.owners[tenant.id] = tenant.ownerID
+            usage.owners[tenant.id] = id
             if former != nil || hasArrived && mayFollowAnother(tenant) { usage.reset(tenant.id) }
         }
     }

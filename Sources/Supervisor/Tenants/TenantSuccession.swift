@@ -1,5 +1,5 @@
-// Remembers which of the operator's routes, ports and header values a removed tenant had, so that no later tenant of its name gets
-// them (rule 6 of docs/access.md). A tenant that returns with the same keys is the same tenant. Does no I/O.
+// Remembers what a removed tenant had, so that no later tenant of its name gets it (rule 6 of docs/access.md). A file has no ID, so
+// its keys tell: a tenant that returns with the same keys is the same tenant. Does no I/O.
 
 import PikoJSON
 import PikoRecords
@@ -8,56 +8,143 @@ import PikoServerSettings
 extension RecordKind {
     /// By the tenant's name.
     static let formerTenant = RecordKind("former-tenant")
+    /// The ID of a tenant from a file that has followed another such tenant, by its name.
+    static let tenantFileID = RecordKind("tenant-file-id")
 }
 
-/// The operator's settings for each tenant, in one configuration.
+extension RecordMap {
+    static let fileIDPrefix = "file-"
+
+    /// Empty for the first file of a name.
+    func fileID(ofTenant name: String) -> String { String(decoding: value(RecordKey(.tenantFileID, name)) ?? [], as: UTF8.self) }
+
+    /// What totals and lists of devices belong to.
+    func id(of tenant: TenantConfig) -> String { tenant.ownerID.isEmpty ? fileID(ofTenant: tenant.id) : tenant.ownerID }
+}
+
+/// The tenants of one configuration, and the operator's settings for them.
 struct TenantSuccession {
+    /// What the node knows about the enrolment tokens of a tenant's devices.
+    struct Enrolments {
+        let used: (_ tenant: String) -> Set<String>
+        let isRevoked: (_ id: String, _ tenant: String) -> Bool
+    }
+
+    /// The value of a record.
+    private struct Former {
+        let keys: String
+        let wasFile: Bool
+        let gifts: [String]
+        let enrolments: [String]
+
+        var json: JSONValue {
+            JSONValue(fields: [
+                "keys": .string(keys), "file": .bool(wasFile), "gifts": JSONValue(strings: gifts),
+                "enrolments": JSONValue(strings: enrolments),
+            ])
+        }
+
+        static func named(_ name: String, in map: RecordMap) -> Former? {
+            guard let json = map.value(RecordKey(.formerTenant, name)).flatMap(JSONValue.init(document:)) else { return nil }
+            return Former(
+                keys: json.text("keys"), wasFile: json["file"] == .bool(true), gifts: json["gifts"]?.allStrings ?? [],
+                enrolments: json["enrolments"]?.allStrings ?? [])
+        }
+    }
+
     private var gifts: [String: [String]] = [:]
-    /// Only the tenants that have any.
+    /// The tenants from files, and those with gifts. Any other has an ID of its own, and leaves nothing.
     private var holders: [String: TenantConfig] = [:]
 
-    /// Of one record. A longer list would not fit.
+    /// Longer lists would not fit into a record.
     private static let giftsMax = 1_024
+    private static let enrolmentsMax = 64
+
+    init() {}
 
     init(_ config: ServerConfig) {
         if config.server.domain.isEmpty { return }
         gifts = OperatorEndpoints(config).tenantGifts
-        if gifts.isEmpty { return }
-        for tenant in config.upstream.tenants where gifts[tenant.id] != nil { holders[tenant.id] = tenant }
+        let tenants = gifts.isEmpty ? config.upstream.tenants.prefix(while: \.ownerID.isEmpty) : config.upstream.tenants[...]
+        for tenant in tenants where tenant.ownerID.isEmpty || gifts[tenant.id] != nil { holders[tenant.id] = tenant }
     }
 
     /// The records for the step from an earlier configuration to this one.
-    func changes(since before: TenantSuccession, in map: RecordMap) -> [RecordChange] {
-        before.gifts.keys.compactMap { name in
+    func changes(since before: TenantSuccession, in map: RecordMap, _ enrolments: Enrolments) -> [RecordChange] {
+        let names = Set(before.holders.keys).union(holders.keys).union(before.gifts.keys)
+        return names.flatMap { name -> [RecordChange] in
             let key = RecordKey(.formerTenant, name)
-            if let former = before.formerKeys(of: name, in: map) {
-                let hasReturned = before.holders[name] == nil && holders[name].map(Self.keys) == former
-                return hasReturned || formerKeys(of: name, in: map) == nil ? .delete(key) : nil
+            let former = Former.named(name, in: map)
+            let holder = holders[name]
+            if let former, holder.map(Self.keys) == former.keys {
+                // This node may be the last one to lose the tenant.
+                return before.holders[name].map(Self.keys) == former.keys ? [] : [.delete(key)]
             }
-            guard let old = before.holders[name], isRemoved(old) else { return nil }
-            let left = before.digests(of: name).intersection(digests(of: name)).sorted().prefix(Self.giftsMax)
-            let value = JSONValue(fields: ["keys": .string(Self.keys(of: old)), "gifts": JSONValue(strings: Array(left))])
-            return left.isEmpty ? nil : .set(key, value.documentBytes)
+            if let old = before.holders[name], isRemoved(old) {
+                let next = leaving(old, after: former, before, enrolments)
+                if next.wasFile || !next.gifts.isEmpty { return [.set(key, next.json.documentBytes)] }
+            }
+            guard let former else { return [] }
+            var changes = newID(of: holder, after: former, in: map)
+            let lost = before.digests(of: name).subtracting(digests(of: name))
+            let rest = Former(
+                keys: former.keys, wasFile: former.wasFile, gifts: former.gifts.filter { !lost.contains($0) }, enrolments: former.enrolments
+            )
+            let hasSuccessor = holder.map { $0.ownerID.isEmpty && obstacle(to: $0, rest, enrolments) == nil } ?? false
+            if rest.gifts.isEmpty, hasSuccessor || !rest.wasFile {
+                changes.append(.delete(key))
+            } else if rest.gifts != former.gifts {
+                changes.append(.set(key, rest.json.documentBytes))
+            }
+            return changes
         }
     }
 
+    /// Whether the operator's settings would give it a removed tenant's visitors or header values.
     func wouldInherit(_ tenant: TenantConfig, in map: RecordMap) -> Bool {
-        formerKeys(of: tenant.id, in: map).map { $0 != Self.keys(of: tenant) } ?? false
+        Former.named(tenant.id, in: map).map { $0.keys != Self.keys(of: tenant) && !digests(of: tenant.id).isDisjoint(with: $0.gifts) }
+            ?? false
     }
 
-    /// The tenants that nobody may visit. Nothing can refuse a file, as the API refuses such a tenant.
-    func heirs(in map: RecordMap) -> [String] { holders.values.filter { wouldInherit($0, in: map) }.map(\.id).sorted() }
+    /// The tenants that nobody may visit, with the reason. Nothing can refuse a file, as the API refuses such a tenant.
+    func heirs(in map: RecordMap, _ enrolments: Enrolments) -> [String: String] {
+        if map.count(of: .formerTenant) == 0 { return [:] }
+        return holders.compactMapValues { tenant in Former.named(tenant.id, in: map).flatMap { obstacle(to: tenant, $0, enrolments) } }
+    }
+
+    private func obstacle(to tenant: TenantConfig, _ former: Former, _ enrolments: Enrolments) -> String? {
+        if former.keys == Self.keys(of: tenant) { return nil }
+        if !digests(of: tenant.id).isDisjoint(with: former.gifts) { return Self.giftAdvice }
+        // Piko does not revoke them itself: that is final, and the devices may be out of reach.
+        guard tenant.ownerID.isEmpty, let id = former.enrolments.first(where: { !enrolments.isRevoked($0, tenant.id) }) else { return nil }
+        return "the devices of a removed tenant of this name could serve it; revoke the jti \"\(id)\", or restore that tenant's key"
+    }
+
+    static let giftAdvice =
+        "proxy.routes, proxy.ports or endpoints still has an entry for a removed tenant of this name; remove that entry first"
 
     private func isRemoved(_ old: TenantConfig) -> Bool {
         guard let next = holders[old.id] else { return true }
-        // A stored tenant that the file has hidden takes over at once.
-        return old.ownerID.isEmpty && !next.ownerID.isEmpty && Self.keys(of: old) != Self.keys(of: next)
+        // A file hides a stored tenant, which takes over again when the file goes.
+        return old.ownerID.isEmpty != next.ownerID.isEmpty && Self.keys(of: old) != Self.keys(of: next)
     }
 
-    /// Nil unless a setting for a removed tenant of this name is still there.
-    private func formerKeys(of name: String, in map: RecordMap) -> String? {
-        guard let json = map.value(RecordKey(.formerTenant, name)).flatMap(JSONValue.init(document:)) else { return nil }
-        return digests(of: name).isDisjoint(with: json["gifts"]?.allStrings ?? []) ? nil : json.text("keys")
+    /// A tenant that was closed must not pass for the owner of the earlier one's things when it returns.
+    private func leaving(_ old: TenantConfig, after former: Former?, _ before: TenantSuccession, _ enrolments: Enrolments) -> Former {
+        let wasClosed = former.flatMap { before.obstacle(to: old, $0, enrolments) } != nil
+        let devices = (old.ownerID.isEmpty ? enrolments.used(old.id) : []).union(former?.enrolments ?? [])
+        return Former(
+            keys: former.flatMap { wasClosed ? $0.keys : nil } ?? Self.keys(of: old),
+            wasFile: old.ownerID.isEmpty || former?.wasFile == true,
+            gifts: Array(before.digests(of: old.id).intersection(digests(of: old.id)).sorted().prefix(Self.giftsMax)),
+            enrolments: Array(devices.filter { !enrolments.isRevoked($0, old.id) }.sorted().prefix(Self.enrolmentsMax)))
+    }
+
+    /// Every node derives the same one.
+    private func newID(of holder: TenantConfig?, after former: Former, in map: RecordMap) -> [RecordChange] {
+        let id = RecordMap.fileIDPrefix + JSONValue.string(former.keys).revision
+        guard former.wasFile, let holder, holder.ownerID.isEmpty, map.id(of: holder) != id else { return [] }
+        return [.set(RecordKey(.tenantFileID, holder.id), Array(id.utf8))]
     }
 
     private func digests(of name: String) -> Set<String> { Set((gifts[name] ?? []).map { JSONValue.string($0).revision }) }

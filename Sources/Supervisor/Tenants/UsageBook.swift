@@ -108,8 +108,8 @@ struct UsageOwners {
             owners[String(decoding: record.ending ?? [], as: UTF8.self)] = record.key.name
         }
         // A removed file leaves no ending.
-        for (name, owner) in earlier?.owners ?? [:] where owner.isEmpty { owners[name] = owner }
-        for tenant in tenants { owners[tenant.id] = tenant.ownerID }
+        for (name, owner) in earlier?.owners ?? [:] where owner.isEmpty || owner.hasPrefix(RecordMap.fileIDPrefix) { owners[name] = owner }
+        for tenant in tenants { owners[tenant.id] = records.id(of: tenant) }
     }
 
     func id(_ name: String) -> String { "\(name)/\(owners[name] ?? "")" }

@@ -78,6 +78,8 @@ final class UsageExchange: NodeFeature {
         recordsStateChanged()
     }
 
+    func recordsChanged(_ keys: [RecordKey]) { if keys.contains(where: { $0.kind == .tenantFileID }) { configurationChanged() } }
+
     /// A new peer gets all sheets. When a peer goes, some nodes may have missed its last news.
     func recordsStateChanged() {
         guard isRunning, let book else { return }

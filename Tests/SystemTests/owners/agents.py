@@ -25,12 +25,13 @@ def agent_headers(owner: Owner, token: str) -> list[tuple[str, str]]:
     return bearer(token) + ([("x-piko-tenant-id", owner.tenant)] if owner.tenant else [])
 
 
-def enrol(node: Member, enrolment_token: str) -> str | None:
+def enrol(node: Member, enrolment_token: str, tenant: str = "") -> str | None:
     """Returns a new device's token."""
     key = ed25519.Ed25519PrivateKey.generate()
     path = "/piko/v1/token"
 
     def post(*headers: tuple[str, str]) -> Any:
+        headers += (("x-piko-tenant-id", tenant),) if tenant else ()
         with node.connect(DOMAIN) as client:
             return json.loads(client.request("POST", path, headers, host=DOMAIN).body)
 

@@ -61,7 +61,8 @@ class Changes:
                 self.expect(outcome)
             return None
         self.issue(node, owner)
-        if kind is Kind.TENANT and (usage := self.site.ask(node, "GET", f"{path_of(owner)}/usage")) and usage["requests"]:
+        is_first = all(other.word != owner.word for other in self.model.living())
+        if owner.tenant and is_first and (usage := self.site.ask(node, "GET", f"{path_of(owner)}/usage")) and usage["requests"]:
             self.violations.append(Violation(6, "a total is inherited", f"{owner} starts with {usage['requests']} requests"))
         return self.welcome(owner)
 

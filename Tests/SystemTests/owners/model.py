@@ -231,15 +231,17 @@ class Model:
 
     def add(self, owner: Owner) -> None:
         others = [other for other in self.owners if other.word != owner.word and {other.kind, owner.kind} != {Kind.FLEET}]
+        hides_tenant = owner.tenant and any(other.word == owner.word for other in self.living())
         for gift in self.gifts:
-            if any(gift.pattern == f"{other.word}*" for other in others):
+            if hides_tenant or any(gift.pattern == f"{other.word}*" for other in others):
                 gift.latecomers.append(owner)
         self.owners.append(owner)
 
     def end(self, owner: Owner) -> None:
         owner.has_ended = True
         for gift in self.gifts:
-            gift.ended.append(owner)
+            if owner not in gift.latecomers:
+                gift.ended.append(owner)
 
     def would_inherit(self, tenant: Owner) -> bool:
         """Nothing can refuse a tenant's file, so the server closes such a tenant."""

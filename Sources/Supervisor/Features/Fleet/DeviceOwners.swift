@@ -24,17 +24,24 @@ final class DeviceOwners {
     func marking(_ facts: JSONValue) -> JSONValue? {
         guard let name = facts["tenant"]?.string, !name.isEmpty else { return facts }
         if ids[name] == nil { ids = Dictionary(lifecycle.setup.config.upstream.tenants.map { ($0.id, $0.ownerID) }) { $1 } }
-        guard let id = ids[name] else { return nil }
+        guard let ownerID = ids[name] else { return nil }
+        let id = ownerID.isEmpty ? records.map.fileID(ofTenant: name) : ownerID
         let marked = facts.updating([JSONMember(Self.fact, .string(id))])
         return hasEnded(marked) == true ? nil : marked
     }
 
     /// Nil for facts from version 0.4.0, which have no ID.
-    func hasEnded(_ facts: JSONValue?) -> Bool? { facts?[Self.fact]?.string.map { records[RecordKey(.tenant, $0)]?.isEnded == true } }
+    func hasEnded(_ facts: JSONValue?) -> Bool? {
+        guard let facts, let id = facts[Self.fact]?.string else { return nil }
+        guard id.isEmpty || id.hasPrefix(RecordMap.fileIDPrefix) else { return records[RecordKey(.tenant, id)]?.isEnded == true }
+        let current = records.map.fileID(ofTenant: facts.text("tenant"))
+        return !current.isEmpty && id != current
+    }
 
     /// The names of the ended tenants among these records.
     func endedNames(_ keys: [RecordKey]) -> Set<Substring> {
         Set(keys.filter { $0.kind == .tenant }.compactMap { records[$0]?.ending }.map { Substring(decoding: $0, as: UTF8.self) })
+            .union(keys.filter { $0.kind == .tenantFileID }.map { $0.name[...] })
     }
 
     static func tenant(of key: String) -> Substring { key[..<(key.firstIndex(of: "/") ?? key.startIndex)] }

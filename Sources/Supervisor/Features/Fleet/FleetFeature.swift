@@ -59,6 +59,8 @@ final class FleetFeature: NodeFeature, OperationSource {
 
     func clusterChanged(_ event: ClusterEvent) { duplicates.clusterChanged(event) }
 
+    func enrolments(of tenant: String) -> Set<String> { shared.enrolments(of: tenant) }
+
     func configurationChanged() { inventory.owners.configurationChanged() }
     func recordsStateChanged() { shared.membersChanged() }
     func recordsChanged(_ keys: [RecordKey]) {
