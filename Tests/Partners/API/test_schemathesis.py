@@ -36,6 +36,8 @@ def test_no_request_causes_a_server_error(team, program, service, tmp_path):
     command = [Path(sys.executable).with_name("schemathesis"), "run", "openapi.json", "--url", f"{api.url}/api/v1", "--checks", CHECKS]
     command += ["--header", f"Authorization: Bearer {api.credential}", "--phases", "examples,coverage,fuzzing"]
     command += ["--max-examples", os.environ.get("PIKO_EXAMPLES", "50"), "--suppress-health-check", "all"]
+    # Longer than the API's own limit, so that its answer arrives.
+    command += ["--request-timeout", "20"]
     # Removals come last, so that the other operations find something.
     for selection in ("--exclude-method", "--include-method"):
         subprocess.run([*command, selection, "DELETE"], cwd=tmp_path, check=True)
