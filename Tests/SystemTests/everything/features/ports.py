@@ -3,7 +3,7 @@
 import functools
 
 from peer.http1 import Connection
-from programs import Program, address_of
+from programs import BIN, Program, address_of
 
 from ..checks import PATIENCE, Check, require
 from ..feature import Feature, Probe
@@ -23,6 +23,10 @@ class Ports(Feature):
             ]
             for tenant in TENANTS
         }
+        # Earlier releases don't know this key.
+        if site.build == BIN:
+            for database, vault in self.own.values():
+                database["zero_copy"] = vault["zero_copy"] = True
 
     def node_settings(self, address):
         fixed = {"bind_addr": f"{address}:{self.fixed}", "endpoint_id": "acme/db", "access": {"deny": [STRANGER]}}

@@ -1,0 +1,1 @@
+../Fuzz/link_frame.swift
