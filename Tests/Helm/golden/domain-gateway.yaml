@@ -27,7 +27,7 @@ data:
       level: "info"
     proxy:
       bind_addr: ":8000"
-      ports: []
+      ports: [{"bind_addr":":8443","route":"sni"}]
       public_url: "https://*.tunnels.example.org"
     server:
       control_socket: "/run/piko/server.sock"
@@ -152,6 +152,8 @@ spec:
     # Clients.
     - ports:
         - port: 8000
+          protocol: TCP
+        - port: 8443
           protocol: TCP
     # Agents.
     - ports:
@@ -285,6 +287,29 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
+  name: piko-tcp
+  namespace: piko
+  labels:
+    helm.sh/chart: piko-0.4.0
+    app.kubernetes.io/name: piko
+    app.kubernetes.io/instance: piko
+    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/component: tcp
+spec:
+  type: LoadBalancer
+  selector:
+    app.kubernetes.io/name: piko
+    app.kubernetes.io/instance: piko
+  ports:
+    - name: tls
+      port: 8443
+      targetPort: 8443
+---
+# Source: piko/templates/services.yaml
+apiVersion: v1
+kind: Service
+metadata:
   name: piko-upstream
   namespace: piko
   labels:
@@ -366,7 +391,7 @@ spec:
       annotations:
         # A ConfigMap's change is read on SIGHUP only, when somebody tells the server; so new pods read it instead. Secrets are not in
         # it: the server notices by itself when their files change (keys of gossip need a reload).
-        checksum/config: 49a9916b56cb36a5af6acd9c7dd3a6bbf79be8a2de12f45c40e3e4a549949516
+        checksum/config: 0f174e846f8d3890eda9e9e344bfe29cefa1981e6f8121101874d4f4104e1882
     spec:
       serviceAccountName: piko
       automountServiceAccountToken: false
