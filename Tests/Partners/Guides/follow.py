@@ -4,7 +4,6 @@
 """
 
 import base64
-import contextlib
 import json
 import re
 import sys
@@ -361,11 +360,10 @@ def main():
         reader.replace_the_first_node,
         reader.back_up_and_restore,
     ]
-    with contextlib.closing(reader.dns):
-        for step in steps:
-            print(f"\n== {step.__name__.replace('_', ' ')}")
-            step()
-            reader.promises.probe_all()
+    for step in steps:
+        print(f"\n== {step.__name__.replace('_', ' ')}")
+        step()
+        reader.promises.probe_all()
 
 
 if __name__ == "__main__":

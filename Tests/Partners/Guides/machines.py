@@ -1,5 +1,6 @@
 """The machines and the DNS that a reader of the guides works with."""
 
+import atexit
 import contextlib
 import dataclasses
 import itertools
@@ -25,21 +26,22 @@ def eventually(what, attempt):
 
 
 class Terminal:
-    """A command that keeps running. On a machine, it ends with that machine."""
+    """A command that keeps running, at most until the test ends."""
 
     def __init__(self, folder, words):
-        self.log = folder / f"terminal-{next(numbers)}.log"
+        self.log = folder / f"terminal-{next(numbers)}.txt"
         with self.log.open("w") as log:
             self.process = subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True)
+        # A machine cannot shut down while nsenter has a child in it.
+        atexit.register(self.close)
 
     def output(self):
         return self.log.read_text(errors="replace")
 
-    def shows(self, text):
-        has_ended = self.process.poll() is not None
-        is_shown = text in self.output()
-        assert is_shown or not has_ended, f"{self.process.args[-1]} ended:\n{self.output()}"
-        return is_shown
+    def wait_for(self, text):
+        with contextlib.suppress(AssertionError):
+            eventually(text, lambda: text in self.output() or self.process.poll() is not None)
+        assert text in self.output(), f"{self.process.args[-1]} did not print {text}:\n{self.output()}"
 
     def close(self):
         if self.process.poll() is None:
@@ -86,7 +88,7 @@ class Machine:
         done = self.attempt(script)
         assert done.returncode == 0, f"status {done.returncode}:\n{script}\n{done.stdout}{done.stderr}"
         for line in (done.stdout + done.stderr).splitlines():
-            if line.lower().startswith("warning"):
+            if line.startswith(("warning", "Warning")):
                 print(f"    {line}")
         return done.stdout.strip()
 
@@ -101,7 +103,7 @@ class Machine:
         self.announce(command)
         terminal = Terminal(self.work, self.shell(command))
         ready = ready_text(command) if ready is None else ready
-        eventually(f"{command} prints {ready}", lambda: terminal.shows(ready))
+        terminal.wait_for(ready)
         return terminal
 
     def follow(self, block):
@@ -158,10 +160,7 @@ class DNS:
         zone = ["$ORIGIN example.com.", "$TTL 1", "@ SOA ns hostmaster 1 60 60 60 0", "@ NS ns", f"ns A {ROUTER}", *self.delegations]
         zone += [f"{name} A {node.address}" for name in self.names for node in nodes]
         (self.folder / "zone").write_text("\n".join(zone) + "\n")
-        self.close()
-        self.resolver = Terminal(self.folder, ["unbound", "-d", "-c", self.folder / "unbound.conf"])
-        eventually("the resolver starts", lambda: self.resolver.shows("start of service"))
-
-    def close(self):
         if self.resolver:
             self.resolver.close()
+        self.resolver = Terminal(self.folder, ["unbound", "-d", "-c", self.folder / "unbound.conf"])
+        self.resolver.wait_for("start of service")
