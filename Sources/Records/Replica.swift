@@ -59,8 +59,9 @@ public final class Replica {
     private static let pullsMax = 4
     /// A pull that is silent for this long no longer holds up pulls from other peers.
     private static let pullPatience = Duration.milliseconds(500)
-    /// Gossip may show a write before its push arrives.
-    private static let pushPatience = Duration.milliseconds(400)
+    /// Gossip may show a write before its push arrives. The writer makes a handshake with each peer, so many peers take longer.
+    /// A change whose push is lost must still apply within two seconds.
+    private var pushPatience: Duration { .milliseconds(min(max(400, 100 * peers.count), 1_200)) }
     private static let ownDigestsMax = 256
     private static let retryTime = Duration.seconds(1)
     private static let recheckTime = Duration.seconds(30)
@@ -212,7 +213,7 @@ public final class Replica {
         guard let compared = peer.compared else { return asked + Self.retryTime <= host.now }
         if peer.failure == nil {
             if let since = peer.behindSince { return max(since, asked) + Self.recheckTime <= host.now }
-            if let since = peer.aheadSince, host.now < since + Self.pushPatience { return false }
+            if let since = peer.aheadSince, host.now < since + pushPatience { return false }
         }
         return compared.theirs != peer.digest || asked + Self.recheckTime <= host.now
     }

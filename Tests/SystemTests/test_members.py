@@ -461,7 +461,6 @@ def test_25_nodes_start_together_and_a_write_calls_each_once(joined):
     first.invite("ada")
     calls = calls_when_quiet() - before
     print(f"a write made {calls} calls")
-    assert calls <= 30
     # A program ends with the thread that started it.
     with ThreadPoolExecutor(25) as pool:
         for _ in range(10):
@@ -471,3 +470,4 @@ def test_25_nodes_start_together_and_a_write_calls_each_once(joined):
             assert len(cluster.running) == 25
         for node in cluster.nodes:
             node.server.kill()
+    assert calls <= 30
