@@ -7,6 +7,8 @@ public import PikoServerSettings
 
 /// The rules of one configuration.
 public struct ClaimPolicy: ClaimRules {
+    /// The endpoint that has claimed a host. Only new claims need it.
+    public var claimant: (_ host: String) -> String? = { _ in nil }
     private var hosts: OwnerMap
     private let hasFileTenants: Bool
     private var tenants: [String: (scope: ClaimScope, countMax: Int)] = [:]
@@ -35,6 +37,7 @@ public struct ClaimPolicy: ClaimRules {
         switch name {
         case .host(let host):
             if let reason = reservation(of: host, against: endpoint) { return reason }
+            if isNew, hosts.isBelowForeignClaim(host, for: endpoint, claimant: claimant) { return .taken }
         case .port(let port):
             guard agentPorts.contains(where: { $0.contains(port) }) else { return .notOffered }
         case .udpPort(let port):

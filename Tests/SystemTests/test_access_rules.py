@@ -160,6 +160,17 @@ def test_a_tenants_cookie_stays_in_its_domain(site: Site) -> None:
     assert visit(site.first, f"web.{own}", *cookies).all("set-cookie") == [f"a=1; Domain={own}"]
 
 
+def test_users_of_one_wildcard_neither_share_nor_lose_cookies(site: Site) -> None:
+    hal, ida = (site.user(name, hosts=["*.wild.test"]) for name in ("hal", "ida"))
+    site.share(hal, "hal", "--host", "a.wild.test")
+    below = site.program("agent", "http", "ida", 9, *site.first.agent_flags(ida), "--host", "x.a.wild.test")
+    below.expected_errors.append("")
+    wait_until(lambda: "claimed it first" in below.output, DEADLINE, below.tail)
+    becomes(200, site.last, "a.wild.test")
+    cookies = [("x-set", f"a=1; Domain={domain}") for domain in ("wild.test", "a.wild.test")]
+    assert visit(site.last, "a.wild.test", *cookies).all("set-cookie") == ["a=1; Domain=a.wild.test"]
+
+
 def test_what_is_no_longer_permitted_closes(site: Site) -> None:
     usual = {"public": True, "domains": ["shy.test"]}
     site.tenant("shy", "web", **usual)

@@ -69,6 +69,19 @@ def test_a_history_that_once_broke_a_rule(name):
 
 
 @pytest.mark.timeout(600 * SLOW)
+def test_a_file_that_hides_a_tenant_from_the_start_gets_none_of_its_values():
+    with contextlib.closing(OneNode(histories.fail)) as world:
+        node = world.node
+        world.add(Kind.TENANT, "acme", True)
+        world.apply_rule("acme/*", Effect.HEADER, False)
+        world.stop(node)
+        world.changes.add(node, Kind.FILE_TENANT, "acme", True)
+        world.site.start(node)
+        world.check()
+        assert not world.answers
+
+
+@pytest.mark.timeout(600 * SLOW)
 def test_a_file_with_new_keys_gets_no_device_claim_or_total_of_a_removed_one():
     with contextlib.closing(OneNode(histories.fail)) as world:
         site, node = world.site, world.node

@@ -151,6 +151,17 @@ extension OwnerMap {
         return tenant(thatMayClaim: name) != nil
     }
 
+    /// Whether the host lies below one that another owner has claimed from a wildcard, whose cookies would cover it. The operator's
+    /// exact grants may nest. `claimant` gives a claimed host's endpoint.
+    public func isBelowForeignClaim(_ host: String, for endpoint: String, claimant: (String) -> String?) -> Bool {
+        let wanting = owner(ofEndpoint: endpoint)
+        guard server.hasDomain, wanting != .operator, grantee(of: .host(host)) == nil else { return false }
+        return Self.ancestors(of: host).dropFirst().contains { name in
+            guard let other = claimant(name).map(owner(ofEndpoint:)) else { return false }
+            return other != wanting && other != .operator && grantee(of: .host(name)) == nil
+        }
+    }
+
     /// Why an agent of the endpoint can't claim the host, or nil. The nearest domain above the host decides.
     public func reservation(of host: String, against endpoint: String) -> ClaimRefusal.Reason? {
         if server.key(of: host) != nil || configured[host].contains(where: { $0.kind == .publicURL }) { return .reserved }

@@ -102,12 +102,13 @@ public struct Owner: Equatable, Sendable {
 
     public init(fleet: String) { name = .fleet(fleet) }
 
-    /// A user owns only exact hosts and single ports.
+    /// A user owns only exact hosts and single ports. Its wildcards matter only to cookies.
     public init(user: String, _ scope: ClaimScope, created: UInt64) {
         name = .user(user)
         self.created = created
         let names = Self.exactNames(in: scope)
         hosts = names.filter { !$0.isPort }.map { Holding(.grant, $0.text, of: .user(user)) }
+        hosts += scope.hosts.filter { $0.hasPrefix("*.") }.map { Holding(.grant, $0, of: .user(user)) }
         ports = names.compactMap(\.number).map { $0...$0 }
     }
 

@@ -96,7 +96,7 @@ public struct OwnerMap: Sendable {
 
     /// Users first, and the oldest first. Both sides of a partition may have granted a name.
     public func grantees(of name: ClaimName) -> [OwnerName] {
-        [recorded, configured].flatMap { index in
+        (name.text.hasPrefix("*") ? [configured] : [recorded, configured]).flatMap { index in
             name.number.map(index.owners(ofPort:)) ?? index.oldestFirst(index[name.text].filter { $0.kind == .grant }.map(\.owner))
         }
     }
@@ -120,8 +120,8 @@ public struct OwnerMap: Sendable {
         if owner == .operator { return false }
         if server.hasDomain, let other = place(of: domain).owner, other != owner { return true }
         let foreign = first(atOrBelow: domain) { holding in
-            let isHeld = server.hasDomain ? !(holding.kind == .grant && holding.isWildcard) : holding.kind == .domain
-            return isHeld && receiver(of: holding) != owner
+            // A wildcard counts before its first claim, because browsers keep cookies.
+            (server.hasDomain || holding.kind == .domain) && receiver(of: holding) != owner
         }
         if foreign != nil { return true }
         guard owner.tenant != nil, domain != host else { return false }

@@ -9,6 +9,7 @@ import PikoTelemetry
 final class FormerTenants: NodeFeature {
     private let parts: NodeParts
     private let lifecycle: Lifecycle
+    private let tenants: TenantStore
     private let owners: OwnerService
     private let enrolments: TenantSuccession.Enrolments
     private var succession = TenantSuccession()
@@ -16,7 +17,8 @@ final class FormerTenants: NodeFeature {
 
     private static let problemsMax = 20
 
-    init(_ parts: NodeParts, lifecycle: Lifecycle, table: OwnerTable, owners: OwnerService, fleet: FleetFeature) {
+    init(_ parts: NodeParts, lifecycle: Lifecycle, table: OwnerTable, owners: OwnerService, fleet: FleetFeature, tenants: TenantStore) {
+        self.tenants = tenants
         self.parts = parts
         self.lifecycle = lifecycle
         self.owners = owners
@@ -26,7 +28,9 @@ final class FormerTenants: NodeFeature {
     }
 
     /// With the reason for each.
-    var closed: [String: String] { succession.heirs(in: parts.records.map, enrolments) }
+    var closed: [String: String] {
+        succession.heirs(in: parts.records.map, enrolments).merging(succession.usurpers(of: tenants.stored)) { $1 }
+    }
 
     func start() { configurationChanged() }
 

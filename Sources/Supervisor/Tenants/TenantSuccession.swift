@@ -112,6 +112,17 @@ struct TenantSuccession {
         return holders.compactMapValues { tenant in Former.named(tenant.id, in: map).flatMap { obstacle(to: tenant, $0, enrolments) } }
     }
 
+    /// The same for files that hide another tenant. That one may still be in effect at other nodes, so no record tells of it.
+    func usurpers(of stored: TenantRecords) -> [String: String] {
+        if gifts.isEmpty { return [:] }
+        return holders.compactMapValues { tenant in
+            guard tenant.ownerID.isEmpty, gifts[tenant.id] != nil, let hidden = try? stored.named(tenant.id).first?.config(),
+                Self.keys(of: hidden) != Self.keys(of: tenant)
+            else { return nil }
+            return "its file hides a stored tenant, whose routes, ports or header values it would get; remove one of the two"
+        }
+    }
+
     private func obstacle(to tenant: TenantConfig, _ former: Former, _ enrolments: Enrolments) -> String? {
         if former.keys == Self.keys(of: tenant) { return nil }
         if !digests(of: tenant.id).isDisjoint(with: former.gifts) { return Self.giftAdvice }

@@ -111,6 +111,16 @@ def shared_places(answers: Answers) -> Iterator[Violation]:
                     yield Violation(3, kind, f"{setter} at {host} sets one for {domain}, and {reader} is at {other}")
 
 
+def cookies_in_wildcards(model: Model, answers: Answers) -> Iterator[Violation]:
+    """A browser keeps the cookie until the other owner claims a host there."""
+    wildcards = [(other, grant[2:]) for other in model.living() for grant in other.grants if grant.startswith("*.")]
+    for other, base in wildcards:
+        for probe, answer in answers.items():
+            is_covered = any(is_within(base, domain) and is_within(probe.place, domain) for domain in answer.cookie_domains)
+            if is_covered and answer.owner is not other and not probe.is_tcp and not model.may_be_blocked(other):
+                yield Violation(3, "a cookie covers another owner's wildcard", f"{answer} at {probe.place}, beside {other}")
+
+
 def lost_visits(model: Model, before: Answers, answers: Answers, named: set[Owner]) -> Iterator[Violation]:
     for probe, answer in before.items():
         now = answers.get(probe)

@@ -78,6 +78,7 @@ class Steps:
         before = {probe: answer for probe, answer in self.answers.items() if probe in probes}
         yield from judge.forbidden_visits(model, answers)
         yield from judge.shared_places(answers)
+        yield from judge.cookies_in_wildcards(model, answers)
         yield from judge.lost_visits(model, before, answers, named | self.agents.offline)
         yield from judge.missing_visits(model, answers, [owner for owner in model.living() if owner not in self.agents.offline])
         yield from judge.wrong_streams(model, self.visitors.held(has_closed=False), self.visitors.held(has_closed=True), named)

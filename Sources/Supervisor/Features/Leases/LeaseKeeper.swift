@@ -86,7 +86,8 @@ final class LeaseKeeper: NodeFeature, OperationSource {
         if let knownPolicy { return knownPolicy.with(owners.book.held) }
         ownersStamp = StateFile.stamp(.tenantNames, config)
         let record = config.upstream.tenantsFolder.isEmpty ? nil : StateFile.peek(.tenantNames, config)
-        let policy = ClaimPolicy(config, owners: lifecycle.setup.owners, recorded: TenantFileLedger(record: record ?? []))
+        var policy = ClaimPolicy(config, owners: lifecycle.setup.owners, recorded: TenantFileLedger(record: record ?? []))
+        policy.claimant = { [store] in store.book[.host($0)]?.endpoint.text }
         knownPolicy = policy
         return policy.with(owners.book.held)
     }
