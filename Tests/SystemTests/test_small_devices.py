@@ -4,7 +4,6 @@ import contextlib
 import json
 import re
 import resource
-import socket
 import time
 from pathlib import Path
 
@@ -16,21 +15,10 @@ from programs import BIN, SLOW, Program, descriptors, scaled
 from support.clocks import UnsetClock
 from support.confinement import is_sanitized
 from support.own_faults import can_mount
-from support.poor_link import Threads, Web
+from support.poor_link import Endless, Threads, Web
 from support.udp import own_network  # noqa: F401
 
 LIMIT = 64 << 20
-
-
-class Endless(Web):
-    def do_GET(self):
-        if self.path == "/":
-            super().do_GET()
-            return
-        self.wfile.write(b"HTTP/1.1 200 OK\r\nContent-Length: 1000000000\r\n\r\n")
-        self.server.begun.append(self.path)
-        while True:
-            self.wfile.write(bytes(65536))
 
 
 def charged_bytes(pid):
@@ -47,12 +35,10 @@ def test_stalled_downloads_fit_into_the_devices_memory(new_node, backend):
     node = new_node(tls=True, arguments=["--proxy.http.read-header-timeout", "2m"])
     count = scaled(1000, 200)
     samples = []
-    # The agent reads this limit. The test measures it, because not every machine lets it create a cgroup.
+    # The agent reads this limit. The test measures it, because not every machine lets it create a cgroup. script/check arm has one.
     limited = ["unshare", "-m", "sh", "-ec", f'mount -t tmpfs none $0; echo {LIMIT} >$0/memory.max; exec "$@"', "/sys/fs/cgroup"]
     with Threads("127.0.0.1", Endless) as web, contextlib.ExitStack() as stack:
-        web.begun = []
-        web.socket.listen(count)
-        web.socket.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 65536)
+        Endless.expect(web, count)
         words = ["agent", "http", "web", web.server_address[1], *connect_flags(node.upstream), "--io-backend", backend]
         agent = Program([*limited, BIN / "piko-agent", *words])
         stack.callback(agent.kill)

@@ -1,4 +1,4 @@
-"""A wall clock that a test can set while its program runs."""
+"""Clocks that a test can set while its program runs."""
 
 import glob
 
@@ -7,21 +7,39 @@ import pytest
 from support.confinement import is_sanitized
 
 
-class UnsetClock:
-    """Programs with its `environment` live decades ago, until `set`."""
+class FakeClock:
+    """For programs that have its `environment`."""
 
-    def __init__(self, folder):
+    def __init__(self, folder, offset):
         libraries = glob.glob("/usr/lib/*/faketime/libfaketimeMT.so.1")
         if not libraries or is_sanitized():
             pytest.skip("needs faketime, and programs without a sanitizer")
         self.file = folder / "clock"
-        self.file.write_text("-50y")
-        self.environment = {
-            "LD_PRELOAD": libraries[0],
-            "FAKETIME_TIMESTAMP_FILE": str(self.file),
-            "FAKETIME_NO_CACHE": "1",
-            "FAKETIME_DONT_FAKE_MONOTONIC": "1",
-        }
+        self.set(offset)
+        self.environment = {"LD_PRELOAD": libraries[0], "FAKETIME_TIMESTAMP_FILE": str(self.file), "FAKETIME_NO_CACHE": "1"}
 
-    def set(self):
-        self.file.write_text("+0")
+    def set(self, offset="+0"):
+        draft = self.file.with_suffix(".new")
+        draft.write_text(offset)
+        draft.replace(self.file)
+
+
+class UnsetClock(FakeClock):
+    """The wall clock is decades behind, until `set`."""
+
+    def __init__(self, folder):
+        super().__init__(folder, "-50y")
+        self.environment["FAKETIME_DONT_FAKE_MONOTONIC"] = "1"
+
+
+class SkippingClock(FakeClock):
+    """Timers follow it too."""
+
+    def __init__(self, folder):
+        super().__init__(folder, "+0")
+        self.environment["FAKETIME_DONT_FAKE_MONOTONIC"] = "0"
+        self.skipped = 0
+
+    def skip(self, seconds):
+        self.skipped += seconds
+        self.set(f"+{self.skipped}")

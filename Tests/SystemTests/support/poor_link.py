@@ -62,6 +62,23 @@ class Web(http.server.BaseHTTPRequestHandler):
             time.sleep(0.2)
 
 
+class Endless(Web):
+    @staticmethod
+    def expect(server, count):
+        server.begun = []
+        server.socket.listen(count)
+        server.socket.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 65536)
+
+    def do_GET(self):
+        if self.path == "/":
+            super().do_GET()
+            return
+        self.wfile.write(b"HTTP/1.1 200 OK\r\nContent-Length: 1000000000\r\n\r\n")
+        self.server.begun.append(self.path)
+        while True:
+            self.wfile.write(bytes(65536))
+
+
 class Talk:
     """A connection to a `Mirror`."""
 
