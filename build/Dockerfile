@@ -34,15 +34,18 @@ RUN --mount=type=cache,target=/src/.build,sharing=locked \
 # ---- Everything else that is in the image, from Debian's packages ----
 # Does not depend on the stage before, so it is made beside it and kept until a package or the script changes.
 FROM ${DEBIAN_IMAGE} AS root
-RUN export DEBIAN_FRONTEND=noninteractive && apt-get update -qq \
-    && apt-get install -y -qq --no-install-recommends \
-        'ca-certificates=20*' 'libc6=2.36-*' 'libgcc-s1=12.2.*' 'libssl3=3.0.*' 'libstdc++6=12.2.*' 'openssl=3.0.*' \
+# script/release sets it for cross-built programs. It chooses the libraries, and no step needs an emulator.
+ARG ARCHITECTURE=
+RUN export DEBIAN_FRONTEND=noninteractive && port="${ARCHITECTURE:-$(dpkg --print-architecture)}" \
+    && dpkg --add-architecture "$port" && apt-get update -qq \
+    && apt-get install -y -qq --no-install-recommends 'ca-certificates=20*' 'openssl=3.0.*' \
+        "libc6:$port=2.36-*" "libgcc-s1:$port=12.2.*" "libssl3:$port=3.0.*" "libstdc++6:$port=12.2.*" \
     && rm -rf /var/lib/apt/lists/*
 COPY build/assemble-root /usr/local/sbin/assemble-root
 RUN assemble-root make /image
 COPY LICENSE /image/usr/share/doc/piko/copyright
 
-# Fails when a program needs what is not there.
+# Fails when a program needs what is not there. script/check arm does this for cross-built programs.
 FROM root AS checked
 COPY --from=build /programs /programs
 COPY --from=build /demo /demo

@@ -149,7 +149,7 @@ runroot = "{self.folder}/run"
     def make_swift(self, binaries=None):
         """The image of Swift: Debian with the packages of the official one, and this machine's toolchain, which is mounted while
         it runs, for it is large. With `binaries`, a folder of programs: what takes its place hands those over."""
-        packages = ("binutils",) if binaries else SWIFT_PACKAGES
+        packages = ("binutils-multiarch",) if binaries else SWIFT_PACKAGES
         text = (f"FROM {base_images()['DEBIAN_IMAGE']}\n"
                 f"RUN apt-get update -qq && apt-get install -y -qq --no-install-recommends {' '.join(packages)} && rm -rf /var/lib/apt/lists/*\n")
         if binaries:
@@ -175,14 +175,22 @@ runroot = "{self.folder}/run"
         self.run("buildah", "bud", "--isolation", "chroot", "--pull-never", "--signature-policy", self.folder / "policy.json", "-t", name, context)
         shutil.rmtree(context)
 
-    def build(self, name, target=None, log=None):
+    def build(self, name, target=None, log=None, architecture=None):
         """Builds a target of build/Dockerfile as it is, as `docker build` would. Layers are kept, so that the second
-        target is built of what the first one made."""
+        target is built of what the first one made. `architecture`: that of ready-made programs."""
         words = ["buildah", "bud", "--isolation", "chroot", "--pull-never", "--layers", "--signature-policy", self.folder / "policy.json",
                  "--build-arg", f"REVISION={revision()}", "-v", f"{self.toolchain[0]}:{self.toolchain[1]}:ro", "-f", DOCKERFILE, "-t", name]
+        if architecture:
+            words += ["--build-arg", f"ARCHITECTURE={architecture}"]
         output = self.run(*words, *(["--target", target] if target else []), ROOT)
         if log:
             Path(log).write_text(output)
+
+    def relabel(self, name, architecture):
+        """A build names the architecture of the machine that ran it."""
+        container = self.run("buildah", "from", "--pull-never", name).strip()
+        self.run("buildah", "config", "--arch", architecture, container)
+        self.run("buildah", "commit", "--rm", "--signature-policy", self.folder / "policy.json", container, name)
 
     def config(self, name):
         """What the image says of itself: user, entry point, environment, labels."""

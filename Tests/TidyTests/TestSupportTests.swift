@@ -8,7 +8,7 @@ import Testing
 
     /// The home comes first. The other files belong to programs that run without the system tests' code.
     private static let homes = [
-        "def free_port(": ["Tests/SystemTests/support/ports.py", "Tests/Arm/agent_test.py", "perf/measure/processes.py"],
+        "def free_port(": ["Tests/SystemTests/support/ports.py", "perf/measure/processes.py"],
         "def wait_until(": [
             "Tests/SystemTests/peer/http1.py", "Tests/Image/engine.py", "Tests/Partners/KubernetesCluster/cluster.py", "perf/fleet",
         ],
