@@ -17,7 +17,8 @@ from support.domain import certificate, new_site, succeeds  # noqa: F401
 from support.fleets import fleet  # noqa: F401
 from support.udp import own_network  # noqa: F401
 
-pytestmark = pytest.mark.skipif(bool(namespaces.missing()), reason="counts the bytes of a network of its own")
+# On a busy machine, the clock would skip in the middle of an attempt.
+pytestmark = [pytest.mark.soak, pytest.mark.skipif(bool(namespaces.missing()), reason="counts the bytes of a network of its own")]
 
 LISTENERS = 8
 # OutageTests holds the waits to these.
