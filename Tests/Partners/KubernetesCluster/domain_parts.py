@@ -21,11 +21,13 @@ POD = "kubectl -n piko exec -i piko-0 -- piko"
 CHART = CHARTS / "piko"
 # Beside the guide's two values, these name Pebble in place of Let's Encrypt.
 AUTOMATIC = f"--set domain={DOMAIN} --set acme.acceptTerms=true --set acme.directory={outside.DIRECTORY} --set acme.caSecretName=roots"
+# A pod with a smaller request starves beside the control plane on a busy machine.
+SHARE = {"resources": {"requests": {"cpu": "300m"}}}
 RULES = json.dumps({"endpoints": [{"match": "ada-applied", "access": {"allow": ["192.0.2.0/24"]}}]})
 
 
 def release(action, flags="", values=None, chart=CHART):
-    return run(f"helm {action} piko {chart} -n piko {flags} -f -", json.dumps(SMALL | (values or {})))
+    return run(f"helm {action} piko {chart} -n piko {flags} -f -", json.dumps(SMALL | (values or {}) | SHARE))
 
 
 def settle(cluster, count=3):
@@ -115,7 +117,7 @@ def expect_no_problem(cluster, when):
 def open_page():
     link, key = re.search(r"(http://\S+)/ui/#key=(\S+)", run(f"{POD} server page")).groups()
     run(f"{POD} users invite bob")
-    with running("kubectl -n piko port-forward piko-0 8002"):
+    with running("kubectl port-forward -n piko piko-0 8002"):
         curl = "curl -s --noproxy * --max-time 10"
         wait_until(lambda: "<html" in run(f"{curl} {link}/ui/", check=False), 30, "the page's link opens")
         remove = f"{curl} -o /dev/null -w %{{http_code}} -X DELETE {link}/api/v1/users/bob"
