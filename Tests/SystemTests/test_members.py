@@ -91,6 +91,15 @@ class Site:
         copy.start(*copy.flags, "--proxy.advertise-addr", copy.host)
         return copy
 
+    def wait_apart(self, node, copy):
+        """If the original is slow to answer, its copy takes another ID only after its start."""
+        if copy.id == node.id:
+            for one in node, copy:
+                one.server.expected_errors.append("another running node has this node's name")
+            copy.id = copy.server.wait_log("continuing under a new one")["node-id"]
+            copy.server.wait_log("^reloaded")
+        self.cluster.settle()
+
     def restore(self, file):
         node = self.cluster.machine()
         node.start("restore", file, "--address", node.host, *node.flags)
@@ -194,7 +203,7 @@ def test_a_cloned_disk_is_a_problem_and_fails_no_request(site):
     site.connect(second)
     site.visit(second, 2)
     copy = site.clone(second)
-    site.cluster.settle()
+    site.wait_apart(second, copy)
     site.connect(copy, "beta")
     assert f"two running machines have the ID {second.id}" in str(problems(copy))
     for node in first, second, copy:
@@ -218,11 +227,7 @@ def test_clones_that_miss_each_other_at_the_start_separate_later(site):
     finally:
         second.server.process.send_signal(signal.SIGCONT)
     assert copy.id == second.id
-    for node in second, copy:
-        node.server.expected_errors.append("another running node has this node's name")
-    copy.id = copy.server.wait_log("continuing under a new one")["node-id"]
-    copy.server.wait_log("^reloaded")
-    site.cluster.settle()
+    site.wait_apart(second, copy)
     assert not copy.server.logged("replaces an earlier member")
     site.connect(second)
     site.connect(copy, "beta")
@@ -289,7 +294,7 @@ def test_totals_through_a_random_history(site, tmp_path, seed):
             set_key(node, key)
         else:
             copy = site.clone(node)
-            cluster.settle()
+            site.wait_apart(node, copy)
             traffic()
             assert copy.server.stop() == 0
         cluster.settle()
