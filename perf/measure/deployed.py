@@ -21,6 +21,7 @@ from .systems import Bench, System, find_program
 
 DOMAIN = "piko.localhost"
 ENDPOINTS = 8
+# These rounds only open the connections between the hops.
 WARM_ROUNDS = 2
 # The role of each user's agent. Bob only sends the small requests beside Ada's downloads.
 AGENTS = {"ada": "agent", "bob": "neighbour"}
@@ -150,9 +151,6 @@ class Deployed:
                 os.truncate(program.log_path, 0)
             return figures
 
-        # This opens the connections between the hops.
-        for system in systems * WARM_ROUNDS:
-            once(system)
         values: dict[str, list[Figures]] = {system.name: [] for system in systems}
         while len(values[systems[0].name]) < rounds or report.needs_more_rounds(values):
             for system in systems:
@@ -166,6 +164,7 @@ class Deployed:
             for name, user in PASSING.items():
                 agent = self.start_agent(bench, user, state, f"https://127.0.0.1:{port}", protocol="tls", zero_copy=user == "ada")
                 systems.append(System(name, port, {**nodes, "agent": agent}))
+                self.passed_through("down", bench, systems[-1])
             for direction in ("down", "up"):
                 self.measure(bench, rounds, report, systems, f"passed-through TLS, {direction}", partial(self.passed_through, direction))
         finally:
@@ -179,6 +178,8 @@ class Deployed:
         try:
             systems += bench.both_builds(partial(self.start_piko, bench, crosses))
             systems.append(self.start_haproxy(bench, crosses))
+            for system in systems * WARM_ROUNDS:
+                self.small(bench, system)
             for name, load in variants.items():
                 self.measure(bench, rounds, report, systems, f"{name}, {way}", load)
         finally:
