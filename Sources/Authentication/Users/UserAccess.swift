@@ -73,7 +73,8 @@ public enum UserUpdate: Equatable, Sendable {
         case .holdsOldInvites(let holds): JSONValue(fields: ["holds_old": .bool(holds)]).documentText
         case .user(let user): Self.json(user).documentText
         case .fleet(let word, let isPresent): JSONValue(fields: ["fleet": .string(word), "present": .bool(isPresent)]).documentText
-        case .closedToFleets(let word, let isClosed): JSONValue(fields: ["no_fleet": .string(word), "closed": .bool(isClosed)]).documentText
+        case .closedToFleets(let word, let isClosed):
+            JSONValue(fields: ["no_fleet": .string(word), "closed": .bool(isClosed)]).documentText
         case .revoked(let token):
             JSONValue(fields: ["revoked": .string(Self.text(token.mark)), "tenant": .string(token.tenant)]).documentText
         }

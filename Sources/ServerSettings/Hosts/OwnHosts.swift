@@ -50,9 +50,9 @@ public struct OwnHosts: Equatable, Sendable {
 
     /// The setting that makes the host one of them, or nil. `host`: in lower case, without a final dot.
     public func key(of host: String) -> String? { keys[host] }
-}
 
-extension ServerConfig {
     /// Whether the server and the operator hold the same hosts in both.
-    public func hasSameOwnHosts(as other: ServerConfig) -> Bool { proxy.routes == other.proxy.routes && OwnHosts(self) == OwnHosts(other) }
+    public static func areSame(in one: ServerConfig, _ other: ServerConfig) -> Bool {
+        one.proxy.routes == other.proxy.routes && OwnHosts(one) == OwnHosts(other)
+    }
 }

@@ -18,7 +18,7 @@ public struct TenantSet {
     /// Other settings with the stored tenants of this set. Nil unless adding each of them again would give the same result.
     public func carryingStoredTenants(to new: ServerConfig) -> ServerConfig? {
         let tenants = config.upstream.tenants
-        guard new.hasSameOwnHosts(as: config), new.upstream.tenantLimits == config.upstream.tenantLimits,
+        guard OwnHosts.areSame(in: new, config), new.upstream.tenantLimits == config.upstream.tenantLimits,
             new.upstream.tenants[...] == tenants.prefix(while: \.ownerID.isEmpty)
         else { return nil }
         var whole = new
@@ -69,10 +69,9 @@ public struct TenantSet {
     }
 }
 
-extension ServerConfig {
+extension [TenantConfig] {
     /// Copies no other tenant.
-    public var tenantsWithKeySets: [TenantConfig] {
-        let all = upstream.tenants
-        return all.indices.filter { !all[$0].auth.jwks.endpoint.isEmpty || !all[$0].proxyAuth.jwks.endpoint.isEmpty }.map { all[$0] }
+    public var withKeySets: [TenantConfig] {
+        indices.filter { !self[$0].auth.jwks.endpoint.isEmpty || !self[$0].proxyAuth.jwks.endpoint.isEmpty }.map { self[$0] }
     }
 }

@@ -39,7 +39,7 @@ final class GenerationSetup {
         let plain = GenerationSetup(config, after: known) { !$0.tenant.isEmpty && !inMainFile.contains($0.tenant) }
         let credentials = try NodeCredentials(reading: config)
         self.init(copying: plain, credentials: credentials)
-        if let known, config.upstream.tenants == known.config.upstream.tenants, config.hasSameOwnHosts(as: known.config) {
+        if let known, config.upstream.tenants == known.config.upstream.tenants, OwnHosts.areSame(in: config, known.config) {
             owners = known.owners
         }
     }

@@ -17,12 +17,15 @@ final class FormerTenants: NodeFeature {
 
     private static let problemsMax = 20
 
-    init(_ parts: NodeParts, lifecycle: Lifecycle, table: OwnerTable, owners: OwnerService, fleet: FleetFeature, tenants: TenantStore) {
+    init(
+        _ parts: NodeParts, lifecycle: Lifecycle, table: OwnerTable, owners: OwnerService, tenants: TenantStore,
+        usedEnrolments: @escaping (String) -> Set<String>
+    ) {
         self.tenants = tenants
         self.parts = parts
         self.lifecycle = lifecycle
         self.owners = owners
-        enrolments = TenantSuccession.Enrolments(used: fleet.enrolments) { id, tenant in
+        enrolments = TenantSuccession.Enrolments(used: usedEnrolments) { id, tenant in
             [tenant, ""].contains { table.book.isRevoked(Revocation(.id, id, tenant: $0)) }
         }
     }

@@ -68,7 +68,7 @@ final class KeySets {
         let ports = configs.flatMap { config in
             // Of thousands of tenants, few have a key set.
             var config = config
-            config.upstream.tenants = config.tenantsWithKeySets
+            config.upstream.tenants = config.upstream.tenants.withKeySets
             return config.tokenPorts.filter { $0.auth.jwks.httpURL != nil }
         }
         let wanted = ports.map(\.auth.jwks)

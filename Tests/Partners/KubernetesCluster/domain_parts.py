@@ -246,7 +246,7 @@ def machine(cluster):
 
 def released(cluster):
     """The chart, the image and the guide's values of version 0.4.0."""
-    text = Path("released/docs/guides/kubernetes.md").read_text().replace("piko.example.com", DOMAIN)
+    text = Path("released", "docs/guides/kubernetes.md").read_text().replace("piko.example.com", DOMAIN)
     values = yaml.safe_load(re.search(r"values.yaml <<'END'\n(.*?)END", text, re.S)[1]) | SMALL
     with Users(cluster) as users:
         outside.new_namespace(cluster)
