@@ -119,7 +119,7 @@ def test_invite_change_suspend_and_revoke(team: Team, browser: Any, program: Any
     assert browser.find_element(By.LINK_TEXT, url).get_attribute("href") == url + "/"
     assert_fits(browser, "addresses")
     browser.find_element(By.LINK_TEXT, "ada").click()
-    expect(browser, "tunnels", "Node", "node0")
+    expect(browser, "tunnels", "Node", f"node0 ({os.uname().nodename})")
     assert_fits(browser, "endpoint")
     browser.back()
     assert browser.current_url.endswith("#/endpoints")
