@@ -165,7 +165,7 @@ def test_users_of_one_wildcard_neither_share_nor_lose_cookies(site: Site) -> Non
     site.share(hal, "hal", "--host", "a.wild.test")
     below = site.program("agent", "http", "ida", 9, *site.first.agent_flags(ida), "--host", "x.a.wild.test")
     below.expected_errors.append("")
-    wait_until(lambda: "claimed it first" in below.output, DEADLINE, below.tail)
+    wait_until(lambda: "claimed it first" in str(below.logged("connect failed")), DEADLINE, below.tail)
     becomes(200, site.last, "a.wild.test")
     cookies = [("x-set", f"a=1; Domain={domain}") for domain in ("wild.test", "a.wild.test")]
     assert visit(site.last, "a.wild.test", *cookies).all("set-cookie") == ["a=1; Domain=a.wild.test"]
