@@ -70,7 +70,7 @@ def test_a_revocation_at_any_node_ends_all_that_the_user_has(nodes: list[Member]
     with open_stream(first, amy, "amy-db") as bystander:
         start = time.monotonic()
         done = third.run_invite("--revoke", "eve")
-        assert done.returncode == 0 and "node0, node1, node2" in done.stderr, done.stderr
+        assert done.returncode == 0 and all(f"node{number} (" in done.stderr for number in range(3)), done.stderr
         for node in nodes:
             wait_until(lambda node=node: not {"eve", "eve-db"} & {*node.status("upstream/endpoints"), *node.claims().values()}, PROMISE)
         assert_ended(streams, start)

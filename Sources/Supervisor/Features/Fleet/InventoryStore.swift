@@ -128,7 +128,8 @@ final class InventoryStore {
     func forget(_ key: String) -> Bool {
         changed()
         let wasListed = pages[InventoryPages.page(of: key)].forget(key)
-        if wasListed { deviceForgotten(key) }
+        // Also if it was not listed: this node may be about to adopt it from its record.
+        if self[key] == nil { deviceForgotten(key) }
         return wasListed
     }
 
