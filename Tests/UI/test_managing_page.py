@@ -254,6 +254,8 @@ def test_large_cluster(team: Team, browser: Any, peers: Any) -> None:
         took[view] = round(time.monotonic() - start, 2)
         assert_fits(browser, view)
     print(f"seconds to open each view in a fresh page: {took}")
+    # A share that its user has closed is a problem only once visitors miss it.
+    assert [nodes[0].get(f"user0-app{index}").status for index in range(5)] == [502] * 5
     browser.wait(lambda: browser.text("#state") == "Warning about 5 endpoints", "one row for one cause")
 
     first = [row["Name"] for row in browser.wait(lambda: browser.rows("people"), "the users")]
