@@ -372,8 +372,11 @@ def test_the_failures_of_all_nodes_add_up_to_one_verdict(nodes, api, program):
     def severities(verdicts):
         return [one["severity"] for one in verdicts if one["endpoint"] == "spread"]
 
-    for node in nodes:
+    def judged_by(node):
         health = node.status("cluster/health")
-        assert (len(health["nodes"]), severities(health["verdicts"]), severities(node.status("health"))) == (2, ["critical"], ["warning"])
+        return len(health["nodes"]), severities(health["verdicts"]), severities(node.status("health"))
+
+    # A node reuses its workers' reports for a second.
+    wait_until(lambda: all(judged_by(node) == (2, ["critical"], ["warning"]) for node in nodes), DEADLINE, lambda: [*map(judged_by, nodes)])
     problems = json.loads(succeeds("server", "status", "problems", "--output", "json", "--server.url", api.url))
     assert [one["severity"] for one in problems if one["subject"] == "endpoint spread"] == ["critical"]
