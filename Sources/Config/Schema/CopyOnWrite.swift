@@ -18,6 +18,9 @@ public struct CopyOnWrite<Value: Equatable & Sendable>: Equatable, Sendable {
         set { storage = Storage(newValue) }
     }
 
+    /// For passing the value on without copying its fields.
+    @inlinable public var projectedValue: Self { self }
+
     @inlinable public static func == (one: Self, other: Self) -> Bool {
         one.storage === other.storage || one.storage.value == other.storage.value
     }

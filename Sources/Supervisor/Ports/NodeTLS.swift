@@ -47,11 +47,13 @@ struct NodeCredentials {
     }
 
     private static func readNodes(_ tls: ClientTLS, alsoTrusting own: [UInt8]) throws(TLSFileError) -> TLSClientMaterial? {
-        var files = TLSClientFiles(setting: "proxy.tls.client", trustsEveryone: tls.skipsVerification)
+        let trustsSystem = tls.rootAuthorities.isEmpty && !tls.skipsVerification
+        // `read` tries the authorities, and parsing the system's would stall the loop. They replace `.everyone` below.
+        var files = TLSClientFiles(setting: "proxy.tls.client", trustsEveryone: tls.skipsVerification || trustsSystem)
         if !tls.certificate.isEmpty { files.pair = TLSFilePair(certificate: tls.certificate, key: tls.key) }
         files.rootAuthorities = tls.rootAuthorities
         var material = try files.read(FileContents.read)
-        guard material.trust == .system else { return material }
+        guard trustsSystem else { return material }
         // A worker can't read the system's.
         for path in SystemAuthorities.paths {
             guard let bytes = try? FileContents.read(path, bytesMax: 8 << 20), !bytes.isEmpty else { continue }

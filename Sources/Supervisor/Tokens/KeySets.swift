@@ -69,7 +69,7 @@ final class KeySets {
             // Of thousands of tenants, few have a key set.
             var config = config
             config.upstream.tenants = config.upstream.tenants.withKeySets
-            return config.tokenPorts.filter { $0.auth.jwks.httpURL != nil }
+            return config.tokenPorts.map { (port: $0.port, auth: $0.auth.wrappedValue) }.filter { $0.auth.jwks.httpURL != nil }
         }
         let wanted = ports.map(\.auth.jwks)
         let ofPorts = Set(ports.filter(\.port.tenant.isEmpty).map(\.auth.jwks.endpoint))

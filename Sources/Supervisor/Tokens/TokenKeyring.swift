@@ -25,7 +25,9 @@ final class TokenKeyring {
 
     private final class Port {
         let port: TokenPort
-        let auth: AuthConfig
+        @CopyOnWrite private(set) var auth: AuthConfig
+        let hasFiles: Bool
+        let isFetched: Bool
         var sources: [Source] = []
         /// What workers were told of a key set that is fetched.
         var toldDocuments: [[UInt8]] = []
@@ -33,25 +35,27 @@ final class TokenKeyring {
         var problem: String?
         var files = WatchedFiles()
 
-        init(_ port: TokenPort, _ auth: AuthConfig) {
+        init(_ port: TokenPort, _ auth: CopyOnWrite<AuthConfig>) {
             self.port = port
-            self.auth = auth
+            _auth = auth
+            hasFiles = Self.hasFiles(auth.wrappedValue)
+            isFetched = auth.wrappedValue.jwks.httpURL != nil
         }
 
         /// With the same keys. Each keyring notices later changes by itself, since each has workers of its own to tell.
         convenience init(copying other: Port) {
-            self.init(other.port, other.auth)
+            self.init(other.port, other.$auth)
             sources = other.sources
             toldDocuments = other.toldDocuments
             if other.problem == nil { files = other.files }
         }
 
         /// For the next keyring. Keys that are only text never change, so keyrings share them.
-        var kept: Port { hasFiles || !auth.jwks.endpoint.isEmpty ? Port(copying: self) : self }
+        var kept: Port { hasFiles || isFetched ? Port(copying: self) : self }
 
         var path: String { port.path }
 
-        var hasFiles: Bool {
+        private static func hasFiles(_ auth: AuthConfig) -> Bool {
             !auth.hmacSecretKeyFile.isEmpty || !auth.rsaPublicKeyFile.isEmpty || !auth.ecdsaPublicKeyFile.isEmpty
                 || auth.jwks.filePath != nil || !auth.extraSecretFiles.isEmpty
         }
@@ -62,8 +66,8 @@ final class TokenKeyring {
     /// The keys of the configuration, whose files were read; a key set's is read here. `known`: the current keyring. Where `isKnown` is true and
     /// the settings are the same, its keys are newer than the text in the configuration: files may have changed since.
     init(_ config: ServerConfig, after known: TokenKeyring? = nil, where isKnown: (TokenPort) -> Bool = { _ in false }) {
-        func stays(_ old: Port, _ new: (port: TokenPort, auth: AuthConfig)) -> Bool {
-            old.port == new.port && old.auth == new.auth && (old.problem == nil || !old.sources.isEmpty) && isKnown(new.port)
+        func stays(_ old: Port, _ new: (port: TokenPort, auth: CopyOnWrite<AuthConfig>)) -> Bool {
+            old.port == new.port && old.$auth == new.auth && (old.problem == nil || !old.sources.isEmpty) && isKnown(new.port)
         }
         let all = known?.ports ?? []
         let (old, new) = Array.withoutCommonEnds(all, config.tokenPorts, by: stays)
@@ -114,13 +118,13 @@ final class TokenKeyring {
 
     /// The URL of the key set of a port's tokens; nil: it is not fetched.
     func fetchedURL(_ port: TokenPort) -> String? {
-        ports.first { $0.port == port && $0.auth.jwks.httpURL != nil }?.auth.jwks.endpoint
+        ports.first { $0.port == port && $0.isFetched }?.auth.jwks.endpoint
     }
 
     /// Reads the files again; what workers are to be told.
     func refresh(_ log: Logger, _ keySets: KeySets) -> [ControlMessage] {
         var messages: [ControlMessage] = []
-        for port in ports where port.auth.jwks.httpURL != nil {
+        for port in ports where port.isFetched {
             let documents = keySets.documents(port.auth.jwks.endpoint)
             if documents != port.toldDocuments { messages += Self.messages(port, keySets) }
         }
@@ -203,7 +207,7 @@ final class TokenKeyring {
 
     private static func messages(_ port: Port, _ keySets: KeySets) -> [ControlMessage] {
         var messages = [ControlMessage.tokenKeys(port: port.port, kind: .begin, bytes: [])]
-        port.toldDocuments = port.auth.jwks.httpURL == nil ? [] : keySets.documents(port.auth.jwks.endpoint)
+        port.toldDocuments = port.isFetched ? keySets.documents(port.auth.jwks.endpoint) : []
         for source in port.sources + port.toldDocuments.map({ Source(kind: .fetchedDocument, bytes: $0) }) {
             var rest = source.bytes[...]
             while rest.count > ControlLimits.tokenKeyBytesMax {
@@ -228,13 +232,13 @@ extension TokenPort {
 
 extension ServerConfig {
     /// The ports, and the tenants at them, that ask for tokens.
-    var tokenPorts: [(port: TokenPort, auth: AuthConfig)] {
-        var ports = PortSettings.table(self).map { (port: TokenPort($0.kind), auth: $0.auth) }.filter(\.auth.isEnabled)
+    var tokenPorts: [(port: TokenPort, auth: CopyOnWrite<AuthConfig>)] {
+        var ports = PortSettings.table(self).map { (port: TokenPort($0.kind), auth: CopyOnWrite(wrappedValue: $0.auth)) }
         ports.reserveCapacity(ports.count + 2 * upstream.tenants.count)
         for tenant in upstream.tenants {
-            if tenant.auth.isEnabled { ports.append((TokenPort(.upstream, tenant: tenant.id), tenant.auth)) }
-            if tenant.proxyAuth.isEnabled { ports.append((TokenPort(.proxy, tenant: tenant.id), tenant.proxyAuth)) }
+            ports.append((TokenPort(.upstream, tenant: tenant.id), tenant.$auth))
+            ports.append((TokenPort(.proxy, tenant: tenant.id), tenant.$proxyAuth))
         }
-        return ports
+        return ports.filter(\.auth.wrappedValue.isEnabled)
     }
 }
