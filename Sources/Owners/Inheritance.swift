@@ -1,4 +1,4 @@
-// Finds the routes, header values and reach that were meant for one owner, and that a new user or fleet would get. Pure.
+// Finds the routes, header values, exemptions and reach that were meant for one owner, and that a new user or fleet would get. Pure.
 
 import PikoBase
 public import PikoServerSettings
@@ -7,11 +7,12 @@ public import PikoServerSettings
 public struct Inheritance {
     private let book: OwnerBook
     /// What names a word, and what covers all words with a prefix.
-    private var words: [String: String] = [:]
+    private var words: [String: String]
     private var prefixes: [String: String]
 
     public init(_ book: OwnerBook, _ named: OperatorEndpoints) {
         self.book = book
+        words = named.exemptions
         prefixes = named.prefixGifts
         for case (.user(let word), let use) in named.gifts { words[word] = use }
         for user in book.usersWithReach.compactMap({ book.users[$0] }) {

@@ -4,7 +4,7 @@ import PikoBase
 import PikoJSON
 
 /// The rule for each kind of field. Lists of rules need none: the losers apply as `GuardList`s.
-enum StrictestValue {
+package enum StrictestValue {
     /// `values`: the latest write first. Null stands for a removal.
     static func of(_ values: [JSONValue], at path: String) -> JSONValue {
         let present = values.filter { $0 != .null }
@@ -28,7 +28,7 @@ enum StrictestValue {
     }
 
     /// The addresses that both lists allow. An empty list allows all.
-    private static func intersection(_ first: [String], _ second: [String]) -> [String] {
+    package static func intersection(_ first: [String], _ second: [String]) -> [String] {
         if first.isEmpty || second.isEmpty { return first + second }
         let common = Set(blocks(of: first, within: second) + blocks(of: second, within: first))
         return common.isEmpty ? ["0.0.0.0/32"] : common.sorted()

@@ -8,8 +8,10 @@ public struct OperatorEndpoints: Sendable {
     public private(set) var gifts: [OwnerName: String] = [:]
     /// For each tenant, the texts of all such settings.
     public private(set) var tenantGifts: [String: [String]] = [:]
-    /// The starts of patterns such as "ada*" that set headers. They cover longer names too.
+    /// The starts of patterns such as "ada*" that set headers or spare a guard. They cover longer names too.
     public private(set) var prefixGifts: [String: String] = [:]
+    /// For each word, one rule that spares it a guard. Only its first owner may get that.
+    public private(set) var exemptions: [String: String] = [:]
     /// For each word, one rule that only restricts it.
     public private(set) var guards: [String: String] = [:]
     /// Such a service sees the requests for other endpoints and decides on them, so no user may ever have one.
@@ -35,6 +37,13 @@ public struct OperatorEndpoints: Sendable {
                 if let prefix = OwnerName.openPrefix(of: rule.match) { prefixGifts[prefix] = use + " that sets headers" }
             }
             if rule.isGuard || !rule.requestHeaders.isEmpty, let word = OwnerName.firstWord(of: stem) { guards[word] = use }
+        }
+        for rule in LostGuards.exemptions(in: config.rules.endpoints) {
+            let stem = String(rule.match.prefix { $0 != "*" })
+            let use = "endpoints has a rule for \"\(rule.match)\" that skips a later guard"
+            guard stem.contains("/") == rule.match.contains("/") else { continue }
+            if let word = OwnerName.firstWord(of: stem) { exemptions[word] = use } else { add(stem, use, [rule.match]) }
+            if let prefix = OwnerName.openPrefix(of: rule.match) { prefixGifts[prefix] = use }
         }
         for service in Set(config.rules.endpoints.filter(\.hasForwardAuth).map(\.forwardAuth.endpointID)).sorted() {
             add(service, "the server uses \"\(service)\" for forward_auth", [service])

@@ -27,8 +27,8 @@ extension OwnerMap {
         return Overlap(key: "claims.ports", rival: user, reason: "\(user.phrase) has \"\(port)\"")
     }
 
-    /// `countsEndpoints`: whether the hosts of users' and fleets' endpoints stand in the way too.
-    func overlap(of wanted: Holding, countsEndpoints: Bool = true) -> Overlap? {
+    /// `isStrict`: whether wildcard grants, and the hosts of users' and fleets' endpoints, stand in the way too.
+    func overlap(of wanted: Holding, isStrict: Bool = true) -> Overlap? {
         let base = Wildcard.base(of: wanted.name)
         if wanted.kind == .grant && wanted.name.hasPrefix("*") || server.key(of: wanted.name) != nil { return nil }
         if wanted.isDomain, base == server.usual.domain {
@@ -37,19 +37,19 @@ extension OwnerMap {
         }
         let above = Self.ancestors(of: base).prefix { !server.isForAllOwners(domain: $0) }
         var near = holdings(named: wanted.name) + routes(for: base) + above.flatMap(domains(at:))
-        if countsEndpoints { near += above.compactMap(endpointHolding) }
+        if isStrict { near += above.compactMap(endpointHolding) }
         if wanted.isWildcard, !wanted.isDomain {
             near += [claimed, recorded, configured].flatMap { index in index.names(in: base).sorted().flatMap { index[$0] } }
         }
-        var found = near.first { collides(wanted, with: $0) }
-        if found == nil, wanted.isDomain { found = first(atOrBelow: base) { collides(wanted, with: $0) } }
+        var found = near.first { collides(wanted, with: $0, isStrict: isStrict) }
+        if found == nil, wanted.isDomain { found = first(atOrBelow: base) { collides(wanted, with: $0, isStrict: isStrict) } }
         return found.map { Overlap(key: wanted.kind.rawValue, rival: receiver(of: $0), reason: ownership(of: $0)) }
     }
 
-    private func collides(_ wanted: Holding, with other: Holding) -> Bool {
+    private func collides(_ wanted: Holding, with other: Holding, isStrict: Bool) -> Bool {
         if receiver(of: other) == wanted.owner { return false }
         switch other.kind {
-        case .grant: return !other.isWildcard
+        case .grant: return !other.isWildcard || isStrict && wanted.isWildcard
         case .publicURL:
             let mayShare = wanted.kind == .publicURL && wanted.name == other.name && !(server.hasDomain && wanted.isWildcard)
             return other.owner != .operator && !mayShare
@@ -74,7 +74,7 @@ extension OwnerMap {
         for (index, tenant) in config.upstream.tenants.enumerated() where !tenant.isFromFile && tenant.ownerID.isEmpty {
             let owner = Owner(tenant)
             // Version 0.4.0 accepted a domain on a user's endpoint, which must not stop an upgrade. `contestedHosts` lists it.
-            let host = owner.hosts.lazy.compactMap { map.overlap(of: $0, countsEndpoints: false) }.first
+            let host = owner.hosts.lazy.compactMap { map.overlap(of: $0, isStrict: false) }.first
             guard let overlap = host ?? map.overlap(ofPorts: owner.ports) else { continue }
             found.append("upstream.tenants.\(index).\(overlap.key): \(overlap.reason); remove it from one of them")
         }

@@ -102,7 +102,7 @@ public struct Owner: Equatable, Sendable {
 
     public init(fleet: String) { name = .fleet(fleet) }
 
-    /// A user owns only exact hosts and single ports. Its wildcards matter only to cookies.
+    /// A user owns only exact hosts and single ports. Its wildcards only keep others' cookies and domains out.
     public init(user: String, _ scope: ClaimScope, created: UInt64) {
         name = .user(user)
         self.created = created

@@ -25,7 +25,18 @@ public enum LostGuards {
         return lost.sorted()
     }
 
-    /// The same for the guards outside the operator's `endpoints`. Each pattern comes with its key.
+    /// The entries that spare their endpoints the guard of a later entry.
+    static func exemptions(in rules: [EndpointRule]) -> [EndpointRule] {
+        let patterns = rules.map { EndpointPattern($0.match) }
+        let guards = rules.indices.filter { rules[$0].isGuard }
+        let exempting = rules.indices.filter { index in
+            let later = guards.filter { $0 > index && (patterns[index].namesTenant || !patterns[$0].namesTenant) }
+            return later.contains { patterns[index].mayOverlap(patterns[$0]) && !keeps(rules[index], rules[$0]) }
+        }
+        return exempting.map { rules[$0] }
+    }
+
+    /// Like `patterns`, for the guards outside the operator's `endpoints`. Each pattern comes with its key.
     public static func others(from old: ServerConfig, to new: ServerConfig) -> [String] {
         let (before, after) = (old.proxy, new.proxy)
         let losses: KeyValuePairs = [

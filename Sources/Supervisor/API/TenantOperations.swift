@@ -205,8 +205,9 @@ struct TenantOperations: OperationSource {
             let others = try store.stored.check(config, in: store.intended)
             try owners.check(config, replacing: isNew ? nil : try? old.config(), among: others)
             let isMixed = !records.standing.formerVersions.isEmpty
+            // A PUT repeats what a GET has shown, which leaves out the guards of a concurrent write.
             changes =
-                isNew ? [tenant.copy] : tenant.changes(since: old, naming: { !isPatch || request[$0] != nil }, yieldsToOlderNodes: isMixed)
+                isNew ? [tenant.copy] : tenant.changes(since: old, naming: { isPatch && request[$0] != nil }, yieldsToOlderNodes: isMixed)
         }
         let names = Set((old.settings.json.allMembers + tenant.settings.json.allMembers).map(\.name))
         var changed =

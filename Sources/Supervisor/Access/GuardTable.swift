@@ -19,6 +19,8 @@ extension RecordKind {
 final class GuardTable: NodeFeature {
     private(set) var lists: [GuardList] = []
     private var added: [GuardList] = []
+    /// The patterns that got different rules at several nodes at once.
+    private var contestedPatterns: [String] = []
     /// The last shared settings that this version could read.
     private var settings: SettingsRecords?
     private var contests: [String: UInt64] = [:]
@@ -74,6 +76,7 @@ final class GuardTable: NodeFeature {
     private func readRules() {
         let records = parts.records.records(of: .rule).sorted { $0.key < $1.key }
         added = records.flatMap(Self.rules).map { GuardList([$0], from: .rule) }
+        contestedPatterns = records.filter { Set($0.restrictiveValues.compactMap(\.self)).count > 1 }.map(\.key.name)
     }
 
     private func update() {
@@ -88,6 +91,7 @@ final class GuardTable: NodeFeature {
 
         var fields = (settings?.document.rivals ?? [:]).keys.map { "the shared setting \($0)" }
         fields += contested.flatMap { tenant in (tenant.overrides?.rivals ?? [:]).keys.map { "\($0) of the tenant \(tenant.name)" } }
+        fields += contestedPatterns.map { "the rule for \($0)" }
         contests = Dictionary(fields.map { ($0, contests[$0] ?? StateFolder.now) }) { first, _ in first }
 
         guard next != lists else { return }
@@ -111,7 +115,7 @@ final class GuardTable: NodeFeature {
 
     var problems: [Problem] {
         contests.sorted { $0.key < $1.key }.prefix(Self.problemsMax).map { field, since in
-            let text = "several nodes changed \(field) at the same time; one value and the guards of all apply until you set it again"
+            let text = "several nodes changed \(field) at the same time; the guards of all apply until you set it again (docs/access.md)"
             return Problem(.configuration, .warning, since: since, text)
         }
     }

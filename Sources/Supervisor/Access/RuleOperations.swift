@@ -86,10 +86,16 @@ struct RuleOperations: OperationSource {
 
     private func rule(for request: RuleRequest, after former: [EndpointRule]) throws(Refusal) -> EndpointRule {
         func joined(_ given: [String]?, _ old: (EndpointRule) -> [String]) -> [String] { Set(former.flatMap(old) + (given ?? [])).sorted() }
+        // Rules that several nodes have added at once all apply, so joining their lists would admit more than the request names.
+        let addresses = former.map(\.access.allow).reduce([], StrictestValue.intersection)
+        let people = former.filter(\.hasLogin).map(\.login.people)
+        guard people.allSatisfy({ $0 == people[0] }) else {
+            throw Refusal(.conflict, field: "match", "several nodes gave it different logins at the same time; remove its rule first")
+        }
         let needsToken = request.requiresToken == true || former.contains(where: \.requiresToken)
         let values: [(field: String, key: String, texts: [String])] = [
             ("match", "match", [request.match]),
-            ("allow_ip", "access.allow", joined(request.addresses, \.access.allow)),
+            ("allow_ip", "access.allow", joined(request.addresses) { _ in addresses }),
             ("require_token", "token", needsToken ? ["required"] : []),
             ("allow_email", "login.emails", joined(request.emails, \.login.people.emails)),
             ("allow_domain", "login.email_domains", joined(request.domains, \.login.people.domains)),

@@ -13,6 +13,9 @@ final class FormerTenants: NodeFeature {
     private let owners: OwnerService
     private let enrolments: TenantSuccession.Enrolments
     private var succession = TenantSuccession()
+    private var memory = FileTenantMemory()
+    private let file: StateFile
+    private var isRunning = false
     private var closedSince: [String: UInt64] = [:]
 
     private static let problemsMax = 20
@@ -28,6 +31,10 @@ final class FormerTenants: NodeFeature {
         enrolments = TenantSuccession.Enrolments(used: usedEnrolments) { id, tenant in
             [tenant, ""].contains { table.book.isRevoked(Revocation(.id, id, tenant: $0)) }
         }
+        file = StateFile(.fileTenants, in: parts.state)
+        file.contents = { [unowned self] in memory.bytes }
+        file.merge = { [unowned self] in memory.merge(stored: $0) ? .merged : .incomplete("the list of tenants from files can't be read") }
+        tenants.rejectionsChanged = { [unowned self] in endMissingFiles() }
     }
 
     /// With the reason for each.
@@ -35,13 +42,48 @@ final class FormerTenants: NodeFeature {
         succession.heirs(in: parts.records.map, enrolments).merging(succession.usurpers(of: tenants.stored)) { $1 }
     }
 
-    func start() { configurationChanged() }
+    func start() {
+        isRunning = true
+        configurationChanged()
+    }
+
+    func recordsStateChanged() { endMissingFiles() }
 
     func configurationChanged() {
         let before = exchange(&succession, with: TenantSuccession(lifecycle.setup.config))
         let changes = succession.changes(since: before, in: parts.records.map, enrolments)
         for change in changes where change.key.kind == .tenantFileID { owners.releaseClaims(ofTenant: change.key.name) }
         if !changes.isEmpty { parts.records.write(changes, isBestEffort: true) }
+        file.refresh()
+        for (name, entry) in succession.changedFiles(since: before) { remember(entry, as: name) }
+        for name in missingFiles where before.hasFile(name) { remember(nil, as: name) }
+        endMissingFiles()
+    }
+
+    private var missingFiles: [String] { memory.entries.keys.filter { !succession.hasFile($0) } }
+
+    /// Ends the tenants whose files went while the node was stopped, or while it rejected them.
+    private func endMissingFiles() {
+        guard isRunning, parts.records.progress != .catchingUp, !lifecycle.isFrozen else { return }
+        var changes: [RecordChange] = []
+        for name in missingFiles {
+            // An error without a tenant concerns the whole folder.
+            let mayBeMended = [name, ""].contains(where: tenants.hasRejectedFile) && tenants.stored.named(name).isEmpty
+            guard !mayBeMended, let entry = memory.entries[name] else { continue }
+            let change = succession.removal(of: name, entry, in: parts.records.map, enrolments)
+            remember(nil, as: name, isNews: change != nil)
+            if let change { changes.append(change) }
+        }
+        if !changes.isEmpty { parts.records.write(changes, isBestEffort: true) }
+    }
+
+    /// Claims name their tenant, so they end when a file starts or stops hiding another one. `isNews`: no other node has seen to that.
+    private func remember(_ entry: FileTenantMemory.Entry?, as name: String, isNews: Bool = true) {
+        let before = exchange(&memory.entries[name], with: entry)
+        guard before != entry, let keys = (entry ?? before)?.keys else { return }
+        file.save()
+        let comesOrGoes = before == nil || entry == nil
+        if isNews, comesOrGoes, tenants.stored.hasOther(than: keys, named: name) { owners.releaseClaims(ofTenant: name) }
     }
 
     var problems: [Problem] {

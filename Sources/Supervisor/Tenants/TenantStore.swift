@@ -26,6 +26,8 @@ final class TenantStore: NodeFeature {
     private var isInStep = false
     /// Gets the name of each tenant that has been removed, and when another one got the name, in seconds since 1970.
     var tenantEnded: (String, _ succeeded: UInt64?) -> Void = { _, _ in }
+    /// Called when files that are not in effect may have changed.
+    var rejectionsChanged: () -> Void = {}
     private lazy var repairer = CallbackTimer(parts.loop) { [unowned self] in repair() }
     /// The IDs that have arrived since the start, and were never in effect.
     private var newIDs: Set<String> = []
@@ -166,6 +168,7 @@ final class TenantStore: NodeFeature {
     func reloaded() {
         hasChanges = false
         reportProblems()
+        rejectionsChanged()
         record.keep(folder.record)
     }
 
@@ -214,7 +217,10 @@ final class TenantStore: NodeFeature {
         hasChanges = oldNodes.holdBackRoutes(of: &new, after: lifecycle.setup.config)
         reportProblems()
         let isHeldBack = hasChanges
-        guard new.upstream.tenants != lifecycle.setup.config.upstream.tenants else { return isInStep = !isHeldBack }
+        guard new.upstream.tenants != lifecycle.setup.config.upstream.tenants else {
+            isInStep = !isHeldBack
+            return rejectionsChanged()
+        }
         isInStep = false
         isUpdating = true
         lifecycle.change = .preparing

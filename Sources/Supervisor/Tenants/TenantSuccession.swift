@@ -22,6 +22,13 @@ extension RecordMap {
     func id(of tenant: TenantConfig) -> String { tenant.ownerID.isEmpty ? fileID(ofTenant: tenant.id) : tenant.ownerID }
 }
 
+extension TenantRecords {
+    /// Whether a file with these keys would hide another tenant.
+    func hasOther(than keys: String, named name: String) -> Bool {
+        (try? named(name).first?.config()).map { TenantSuccession.keys(of: $0) != keys } ?? false
+    }
+}
+
 /// The tenants of one configuration, and the operator's settings for them.
 struct TenantSuccession {
     /// What the node knows about the enrolment tokens of a tenant's devices.
@@ -100,6 +107,26 @@ struct TenantSuccession {
         }
     }
 
+    func hasFile(_ name: String) -> Bool { holders[name]?.ownerID.isEmpty == true }
+
+    /// The tenants from files that are new, or have other keys or gifts.
+    func changedFiles(since before: TenantSuccession) -> [String: FileTenantMemory.Entry] {
+        holders.compactMapValues { tenant in
+            let name = tenant.id
+            let isSame = before.hasFile(name) && before.holders[name]?.$auth == tenant.$auth && before.gifts[name] == gifts[name]
+            return isSame || !tenant.ownerID.isEmpty ? nil : FileTenantMemory.Entry(keys: Self.keys(of: tenant), gifts: digests(of: name))
+        }
+    }
+
+    /// The record for a file that went while it was not in effect here. A record of another node knows better.
+    func removal(of name: String, _ file: FileTenantMemory.Entry, in map: RecordMap, _ enrolments: Enrolments) -> RecordChange? {
+        guard Former.named(name, in: map) == nil, holders[name].map(Self.keys) != file.keys else { return nil }
+        let former = Former(
+            keys: file.keys, wasFile: true, gifts: remaining(file.gifts, of: name),
+            enrolments: Self.unrevoked(enrolments.used(name), of: name, enrolments))
+        return .set(RecordKey(.formerTenant, name), former.json.documentBytes)
+    }
+
     /// Whether the operator's settings would give it a removed tenant's visitors or header values.
     func wouldInherit(_ tenant: TenantConfig, in map: RecordMap) -> Bool {
         Former.named(tenant.id, in: map).map { $0.keys != Self.keys(of: tenant) && !digests(of: tenant.id).isDisjoint(with: $0.gifts) }
@@ -116,9 +143,9 @@ struct TenantSuccession {
     func usurpers(of stored: TenantRecords) -> [String: String] {
         if gifts.isEmpty { return [:] }
         return holders.compactMapValues { tenant in
-            guard tenant.ownerID.isEmpty, gifts[tenant.id] != nil, let hidden = try? stored.named(tenant.id).first?.config(),
-                Self.keys(of: hidden) != Self.keys(of: tenant)
-            else { return nil }
+            guard tenant.ownerID.isEmpty, gifts[tenant.id] != nil, stored.hasOther(than: Self.keys(of: tenant), named: tenant.id) else {
+                return nil
+            }
             return "its file hides a stored tenant, whose routes, ports or header values it would get; remove one of the two"
         }
     }
@@ -147,8 +174,16 @@ struct TenantSuccession {
         return Former(
             keys: former.flatMap { wasClosed ? $0.keys : nil } ?? Self.keys(of: old),
             wasFile: old.ownerID.isEmpty || former?.wasFile == true,
-            gifts: Array(before.digests(of: old.id).intersection(digests(of: old.id)).sorted().prefix(Self.giftsMax)),
-            enrolments: Array(devices.filter { !enrolments.isRevoked($0, old.id) }.sorted().prefix(Self.enrolmentsMax)))
+            gifts: remaining(before.digests(of: old.id), of: old.id),
+            enrolments: Self.unrevoked(devices, of: old.id, enrolments))
+    }
+
+    private func remaining(_ gifts: Set<String>, of name: String) -> [String] {
+        Array(gifts.intersection(digests(of: name)).sorted().prefix(Self.giftsMax))
+    }
+
+    private static func unrevoked(_ ids: Set<String>, of name: String, _ enrolments: Enrolments) -> [String] {
+        Array(ids.filter { !enrolments.isRevoked($0, name) }.sorted().prefix(enrolmentsMax))
     }
 
     /// Every node derives the same one.
@@ -160,7 +195,7 @@ struct TenantSuccession {
 
     private func digests(of name: String) -> Set<String> { Set((gifts[name] ?? []).map { JSONValue.string($0).revision }) }
 
-    private static func keys(of tenant: TenantConfig) -> String {
+    fileprivate static func keys(of tenant: TenantConfig) -> String {
         let auth = tenant.auth
         return JSONValue(strings: [auth.hmacSecretKey, auth.rsaPublicKey, auth.ecdsaPublicKey, auth.jwks.endpoint]).revision
     }

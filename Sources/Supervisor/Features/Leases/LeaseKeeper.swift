@@ -262,9 +262,15 @@ final class LeaseKeeper: NodeFeature, OperationSource {
         guard line.offer.offer.hasClaims else { return .success([]) }
         let reason: ClaimRefusal.Reason? = grants ? blocker : .upgrading
         let (rules, policy, now) = (UserLeases(owners: owners.book), policy, LeaseStore.now)
+        func isUnused(_ lease: Lease) -> Bool { !lease.isReleased && !facts.isCurrent(.use(lease.name)) }
         func mayTakeOver(_ lease: Lease) -> Bool {
-            !lease.isReleased && !facts.isCurrent(.use(lease.name))
-                && rules.isOwn(lease, holder: line.offer.holder, subject: subject, endpoint: line.endpoint)
+            isUnused(lease) && rules.isOwn(lease, holder: line.offer.holder, subject: subject, endpoint: line.endpoint)
+        }
+        // The subject's own come first. A tenant's other tokens may have ended, and must not use up its share.
+        func spare(in book: LeaseBook, at limit: ClaimRefusal.Reason) -> [Lease] {
+            let unused = book.records.values.filter { isUnused($0) && !line.offer.offer.names.contains($0.name) }
+            let own = unused.filter(mayTakeOver)
+            return own.isEmpty && limit == .tenantLimit ? unused.filter { $0.tenant == Lease.tenant(of: line.endpoint) } : own
         }
         // The owner's unused claims give way, one by one. Only this copy releases them: the new leases win by their later round.
         var book = store.book
@@ -281,7 +287,7 @@ final class LeaseKeeper: NodeFeature, OperationSource {
                 return .failure(ClaimRefusal(.token, lost.name))
             } catch {
                 if grants, error.reason == .tokenLimit || error.reason == .tenantLimit {
-                    let unused = book.records.values.filter { mayTakeOver($0) && !line.offer.offer.names.contains($0.name) }
+                    let unused = spare(in: book, at: error.reason)
                     guard let oldest = unused.min(by: { ($0.heldUntil, $0.granted) < ($1.heldUntil, $1.granted) }) else {
                         return .failure(error)
                     }

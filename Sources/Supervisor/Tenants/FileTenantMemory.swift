@@ -1,0 +1,31 @@
+// The tenants that this node has had from files, in `file-tenants.json`. A start learns from it which files went meanwhile. Does no I/O.
+
+import PikoJSON
+
+/// Holds only digests.
+struct FileTenantMemory {
+    /// What the record of the tenant's removal would need.
+    struct Entry: Equatable {
+        let keys: String
+        let gifts: Set<String>
+    }
+
+    /// By the tenant's name.
+    var entries: [String: Entry] = [:]
+
+    var bytes: [UInt8] {
+        let members = entries.sorted { $0.key < $1.key }.map { name, entry in
+            JSONMember(name, JSONValue(fields: ["keys": .string(entry.keys), "gifts": JSONValue(strings: entry.gifts.sorted())]))
+        }
+        return JSONValue.object(members).documentBytes
+    }
+
+    /// Adds the tenants that it lacks. Returns false if the file is damaged.
+    mutating func merge(stored bytes: [UInt8]) -> Bool {
+        guard case .object(let members)? = try? JSONValue.parse(bytes.span, bytesMax: bytes.count) else { return false }
+        for member in members where entries[member.name] == nil {
+            entries[member.name] = Entry(keys: member.value.text("keys"), gifts: Set(member.value["gifts"]?.allStrings ?? []))
+        }
+        return true
+    }
+}
