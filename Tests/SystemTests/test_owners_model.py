@@ -40,7 +40,34 @@ def share_url(who):
     return "give_hosts", {"who": who, "host": "web.shop.test", "key": "url", "method": "PATCH"}
 
 
+def claim_in_wildcard(host):
+    return "grant_and_claim", {"who": 0, "host": host, "port": 0, "is_wide": True}
+
+
+def remove_unseen(is_broken, successor):
+    removal = "remove_file_unseen", {"who": 0, "is_broken": is_broken, "successor": successor}
+    return [add(Kind.FILE_TENANT, "acme"), rule("acme/*"), removal]
+
+
 FOUND = {
+    "file goes while stopped": remove_unseen(False, Kind.FILE_TENANT),
+    "broken file goes": remove_unseen(True, Kind.TENANT),
+    "claim of hidden tenant": [
+        add(Kind.TENANT, "acme"),
+        claim_in_wildcard("web.shop.test"),
+        ("go_offline_or_return", {"who": 0}),
+        add(Kind.FILE_TENANT, "acme"),
+        claim_in_wildcard("other.shop.test"),
+    ],
+    "exemptions": [add(Kind.USER, "ada"), add(Kind.TENANT, "acme"), *[("end_exempted", {"who": 0, "successor": None})] * 2],
+    "claims of other subjects": [add(Kind.TENANT, "acme"), ("claim_with_changing_tokens", {"who": 0})],
+    "domain over wildcard": [
+        add(Kind.USER, "ada"),
+        ("go_offline_or_return", {"who": 0}),
+        claim_in_wildcard("web.shop.test"),
+        add(Kind.TENANT, "acme"),
+        ("give_hosts", {"who": 0, "host": "shop.test", "key": "domain", "method": "PATCH"}),
+    ],
     "fleet after user": [add(Kind.USER, "ada"), rule("ada*"), replace_first(Kind.FLEET), add(Kind.FLEET, "adam")],
     "user after fleet": [add(Kind.FLEET, "acme"), add(Kind.USER, "ada"), reach("acme*"), replace_first(Kind.USER)],
     "tenants after file": [

@@ -266,6 +266,17 @@ class Changes:
                 return
             self.agents.disconnect(listener)
 
+    def claim_as_strangers(self, node: Member, tenant: Owner) -> None:
+        """Three subjects of the tenant, one after another."""
+        self.site.history.append(f"three subjects of {tenant} each claim a host, and leave")
+        for number in itertools.islice(self.numbers, 3):
+            made = self.site.ask(node, "POST", f"{path_of(tenant)}/tokens", {"role": "agent", "sub": f"runner-{number}"})
+            listener = Listener(tenant, f"preview-{number}", f"{number}.tenant{tenant.number}.example")
+            self.agents.peers.call(listener.connect(node, Credential(tenant, number, made["token"], "")))
+            if not listener.agent:
+                self.violations.append(Violation(7, "another subject's ended claims still count", listener.refusal))
+            self.agents.disconnect(listener)
+
     def come_and_go(self, node: Member, collection: str) -> None:
         before = metric(node, "piko_records")
         for _ in range(5):

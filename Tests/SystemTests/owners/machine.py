@@ -9,7 +9,7 @@ from owners.agents import Agents
 from owners.changes import PATIENCE, Changes, path_of
 from owners.histories import Report, step
 from owners.judge import Violation
-from owners.model import DOMAIN, GUARDS, OFFICE, Effect, Gift, Kind, Model, Owner, parent
+from owners.model import DOMAIN, GUARDS, OFFICE, STREET, Effect, Gift, Kind, Model, Owner, Rule, is_within, parent
 from owners.site import Site
 from owners.visitors import HOSTS, Visitors
 from support.joined import Member
@@ -140,6 +140,20 @@ class Steps:
             self.check()
             self.add(successor or owner.kind, owner.name, True)
 
+    @step(who=ANYONE, successor=[None, *Kind])
+    def end_exempted(self, who: int, successor: Kind | None) -> None:
+        if owner := self.pick(who, *PEOPLE):
+            exemption = self.changes.new_rule(f"{owner.word}*" if owner.tenant else f"{owner.word}-*", Effect.TIMEOUT)
+            self.changes.apply_rules(self.node, [exemption, self.changes.new_rule("*", Effect.OFFICE_ONLY)])
+            self.check()
+            earlier = self.model.living()
+            self.changes.end(self.node, owner)
+            self.check()
+            self.add(successor or owner.kind, owner.name, True)
+            self.check()
+            heirs = [answer for probe, answer in self.answers.items() if probe.source == STREET and answer.owner not in earlier]
+            self.tell([Violation(6, "an exemption is inherited", str(heir)) for heir in heirs if heir.owner.word == owner.word])
+
     @step(who=ANYONE, method=METHODS)
     def write_note(self, who: int, method: str) -> None:
         if owner := self.pick(who, *STORED):
@@ -214,7 +228,11 @@ class Steps:
             "none": {"domains": [], "routes": []},
         }
         if tenant := self.pick(who, *TENANTS):
-            self.changes.set(self.node, tenant, settings[key], method)
+            new_domains = set(settings[key].get("domains", [])) - set(tenant.settings.get("domains", []))
+            others = [other for other in self.model.living() if other is not tenant and not self.model.may_be_blocked(other)]
+            if self.changes.set(self.node, tenant, settings[key], method) and tenant.kind is Kind.TENANT:
+                covered = [grant for other in others for grant in other.grants for domain in new_domains if is_within(grant, domain)]
+                self.tell([Violation(2, "a domain covers another owner's grant", grant) for grant in covered])
 
     @step(who=ANYONE, host=HOSTS, port=[0, 1], is_wide=EITHER)
     def grant_and_claim(self, who: int, host: str, port: int, is_wide: bool) -> None:
@@ -273,6 +291,15 @@ class Steps:
                 self.check()
                 self.changes.share_previews(self.node, user)
 
+    @step(who=ANYONE)
+    def claim_with_changing_tokens(self, who: int) -> None:
+        if (tenant := self.pick(who, Kind.TENANT)) and tenant.is_active and not self.model.may_be_blocked(tenant):
+            grants = {"hosts": [f"*.tenant{tenant.number}.example"], "ports": []}
+            if self.changes.set(self.node, tenant, {"claims": grants | {"max": 2}}):
+                self.check()
+                self.changes.claim_as_strangers(self.node, tenant)
+                self.changes.set(self.node, tenant, {"claims": grants | {"max": 100}})
+
     def stop(self, node: Member) -> None:
         self.visitors.hang_up()
         self.agents.leave(node)
@@ -286,6 +313,21 @@ class Steps:
 
 
 class OneNode(Steps):
+    @step(who=ANYONE, is_broken=EITHER, successor=TENANTS)
+    def remove_file_unseen(self, who: int, is_broken: bool, successor: Kind) -> None:
+        """The node is stopped, or has rejected the file since its start."""
+        node = self.node
+        if tenant := self.pick(who, Kind.FILE_TENANT):
+            self.stop(node)
+            if is_broken:
+                self.site.write_tenant(tenant.name, {"public": "maybe"})
+                self.site.start(node)
+            self.changes.end(node, tenant)
+            if not is_broken:
+                self.site.start(node)
+            self.check()
+            self.add(successor, tenant.name, True)
+
     @step(pattern=PATTERNS, effect=[Effect.TIMEOUT, *GUARDS], restarts=EITHER)
     def try_rule_in_file(self, pattern: str, effect: Effect, restarts: bool) -> None:
         own = self.changes.new_rule(pattern, effect)
@@ -361,6 +403,35 @@ class ThreeNodes(Steps):
             other = self.changes.new_rule(second, Effect.OFFICE_ONLY)
             if self.site.apply(there, {"endpoints": [other.entry]}):
                 self.model.lists["concurrent"] = [other]
+
+    @step(pattern=PATTERNS)
+    def add_to_contested_guard(self, pattern: str) -> None:
+        here, there = self.two_nodes()
+        if self.site.has_rule_commands:
+            self.visitors.hang_up()
+            with self.site.partition():
+                self.changes.add_guard(here, pattern, Effect.OFFICE_ONLY)
+                self.site.command(there, "rules", "add", pattern, "--allow-ip", OFFICE, "--allow-ip", STREET)
+            self.check()
+            self.changes.add_guard(here, pattern, Effect.OFFICE_ONLY)
+
+    @step(who=ANYONE)
+    def put_back_contested_tenant(self, who: int) -> None:
+        here, there = self.two_nodes()
+        if (tenant := self.pick(who, Kind.TENANT)) and self.changes.set(here, tenant, {"endpoints": []}):
+            tenant.rules = []
+            self.visitors.hang_up()
+            with self.site.partition():
+                for node, endpoint in (here, "web"), (there, "db"):
+                    own = Rule(endpoint, Effect.OFFICE_ONLY)
+                    if self.changes.set(node, tenant, {"endpoints": [own.entry]}):
+                        tenant.rules.append(own)
+            self.check()
+            shown = self.site.ask(here, "GET", path_of(tenant))["settings"]
+            self.site.change(here, "PUT", path_of(tenant), shown | {"note": "edited"})
+            self.check()
+            if self.changes.set(here, tenant, {"endpoints": []}):
+                tenant.rules = []
 
     @step(who=ANYONE, how=RESTRICTIONS, loses_disk=EITHER)
     def write_while_away(self, who: int, how: str, loses_disk: bool) -> None:

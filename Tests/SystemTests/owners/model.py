@@ -3,6 +3,7 @@
 from dataclasses import dataclass, field
 from enum import Enum
 from fnmatch import fnmatchcase
+from itertools import combinations
 from typing import Any
 
 from support.joined import DOMAIN
@@ -245,6 +246,10 @@ class Model:
 
     def would_inherit(self, tenant: Owner) -> bool:
         """Nothing can refuse a tenant's file, so the server closes such a tenant."""
+        exemptions = [rule for rules in self.lists.values() for rule, later in combinations(rules, 2) if later.effect in GUARDS]
+        is_successor = any(other.word == tenant.word and other.has_ended for other in self.owners)
+        if is_successor and any(rule.pattern.startswith(tenant.word) for rule in exemptions):
+            return True
         values = [self.secrets[rule.value] for rules in self.lists.values() for rule in rules if rule.effect is Effect.HEADER]
         return any(gift.pattern.startswith(tenant.word) and gift.is_inherited_by(tenant) for gift in [*self.routes.values(), *values])
 
