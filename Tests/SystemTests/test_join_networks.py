@@ -175,4 +175,4 @@ def test_a_full_disk_does_not_stop_a_node_with_a_new_address(network):
     disk = Path(f"/proc/{second.server.pid}/root{second.state}")
     (disk / "fill").unlink()
     wait_until(lambda: "10.2.0.7" in (disk / "node.yaml").read_text(), DEADLINE, second.server.tail, 0.1)
-    assert b"new address is not saved" not in second.get("/status/problems").body
+    wait_until(lambda: b"new address is not saved" not in second.get("/status/problems").body, DEADLINE, "the end of the problem")

@@ -77,8 +77,12 @@ def test_a_port_and_its_agent_that_differ_are_a_problem(new_node, real_agent):
     node = new_node(config=ports(*entries))
     for kind, name in ("udp", "fine"), ("tcp", "game"), ("udp", "vpn"):
         real_agent(node.upstream, kind, name, 1)
-    text = json.dumps(status(node, "problems"))
-    assert '"game"' in text and '"vpn"' in text and '"fine"' not in text
+
+    def named():
+        text = json.dumps(status(node, "problems"))
+        return [name for name in ("fine", "game", "vpn") if f'"{name}"' in text]
+
+    wait_until(lambda: named() == ["game", "vpn"], 10 * SLOW, named)
 
 
 def test_diagnose_finds_a_stopped_service(node, endpoint, echo, transport):
