@@ -15,7 +15,7 @@ from arm_machine import HERE, THERE, Machine
 from peer.http1 import Connection, request, wait_until
 from peer.secure import SecureAddress, connect_flags
 from programs import BIN, SLOW, Program
-from support.domain import certificate, new_site, succeeds  # noqa: F401
+from support.domain import certificate, own_certificate, succeeds
 from support.poor_link import PAGE, Endless, Mirror, Talk, Threads, Web
 from support.udp import Client, Echo, own_network  # noqa: F401
 
@@ -91,7 +91,7 @@ class Bench:
             "fleet": {"key_file": [self.file(host, "fleet.key")]},
             "cluster.join": [f"{HERE}:8003"] if host == THERE else [],
             "cluster.gossip": {"bind_addr": f"{host}:8003", "secret_keys": ["the key of the cluster, which is long enough"]},
-            "server": {"workers": 2},
+            "server": {"workers": 2, "state_dir": str(self.folder / "server") if host == HERE else "/var/lib/piko"},
         }
         self.start(host, "server", settings)("device enrolled")
 
@@ -182,11 +182,14 @@ def test_stalled_downloads_in_a_cgroup_of_64_mib(stack, tmp_path):
     assert machine.processes("piko-agent") == agent
 
 
-def test_a_node_from_the_tarball_joins_and_the_images_agent_serves(stack, tmp_path, new_site):
+def test_a_node_from_the_tarball_joins_and_the_images_agent_serves(stack, tmp_path, program):
     machine = Machine(tmp_path / "shared", "arm64", 4)
     stack.callback(machine.close)
-    site = new_site("--proxy.bind-addr", ":443", "--cluster.gossip.bind-addr", f"{HERE}:8003")
-    join = succeeds("server", "invite-node", "--address", HERE, *site.control).splitlines()[-1]
+    control = ["--server.control-socket", tmp_path / "s"]
+    first = program("server", "--domain", "localhost", *own_certificate(), "--server.state-dir", tmp_path / "state", *control)
+    first.wait_log("server ready")
+    invite = succeeds("users", "invite", "ada", *control).split()[4]
+    join = succeeds("server", "invite-node", "--address", HERE, *control).splitlines()[-1]
     machine.run("mkdir -p /usr/local; tar -xzf piko-*-linux-arm64.tar.gz -C /usr/local --strip-components=1")
     machine.run(f"systemd-run -u node {join} --address {THERE} --server.state-dir /var/lib/node")
     machine.wait_log("node", "server ready")
@@ -200,7 +203,7 @@ def test_a_node_from_the_tarball_joins_and_the_images_agent_serves(stack, tmp_pa
     shutil.copy(certificate() / "cert", machine.folder)
     machine.run("cp cert /image; mount -t proc proc /image/proc; chroot /image piko-kubernetes --version; chroot /image piko server check")
     web = stack.enter_context(Threads(HERE, Web))
-    flags = f"--connect.url https://{HERE} --connect.tls.root-cas /cert --connect.tls.server-name localhost --connect.token {site.invite('ada')}"
+    flags = f"--connect.url https://{HERE} --connect.tls.root-cas /cert --connect.tls.server-name localhost --connect.token {invite}"
     machine.run(f"systemd-run -u agent chroot --userspec 10001:10001 /image piko agent http ada {HERE}:{web.server_address[1]} {flags}")
     machine.wait_log("agent", "connected")
     entrance = SecureAddress((THERE, 443), certificate() / "cert")
