@@ -64,14 +64,17 @@ int cio_stream_open(cio_loop *loop, int descriptor, uint64_t tag, cio_handle *ha
 
 int cio_stream_connect(cio_loop *loop, const struct sockaddr *address, socklen_t length, uint64_t tag,
                        cio_handle *handle) {
-    return cio_stream_connect_clamped(loop, address, length, 0, tag, handle);
+    return cio_stream_connect_clamped(loop, address, length, 0, 0, tag, handle);
 }
 
 int cio_stream_connect_clamped(cio_loop *loop, const struct sockaddr *address, socklen_t length, uint32_t segment_bytes,
-                               uint64_t tag, cio_handle *handle) {
+                               uint32_t unread_bytes, uint64_t tag, cio_handle *handle) {
     int descriptor = socket(address->sa_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     if (descriptor < 0) return -errno;
     if (segment_bytes > 0) (void)setsockopt(descriptor, IPPROTO_TCP, TCP_MAXSEG, &segment_bytes, sizeof segment_bytes);
+    /* The kernel doubles the value. After the SYN, it could not take back the window that it has offered. */
+    uint32_t half = unread_bytes / 2;
+    if (half > 0) (void)setsockopt(descriptor, SOL_SOCKET, SO_RCVBUF, &half, sizeof half);
     uint32_t flags = address->sa_family == AF_UNIX ? SLOT_UNIX : 0;
     int error = 0;
     if (connect(descriptor, address, length) == 0) flags |= SLOT_CONNECT_DONE;

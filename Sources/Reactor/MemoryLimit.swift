@@ -1,4 +1,4 @@
-// How much memory this process may use, and how to keep a socket from taking much of it.
+// How much memory this process may use.
 
 internal import Glibc
 
@@ -42,14 +42,5 @@ public enum MemoryLimit {
     package static func bytes(_ text: String) -> UInt64? {
         guard let bytes = UInt64(text.prefix { $0 != "\n" }), bytes < 1 << 60 else { return nil }
         return bytes
-    }
-}
-
-extension Stream {
-    /// Fixes the size of the kernel's receive buffer, which otherwise grows to megabytes.
-    public func limitUnread(to bytes: Int) {
-        // The kernel doubles the value.
-        var half = Int32(clamping: bytes / 2)
-        _ = unsafe setsockopt(descriptor, SOL_SOCKET, SO_RCVBUF, &half, socklen_t(MemoryLayout<Int32>.size))
     }
 }

@@ -32,13 +32,15 @@ public final class Stream: Channel {
     }
 
     /// Starts to connect: `streamConnected` or `channelFailed` follows. The caller bounds the time with a timer.
-    public init(_ loop: Loop, connectTo address: SocketAddress, segmentBytesMax: UInt32? = nil) throws(SystemError) {
+    public init(
+        _ loop: Loop, connectTo address: SocketAddress, segmentBytesMax: UInt32? = nil, unreadBytesMax: UInt32? = nil
+    ) throws(SystemError) {
         self.loop = loop
         super.init()
         var opened: cio_handle = 0
         let tag = handlerTag(self, HandlerKind.stream)
         let result = unsafe address.withKernelAddress { pointer, length in
-            unsafe cio_stream_connect_clamped(loop.core, pointer, length, segmentBytesMax ?? 0, tag, &opened)
+            unsafe cio_stream_connect_clamped(loop.core, pointer, length, segmentBytesMax ?? 0, unreadBytesMax ?? 0, tag, &opened)
         }
         try result.orThrow("connect")
         started(opened)

@@ -32,7 +32,7 @@ package final class TunnelContext {
     /// Makes the connections that carry visitors' traffic to a service.
     package func dialer(to service: ServiceAddress) -> Dialer {
         let dialer = Dialer(loop: loop, resolver: resolver, to: service)
-        if memory.plan.isSmall { dialer.unreadBytesMax = StallBudget.socketBytes }
+        dialer.memory = memory.plan
         return dialer
     }
 

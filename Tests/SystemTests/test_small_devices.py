@@ -4,6 +4,8 @@ import contextlib
 import json
 import re
 import resource
+import signal
+import socket
 import time
 from pathlib import Path
 
@@ -19,6 +21,8 @@ from support.poor_link import Endless, Threads, Web
 from support.udp import own_network  # noqa: F401
 
 LIMIT = 64 << 20
+# The agent reads this limit. The tests measure it, because not every machine lets them create a cgroup. script/check arm has one.
+LIMITED = ["unshare", "-m", "sh", "-ec", f'mount -t tmpfs none $0; echo {LIMIT} >$0/memory.max; exec "$@"', "/sys/fs/cgroup"]
 
 
 def charged_bytes(pid):
@@ -35,12 +39,10 @@ def test_stalled_downloads_fit_into_the_devices_memory(new_node, backend):
     node = new_node(tls=True, arguments=["--proxy.http.read-header-timeout", "2m"])
     count = scaled(1000, 200)
     samples = []
-    # The agent reads this limit. The test measures it, because not every machine lets it create a cgroup. script/check arm has one.
-    limited = ["unshare", "-m", "sh", "-ec", f'mount -t tmpfs none $0; echo {LIMIT} >$0/memory.max; exec "$@"', "/sys/fs/cgroup"]
     with Threads("127.0.0.1", Endless) as web, contextlib.ExitStack() as stack:
         Endless.expect(web, count)
         words = ["agent", "http", "web", web.server_address[1], *connect_flags(node.upstream), "--io-backend", backend]
-        agent = Program([*limited, BIN / "piko-agent", *words])
+        agent = Program([*LIMITED, BIN / "piko-agent", *words])
         stack.callback(agent.kill)
         agent.wait_log("^connected$")
         clients = [stack.enter_context(Connection(node.proxy, 60 * SLOW, receive_buffer=4096)) for _ in range(count)]
@@ -60,6 +62,26 @@ def test_stalled_downloads_fit_into_the_devices_memory(new_node, backend):
         for client in clients:
             client.socket.close()
         assert request(node.proxy, host="web.example.com", timeout=60 * SLOW).status == 200
+
+
+@pytest.mark.skipif(not can_mount(), reason="needs a mount namespace")
+def test_answers_that_come_faster_than_the_agent_reads_fit_too(new_node, backend):
+    node = new_node(workers=1)
+    with socket.create_server(("127.0.0.1", 0)) as listener, contextlib.ExitStack() as stack:
+        listener.settimeout(60 * SLOW)
+        words = ["agent", "http", "web", listener.getsockname()[1], *connect_flags(node.upstream), "--io-backend", backend]
+        agent = Program([*LIMITED, BIN / "piko-agent", *words])
+        stack.callback(agent.kill)
+        agent.wait_log("^connected$")
+        waiting = []
+        for _ in range(300):
+            stack.enter_context(Connection(node.proxy, 60 * SLOW)).send("GET / HTTP/1.1\r\nHost: web.example.com\r\n\r\n")
+            waiting.append(stack.enter_context(listener.accept()[0]))
+        agent.process.send_signal(signal.SIGSTOP)
+        before = charged_bytes(agent.pid)
+        for connection in waiting:
+            connection.send(bytes(200_000), socket.MSG_DONTWAIT)
+        assert 0 < charged_bytes(agent.pid) - before < LIMIT / 5
 
 
 def test_a_secret_link_does_not_trust_an_unset_clock(new_node, program, tmp_path):

@@ -135,9 +135,10 @@ int cio_stream_open(cio_loop *loop, int descriptor, uint64_t tag, cio_handle *ha
 int cio_stream_connect(cio_loop *loop, const struct sockaddr *address, socklen_t length, uint64_t tag,
                        cio_handle *handle);
 
-/* The same, with TCP segments of at most `segment_bytes` in both directions. 0: the kernel chooses. */
+/* The same, with TCP segments of at most `segment_bytes` in both directions, and a receive buffer of `unread_bytes`. 0: the
+   kernel chooses. */
 int cio_stream_connect_clamped(cio_loop *loop, const struct sockaddr *address, socklen_t length, uint32_t segment_bytes,
-                               uint64_t tag, cio_handle *handle);
+                               uint32_t unread_bytes, uint64_t tag, cio_handle *handle);
 
 /* Switches reading on or off. Bytes that the kernel had already delivered when it was switched off still come as DATA. */
 void cio_stream_read(cio_loop *loop, cio_handle handle, bool on);

@@ -10,9 +10,9 @@ package enum Destination: Equatable, CustomStringConvertible {
     case unix(UnixSocketPath)
 
     /// Starts to connect.
-    package func open(_ loop: Loop, segmentBytesMax: UInt32? = nil) throws(SystemError) -> Stream {
+    package func open(_ loop: Loop, segmentBytesMax: UInt32? = nil, unreadBytesMax: UInt32? = nil) throws(SystemError) -> Stream {
         switch self {
-        case .network(let address): try Stream(loop, connectTo: address, segmentBytesMax: segmentBytesMax)
+        case .network(let address): try Stream(loop, connectTo: address, segmentBytesMax: segmentBytesMax, unreadBytesMax: unreadBytesMax)
         case .unix(let socket): try Stream(loop, connectToUnix: socket.path)
         }
     }

@@ -67,8 +67,8 @@ package final class Dialer {
     var allowed: AllowedAddresses?
     /// Set for the way to a server.
     var tuning: PathTuning?
-    /// The size of each connection's receive buffer. Nil: the kernel lets it grow.
-    var unreadBytesMax: Int?
+    /// Sizes each connection's receive buffer.
+    var memory = MemoryPlan()
 
     /// The addresses of a host that needs no lookup.
     package static func literals(host: String, port: UInt16) -> [SocketAddress] {
@@ -280,8 +280,9 @@ package final class Dial {
 
     private func attempt(_ index: Int, more: Bool) {
         do {
-            let stream = try addresses[index].open(dialer.loop, segmentBytesMax: dialer.tuning?.segmentBytesMax)
-            if let bytes = dialer.unreadBytesMax { stream.limitUnread(to: bytes) }
+            let stream = try addresses[index].open(
+                dialer.loop, segmentBytesMax: dialer.tuning?.segmentBytesMax,
+                unreadBytesMax: dialer.memory.unreadBytesMax(besideSockets: dialer.loop.openHandles))
             let attempt = DialAttempt(dial: self, stream: stream, address: addresses[index])
             stream.delegate = attempt
             attempts.append(attempt)

@@ -1,8 +1,11 @@
 // Divides a device's memory among the things that visitors can make an agent hold. Pure.
 
+internal import PikoTransport
+
 /// The bounds for one process.
 package struct MemoryPlan {
     private static let mebibyte = 1_048_576
+    private static let unreadBytesMin = 8_192
 
     /// All that the process may use.
     package let bytes: Int
@@ -18,4 +21,12 @@ package struct MemoryPlan {
     var dataConnectionsMax: Int { isSmall ? bytes / (8 * Self.mebibyte) : .max }
     /// Of UDP flows, and of one session's streams.
     package var socketsMax: Int { bytes / 16_384 }
+
+    /// The receive buffer of a new connection to a service. Nil: the kernel lets it grow. A service can fill all of them before the agent
+    /// reads one, so they shrink with their number.
+    func unreadBytesMax(besideSockets count: Int) -> UInt32? {
+        guard isSmall else { return nil }
+        let share = bytes / 32 / max(count, 1)
+        return UInt32(min(max(share, Self.unreadBytesMin), StallBudget.socketBytes))
+    }
 }
