@@ -60,7 +60,7 @@ final class Node {
     private lazy var fleet = FleetFeature(
         parts, lifecycle: lifecycle, registry: registry, oldNodes: oldNodes, counters: counters, cluster: currentCluster)
     private lazy var formers = FormerTenants(
-        parts, lifecycle: lifecycle, table: ownerTable, owners: owners, tenants: tenants, usedEnrolments: fleet.enrolments)
+        parts, lifecycle: lifecycle, table: ownerTable, owners: owners, tenants: tenants, keys: keys, usedEnrolments: fleet.enrolments)
     private lazy var guards = GuardTable(
         parts, lifecycle: lifecycle, processes: processes, shared: sharedSettings, tenants: tenants, formers: formers)
     private lazy var membership = Membership(parts, lifecycle: lifecycle, readiness: readiness, cluster: currentCluster)

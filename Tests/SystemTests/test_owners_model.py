@@ -52,6 +52,7 @@ def remove_unseen(is_broken, successor):
 FOUND = {
     "file goes while stopped": remove_unseen(False, Kind.FILE_TENANT),
     "broken file goes": remove_unseen(True, Kind.TENANT),
+    "key returns": [add(Kind.FILE_TENANT, "acme"), ("restore_with_wrong_key", {"who": 0}), replace_first(Kind.FILE_TENANT)],
     "claim of hidden tenant": [
         add(Kind.TENANT, "acme"),
         claim_in_wildcard("web.shop.test"),

@@ -79,7 +79,9 @@ struct ApplyOperations: OperationSource {
         if let confirmed = request.confirmed, confirmed != plan.answer.unguarded { throw Self.overtaken }
         plan.answer.warnings = config.warnings.map { "\($0.key): \($0.message)" }
         if Self.namingKeys.contains(where: patch.keys.contains) {
-            plan.answer.warnings += OwnerFiles(folder: stored.folder).owners.conflicts(with: config)
+            var whole = config
+            whole.upstream.tenants += editor.running.upstream.tenants.filter(\.isFromFile)
+            plan.answer.warnings += OwnerFiles(folder: stored.folder).owners.conflicts(with: whole)
         }
         return plan
     }

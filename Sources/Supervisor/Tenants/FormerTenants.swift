@@ -21,7 +21,7 @@ final class FormerTenants: NodeFeature {
     private static let problemsMax = 20
 
     init(
-        _ parts: NodeParts, lifecycle: Lifecycle, table: OwnerTable, owners: OwnerService, tenants: TenantStore,
+        _ parts: NodeParts, lifecycle: Lifecycle, table: OwnerTable, owners: OwnerService, tenants: TenantStore, keys: TokenKeyWatcher,
         usedEnrolments: @escaping (String) -> Set<String>
     ) {
         self.tenants = tenants
@@ -34,6 +34,7 @@ final class FormerTenants: NodeFeature {
         file = StateFile(.fileTenants, in: parts.state)
         file.contents = { [unowned self] in memory.bytes }
         file.merge = { [unowned self] in memory.merge(stored: $0) ? .merged : .incomplete("the list of tenants from files can't be read") }
+        keys.keysChanged = { [unowned self] in if isRunning, !lifecycle.isFrozen { configurationChanged() } }
         tenants.rejectionsChanged = { [unowned self] in endMissingFiles() }
     }
 
@@ -50,7 +51,8 @@ final class FormerTenants: NodeFeature {
     func recordsStateChanged() { endMissingFiles() }
 
     func configurationChanged() {
-        let before = exchange(&succession, with: TenantSuccession(lifecycle.setup.config))
+        let setup = lifecycle.setup
+        let before = exchange(&succession, with: TenantSuccession(setup.config, rotated: setup.tokenKeys.rotatedTenants))
         let changes = succession.changes(since: before, in: parts.records.map, enrolments)
         for change in changes where change.key.kind == .tenantFileID { owners.releaseClaims(ofTenant: change.key.name) }
         if !changes.isEmpty { parts.records.write(changes, isBestEffort: true) }

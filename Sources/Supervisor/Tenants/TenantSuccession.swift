@@ -69,11 +69,12 @@ struct TenantSuccession {
 
     init() {}
 
-    init(_ config: ServerConfig) {
+    init(_ config: ServerConfig, rotated: [(tenant: String, auth: AuthConfig)] = []) {
         if config.server.domain.isEmpty { return }
         gifts = OperatorEndpoints(config).tenantGifts
         let tenants = gifts.isEmpty ? config.upstream.tenants.prefix(while: \.ownerID.isEmpty) : config.upstream.tenants[...]
         for tenant in tenants where tenant.ownerID.isEmpty || gifts[tenant.id] != nil { holders[tenant.id] = tenant }
+        for (name, auth) in rotated { holders[name]?.auth = auth }
     }
 
     /// The records for the step from an earlier configuration to this one.
@@ -87,6 +88,7 @@ struct TenantSuccession {
                 // This node may be the last one to lose the tenant.
                 return before.holders[name].map(Self.keys) == former.keys ? [] : [.delete(key)]
             }
+            if let former, let holder, hasRotated(holder, from: former, before, map) { return [.delete(key)] }
             if let old = before.holders[name], isRemoved(old) {
                 let next = leaving(old, after: former, before, enrolments)
                 if next.wasFile || !next.gifts.isEmpty { return [.set(key, next.json.documentBytes)] }
@@ -161,6 +163,18 @@ struct TenantSuccession {
     static let giftAdvice =
         "proxy.routes, proxy.ports or endpoints still has an entry for a removed tenant of this name; remove that entry first"
 
+    /// Whether the file still accepts the former key, or has changed in place here while only another node lacked it.
+    private func hasRotated(_ holder: TenantConfig, from former: Former, _ before: TenantSuccession, _ map: RecordMap) -> Bool {
+        let isJudgedNew = map.id(of: holder) == Self.fileID(of: holder, after: former)
+        guard former.wasFile, holder.ownerID.isEmpty, !isJudgedNew else { return false }
+        if before.hasFile(holder.id), before.holders[holder.id].map(Self.keys) == former.keys { return true }
+        return holder.auth.extraSecrets.contains { secret in
+            var earlier = holder
+            earlier.auth.hmacSecretKey = secret
+            return Self.keys(of: earlier) == former.keys
+        }
+    }
+
     private func isRemoved(_ old: TenantConfig) -> Bool {
         guard let next = holders[old.id] else { return true }
         // A file hides a stored tenant, which takes over again when the file goes.
@@ -186,11 +200,15 @@ struct TenantSuccession {
         Array(ids.filter { !enrolments.isRevoked($0, name) }.sorted().prefix(enrolmentsMax))
     }
 
-    /// Every node derives the same one.
     private func newID(of holder: TenantConfig?, after former: Former, in map: RecordMap) -> [RecordChange] {
-        let id = RecordMap.fileIDPrefix + JSONValue.string(former.keys).revision
-        guard former.wasFile, let holder, holder.ownerID.isEmpty, map.id(of: holder) != id else { return [] }
-        return [.set(RecordKey(.tenantFileID, holder.id), Array(id.utf8))]
+        guard former.wasFile, let holder, holder.ownerID.isEmpty else { return [] }
+        let id = Self.fileID(of: holder, after: former)
+        return map.id(of: holder) == id ? [] : [.set(RecordKey(.tenantFileID, holder.id), Array(id.utf8))]
+    }
+
+    /// Every node derives the same one. The former keys alone would repeat an ID if their tenant had returned in between.
+    private static func fileID(of holder: TenantConfig, after former: Former) -> String {
+        RecordMap.fileIDPrefix + JSONValue(strings: [former.keys, keys(of: holder)]).revision
     }
 
     private func digests(of name: String) -> Set<String> { Set((gifts[name] ?? []).map { JSONValue.string($0).revision }) }

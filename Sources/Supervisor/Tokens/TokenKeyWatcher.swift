@@ -9,6 +9,7 @@ final class TokenKeyWatcher {
     private let lifecycle: Lifecycle
     private let processes: ProcessTable
     private let keySets: KeySets
+    var keysChanged: () -> Void = {}
 
     init(log: Logger, lifecycle: Lifecycle, processes: ProcessTable, keySets: KeySets) {
         self.log = log
@@ -35,5 +36,6 @@ final class TokenKeyWatcher {
         for process in processes.workers where process.isLinked && hears(process) {
             for message in changes { process.link.send(message) }
         }
+        if !changes.isEmpty { keysChanged() }
     }
 }

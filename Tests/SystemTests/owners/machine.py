@@ -154,6 +154,15 @@ class Steps:
             heirs = [answer for probe, answer in self.answers.items() if probe.source == STREET and answer.owner not in earlier]
             self.tell([Violation(6, "an exemption is inherited", str(heir)) for heir in heirs if heir.owner.word == owner.word])
 
+    @step(who=ANYONE)
+    def restore_with_wrong_key(self, who: int) -> None:
+        """The tenant may lose its claims by that, but no later owner may gain them."""
+        if (tenant := self.pick(who, Kind.FILE_TENANT)) and not self.model.may_be_blocked(tenant):
+            self.site.write_tenant(tenant.name, None)
+            self.site.write_tenant(tenant.name, self.changes.new_keys())
+            self.changes.write_file(tenant, "removed, restored with a wrong key, and corrected")
+            self.changes.named.add(tenant)
+
     @step(who=ANYONE, method=METHODS)
     def write_note(self, who: int, method: str) -> None:
         if owner := self.pick(who, *STORED):
