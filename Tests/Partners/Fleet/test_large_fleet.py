@@ -97,8 +97,6 @@ def test_fifty_thousand_devices(fleet, service):
     """Each device is known to one of three nodes, from files in the stored format."""
     store_devices([fleet.folder / f"node{node}" for node in range(3)], 50_000)
     fleet.start(3)
-    # The nodes first share the stored devices as records, which happens once and takes both processors.
-    wait_until(lambda: fleet.count("piko_records") / 3 + fleet.count("piko_records_devices_skipped_total") >= 50_000, 120 * SLOW, every=1)
     clients = Clients(fleet, [fleet.device("a", service().port).device], 0.005)
     fleet.wait_reported(1)
     took = {}
