@@ -85,7 +85,7 @@ struct RuleOperations: OperationSource {
     }
 
     private func rule(for request: RuleRequest, after former: [EndpointRule]) throws(Refusal) -> EndpointRule {
-        func joined(_ given: [String]?, _ old: (EndpointRule) -> [String]) -> [String] { Set(former.flatMap(old) + (given ?? [])).sorted() }
+        func joined(_ given: [String]?, _ old: [String]) -> [String] { Set(old + (given ?? [])).sorted() }
         // Rules that several nodes have added at once all apply, so joining their lists would admit more than the request names.
         let addresses = former.map(\.access.allow).reduce([], StrictestValue.intersection)
         let people = former.filter(\.hasLogin).map(\.login.people)
@@ -95,10 +95,10 @@ struct RuleOperations: OperationSource {
         let needsToken = request.requiresToken == true || former.contains(where: \.requiresToken)
         let values: [(field: String, key: String, texts: [String])] = [
             ("match", "match", [request.match]),
-            ("allow_ip", "access.allow", joined(request.addresses) { _ in addresses }),
+            ("allow_ip", "access.allow", joined(request.addresses, addresses)),
             ("require_token", "token", needsToken ? ["required"] : []),
-            ("allow_email", "login.emails", joined(request.emails, \.login.people.emails)),
-            ("allow_domain", "login.email_domains", joined(request.domains, \.login.people.domains)),
+            ("allow_email", "login.emails", joined(request.emails, people.flatMap(\.emails))),
+            ("allow_domain", "login.email_domains", joined(request.domains, people.flatMap(\.domains))),
         ]
         var rule = EndpointRule()
         for (field, key, texts) in values {

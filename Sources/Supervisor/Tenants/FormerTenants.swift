@@ -79,7 +79,8 @@ final class FormerTenants: NodeFeature {
         if !changes.isEmpty { parts.records.write(changes, isBestEffort: true) }
     }
 
-    /// Claims name their tenant, so they end when a file starts or stops hiding another one. `isNews`: no other node has seen to that.
+    /// A claim has only its tenant's name, so it must end when a file starts or stops hiding a stored tenant.
+    /// `isNews`: false if another node has recorded the change, and so has freed the claims.
     private func remember(_ entry: FileTenantMemory.Entry?, as name: String, isNews: Bool = true) {
         let before = exchange(&memory.entries[name], with: entry)
         guard before != entry, let keys = (entry ?? before)?.keys else { return }
