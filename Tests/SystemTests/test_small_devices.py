@@ -18,11 +18,19 @@ from support.clocks import UnsetClock
 from support.confinement import is_sanitized
 from support.own_faults import can_mount
 from support.poor_link import Endless, Threads, Web
+from support.ports import listening_port
 from support.udp import own_network  # noqa: F401
 
 LIMIT = 64 << 20
 # The agent reads this limit. The tests measure it, because not every machine lets them create a cgroup. script/check arm has one.
 LIMITED = ["unshare", "-m", "sh", "-ec", f'mount -t tmpfs none $0; echo {LIMIT} >$0/memory.max; exec "$@"', "/sys/fs/cgroup"]
+
+
+def small_agent(stack, node, service, backend):
+    agent = Program([*LIMITED, BIN / "piko-agent", "agent", "http", "web", service, *connect_flags(node.upstream), "--io-backend", backend])
+    stack.callback(agent.kill)
+    agent.wait_log("^connected$")
+    return agent
 
 
 def charged_bytes(pid):
@@ -37,14 +45,11 @@ def charged_bytes(pid):
 def test_stalled_downloads_fit_into_the_devices_memory(new_node, backend):
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
     node = new_node(tls=True, arguments=["--proxy.http.read-header-timeout", "2m"])
-    count = scaled(1000, 200)
+    count = scaled(1000, 400)
     samples = []
     with Threads("127.0.0.1", Endless) as web, contextlib.ExitStack() as stack:
         Endless.expect(web, count)
-        words = ["agent", "http", "web", web.server_address[1], *connect_flags(node.upstream), "--io-backend", backend]
-        agent = Program([*LIMITED, BIN / "piko-agent", *words])
-        stack.callback(agent.kill)
-        agent.wait_log("^connected$")
+        agent = small_agent(stack, node, web.server_address[1], backend)
         clients = [stack.enter_context(Connection(node.proxy, 60 * SLOW, receive_buffer=4096)) for _ in range(count)]
         for client in clients:
             client.send("GET /endless HTTP/1.1\r\nHost: web.example.com\r\n\r\n")
@@ -69,10 +74,7 @@ def test_answers_that_come_faster_than_the_agent_reads_fit_too(new_node, backend
     node = new_node(workers=1)
     with socket.create_server(("127.0.0.1", 0)) as listener, contextlib.ExitStack() as stack:
         listener.settimeout(60 * SLOW)
-        words = ["agent", "http", "web", listener.getsockname()[1], *connect_flags(node.upstream), "--io-backend", backend]
-        agent = Program([*LIMITED, BIN / "piko-agent", *words])
-        stack.callback(agent.kill)
-        agent.wait_log("^connected$")
+        agent = small_agent(stack, node, listener.getsockname()[1], backend)
         waiting = []
         for _ in range(300):
             stack.enter_context(Connection(node.proxy, 60 * SLOW)).send("GET / HTTP/1.1\r\nHost: web.example.com\r\n\r\n")
@@ -82,6 +84,28 @@ def test_answers_that_come_faster_than_the_agent_reads_fit_too(new_node, backend
         for connection in waiting:
             connection.send(bytes(200_000), socket.MSG_DONTWAIT)
         assert 0 < charged_bytes(agent.pid) - before < LIMIT / 5
+
+
+@pytest.mark.skipif(not can_mount(), reason="needs a mount namespace")
+def test_stalled_downloads_from_an_http2_service_fit_too(new_node, backend, tmp_path):
+    node = new_node(workers=1)
+    (tmp_path / "small").write_bytes(bytes(range(256)) * 1000)
+    with (tmp_path / "large").open("wb") as file:
+        file.truncate(1 << 30)
+    with contextlib.ExitStack() as stack:
+        origin = Program(["/usr/sbin/nghttpd", "--address=127.0.0.1", "--no-tls", "-d", tmp_path, 0])
+        stack.callback(origin.kill)
+        port = wait_until(lambda: listening_port(origin.pid), 30 * SLOW, origin.tail)
+        agent = small_agent(stack, node, f"h2c://127.0.0.1:{port}", backend)
+        before = charged_bytes(agent.pid)
+        for _ in range(100):
+            client = stack.enter_context(Connection(node.proxy, 60 * SLOW, receive_buffer=4096))
+            client.send("GET /large HTTP/1.1\r\nHost: web.example.com\r\n\r\n")
+            assert client.socket.recv(12) == b"HTTP/1.1 200"
+        answer = request(node.proxy, target="/small", host="web.example.com", timeout=60 * SLOW)
+        assert answer.body == (tmp_path / "small").read_bytes()
+        assert charged_bytes(agent.pid) - before < LIMIT / 4 or is_sanitized()
+        assert not agent.logged("memory is short")
 
 
 def test_a_secret_link_does_not_trust_an_unset_clock(new_node, program, tmp_path):

@@ -49,11 +49,12 @@ final class HTTP2Pool {
     /// When the service last turned HTTP/2 down.
     private var refusedAt: Instant?
 
-    init(_ loop: Loop, _ settings: HTTPServiceSettings, moves: MoveWatch?, connect: @escaping Connect) {
+    init(_ loop: Loop, _ settings: HTTPServiceSettings, memory: MemoryPlan, moves: MoveWatch?, connect: @escaping Connect) {
         self.loop = loop
         timeout = settings.timeout
         idleTimeout = settings.idleTimeout
         limits.headerListBytesMax = settings.responseHeadLimits.bytesMax
+        limits.savesMemory = memory.isSmall
         version = settings.version
         idleMax = settings.idleMax
         self.moves = moves

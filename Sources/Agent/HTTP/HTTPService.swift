@@ -68,7 +68,8 @@ final class HTTPService: TunnelService, ChecksVisitors {
     fileprivate private(set) var moves: MoveWatch?
 
     /// Every request that waits in it keeps the service alive.
-    fileprivate private(set) lazy var http2 = HTTP2Pool(context.loop, settings, moves: moves) { [unowned self] completion in
+    fileprivate private(set) lazy var http2 = HTTP2Pool(context.loop, settings, memory: dialer.memory, moves: moves) {
+        [unowned self] completion in
         _ = connect(tls: tls?.withHTTP2, completion: completion)
     }
 
@@ -182,7 +183,9 @@ final class HTTPService: TunnelService, ChecksVisitors {
 
     /// A new connection to the service.
     fileprivate func dial(completion: @escaping (Result<HTTPUpstream, DialError>) -> Void) -> ChannelDial {
-        connect(tls: tls) { [pool, moves] result in completion(result.map { ServiceUpstream($0, pool: pool, moves: moves) }) }
+        connect(tls: tls) { [pool, dialer, moves] result in
+            completion(result.map { ServiceUpstream($0, pool: pool, dialer: dialer, moves: moves) })
+        }
     }
 
     private func connect(tls: TLSTarget?, completion: @escaping (Result<Channel, DialError>) -> Void) -> ChannelDial {
@@ -207,8 +210,12 @@ private final class ServiceUpstream: HTTPUpstream {
     private let moves: MoveWatch?
     /// Where it leads; nil: nobody asks.
     private let address: IPAddress?
+    private let dialer: Dialer
+    private let unreadBytesMax: UInt32?
 
-    init(_ channel: Channel, pool: UpstreamPool, moves: MoveWatch?) {
+    init(_ channel: Channel, pool: UpstreamPool, dialer: Dialer, moves: MoveWatch?) {
+        self.dialer = dialer
+        unreadBytesMax = dialer.unreadBytesMax
         self.moves = moves
         address = moves == nil ? nil : channel.peer?.ip
         super.init(channel, pool: pool)
@@ -220,9 +227,15 @@ private final class ServiceUpstream: HTTPUpstream {
         return moves.hasLeft(address)
     }
 
+    /// Whether it was made in a burst, and a new connection would get a far larger receive buffer.
+    private var hasShrunkBuffer: Bool {
+        guard let unreadBytesMax, let current = dialer.unreadBytesMax else { return false }
+        return current >= 4 * unreadBytesMax
+    }
+
     override func ended() { moves?.connectionEnded() }
 
-    override func becameIdle() { if isOutdated { giveUp() } }
+    override func becameIdle() { if isOutdated || hasShrunkBuffer { giveUp() } }
 }
 
 /// A stream of the tunnel, or a data connection, with HTTP in it.
@@ -321,7 +334,7 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
         service.http2.open(for: self, isShared: isShared) { [self] outcome in
             switch outcome {
             case .stream(let stream): send(over: HTTPUpstream(stream, pool: nil, isReused: true))
-            case .http1(let channel?): send(over: ServiceUpstream(channel, pool: service.pool, moves: service.moves))
+            case .http1(let channel?): send(over: ServiceUpstream(channel, pool: service.pool, dialer: service.dialer, moves: service.moves))
             case .http1(nil): if isRouting { sendOverHTTP1() }
             case .failed(let error): if isRouting { unreachable(error) }
             }

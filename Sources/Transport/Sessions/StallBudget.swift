@@ -9,6 +9,8 @@ public import PikoReactor
 public final class StallBudget: AfterTurn {
     /// What the kernel is assumed to hold for each waiting transfer.
     public static let socketBytes = 131_072
+    /// The same on a small device, whose receive buffers shrink as transfers add up.
+    private static let shrunkSocketBytes = 49_152
 
     /// Whether bytes stay in their streams while the carrier is full. Nothing can free them from the carrier's queue.
     let isTight: Bool
@@ -35,16 +37,22 @@ public final class StallBudget: AfterTurn {
         if estimate > bytesMax { loop.afterTurn(self) }
     }
 
+    /// A transfer that waits has also filled its socket to the service.
+    private func cost(of stream: YamuxChannel) -> Int {
+        guard stream.isWaitingTransfer else { return stream.heldBytes }
+        return stream.heldBytes + (isTight ? Self.shrunkSocketBytes : Self.socketBytes)
+    }
+
     /// Cuts the transfers that have stood still for longest, until an eighth of the budget is free.
     public override func run() {
         let streams = sessions.values.flatMap(\.streams)
         let goal = bytesMax / 8 * 7
-        estimate = streams.reduce(0) { $0 + $1.stalledBytes }
+        estimate = streams.reduce(0) { $0 + cost(of: $1) }
         guard estimate > goal else { return }
-        let transfers = streams.filter { $0.stalledBytes >= Self.socketBytes }
+        let transfers = streams.filter(\.isWaitingTransfer)
         var cutCount = 0
         for stream in transfers.sorted(by: { $0.movedAt < $1.movedAt }) where estimate > goal {
-            estimate -= stream.stalledBytes
+            estimate -= cost(of: stream)
             stream.cut()
             cutCount += 1
         }

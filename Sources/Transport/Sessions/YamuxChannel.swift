@@ -77,12 +77,10 @@ public final class YamuxChannel: Channel {
         return room
     }
 
-    /// The memory that waits for one of the stream's readers. A transfer that waits has also filled its socket to the service.
-    var stalledBytes: Int {
-        let held = pending.count + unreturned
-        let isTransfer = held >= SendCredit.sparseBytes || isBlocked && state == .open && session.yamux.sendWindow(id) == 0
-        return held + (isTransfer ? StallBudget.socketBytes : 0)
-    }
+    /// The memory that waits for one of the stream's readers.
+    var heldBytes: Int { pending.count + unreturned }
+
+    var isWaitingTransfer: Bool { heldBytes >= SendCredit.sparseBytes || isBlocked && state == .open && session.yamux.sendWindow(id) == 0 }
 
     /// When bytes last left the stream, in either direction.
     var movedAt: Instant { max(sentAt, returnedAt) }

@@ -68,7 +68,10 @@ package final class Dialer {
     /// Set for the way to a server.
     var tuning: PathTuning?
     /// Sizes each connection's receive buffer.
-    var memory = MemoryPlan()
+    package internal(set) var memory = MemoryPlan()
+
+    /// The receive buffer that a new connection gets. Nil: the kernel lets it grow.
+    package var unreadBytesMax: UInt32? { memory.unreadBytesMax(besideSockets: loop.openHandles) }
 
     /// The addresses of a host that needs no lookup.
     package static func literals(host: String, port: UInt16) -> [SocketAddress] {
@@ -281,8 +284,7 @@ package final class Dial {
     private func attempt(_ index: Int, more: Bool) {
         do {
             let stream = try addresses[index].open(
-                dialer.loop, segmentBytesMax: dialer.tuning?.segmentBytesMax,
-                unreadBytesMax: dialer.memory.unreadBytesMax(besideSockets: dialer.loop.openHandles))
+                dialer.loop, segmentBytesMax: dialer.tuning?.segmentBytesMax, unreadBytesMax: dialer.unreadBytesMax)
             let attempt = DialAttempt(dial: self, stream: stream, address: addresses[index])
             stream.delegate = attempt
             attempts.append(attempt)

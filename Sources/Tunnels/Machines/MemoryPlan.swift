@@ -5,16 +5,18 @@ internal import PikoTransport
 /// The bounds for one process.
 package struct MemoryPlan {
     private static let mebibyte = 1_048_576
+    /// No agent runs in less, so a lower limit is not enforced.
+    private static let bytesMin = 8 * mebibyte
     private static let unreadBytesMin = 8_192
 
     /// All that the process may use.
     package let bytes: Int
 
     /// The default is for the Swift library, which does not know its application's needs.
-    package init(bytes: Int = .max) { self.bytes = bytes }
+    package init(bytes: Int = .max) { self.bytes = max(bytes, Self.bytesMin) }
 
     /// Whether saving memory matters more than the speed of one transfer.
-    var isSmall: Bool { bytes < 512 * Self.mebibyte }
+    package var isSmall: Bool { bytes < 512 * Self.mebibyte }
     var stalledBytesMax: Int { bytes / 4 }
     var windowGrowthBytes: Int { min(bytes / 16, 16 * Self.mebibyte) }
     /// A stalled one holds about a mebibyte. Further streams use the session.

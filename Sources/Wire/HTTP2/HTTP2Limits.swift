@@ -10,6 +10,13 @@ public struct HTTP2Limits: Sendable {
     public var quietStreamsMax: Int = 0
     /// A decoded header list: names, values and 32 bytes for each field.
     public var headerListBytesMax: Int = 65_536
+    /// Whether each stream has a window of one frame, which never grows. Only for clients: their settings arrive before any content is sent.
+    public var savesMemory = false
+
+    /// The window that our streams start with.
+    var firstWindow: Int { savesMemory ? HTTP2Frame.payloadBytesMax : Self.streamWindow }
+    /// What the windows of a connection's streams may grow by in all.
+    var growthBytesMax: Int { savesMemory ? 0 : 4_194_304 }
 
     /// The header lists of all open streams.
     var headBytesMax: Int { streamsMax * headerListBytesMax }
@@ -22,11 +29,9 @@ public struct HTTP2Limits: Sendable {
     static let settingsMax: Int = 32
     /// Frames in a row that carry nothing and end nothing.
     static let emptyFramesMax: Int = 1
-    /// The protocol's first window, which our streams start with.
+    /// The protocol's first window.
     static let streamWindow: Int = 65_535
     static let connectionWindow: Int = 1_048_576
-    /// What the windows of a connection's streams may grow by in all.
-    static let growthBytesMax: Int = 4_194_304
 
     public init() {}
 }

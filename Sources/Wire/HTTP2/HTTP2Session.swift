@@ -80,6 +80,7 @@ public final class HTTP2Session {
         var settings: [(HTTP2Frame.Setting, Int)] =
             role == .server ? [(.maxConcurrentStreams, limits.streamsMax), (.enableConnectProtocol, 1)] : [(.enablePush, 0)]
         settings.append((.maxHeaderListSize, limits.headerListBytesMax))
+        if limits.savesMemory { settings.append((.initialWindowSize, limits.firstWindow)) }
         HTTP2Frame.writeHeader(.settings, length: settings.count * 6, into: &output)
         for (setting, value) in settings {
             output.appendBigEndian(setting.rawValue, count: 2)
@@ -130,7 +131,8 @@ public final class HTTP2Session {
     }
 
     func takeSlot(id: Int) -> Int {
-        let stream: Stream = Stream(id: id, isSending: true, isReceiving: true, sendWindow: peerStreamWindow)
+        var stream = Stream(id: id, isSending: true, isReceiving: true, sendWindow: peerStreamWindow)
+        stream.receiveWindow = limits.firstWindow
         guard let slot = freeSlots.popLast() else {
             streams.append(stream)
             return streams.count - 1
@@ -164,10 +166,10 @@ public final class HTTP2Session {
         returnConnectionWindow()
         guard count > 0, streams[slot].isReceiving else { return }
         streams[slot].consumed += count
-        let window: Int = HTTP2Limits.streamWindow + streams[slot].growth
+        let window: Int = limits.firstWindow + streams[slot].growth
         guard streams[slot].consumed >= window / 4 else { return }
         // Half of what is left, so that later streams can grow too.
-        let extra: Int = keepsUp ? max(0, min(window, (HTTP2Limits.growthBytesMax - growth - streams[slot].growth / 2) / 2)) : 0
+        let extra: Int = keepsUp ? max(0, min(window, (limits.growthBytesMax - growth - streams[slot].growth / 2) / 2)) : 0
         growth += extra
         streams[slot].growth += extra
         streams[slot].receiveWindow += streams[slot].consumed + extra
