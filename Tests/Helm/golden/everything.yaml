@@ -6,10 +6,10 @@ metadata:
   name: a-name-that-is-so-long-that-it-has-to-be
   namespace: piko
   labels:
-    helm.sh/chart: piko-0.4.0
+    helm.sh/chart: piko-0.5.0
     app.kubernetes.io/name: tunnel
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
     team: edge
 data:
@@ -63,10 +63,10 @@ metadata:
   name: a-name-that-is-so-long-that-it-has-to-be-gossip
   namespace: piko
   labels:
-    helm.sh/chart: piko-0.4.0
+    helm.sh/chart: piko-0.5.0
     app.kubernetes.io/name: tunnel
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
     team: edge
   annotations:
@@ -83,10 +83,10 @@ metadata:
   name: a-name-that-is-so-long-that-it-has-to-be
   namespace: piko
   labels:
-    helm.sh/chart: piko-0.4.0
+    helm.sh/chart: piko-0.5.0
     app.kubernetes.io/name: tunnel
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
     team: edge
 spec:
@@ -134,10 +134,10 @@ metadata:
   name: tunnels
   namespace: piko
   labels:
-    helm.sh/chart: piko-0.4.0
+    helm.sh/chart: piko-0.5.0
     app.kubernetes.io/name: tunnel
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
     team: edge
   annotations:
@@ -151,10 +151,10 @@ metadata:
   name: a-name-that-is-so-long-that-it-has-to-be-headless
   namespace: piko
   labels:
-    helm.sh/chart: piko-0.4.0
+    helm.sh/chart: piko-0.5.0
     app.kubernetes.io/name: tunnel
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
     team: edge
     app.kubernetes.io/component: headless
@@ -189,10 +189,10 @@ metadata:
   name: a-name-that-is-so-long-that-it-has-to-be-proxy
   namespace: piko
   labels:
-    helm.sh/chart: piko-0.4.0
+    helm.sh/chart: piko-0.5.0
     app.kubernetes.io/name: tunnel
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
     team: edge
     app.kubernetes.io/component: proxy
@@ -213,10 +213,10 @@ metadata:
   name: a-name-that-is-so-long-that-it-has-to-be-upstream
   namespace: piko
   labels:
-    helm.sh/chart: piko-0.4.0
+    helm.sh/chart: piko-0.5.0
     app.kubernetes.io/name: tunnel
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
     team: edge
     app.kubernetes.io/component: upstream
@@ -237,10 +237,10 @@ metadata:
   name: a-name-that-is-so-long-that-it-has-to-be-admin
   namespace: piko
   labels:
-    helm.sh/chart: piko-0.4.0
+    helm.sh/chart: piko-0.5.0
     app.kubernetes.io/name: tunnel
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
     team: edge
     app.kubernetes.io/component: admin
@@ -261,10 +261,10 @@ metadata:
   name: a-name-that-is-so-long-that-it-has-to-be
   namespace: piko
   labels:
-    helm.sh/chart: piko-0.4.0
+    helm.sh/chart: piko-0.5.0
     app.kubernetes.io/name: tunnel
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     app.kubernetes.io/managed-by: Helm
     team: edge
   annotations:
@@ -286,10 +286,10 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: piko-0.4.0
+        helm.sh/chart: piko-0.5.0
         app.kubernetes.io/name: tunnel
         app.kubernetes.io/instance: piko
-        app.kubernetes.io/version: "0.4.0"
+        app.kubernetes.io/version: "0.5.0"
         app.kubernetes.io/managed-by: Helm
         team: edge
         tier: front
@@ -313,7 +313,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: piko
-          image: registry.example.com/piko:0.4.0
+          image: registry.example.com/piko:0.5.0
           imagePullPolicy: IfNotPresent
           # DNS may cache an empty answer for the headless Service. A node stays unready until it has joined.
           command: [piko, server, --config.path, /etc/piko/server.yaml, --config.expand-env, --cluster.ready-timeout, "1m"]
