@@ -40,6 +40,6 @@ uint32_t receive_bytes_max(const cio_loop *loop, const struct slot *slot) {
     const struct fair_turns *turns = &loop->fair_turns;
     if (loop->now >= turns->crowded_until || loop->now >= turns->neighbour_until) return 0;
     bool is_transfer = slot->output.pump_from == 0 && loop->now - slot->output.large_at < CROWD_NS;
-    /* One whole TLS record. */
-    return is_transfer ? LARGE_BYTES + 22u : 0;
+    /* One TLS record in a turn would cost a tenth more CPU time. */
+    return is_transfer ? 2 * LARGE_BYTES : 0;
 }

@@ -6,7 +6,7 @@ import Testing
 
 extension ReactorTests {
     @Suite struct FairTurnTests {
-        private static let recordBytes = 16_406
+        private static let shareBytes = 32_768
 
         @Test(arguments: backends) func transfersYieldOnlyWhileANeighbourIsThere(backend: BackendChoice) throws {
             let loop = try Loop(backend: backend)
@@ -27,8 +27,8 @@ extension ReactorTests {
             }
 
             _ = send(pairs[0].1, piece, 1, 0)
-            pump(loop, "short turns") { received(besideMessagesOf: 100).allSatisfy { $0 == Self.recordBytes } }
-            pump(loop, "long turns beside pings") { received(besideMessagesOf: 40).count { $0 > Self.recordBytes } >= 8 }
+            pump(loop, "short turns") { received(besideMessagesOf: 100).allSatisfy { $0 == Self.shareBytes } }
+            pump(loop, "long turns beside pings") { received(besideMessagesOf: 40).count { $0 > Self.shareBytes } >= 8 }
             for (stream, sender) in pairs {
                 stream.abort()
                 close(sender)
