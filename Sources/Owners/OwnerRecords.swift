@@ -6,7 +6,7 @@ public import PikoRecords
 public import PikoServerSettings
 
 extension RecordKind {
-    static let user = RecordKind("user")
+    public static let user = RecordKind("user")
     static let userFact = RecordKind("user-fact")
     static let fleet = RecordKind("fleet")
     static let revocation = RecordKind("revocation")

@@ -59,8 +59,10 @@ final class Node {
     private lazy var sharedSettings: SharedSettings = .init(parts, editor: editor) { [unowned self] in releaseTraffic() }
     private lazy var fleet = FleetFeature(
         parts, lifecycle: lifecycle, registry: registry, oldNodes: oldNodes, counters: counters, cluster: currentCluster)
+    private lazy var ledger = GiftLedger(parts, lifecycle: lifecycle, table: ownerTable, tenants: tenants)
     private lazy var formers = FormerTenants(
-        parts, lifecycle: lifecycle, table: ownerTable, owners: owners, tenants: tenants, keys: keys, usedEnrolments: fleet.enrolments)
+        parts, lifecycle: lifecycle, table: ownerTable, owners: owners, tenants: tenants, keys: keys, ledger: ledger,
+        usedEnrolments: fleet.enrolments)
     private lazy var guards = GuardTable(
         parts, lifecycle: lifecycle, processes: processes, shared: sharedSettings, tenants: tenants, formers: formers)
     private lazy var membership = Membership(parts, lifecycle: lifecycle, readiness: readiness, cluster: currentCluster)
@@ -84,7 +86,7 @@ final class Node {
         },
         LoginService(parts, lifecycle: lifecycle, counters: counters, helper: keySets.helper),
         BackupSource(parts, lifecycle: lifecycle),
-        tenants, formers, guards,
+        tenants, ledger, formers, guards,
         commands,
     ]
     private(set) lazy var tenants = TenantStore(
@@ -119,7 +121,7 @@ final class Node {
             RuleOperations(
                 records: parts.records, lifecycle: lifecycle, registry: registry, guards: guards, shared: sharedSettings, owners: owners),
             ExplainOperation(registry: registry, inquiries: inquiries),
-            ApplyOperations(parts: parts, editor: editor, shared: sharedSettings),
+            ApplyOperations(parts: parts, editor: editor, shared: sharedSettings, ledger: ledger),
             tenants,
             RevocationOperations(store: owners, hasTenant: tenants.exists, agents: fleet.agents),
             NodeOperations(

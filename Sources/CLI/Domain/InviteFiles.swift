@@ -26,6 +26,9 @@ struct InviteFiles {
             else {
                 throw CommandFailure("piko: \(name) is in use by a route, a rule, a fleet, a claim or forward_auth; choose another name")
             }
+            if !held.contains(.user(name)), let use = Inheritance(owners.book, OperatorEndpoints(ServerConfig())).ofUser(name) {
+                throw CommandFailure("piko: \(name) is in use: \(VisibleText.escaping(use)); choose another name")
+            }
             do throws(Refusal) {
                 let token = try order.signed(terms, old: old)
                 try files.record(order)

@@ -6,8 +6,8 @@ import PikoConfig
 public struct OperatorEndpoints: Sendable {
     /// For each user or tenant, one setting that would give it visitors or secrets.
     public private(set) var gifts: [OwnerName: String] = [:]
-    /// For each tenant, the texts of all such settings.
-    public private(set) var tenantGifts: [String: [String]] = [:]
+    /// For each of them, the texts of all such settings.
+    public private(set) var giftTexts: [OwnerName: [String]] = [:]
     /// The starts of patterns such as "ada*" that set headers or spare a guard. They cover longer names too.
     public private(set) var prefixGifts: [String: String] = [:]
     /// For each word, one rule that spares it a guard. Only its first owner may get that.
@@ -18,10 +18,10 @@ public struct OperatorEndpoints: Sendable {
     public private(set) var authServices: [String: [String]] = [:]
 
     public init(_ config: ServerConfig) {
-        func add(_ endpoint: String, _ use: String, _ texts: @autoclosure () -> [String]) {
+        func add(_ endpoint: String, _ use: String, _ texts: [String]) {
             let owner = OwnerName.firstWord(of: endpoint).map(OwnerName.user) ?? .tenant(String(endpoint.prefix { $0 != "/" }))
             gifts[owner] = use
-            if let tenant = owner.tenant { tenantGifts[tenant, default: []] += texts() }
+            giftTexts[owner, default: []] += texts
         }
         for route in config.proxy.routes { add(route.endpointID, "proxy.routes leads to \"\(route.endpointID)\"", [route.host]) }
         for port in config.proxy.ports {
@@ -42,7 +42,12 @@ public struct OperatorEndpoints: Sendable {
             let stem = String(rule.match.prefix { $0 != "*" })
             let use = "endpoints has a rule for \"\(rule.match)\" that skips a later guard"
             guard stem.contains("/") == rule.match.contains("/") else { continue }
-            if let word = OwnerName.firstWord(of: stem) { exemptions[word] = use } else { add(stem, use, [rule.match]) }
+            if let word = OwnerName.firstWord(of: stem) {
+                exemptions[word] = use
+                giftTexts[.user(word), default: []].append(rule.match)
+            } else {
+                add(stem, use, [rule.match])
+            }
             if let prefix = OwnerName.openPrefix(of: rule.match) { prefixGifts[prefix] = use }
         }
         for service in Set(config.rules.endpoints.filter(\.hasForwardAuth).map(\.forwardAuth.endpointID)).sorted() {

@@ -16,7 +16,7 @@ public struct GuardList: Equatable, Sendable {
         case shared
         /// A write that lost against a concurrent one.
         case concurrent
-        /// It closes a tenant that would get what a removed one had.
+        /// It closes a user or a tenant that would get what another owner of its name had.
         case former
     }
 

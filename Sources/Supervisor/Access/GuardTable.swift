@@ -35,6 +35,9 @@ final class GuardTable: NodeFeature {
     private static let accessKeys = [
         "proxy.auth", "proxy.access", "proxy.public_http", "proxy.tls.client_cas", "upstream.auth", "upstream.tenants", "login",
     ]
+    private static let followedKinds: Set<RecordKind> = [
+        .rule, .settings, .settingsField, .tenant, .tenantField, .formerTenant, .endedTenantKeys, .recipient, .user,
+    ]
     private static let closure = GuardList([.closed], from: .shared)
     private static let problemsMax = 20
 
@@ -65,7 +68,7 @@ final class GuardTable: NodeFeature {
         let kinds = Set(keys.map(\.kind))
         if kinds.contains(.rule) { readRules() }
         let mayReopen = lists.contains { $0.source == .former }
-        if mayReopen || !kinds.isDisjoint(with: [.rule, .settings, .settingsField, .tenant, .tenantField, .formerTenant]) { update() }
+        if mayReopen || !kinds.isDisjoint(with: Self.followedKinds) { update() }
     }
 
     /// The rules of one record. Those that several nodes have added at once all apply.
@@ -86,7 +89,7 @@ final class GuardTable: NodeFeature {
         var next = (settings.map(unusedGuards) ?? []) + added
         next += (settings?.rivalRules ?? []).map { GuardList($0, from: .concurrent) }
         next += contested.flatMap(\.rivalRules)
-        next += formers.closed.keys.sorted().map { GuardList([.closed], from: .former, tenant: $0) }
+        next += formers.closed.keys.sorted().map(Self.closing)
         next.removeAll { !$0.entries.contains(where: \.isGuard) }
 
         var fields = (settings?.document.rivals ?? [:]).keys.map { "the shared setting \($0)" }
@@ -97,6 +100,16 @@ final class GuardTable: NodeFeature {
         guard next != lists else { return }
         lists = next
         send(to: processes.workers)
+    }
+
+    private static func closing(_ owner: OwnerName) -> GuardList {
+        let patterns = owner.user.map { [$0, "\($0)-*"] } ?? ["*"]
+        let entries = patterns.map { pattern in
+            var rule = EndpointRule.closed
+            rule.match = pattern
+            return rule
+        }
+        return GuardList(entries, from: .former, tenant: owner.tenant)
     }
 
     private func unusedGuards(of settings: SettingsRecords) -> [GuardList] {

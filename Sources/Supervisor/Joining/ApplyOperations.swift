@@ -13,6 +13,7 @@ struct ApplyOperations: OperationSource {
     /// A checked change.
     private struct Plan {
         let before: SettingsRecords
+        let formerGifts: Set<Gift>
         let bundle: SettingsBundle
         let patch: FieldRecords.Fields
         var answer = ApplyAnswer()
@@ -21,6 +22,7 @@ struct ApplyOperations: OperationSource {
     let parts: NodeParts
     let editor: SettingsEditor
     let shared: SharedSettings
+    let ledger: GiftLedger
 
     /// Only these keys can take a name from a user, a tenant or a claim.
     private static let namingKeys = ["proxy.routes", "proxy.ports", "proxy.public_url", "upstream.tenants", "upstream.host", "login.host"]
@@ -69,7 +71,7 @@ struct ApplyOperations: OperationSource {
 
         let named = part.keys.map(SettingsBundle.field) + request.removed
         let patch = records.document.patch(to: bundle.fields) { SettingValues.isKey($0, in: named) }
-        var plan = Plan(before: records, bundle: bundle, patch: patch)
+        var plan = Plan(before: records, formerGifts: ledger.gifts, bundle: bundle, patch: patch)
         plan.answer.skipped = given.values.texts.keys.filter { $0.hasSuffix(".bind_addr") && part.texts[$0] == nil }.sorted()
         try stored.refusePartial(bundle, before: before, removed: request.removed, local: (request.local ?? []) + plan.answer.skipped)
         plan.answer.changed = values.merging(before.values).keys.filter { values.under($0) != before.values.under($0) }
@@ -106,7 +108,8 @@ struct ApplyOperations: OperationSource {
             return undo(Self.overtaken.message)
         }
         do throws(ConfigError) {
-            parts.records.write(try shared.changes(for: plan.patch, after: plan.before)) { outcome in
+            let settings = try shared.changes(for: plan.patch, after: plan.before)
+            parts.records.write(ledger.changes(since: plan.formerGifts) + settings) { outcome in
                 if let refusal = outcome.refusal { undo(refusal.description) } else { report(plan, outcome, turn) }
             }
         } catch {

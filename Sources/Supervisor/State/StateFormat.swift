@@ -21,6 +21,7 @@ struct StateFormat {
         frame: ("\(LeaseFile.header)\nsize.invalid - 0 0 ", " 0 r"))
     static let tenantNames = StateFormat(name: TenantFileLedger.fileName, frame: ("[\"size\",", "]"))
     static let fileTenants = StateFormat(name: "file-tenants.json")
+    static let recipients = StateFormat(name: "recipients.json")
     static let revocations = StateFormat(name: "revoked-tokens.last-good", frame: ("# size ", ""))
 
     static func devices(_ page: Int) -> StateFormat {

@@ -1,5 +1,8 @@
-// Writes the records of `TenantSuccession`, and knows which tenants they close.
+// Writes the records of `TenantSuccession`, and knows which owners are closed.
 
+import PikoControl
+import PikoFleet
+import PikoJSON
 import PikoOwners
 import PikoRecords
 import PikoServerSettings
@@ -11,24 +14,30 @@ final class FormerTenants: NodeFeature {
     private let lifecycle: Lifecycle
     private let tenants: TenantStore
     private let owners: OwnerService
+    private let ledger: GiftLedger
     private let enrolments: TenantSuccession.Enrolments
     private var succession = TenantSuccession()
     private var memory = FileTenantMemory()
     private let file: StateFile
     private var isRunning = false
-    private var closedSince: [String: UInt64] = [:]
+    private var hasSeenFiles = false
+    private var closedSince: [OwnerName: UInt64] = [:]
 
     private static let problemsMax = 20
+    private static let heirAdvice =
+        "proxy.routes, proxy.ports or endpoints has an entry that was meant for another owner of this name; remove that entry first"
 
     init(
         _ parts: NodeParts, lifecycle: Lifecycle, table: OwnerTable, owners: OwnerService, tenants: TenantStore, keys: TokenKeyWatcher,
-        usedEnrolments: @escaping (String) -> Set<String>
+        ledger: GiftLedger, usedEnrolments: @escaping (String) -> Set<String>
     ) {
         self.tenants = tenants
         self.parts = parts
         self.lifecycle = lifecycle
         self.owners = owners
-        enrolments = TenantSuccession.Enrolments(used: usedEnrolments) { id, tenant in
+        self.ledger = ledger
+        let used = { (tenant: String) in usedEnrolments(tenant).union(parts.records.map.list(RecordKey(.tenantEnrolments, tenant))) }
+        enrolments = TenantSuccession.Enrolments(used: used) { id, tenant in
             [tenant, ""].contains { table.book.isRevoked(Revocation(.id, id, tenant: $0)) }
         }
         file = StateFile(.fileTenants, in: parts.state)
@@ -39,13 +48,19 @@ final class FormerTenants: NodeFeature {
     }
 
     /// With the reason for each.
-    var closed: [String: String] {
-        succession.heirs(in: parts.records.map, enrolments).merging(succession.usurpers(of: tenants.stored)) { $1 }
+    var closed: [OwnerName: String] {
+        let map = parts.records.map
+        var reasons = Dictionary(uniqueKeysWithValues: ledger.heirs.map { ($0, Self.heirAdvice) })
+        for found in [succession.heirs(in: map, enrolments), succession.usurpers(of: tenants.stored), succession.outdatedFiles(in: map)] {
+            for (name, reason) in found { reasons[.tenant(name)] = reason }
+        }
+        return reasons
     }
 
     func start() {
         isRunning = true
         configurationChanged()
+        hasSeenFiles = true
     }
 
     func recordsStateChanged() { endMissingFiles() }
@@ -53,13 +68,34 @@ final class FormerTenants: NodeFeature {
     func configurationChanged() {
         let setup = lifecycle.setup
         let before = exchange(&succession, with: TenantSuccession(setup.config, rotated: setup.tokenKeys.rotatedTenants))
+        file.refresh()
+        let changedFiles = succession.changedFiles(since: before)
+        for (name, entry) in changedFiles { reviveIfWritten(entry.keys, of: name) }
         let changes = succession.changes(since: before, in: parts.records.map, enrolments)
         for change in changes where change.key.kind == .tenantFileID { owners.releaseClaims(ofTenant: change.key.name) }
         if !changes.isEmpty { parts.records.write(changes, isBestEffort: true) }
-        file.refresh()
-        for (name, entry) in succession.changedFiles(since: before) { remember(entry, as: name) }
+        for (name, entry) in changedFiles { remember(entry, as: name) }
         for name in missingFiles where before.hasFile(name) { remember(nil, as: name) }
         endMissingFiles()
+    }
+
+    /// The operator may go back to an earlier key, as after a typing mistake. A file that a start merely finds says no such thing.
+    private func reviveIfWritten(_ keys: String, of name: String) {
+        let isWritten = memory.entries[name].map { $0.keys != keys } ?? hasSeenFiles
+        guard isWritten, parts.records.map.hasEnded(keys: keys, ofTenant: name) else { return }
+        let key = RecordKey(.endedTenantKeys, name)
+        parts.records.write([.list(key, parts.records.map.list(key).filter { $0 != keys })], isBestEffort: true)
+    }
+
+    func receive(_ request: FeatureRequest, from process: WorkerProcess) {
+        guard case .inventory(let updates) = request else { return }
+        for case .open(_, _, let facts) in updates where facts["enrolled"] == .bool(true) {
+            guard let tenant = facts["tenant"]?.string, succession.hasFile(tenant), let id = facts["jti"]?.string else { continue }
+            let key = RecordKey(.tenantEnrolments, tenant)
+            let known = parts.records.map.list(key)
+            let used = TenantSuccession.unrevoked(Set(known + [id]), of: tenant, enrolments)
+            if used != known { parts.records.write([.list(key, used)], isBestEffort: true) }
+        }
     }
 
     private var missingFiles: [String] { memory.entries.keys.filter { !succession.hasFile($0) } }
@@ -92,6 +128,8 @@ final class FormerTenants: NodeFeature {
     var problems: [Problem] {
         let reasons = closed.sorted { $0.key < $1.key }.prefix(Self.problemsMax)
         closedSince = Dictionary(uniqueKeysWithValues: reasons.map { ($0.key, closedSince[$0.key] ?? StateFolder.now) })
-        return reasons.map { Problem(.configuration, .warning, since: closedSince[$0] ?? 0, "the tenant \($0) gets no visitors: \($1)") }
+        return reasons.map { owner, reason in
+            Problem(.configuration, .warning, since: closedSince[owner] ?? 0, "\(owner.phrase) gets no visitors: \(reason)")
+        }
     }
 }

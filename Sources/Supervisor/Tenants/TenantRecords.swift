@@ -114,6 +114,8 @@ struct TenantRecords {
         return (byName[name] ?? []).compactMap { self[$0] }.sorted { rank($0) < rank($1) }
     }
 
+    func config(named name: String) -> TenantConfig? { named(name).first.flatMap { try? entries[$0.id]?.config.get() } }
+
     /// Takes changed records of `kinds`.
     mutating func follow(_ keys: [RecordKey], in map: RecordMap) {
         for key in keys where key.kind == .tenantField { fieldKeys[FieldRecords.id(of: key), default: []].insert(key) }

@@ -10,6 +10,10 @@ extension RecordKind {
     static let formerTenant = RecordKind("former-tenant")
     /// The ID of a tenant from a file that has followed another such tenant, by its name.
     static let tenantFileID = RecordKind("tenant-file-id")
+    /// Digests of the keys of its predecessors. A backup or a returning node may still have their files.
+    static let endedTenantKeys = RecordKind("ended-tenant-keys")
+    /// The IDs of the enrolment tokens that the devices of a tenant from a file have used. They outlast the list of devices.
+    static let tenantEnrolments = RecordKind("tenant-enrolments")
 }
 
 extension RecordMap {
@@ -18,14 +22,24 @@ extension RecordMap {
     /// Empty for the first file of a name.
     func fileID(ofTenant name: String) -> String { String(decoding: value(RecordKey(.tenantFileID, name)) ?? [], as: UTF8.self) }
 
+    func list(_ key: RecordKey) -> [String] { value(key).flatMap(JSONValue.init(document:))?.allStrings ?? [] }
+
+    func hasEnded(keys: String, ofTenant name: String) -> Bool { list(RecordKey(.endedTenantKeys, name)).contains(keys) }
+
     /// What totals and lists of devices belong to.
     func id(of tenant: TenantConfig) -> String { tenant.ownerID.isEmpty ? fileID(ofTenant: tenant.id) : tenant.ownerID }
+}
+
+extension RecordChange {
+    static func list(_ key: RecordKey, _ items: [String]) -> RecordChange {
+        items.isEmpty ? .delete(key) : .set(key, JSONValue(strings: items).documentBytes)
+    }
 }
 
 extension TenantRecords {
     /// Whether a file with these keys would hide another tenant.
     func hasOther(than keys: String, named name: String) -> Bool {
-        (try? named(name).first?.config()).map { TenantSuccession.keys(of: $0) != keys } ?? false
+        config(named: name).map { TenantSuccession.keys(of: $0) != keys } ?? false
     }
 }
 
@@ -66,12 +80,13 @@ struct TenantSuccession {
     /// Longer lists would not fit into a record.
     private static let giftsMax = 1_024
     private static let enrolmentsMax = 64
+    private static let endedKeysMax = 16
 
     init() {}
 
     init(_ config: ServerConfig, rotated: [(tenant: String, auth: AuthConfig)] = []) {
         if config.server.domain.isEmpty { return }
-        gifts = OperatorEndpoints(config).tenantGifts
+        for case (.tenant(let name), let texts) in OperatorEndpoints(config).giftTexts { gifts[name] = texts }
         let tenants = gifts.isEmpty ? config.upstream.tenants.prefix(while: \.ownerID.isEmpty) : config.upstream.tenants[...]
         for tenant in tenants where tenant.ownerID.isEmpty || gifts[tenant.id] != nil { holders[tenant.id] = tenant }
         for (name, auth) in rotated { holders[name]?.auth = auth }
@@ -86,10 +101,11 @@ struct TenantSuccession {
             let holder = holders[name]
             if let former, holder.map(Self.keys) == former.keys {
                 // This node may be the last one to lose the tenant.
-                return before.holders[name].map(Self.keys) == former.keys ? [] : [.delete(key)]
+                let isUnchanged = before.holders[name].map(Self.keys) == former.keys
+                return isUnchanged || holder.map { Self.isOutdated($0, in: map) } == true ? [] : [.delete(key)]
             }
             if let former, let holder, hasRotated(holder, from: former, before, map) { return [.delete(key)] }
-            if let old = before.holders[name], isRemoved(old) {
+            if let old = before.holders[name], isRemoved(old), !Self.isOutdated(old, in: map) {
                 let next = leaving(old, after: former, before, enrolments)
                 if next.wasFile || !next.gifts.isEmpty { return [.set(key, next.json.documentBytes)] }
             }
@@ -123,6 +139,7 @@ struct TenantSuccession {
     /// The record for a file that went while it was not in effect here. A record of another node knows better.
     func removal(of name: String, _ file: FileTenantMemory.Entry, in map: RecordMap, _ enrolments: Enrolments) -> RecordChange? {
         guard Former.named(name, in: map) == nil, holders[name].map(Self.keys) != file.keys else { return nil }
+        guard !map.hasEnded(keys: file.keys, ofTenant: name) else { return nil }
         let former = Former(
             keys: file.keys, wasFile: true, gifts: remaining(file.gifts, of: name),
             enrolments: Self.unrevoked(enrolments.used(name), of: name, enrolments))
@@ -139,6 +156,19 @@ struct TenantSuccession {
     func heirs(in map: RecordMap, _ enrolments: Enrolments) -> [String: String] {
         if map.count(of: .formerTenant) == 0 { return [:] }
         return holders.compactMapValues { tenant in Former.named(tenant.id, in: map).flatMap { obstacle(to: tenant, $0, enrolments) } }
+    }
+
+    /// The same for files of a tenant that has been followed by another.
+    func outdatedFiles(in map: RecordMap) -> [String: String] {
+        if map.count(of: .endedTenantKeys) == 0 { return [:] }
+        return holders.filter { Self.isOutdated($0.value, in: map) }.mapValues { _ in
+            "this node's file has the key of an earlier tenant of this name; copy the current file from another node"
+        }
+    }
+
+    private static func isOutdated(_ tenant: TenantConfig, in map: RecordMap) -> Bool {
+        guard tenant.ownerID.isEmpty, map.value(RecordKey(.endedTenantKeys, tenant.id)) != nil else { return false }
+        return map.hasEnded(keys: keys(of: tenant), ofTenant: tenant.id)
     }
 
     /// The same for files that hide another tenant. That one may still be in effect at other nodes, so no record tells of it.
@@ -196,14 +226,17 @@ struct TenantSuccession {
         Array(gifts.intersection(digests(of: name)).sorted().prefix(Self.giftsMax))
     }
 
-    private static func unrevoked(_ ids: Set<String>, of name: String, _ enrolments: Enrolments) -> [String] {
+    static func unrevoked(_ ids: Set<String>, of name: String, _ enrolments: Enrolments) -> [String] {
         Array(ids.filter { !enrolments.isRevoked($0, name) }.sorted().prefix(enrolmentsMax))
     }
 
     private func newID(of holder: TenantConfig?, after former: Former, in map: RecordMap) -> [RecordChange] {
         guard former.wasFile, let holder, holder.ownerID.isEmpty else { return [] }
         let id = Self.fileID(of: holder, after: former)
-        return map.id(of: holder) == id ? [] : [.set(RecordKey(.tenantFileID, holder.id), Array(id.utf8))]
+        if map.id(of: holder) == id { return [] }
+        let key = RecordKey(.endedTenantKeys, holder.id)
+        let ended = map.list(key).filter { $0 != former.keys && $0 != Self.keys(of: holder) } + [former.keys]
+        return [.set(RecordKey(.tenantFileID, holder.id), Array(id.utf8)), .list(key, ended.suffix(Self.endedKeysMax))]
     }
 
     /// Every node derives the same one. The former keys alone would repeat an ID if their tenant had returned in between.
@@ -213,7 +246,7 @@ struct TenantSuccession {
 
     private func digests(of name: String) -> Set<String> { Set((gifts[name] ?? []).map { JSONValue.string($0).revision }) }
 
-    fileprivate static func keys(of tenant: TenantConfig) -> String {
+    static func keys(of tenant: TenantConfig) -> String {
         let auth = tenant.auth
         return JSONValue(strings: [auth.hmacSecretKey, auth.rsaPublicKey, auth.ecdsaPublicKey, auth.jwks.endpoint]).revision
     }

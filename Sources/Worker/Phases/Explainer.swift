@@ -131,8 +131,8 @@ struct Explainer {
         if tenant?.isSuspended == true { throw TenantTable.suspended(status: 403) }
         if owner.user.map(port.authentications.users.isSuspended) == true { throw HTTPError(status: 502, reason: "the user is suspended") }
         if policy.rules.contains(where: { $0.source == .former }) {
-            answer.notes.append("It would get what a removed tenant of its name had; see piko server status problems.")
-            throw HTTPError(status: 403, reason: "the tenant is closed")
+            answer.notes.append("It would get what another owner of its name had; see piko server status problems.")
+            throw HTTPError(status: 403, reason: tenant == nil ? "the user is closed" : "the tenant is closed")
         }
         if policy.requiresToken, tenant?.proxy?.isEnabled == false {
             answer.notes.append("A public tenant has no tokens for clients, so only the operator's own tokens pass.")

@@ -72,6 +72,8 @@ final class VisitorRules {
         var found = [rules, tenant?.rules ?? []].flatMap { RuleList.entries(of: $0, for: names, hasDomain: tenants.hasUsers) }
         for list in guardLists where list.tenant == nil || list.tenant == tenant?.id {
             for rule in RuleList.entries(of: list.entries, for: names, hasDomain: tenants.hasUsers) where rule.config.isGuard {
+                // A tenant's endpoint may be named like a closed user's.
+                if rule.source == .former, list.tenant != tenant?.id { continue }
                 if found.contains(where: { $0.isOperators == rule.isOperators && $0.config.onlyGuard == rule.config }) { continue }
                 // A tenant's forward auth must not see the requests that the operator's refuses.
                 found.insert(rule, at: rule.isOperators ? found.count(where: \.isOperators) : found.count)
