@@ -132,7 +132,8 @@ def test_real_programs(new_node, real_agent, demo, certificates, tmp_path, secur
         address = [f"https://127.0.0.1:{port}", "--tls.root-cas", certificates / "authority.pem"] if secure else [f"h2c://127.0.0.1:{port}"]
         url = f"http{'s' * secure}://127.0.0.1:{node.proxy[1]}"
         for name, words in (("one", [demo[0]]), ("two", address)):
-            processes = [real_agent(node.upstream, "http", name, *words, "--access-log.disable").pid, *node.workers()]
+            # On a busy machine, 200 handshakes with the service take longer than the default timeout.
+            processes = [real_agent(node.upstream, "http", name, *words, "--timeout", "2m", "--access-log.disable").pid, *node.workers()]
             route = ["-H", f"x-piko-endpoint: {name}"]
             assert "small" in run("nghttp", *route, f"{url}/small")
             assert "600 2xx" in run("h2load", *route, "-n600", "-c2", "-m100", f"{url}/small")

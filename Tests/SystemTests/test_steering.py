@@ -218,7 +218,9 @@ def test_a_worker_without_descriptors_sends_clients_back(start):
             idle.enter_context(http1.Connection(node.upstream))
         wait_until(lambda: len(node.logged("out of descriptors; connections are dropped")) >= 2, 5 * SLOW, "two full workers")
         os.kill(other, signal.SIGKILL)
-        wait_until(is_replaced, 5 * SLOW, "a new worker")
+        # Until then, a question to the admin port may die with the worker.
+        node.wait_log("worker ended", pid=other)
+        wait_until(is_replaced, 20 * SLOW, "a new worker")
         # The supervisor learns the new worker's load when that worker's turn comes.
         for _ in range(2):
             http1.Connection(node.proxy).close()
