@@ -11,7 +11,7 @@ from owners.machine import OneNode
 from owners.model import Credential, Effect, Kind
 from peer.http1 import wait_until
 from programs import SLOW
-from support.domain import succeeds
+from support.domain import piko, succeeds
 
 
 @pytest.mark.timeout(600 * SLOW)
@@ -110,7 +110,8 @@ def test_a_file_that_hides_a_tenant_from_the_start_gets_none_of_its_values():
 
 
 @pytest.mark.timeout(600 * SLOW)
-def test_a_file_with_new_keys_gets_no_device_claim_or_total_of_a_removed_one():
+@pytest.mark.parametrize("is_forgotten", [False, True])
+def test_a_file_with_new_keys_gets_no_device_claim_or_total_of_a_removed_one(is_forgotten):
     with contextlib.closing(OneNode(histories.fail)) as world:
         site, node = world.site, world.node
         world.add(Kind.FILE_TENANT, "acme", True)
@@ -122,6 +123,8 @@ def test_a_file_with_new_keys_gets_no_device_claim_or_total_of_a_removed_one():
         world.agents.peers.call(device.connect(node, Credential(old, 0, token, "")))
         wait_until(lambda: device.endpoint in site.ask(node, "GET", "devices").text, PATIENCE)
         world.agents.disconnect(device)
+        if is_forgotten:
+            wait_until(lambda: site.command(node, "fleet", "forget", device.endpoint, "--tenant-id", "acme"), PATIENCE, every=0.5)
         world.end(0, Kind.FILE_TENANT)
         assert "shop.test" not in site.ask(node, "GET", "claims").text
         assert device.endpoint not in site.ask(node, "GET", "devices").text
@@ -131,3 +134,17 @@ def test_a_file_with_new_keys_gets_no_device_claim_or_total_of_a_removed_one():
         assert site.change(node, "POST", "revocations", {"jti": "image", "tenant": "acme"})
         world.check()
         assert world.answers
+
+
+@pytest.mark.timeout(600 * SLOW)
+def test_a_stopped_server_gives_no_user_the_reach_to_an_ended_fleet():
+    with contextlib.closing(OneNode(histories.fail)) as world:
+        node = world.node
+        world.add(Kind.FLEET, "acme", True)
+        world.add(Kind.USER, "ada", True)
+        world.grant_reach(0, ["acme-*"])
+        world.check()
+        world.changes.end(node, world.model.owners[0])
+        world.stop(node)
+        done = piko("server", "invite", "acme", "--server.state-dir", node.state)
+        assert done.returncode == 1 and "has reach" in done.stderr

@@ -12,6 +12,7 @@ from owners.judge import Violation
 from owners.model import DOMAIN, GUARDS, OFFICE, STREET, Effect, Gift, Kind, Model, Owner, Rule, is_within, parent
 from owners.site import Site
 from owners.visitors import HOSTS, Visitors
+from peer.http1 import wait_until
 from support.joined import Member
 
 TENANTS = (Kind.TENANT, Kind.FILE_TENANT)
@@ -401,6 +402,42 @@ class ThreeNodes(Steps):
             with self.site.partition():
                 self.restrict(here, owner, how)
                 self.edit_harmlessly(there, owner)
+
+    def check_heir(self, heir: Owner | None, node: Member) -> None:
+        """The node must say that the heir is closed. Meanwhile only what must not happen counts."""
+        if heir:
+            wait_until(lambda: "gets no visitors" in str(node.status("problems")), 3 * PATIENCE, f"a problem about {heir}")
+            self.agents.reconnect()
+            self.tell(list(judge.forbidden_visits(self.model, self.visitors.visit_all(node))))
+
+    def replace(self, node: Member, owner: Owner) -> Owner | None:
+        self.changes.end(node, owner)
+        return self.changes.add(node, owner.kind, owner.name, True)
+
+    @step(who=ANYONE)
+    def give_to_replaced_owner(self, who: int) -> None:
+        here, there = self.two_nodes()
+        if (owner := self.pick(who, *STORED)) and not self.model.may_be_blocked(owner):
+            self.changes.apply_rules(here, [])
+            self.visitors.hang_up()
+            with self.site.partition():
+                self.changes.apply_rules(there, [self.changes.new_rule(owner.full_name(owner.endpoints[0]), Effect.HEADER)])
+                heir = self.replace(here, owner)
+            for node in self.site.nodes:
+                self.check_heir(heir, node)
+            self.changes.apply_rules(there, [])
+
+    @step(who=ANYONE)
+    def give_in_own_file(self, who: int) -> None:
+        first, second, _ = self.site.nodes
+        if (owner := self.pick(who, *STORED)) and not self.model.may_be_blocked(owner):
+            self.changes.apply_rules(first, [])
+            own = self.changes.new_rule(owner.full_name(owner.endpoints[0]), Effect.HEADER)
+            self.site.write_config({"endpoints": [own.entry]})
+            if self.site.command(first, "server", "reload", shown=f"write into the node's file: {own.entry}"):
+                self.check_heir(self.replace(second, owner), first)
+            self.site.write_config({})
+            self.changes.expect(self.site.command(first, "server", "reload", shown="empty the node's file, and reload"))
 
     @step(first=PATTERNS, second=PATTERNS, guard=GUARDS)
     def guard_on_both_sides(self, first: str, second: str, guard: Effect) -> None:

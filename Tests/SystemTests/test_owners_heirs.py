@@ -1,0 +1,85 @@
+"""A later owner of a name, at a node that could not refuse it."""
+# ruff: noqa: F811
+
+import json
+
+import pytest
+
+from peer.http1 import wait_until
+from support.domain import succeeds
+from support.joined import DEADLINE, joined  # noqa: F401
+
+pytestmark = pytest.mark.timeout(300)
+
+
+def header_for(pattern):
+    return {"endpoints": [{"match": pattern, "request_headers": {"set": {"X-Secret": "for the first owner"}}}]}
+
+
+def closed(node):
+    return str(node.status("problems")).count("gets no visitors")
+
+
+def reload(node, file, settings):
+    if settings is None:
+        file.unlink()
+    else:
+        file.with_suffix(".new").write_text(json.dumps(settings))
+        file.with_suffix(".new").replace(file)
+    succeeds("server", "reload", *node.control)
+
+
+@pytest.mark.parametrize("had_user", [True, False])
+def test_a_new_user_gets_no_value_from_another_nodes_file(joined, program, demo, had_user):
+    cluster = joined(2)
+    first, second = cluster.nodes
+    if had_user:
+        first.invite("ada")
+    reload(first, cluster.config, header_for("ada-*"))
+    assert first.server.stop() == 0
+    cluster.settle()
+    if had_user:
+        second.revoke("ada")
+    token = second.invite("ada")
+    first.start(*cluster.first_words)
+    program("agent", "http", "ada-web", demo[0], *first.agent_flags(token)).wait_log("^connected")
+    assert first.get("ada-web").status == 403
+    wait_until(lambda: closed(first), DEADLINE)
+    for settings in {}, header_for("ada-*"):
+        reload(first, cluster.config, settings)
+        first.wait_status("ada-web")
+
+
+def test_a_node_that_was_away_accepts_a_value_that_was_applied_again(joined, program, demo):
+    cluster = joined(2)
+    first, second = cluster.nodes
+    first.invite("ada")
+    assert first.apply(header_for("ada")).returncode == 0
+    assert second.server.stop() == 0
+    cluster.settle()
+    first.revoke("ada")
+    assert first.apply({"endpoints": []}).returncode == 0
+    token = first.invite("ada")
+    assert first.apply(header_for("ada")).returncode == 0
+    second.start()
+    program("agent", "http", "ada", demo[0], *second.agent_flags(token)).wait_log("^connected")
+    second.wait_status("ada")
+
+
+def test_a_returning_node_closes_the_file_of_an_earlier_tenant(joined, tmp_path_factory):
+    files = [tmp_path_factory.mktemp("tenants") / "acme.yaml" for _ in range(2)]
+    old, new = ({"auth": {"hmac_secret_key": letter * 40}, "public": True} for letter in "ab")
+    for file in files:
+        file.write_text(json.dumps(old))
+    cluster = joined(1, "--upstream.tenants-dir", files[0].parent)
+    second = cluster.join("--upstream.tenants-dir", files[1].parent)
+    first = cluster.nodes[0]
+    assert first.server.stop() == 0
+    cluster.settle()
+    for settings in None, new:
+        reload(second, files[1], settings)
+    first.start(*cluster.first_words)
+    wait_until(lambda: "key of an earlier tenant" in str(first.status("problems")), DEADLINE)
+    assert "former" in succeeds("rules", "list", *first.control)
+    reload(first, files[0], new)
+    wait_until(lambda: not closed(first) and not closed(second), DEADLINE)
