@@ -8,6 +8,7 @@ import pytest
 from peer.http1 import wait_until
 from support.domain import succeeds
 from support.joined import DEADLINE, joined  # noqa: F401
+from support.services import demo  # noqa: F401
 
 pytestmark = pytest.mark.timeout(300)
 

@@ -22,7 +22,7 @@ extension RecordMap {
     /// Empty for the first file of a name.
     func fileID(ofTenant name: String) -> String { String(decoding: value(RecordKey(.tenantFileID, name)) ?? [], as: UTF8.self) }
 
-    func list(_ key: RecordKey) -> [String] { value(key).flatMap(JSONValue.init(document:))?.allStrings ?? [] }
+    func list(_ key: RecordKey) -> [String] { value(key).flatMap(JSONValue.init(document:))?["items"]?.allStrings ?? [] }
 
     func hasEnded(keys: String, ofTenant name: String) -> Bool { list(RecordKey(.endedTenantKeys, name)).contains(keys) }
 
@@ -32,7 +32,7 @@ extension RecordMap {
 
 extension RecordChange {
     static func list(_ key: RecordKey, _ items: [String]) -> RecordChange {
-        items.isEmpty ? .delete(key) : .set(key, JSONValue(strings: items).documentBytes)
+        items.isEmpty ? .delete(key) : .set(key, JSONValue(fields: ["items": JSONValue(strings: items)]).documentBytes)
     }
 }
 
