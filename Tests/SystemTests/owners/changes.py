@@ -267,10 +267,12 @@ class Changes:
             self.agents.disconnect(listener)
 
     def claim_as_strangers(self, node: Member, tenant: Owner) -> None:
-        """Three subjects of the tenant, one after another."""
-        self.site.history.append(f"three subjects of {tenant} each claim a host, and leave")
-        for number in itertools.islice(self.numbers, 3):
-            made = self.site.ask(node, "POST", f"{path_of(tenant)}/tokens", {"role": "agent", "sub": f"runner-{number}"})
+        """Three subjects of the tenant, one after another. Then three agents that share a token without a subject."""
+        self.site.history.append(f"six agents of {tenant} each claim a host, and leave")
+        requests = [{"role": "agent", "sub": f"runner-{next(self.numbers)}"} for _ in range(3)] + [{"role": "agent"}]
+        *own, shared = [self.site.ask(node, "POST", f"{path_of(tenant)}/tokens", request) for request in requests]
+        for made in own + [shared] * 3:
+            number = next(self.numbers)
             listener = Listener(tenant, f"preview-{number}", f"{number}.tenant{tenant.number}.example")
             self.agents.peers.call(listener.connect(node, Credential(tenant, number, made["token"], "")))
             if not listener.agent:

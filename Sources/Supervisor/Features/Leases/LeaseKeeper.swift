@@ -270,7 +270,9 @@ final class LeaseKeeper: NodeFeature, OperationSource {
         func spare(in book: LeaseBook, at limit: ClaimRefusal.Reason) -> [Lease] {
             let unused = book.records.values.filter { isUnused($0) && !line.offer.offer.names.contains($0.name) }
             let own = unused.filter(mayTakeOver)
-            return own.isEmpty && limit == .tenantLimit ? unused.filter { $0.tenant == Lease.tenant(of: line.endpoint) } : own
+            // A tenant's token has the tenant's limit by default, and then reaches both at once.
+            let isTenantFull = limit == .tenantLimit || line.offer.countMax >= policy.countMax(of: line.endpoint)
+            return own.isEmpty && isTenantFull ? unused.filter { $0.tenant == Lease.tenant(of: line.endpoint) } : own
         }
         // The owner's unused claims give way, one by one. Only this copy releases them: the new leases win by their later round.
         var book = store.book
