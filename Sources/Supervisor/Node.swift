@@ -80,7 +80,7 @@ final class Node {
         fleet,
         CertificateFeature(parts, lifecycle: lifecycle, registry: registry, leases: leases, counters: counters, memory: memory),
         sharedSettings, adminRelay,
-        NodeInviter(parts, lifecycle: lifecycle, editor: editor, shared: sharedSettings, cluster: currentCluster),
+        NodeInviter(parts, lifecycle: lifecycle, editor: editor, shared: sharedSettings, ledger: ledger, cluster: currentCluster),
         PortLender(parts, lifecycle: lifecycle, registry: registry, counters: counters) { [leases] in
             leases.store.book[.udpPort($0)]?.endpoint.text
         },

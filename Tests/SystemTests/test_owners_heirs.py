@@ -6,6 +6,7 @@ import json
 import pytest
 
 from peer.http1 import wait_until
+from support.api import Api, new_key
 from support.domain import succeeds
 from support.joined import DEADLINE, joined  # noqa: F401
 from support.services import demo  # noqa: F401
@@ -49,6 +50,24 @@ def test_a_new_user_gets_no_value_from_another_nodes_file(joined, program, demo,
     for settings in {}, header_for("ada-*"):
         reload(first, cluster.config, settings)
         first.wait_status("ada-web")
+
+
+@pytest.mark.parametrize("is_inherited", [True, False])
+def test_a_stopped_node_knows_for_which_tenant_its_value_was_written(joined, is_inherited):
+    cluster = joined(2)
+    first, second = cluster.nodes
+    api = Api(second.admin, new_key(second.control[1]))
+    settings = {"public": True}
+    assert api.send("PUT", "tenants/acme", settings).status == 201
+    if is_inherited:
+        reload(first, cluster.config, header_for("acme/*"))
+    assert first.server.stop() == 0
+    cluster.settle()
+    assert api.send("DELETE", "tenants/acme").status < 300
+    assert api.send("PUT", "tenants/acme", settings).status == 201
+    cluster.config.write_text(json.dumps(header_for("acme/*")))
+    first.start(*cluster.first_words)
+    assert ("former" in succeeds("rules", "list", *first.control)) == is_inherited
 
 
 def test_a_node_that_was_away_accepts_a_value_that_was_applied_again(joined, program, demo):

@@ -35,9 +35,7 @@ final class GuardTable: NodeFeature {
     private static let accessKeys = [
         "proxy.auth", "proxy.access", "proxy.public_http", "proxy.tls.client_cas", "upstream.auth", "upstream.tenants", "login",
     ]
-    private static let followedKinds: Set<RecordKind> = [
-        .rule, .settings, .settingsField, .tenant, .tenantField, .formerTenant, .endedTenantKeys, .recipient, .user,
-    ]
+    private static let followedKinds = GiftLedger.followedKinds.union([.rule, .settings, .settingsField, .tenantField, .formerTenant])
     private static let closure = GuardList([.closed], from: .shared)
     private static let problemsMax = 20
 

@@ -20,6 +20,7 @@ final class NodeInviter: NodeFeature, OperationSource {
     private let lifecycle: Lifecycle
     private let editor: SettingsEditor
     private let shared: SharedSettings
+    private let ledger: GiftLedger
     private let cluster: () -> Cluster?
     private var invitations = Invitations()
     private var refusals: UInt64 = 0
@@ -29,11 +30,15 @@ final class NodeInviter: NodeFeature, OperationSource {
     private static let digestKey = RecordKey(.settings, "token-keys")
     private static let peersMax = 16
 
-    init(_ parts: NodeParts, lifecycle: Lifecycle, editor: SettingsEditor, shared: SharedSettings, cluster: @escaping () -> Cluster?) {
+    init(
+        _ parts: NodeParts, lifecycle: Lifecycle, editor: SettingsEditor, shared: SharedSettings, ledger: GiftLedger,
+        cluster: @escaping () -> Cluster?
+    ) {
         self.parts = parts
         self.lifecycle = lifecycle
         self.editor = editor
         self.shared = shared
+        self.ledger = ledger
         self.cluster = cluster
     }
 
@@ -144,7 +149,7 @@ final class NodeInviter: NodeFeature, OperationSource {
             if case .failure(let error) = result { return turn.fail(error.description) }
             var changes: [RecordChange] = [.set(Self.digestKey, keyDigest)]
             do throws(ConfigError) {
-                if let settings { changes += try shared.changes(to: settings) }
+                if let settings { changes += try ledger.sharing + shared.changes(to: settings) }
             } catch {
                 return turn.fail(error.message)
             }

@@ -6,10 +6,11 @@ import PikoOwners
 import PikoRecords
 import PikoServerSettings
 
-/// Applied gifts have records. The node remembers the others by itself, except for tenants, which `FormerTenants` follows.
+/// Applied gifts have records. The node remembers the others by itself.
 final class GiftLedger: NodeFeature {
     /// The owners that nobody may visit.
-    private(set) var heirs: Set<OwnerName> = []
+    var heirs: Set<OwnerName> { Set(inherited.map(\.owner)) }
+    private var inherited: Set<Gift> = []
     private let parts: NodeParts
     private let lifecycle: Lifecycle
     private let table: OwnerTable
@@ -23,6 +24,10 @@ final class GiftLedger: NodeFeature {
     /// Who had each name when the ledger last looked.
     private var owners: [OwnerName: Recipient] = [:]
     private var isRunning = false
+    /// Whether it has judged the gifts that the node started with.
+    private var hasCaughtUp = false
+
+    static let followedKinds: Set<RecordKind> = [.recipient, .user, .tenant, .tenantFileID, .endedTenantKeys]
 
     init(_ parts: NodeParts, lifecycle: Lifecycle, table: OwnerTable, tenants: TenantStore) {
         self.parts = parts
@@ -33,7 +38,7 @@ final class GiftLedger: NodeFeature {
         file.contents = { [unowned self] in JSONValue.object(local.map { JSONMember($0.key, $0.value.json) }).documentBytes }
         file.merge = { [unowned self] bytes in
             guard case .object(let members)? = try? JSONValue.parse(bytes.span, bytesMax: bytes.count) else {
-                return .incomplete("the list of the users for whom settings were meant can't be read")
+                return .incomplete("the list of the owners for whom settings were meant can't be read")
             }
             for member in members { local[member.name] = Recipient(member.value) }
             return .merged
@@ -57,62 +62,84 @@ final class GiftLedger: NodeFeature {
 
     func recordsChanged(_ keys: [RecordKey]) {
         read(keys.filter { $0.kind == .recipient })
-        if keys.contains(where: { [.recipient, .user, .tenant].contains($0.kind) }) { update() }
+        if keys.contains(where: { Self.followedKinds.contains($0.kind) }) { update() }
     }
 
-    /// The records for an `apply` that has replaced the configuration with these gifts.
+    func recordsStateChanged() { update() }
+
+    /// The records for an `apply` that has replaced a configuration with the gifts `before`.
     func changes(since before: Set<Gift>) -> [RecordChange] {
         let added = gifts.subtracting(before).map { RecordChange.set($0.key, recipient(ofNew: $0).json.documentBytes) }
         return added + before.subtracting(gifts).filter { applied[$0.id] != nil }.map { .delete($0.key) }
     }
 
+    /// The records for a node whose own settings become the cluster's.
+    var sharing: [RecordChange] { gifts.map { .set($0.key, recipient(of: $0).json.documentBytes) } }
+
     private func read(_ keys: [RecordKey]) {
         for key in keys { applied[key.name] = parts.records.value(key).flatMap(JSONValue.init(document:)).map(Recipient.init) }
     }
 
+    private func recipient(of gift: Gift) -> Recipient { applied[gift.id] ?? local[gift.id] ?? recipient(ofNew: gift) }
+
     private func recipient(ofNew gift: Gift) -> Recipient {
-        // The first user of a name may have its exemption.
-        let reservesName = gift.owner.user != nil && table.named.gifts[gift.owner] != nil
-        return owners[gift.owner] ?? (reservesName ? .noUser(since: StateFolder.now) : .anyone)
+        if let present = owners[gift.owner] { return present }
+        guard let tenant = gift.owner.tenant else {
+            // The first user of a name may have its exemption.
+            return table.named.gifts[gift.owner] == nil ? .anyone : .noUser(since: StateFolder.now)
+        }
+        // Version 0.4.0 kept only the name of a removed tenant.
+        return !hasCaughtUp && tenants.stored.endedNames.contains(tenant) ? .tenant(id: "ended", keys: "") : .anyone
     }
 
     private func presentOwners() -> [OwnerName: Recipient] {
+        if gifts.isEmpty { return [:] }
         var found: [OwnerName: Recipient] = [:]
         for name in texts.keys {
-            if let user = name.user.flatMap({ table.book.users(named: $0).first }) {
-                found[name] = .user(id: user.idText, created: user.created)
-            } else if let tenant = name.tenant.flatMap(tenants.stored.config) {
-                found[name] = .tenant(id: tenant.ownerID, keys: TenantSuccession.keys(of: tenant))
-            }
+            guard let user = name.user.flatMap({ table.book.users(named: $0).first }) else { continue }
+            found[name] = .user(id: user.idText, created: user.created)
         }
-        for tenant in config.upstream.tenants.prefix(while: \.ownerID.isEmpty) where found[.tenant(tenant.id)] == nil {
-            found[.tenant(tenant.id)] = .anyone
+        let map = parts.records.map
+        let inFiles = config.upstream.tenants.prefix(while: \.ownerID.isEmpty).filter { texts[.tenant($0.id)] != nil }
+        // A stored tenant keeps its gifts while a file hides it.
+        for tenant in inFiles + texts.keys.compactMap(\.tenant).compactMap(tenants.stored.config) {
+            guard !TenantSuccession.isOutdated(tenant, in: map) else { continue }
+            found[.tenant(tenant.id)] = .tenant(id: map.id(of: tenant), keys: TenantSuccession.keys(of: tenant))
         }
         return found
     }
 
     private func update() {
         guard isRunning else { return }
-        let before = exchange(&owners, with: gifts.isEmpty ? [:] : presentOwners())
+        let present = presentOwners()
+        let withdrawn = inherited.subtracting(gifts)
+        inherited = gifts.filter { gift in
+            guard let meant = applied[gift.id] ?? local[gift.id], let owner = present[gift.owner] else { return false }
+            return meant.excludes(owner)
+        }
+        // Until it has caught up, the node may know only the earlier owners.
+        guard parts.records.progress != .catchingUp, !lifecycle.isFrozen else { return }
+        var changes = follow(present)
+        // A setting that was shared may last have been in this node's own file, where no `apply` removes it.
+        changes += withdrawn.filter { applied[$0.id] != nil }.map { .delete($0.key) }
+        hasCaughtUp = true
+        if !changes.isEmpty { parts.records.write(changes, isBestEffort: true) }
+    }
+
+    /// Notes the recipients of new gifts, and the new keys and IDs of rightful owners. Returns the records for that.
+    private func follow(_ present: [OwnerName: Recipient]) -> [RecordChange] {
+        let before = exchange(&owners, with: present)
         var remembered: [String: Recipient] = [:]
         var changes: [RecordChange] = []
-        heirs = []
         for gift in gifts {
-            var meant = applied[gift.id] ?? local[gift.id] ?? recipient(ofNew: gift)
-            if let present = owners[gift.owner], present != meant {
-                if meant.excludes(present) {
-                    heirs.insert(gift.owner)
-                } else {
-                    meant = present
-                    // Only after a change, so that nodes which disagree do not write in turn.
-                    let hasChanged = before[gift.owner] != present
-                    if hasChanged, applied[gift.id] != nil { changes.append(.set(gift.key, present.json.documentBytes)) }
-                }
-            }
-            if gift.owner.user != nil { remembered[gift.id] = meant }
+            let meant = recipient(of: gift)
+            let next = inherited.contains(gift) ? meant : present[gift.owner] ?? meant
+            remembered[gift.id] = next
+            // Only after a change, so that nodes which disagree do not write in turn.
+            let isNews = next != meant && next != before[gift.owner]
+            if isNews, applied[gift.id] != nil { changes.append(.set(gift.key, next.json.documentBytes)) }
         }
-        guard !lifecycle.isFrozen else { return }
         if exchange(&local, with: remembered) != remembered { file.save() }
-        if !changes.isEmpty, parts.records.progress != .catchingUp { parts.records.write(changes, isBestEffort: true) }
+        return changes
     }
 }

@@ -166,7 +166,7 @@ struct TenantSuccession {
         }
     }
 
-    private static func isOutdated(_ tenant: TenantConfig, in map: RecordMap) -> Bool {
+    static func isOutdated(_ tenant: TenantConfig, in map: RecordMap) -> Bool {
         guard tenant.ownerID.isEmpty, map.value(RecordKey(.endedTenantKeys, tenant.id)) != nil else { return false }
         return map.hasEnded(keys: keys(of: tenant), ofTenant: tenant.id)
     }

@@ -427,15 +427,20 @@ class ThreeNodes(Steps):
                 self.check_heir(heir, node)
             self.changes.apply_rules(there, [])
 
-    @step(who=ANYONE)
-    def give_in_own_file(self, who: int) -> None:
+    @step(who=ANYONE, is_away=EITHER)
+    def give_in_own_file(self, who: int, is_away: bool) -> None:
         first, second, _ = self.site.nodes
-        if (owner := self.pick(who, *STORED)) and not self.model.may_be_blocked(owner):
+        if (owner := self.pick(who, *PEOPLE)) and not self.model.may_be_blocked(owner):
             self.changes.apply_rules(first, [])
             own = self.changes.new_rule(owner.full_name(owner.endpoints[0]), Effect.HEADER)
             self.site.write_config({"endpoints": [own.entry]})
             if self.site.command(first, "server", "reload", shown=f"write into the node's file: {own.entry}"):
-                self.check_heir(self.replace(second, owner), first)
+                if is_away:
+                    self.stop(first)
+                heir = self.replace(second, owner)
+                if is_away:
+                    self.site.start(first)
+                self.check_heir(heir, first)
             self.site.write_config({})
             self.changes.expect(self.site.command(first, "server", "reload", shown="empty the node's file, and reload"))
 
