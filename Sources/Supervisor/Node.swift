@@ -86,7 +86,8 @@ final class Node {
         },
         LoginService(parts, lifecycle: lifecycle, counters: counters, helper: keySets.helper),
         BackupSource(parts, lifecycle: lifecycle),
-        tenants, ledger, formers, guards,
+        // The ledger needs the ID that `formers` gives a new file.
+        tenants, formers, ledger, guards,
         commands,
     ]
     private(set) lazy var tenants = TenantStore(
