@@ -6,6 +6,7 @@ import json
 import pytest
 
 from peer.http1 import wait_until
+from support import tokens
 from support.api import Api, new_key
 from support.domain import succeeds
 from support.joined import DEADLINE, joined  # noqa: F401
@@ -86,9 +87,10 @@ def test_a_node_that_was_away_accepts_a_value_that_was_applied_again(joined, pro
     second.wait_status("ada")
 
 
-def test_a_returning_node_closes_the_file_of_an_earlier_tenant(joined, tmp_path_factory):
+@pytest.mark.parametrize("successor", ["file", "api"])
+def test_a_returning_node_suspends_the_file_of_an_earlier_tenant(joined, program, tmp_path_factory, successor):
     files = [tmp_path_factory.mktemp("tenants") / "acme.yaml" for _ in range(2)]
-    old, new = ({"auth": {"hmac_secret_key": letter * 40}, "public": True} for letter in "ab")
+    old, rotated, new = ({"auth": {"hmac_secret_key": letter * 40}, "public": True} for letter in "abc")
     for file in files:
         file.write_text(json.dumps(old))
     cluster = joined(1, "--upstream.tenants-dir", files[0].parent)
@@ -96,10 +98,18 @@ def test_a_returning_node_closes_the_file_of_an_earlier_tenant(joined, tmp_path_
     first = cluster.nodes[0]
     assert first.server.stop() == 0
     cluster.settle()
-    for settings in None, new:
+    for settings in rotated, None:
         reload(second, files[1], settings)
+    if successor == "file":
+        reload(second, files[1], new)
+    else:
+        assert Api(second.admin, new_key(second.control[1])).send("PUT", "tenants/acme", {}).status == 201
+    assert second.apply(header_for("acme/*")).returncode == 0
     first.start(*cluster.first_words)
     wait_until(lambda: "key of an earlier tenant" in str(first.status("problems")), DEADLINE)
-    assert "former" in succeeds("rules", "list", *first.control)
-    reload(first, files[0], new)
+    agent = program("agent", "http", "web", 1, "--connect.tenant-id", "acme", *first.agent_flags(tokens.token("a" * 40)))
+    wait_until(lambda: "suspended" in agent.tail(), DEADLINE, agent.tail)
+    reload(first, files[0], None)
+    if successor == "file":
+        reload(first, files[0], new)
     wait_until(lambda: not closed(first) and not closed(second), DEADLINE)

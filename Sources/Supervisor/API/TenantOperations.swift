@@ -208,6 +208,7 @@ struct TenantOperations: OperationSource {
             // A PUT repeats what a GET has shown, which leaves out the guards of a concurrent write.
             changes =
                 isNew ? [tenant.copy] : tenant.changes(since: old, naming: { isPatch && request[$0] != nil }, yieldsToOlderNodes: isMixed)
+            if isNew { changes += TenantSuccession.arrival(of: config, in: records.map) }
         }
         let names = Set((old.settings.json.allMembers + tenant.settings.json.allMembers).map(\.name))
         var changed =

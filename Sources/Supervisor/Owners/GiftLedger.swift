@@ -103,7 +103,7 @@ final class GiftLedger: NodeFeature {
         let inFiles = config.upstream.tenants.prefix(while: \.ownerID.isEmpty).filter { texts[.tenant($0.id)] != nil }
         // A stored tenant keeps its gifts while a file hides it.
         for tenant in inFiles + texts.keys.compactMap(\.tenant).compactMap(tenants.stored.config) {
-            guard !TenantSuccession.isOutdated(tenant, in: map) else { continue }
+            guard !TenantKeyHistory.isOutdated(tenant, in: map) else { continue }
             found[.tenant(tenant.id)] = .tenant(id: map.id(of: tenant), keys: TenantSuccession.keys(of: tenant))
         }
         return found

@@ -70,7 +70,7 @@ final class FormerTenants: NodeFeature {
         let before = exchange(&succession, with: TenantSuccession(setup.config, rotated: setup.tokenKeys.rotatedTenants))
         file.refresh()
         let changedFiles = succession.changedFiles(since: before)
-        for (name, entry) in changedFiles { reviveIfWritten(entry.keys, of: name) }
+        for (name, entry) in changedFiles { noteIfWritten(entry.keys, of: name) }
         let changes = succession.changes(since: before, in: parts.records.map, enrolments)
         for change in changes where change.key.kind == .tenantFileID { owners.releaseClaims(ofTenant: change.key.name) }
         if !changes.isEmpty { parts.records.write(changes, isBestEffort: true) }
@@ -79,12 +79,12 @@ final class FormerTenants: NodeFeature {
         endMissingFiles()
     }
 
-    /// The operator may go back to an earlier key, as after a typing mistake. A file that a start merely finds says no such thing.
-    private func reviveIfWritten(_ keys: String, of name: String) {
-        let isWritten = memory.entries[name].map { $0.keys != keys } ?? hasSeenFiles
-        guard isWritten, parts.records.map.hasEnded(keys: keys, ofTenant: name) else { return }
-        let key = RecordKey(.endedTenantKeys, name)
-        parts.records.write([.list(key, parts.records.map.list(key).filter { $0 != keys })], isBestEffort: true)
+    /// A file that a start merely finds may be an old one.
+    private func noteIfWritten(_ keys: String, of name: String) {
+        let before = memory.entries[name]?.keys
+        guard before.map({ $0 != keys }) ?? hasSeenFiles else { return }
+        let changes = TenantKeyHistory(of: name, in: parts.records.map).writing(keys, over: before)
+        if !changes.isEmpty { parts.records.write(changes, isBestEffort: true) }
     }
 
     func receive(_ request: FeatureRequest, from process: WorkerProcess) {
@@ -121,6 +121,8 @@ final class FormerTenants: NodeFeature {
         let before = exchange(&memory.entries[name], with: entry)
         guard before != entry, let keys = (entry ?? before)?.keys else { return }
         file.save()
+        // An earlier tenant's file is suspended, and has made no claims.
+        if TenantKeyHistory(of: name, in: parts.records.map).hasEnded(keys) { return }
         let comesOrGoes = before == nil || entry == nil
         if isNews, comesOrGoes, tenants.stored.hasOther(than: keys, named: name) { owners.releaseClaims(ofTenant: name) }
     }

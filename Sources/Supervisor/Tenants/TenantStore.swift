@@ -22,6 +22,8 @@ final class TenantStore: NodeFeature {
     private(set) var stored: TenantRecords
     /// The same for the records. They can change during a reload.
     private var hasRecordChanges = false
+    /// Whether a file may have become outdated, or valid again.
+    private var hasKeyChanges = false
     /// Whether the running configuration has the result of the last look at the records, so that only changes need another.
     private var isInStep = false
     /// Gets the name of each tenant that has been removed, and when another one got the name, in seconds since 1970.
@@ -66,7 +68,8 @@ final class TenantStore: NodeFeature {
     func adopt(_ folder: TenantFolder) {
         self.folder = folder
         record.keep(folder.record, waits: true)
-        let next = GenerationSetup(stored.adding(to: lifecycle.setup.config), after: lifecycle.setup) { _ in true }
+        let withFiles = TenantKeyHistory.suspendingOutdated(lifecycle.setup.config, in: parts.records.map)
+        let next = GenerationSetup(stored.adding(to: withFiles), after: lifecycle.setup) { _ in true }
         lifecycle.setups[lifecycle.machine.currentGeneration] = next.with(credentials: lifecycle.setup.credentials)
         isInStep = true
     }
@@ -80,6 +83,11 @@ final class TenantStore: NodeFeature {
 
     func recordsChanged(_ keys: [RecordKey]) {
         if keys.contains(where: { $0.kind == .tenantFileID }) { configurationChanged() }
+        if keys.contains(where: { $0.kind == .endedTenantKeys }) {
+            hasKeyChanges = true
+            hasRecordChanges = true
+            continuation.schedule(after: .zero)
+        }
         let keys = keys.filter { TenantRecords.kinds.contains($0.kind) }
         if keys.isEmpty { return }
         let before = Set(keys.map(FieldRecords.id)).map { (id: $0, name: stored[$0]?.name) }
@@ -178,12 +186,16 @@ final class TenantStore: NodeFeature {
         // After an upgrade this program hasn't read the folder yet.
         folder.remember(lifecycle.setup.config.upstream.tenants.filter(\.ownerID.isEmpty), besides: config)
         refreshFolder(config)
-        let withFiles = folder.adding(to: config)
+        let withFiles = addingFiles(to: config)
         if isInStep, !hasRecordChanges, stored.problems.isEmpty, let whole = intended.carryingStoredTenants(to: withFiles) { return whole }
         // If the reload fails, the records are judged again by the running configuration.
         hasRecordChanges = true
         isInStep = false
         return stored.adding(to: withFiles)
+    }
+
+    private func addingFiles(to config: ServerConfig) -> ServerConfig {
+        TenantKeyHistory.suspendingOutdated(folder.adding(to: config), in: parts.records.map)
     }
 
     /// Reads changed files of tenants.
@@ -205,10 +217,10 @@ final class TenantStore: NodeFeature {
         if folder.isInterrupted { return continuation.schedule(after: .milliseconds(1)) }
         guard hasChanges || hasRecordChanges else { return }
         let whole: TenantSet
-        if hasChanges {
+        if exchange(&hasKeyChanges, with: false) || hasChanges {
             var base = lifecycle.setup.config
             base.upstream.tenants.removeAll { $0.isFromFile || !$0.ownerID.isEmpty }
-            whole = TenantSet(stored.adding(to: folder.adding(to: base)))
+            whole = TenantSet(stored.adding(to: addingFiles(to: base)))
         } else {
             whole = resolve(&stored)
         }

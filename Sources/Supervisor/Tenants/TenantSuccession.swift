@@ -10,8 +10,6 @@ extension RecordKind {
     static let formerTenant = RecordKind("former-tenant")
     /// The ID of a tenant from a file that has followed another such tenant, by its name.
     static let tenantFileID = RecordKind("tenant-file-id")
-    /// Digests of the keys of its predecessors. A backup or a returning node may still have their files.
-    static let endedTenantKeys = RecordKind("ended-tenant-keys")
     /// The IDs of the enrolment tokens that the devices of a tenant from a file have used. They outlast the list of devices.
     static let tenantEnrolments = RecordKind("tenant-enrolments")
 }
@@ -23,8 +21,6 @@ extension RecordMap {
     func fileID(ofTenant name: String) -> String { String(decoding: value(RecordKey(.tenantFileID, name)) ?? [], as: UTF8.self) }
 
     func list(_ key: RecordKey) -> [String] { value(key).flatMap(JSONValue.init(document:))?["items"]?.allStrings ?? [] }
-
-    func hasEnded(keys: String, ofTenant name: String) -> Bool { list(RecordKey(.endedTenantKeys, name)).contains(keys) }
 
     /// What totals and lists of devices belong to.
     func id(of tenant: TenantConfig) -> String { tenant.ownerID.isEmpty ? fileID(ofTenant: tenant.id) : tenant.ownerID }
@@ -80,7 +76,6 @@ struct TenantSuccession {
     /// Longer lists would not fit into a record.
     private static let giftsMax = 1_024
     private static let enrolmentsMax = 64
-    private static let endedKeysMax = 16
 
     init() {}
 
@@ -102,10 +97,10 @@ struct TenantSuccession {
             if let former, holder.map(Self.keys) == former.keys {
                 // This node may be the last one to lose the tenant.
                 let isUnchanged = before.holders[name].map(Self.keys) == former.keys
-                return isUnchanged || holder.map { Self.isOutdated($0, in: map) } == true ? [] : [.delete(key)]
+                return isUnchanged || holder.map { TenantKeyHistory.isOutdated($0, in: map) } == true ? [] : [.delete(key)]
             }
             if let former, let holder, hasRotated(holder, from: former, before, map) { return [.delete(key)] }
-            if let old = before.holders[name], isRemoved(old), !Self.isOutdated(old, in: map) {
+            if let old = before.holders[name], isRemoved(old), !TenantKeyHistory.isOutdated(old, in: map) {
                 let next = leaving(old, after: former, before, enrolments)
                 if next.wasFile || !next.gifts.isEmpty { return [.set(key, next.json.documentBytes)] }
             }
@@ -139,7 +134,7 @@ struct TenantSuccession {
     /// The record for a file that went while it was not in effect here. A record of another node knows better.
     func removal(of name: String, _ file: FileTenantMemory.Entry, in map: RecordMap, _ enrolments: Enrolments) -> RecordChange? {
         guard Former.named(name, in: map) == nil, holders[name].map(Self.keys) != file.keys else { return nil }
-        guard !map.hasEnded(keys: file.keys, ofTenant: name) else { return nil }
+        guard !TenantKeyHistory(of: name, in: map).hasEnded(file.keys) else { return nil }
         let former = Former(
             keys: file.keys, wasFile: true, gifts: remaining(file.gifts, of: name),
             enrolments: Self.unrevoked(enrolments.used(name), of: name, enrolments))
@@ -161,14 +156,15 @@ struct TenantSuccession {
     /// The same for files of a tenant that has been followed by another.
     func outdatedFiles(in map: RecordMap) -> [String: String] {
         if map.count(of: .endedTenantKeys) == 0 { return [:] }
-        return holders.filter { Self.isOutdated($0.value, in: map) }.mapValues { _ in
-            "this node's file has the key of an earlier tenant of this name; copy the current file from another node"
+        return holders.filter { TenantKeyHistory.isOutdated($0.value, in: map) }.mapValues { _ in
+            "this node's file has the key of an earlier tenant of this name; remove it, or copy the current file from another node"
         }
     }
 
-    static func isOutdated(_ tenant: TenantConfig, in map: RecordMap) -> Bool {
-        guard tenant.ownerID.isEmpty, map.value(RecordKey(.endedTenantKeys, tenant.id)) != nil else { return false }
-        return map.hasEnded(keys: keys(of: tenant), ofTenant: tenant.id)
+    /// The records for a new stored tenant, which may follow one from a file.
+    static func arrival(of tenant: TenantConfig, in map: RecordMap) -> [RecordChange] {
+        guard let former = Former.named(tenant.id, in: map), former.wasFile, former.keys != keys(of: tenant) else { return [] }
+        return TenantKeyHistory(of: tenant.id, in: map).ending(former.keys, for: keys(of: tenant))
     }
 
     /// The same for files that hide another tenant. That one may still be in effect at other nodes, so no record tells of it.
@@ -234,9 +230,8 @@ struct TenantSuccession {
         guard former.wasFile, let holder, holder.ownerID.isEmpty else { return [] }
         let id = Self.fileID(of: holder, after: former)
         if map.id(of: holder) == id { return [] }
-        let key = RecordKey(.endedTenantKeys, holder.id)
-        let ended = map.list(key).filter { $0 != former.keys && $0 != Self.keys(of: holder) } + [former.keys]
-        return [.set(RecordKey(.tenantFileID, holder.id), Array(id.utf8)), .list(key, ended.suffix(Self.endedKeysMax))]
+        let ending = TenantKeyHistory(of: holder.id, in: map).ending(former.keys, for: Self.keys(of: holder))
+        return [.set(RecordKey(.tenantFileID, holder.id), Array(id.utf8))] + ending
     }
 
     /// Every node derives the same one. The former keys alone would repeat an ID if their tenant had returned in between.
