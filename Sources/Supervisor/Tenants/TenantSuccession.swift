@@ -94,10 +94,11 @@ struct TenantSuccession {
             let key = RecordKey(.formerTenant, name)
             let former = Former.named(name, in: map)
             let holder = holders[name]
+            // An earlier tenant's file says nothing about who has the name.
+            if let holder, TenantKeyHistory.isOutdated(holder, in: map) { return [] }
             if let former, holder.map(Self.keys) == former.keys {
                 // This node may be the last one to lose the tenant.
-                let isUnchanged = before.holders[name].map(Self.keys) == former.keys
-                return isUnchanged || holder.map { TenantKeyHistory.isOutdated($0, in: map) } == true ? [] : [.delete(key)]
+                return before.holders[name].map(Self.keys) == former.keys ? [] : [.delete(key)]
             }
             if let former, let holder, hasRotated(holder, from: former, before, map) { return [.delete(key)] }
             if let old = before.holders[name], isRemoved(old), !TenantKeyHistory.isOutdated(old, in: map) {
@@ -211,10 +212,12 @@ struct TenantSuccession {
     private func leaving(_ old: TenantConfig, after former: Former?, _ before: TenantSuccession, _ enrolments: Enrolments) -> Former {
         let wasClosed = former.flatMap { before.obstacle(to: old, $0, enrolments) } != nil
         let devices = (old.ownerID.isEmpty ? enrolments.used(old.id) : []).union(former?.enrolments ?? [])
+        // `GiftLedger` knows which gifts were meant for the stored tenant that the file has hidden.
+        let hasHiddenAnother = holders[old.id]?.ownerID.isEmpty == false
         return Former(
             keys: former.flatMap { wasClosed ? $0.keys : nil } ?? Self.keys(of: old),
             wasFile: old.ownerID.isEmpty || former?.wasFile == true,
-            gifts: remaining(before.digests(of: old.id), of: old.id),
+            gifts: hasHiddenAnother ? [] : remaining(before.digests(of: old.id), of: old.id),
             enrolments: Self.unrevoked(devices, of: old.id, enrolments))
     }
 
