@@ -20,6 +20,7 @@ final class FormerTenants: NodeFeature {
     private var memory = FileTenantMemory()
     private let file: StateFile
     private var isRunning = false
+    /// Whether the node knows which files it had before, in this run or the last.
     private var hasSeenFiles = false
     private var closedSince: [OwnerName: UInt64] = [:]
 
@@ -42,7 +43,11 @@ final class FormerTenants: NodeFeature {
         }
         file = StateFile(.fileTenants, in: parts.state)
         file.contents = { [unowned self] in memory.bytes }
-        file.merge = { [unowned self] in memory.merge(stored: $0) ? .merged : .incomplete("the list of tenants from files can't be read") }
+        file.merge = { [unowned self] bytes in
+            guard memory.merge(stored: bytes) else { return .incomplete("the list of tenants from files can't be read") }
+            hasSeenFiles = true
+            return .merged
+        }
         keys.keysChanged = { [unowned self] in if isRunning, !lifecycle.isFrozen { configurationChanged() } }
         tenants.rejectionsChanged = { [unowned self] in endMissingFiles() }
     }
