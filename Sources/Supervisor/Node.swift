@@ -195,6 +195,7 @@ final class Node {
         pool.configureLimits(setup.config)
         configurator.changed = { [unowned self] in for feature in features { feature.configurationChanged() } }
         leases.disconnect = { [unowned self] in disconnects.carryOut($0.text, from: registry.nodeID) }
+        leases.hasEndedTenant = { [unowned self] in TenantLeases(stored: tenants.stored, map: parts.records.map).hasEnded($0) }
         tenants.tenantEnded = { [unowned self] in leases.tenantEnded($0, succeeded: $1) }
         keySets.changed = { [unowned self] in if !lifecycle.isFrozen { keys.refresh() } }
         lifecycle.startWorker = { [unowned pool] in pool.start($0, $1, $2, backend: $3.config.server.ioBackend.rawValue) }

@@ -109,6 +109,14 @@ private let withTenants =
         #expect(facts.kind(of: web) == nil && !facts.isFading)
     }
 
+    @Test(arguments: [("*.eu.s.test", true), ("*.a.eu.s.test", true), ("*.s.test", false), ("*", false)])
+    func aUserSharesATenantsWildcard(granted: String, mayClaim: Bool) throws {
+        var users = OwnerIndex()
+        users.insert(Owner(user: "ada", ClaimScope(hosts: [granted], ports: []), created: 1))
+        let map = OwnerMap(try config("upstream:\n  tenants:\n" + tenant("acme", #"claims: {hosts: ["*.eu.s.test"]}"#))).with(users)
+        #expect(map.isSetAside(.host("x.a.eu.s.test"), against: "ada-web") != mayClaim)
+    }
+
     @Test func theFile() throws {
         let text = "piko-leases 1\nshop.test acme/web z 0 1800000000000 1800608400 h\n20001 ssh 1 2 1800000000001 1800608400 r\n"
         let read = try #require(LeaseFile.parse(Array((text + "damaged\n").utf8)))

@@ -2,13 +2,15 @@
 # ruff: noqa: F811
 
 import json
+import time
 
 import pytest
 
 from peer.http1 import wait_until
 from support import tokens
 from support.api import Api, new_key
-from support.domain import succeeds
+from support.claims import ALL
+from support.domain import piko, succeeds
 from support.joined import DEADLINE, joined  # noqa: F401
 from support.services import demo  # noqa: F401
 
@@ -113,3 +115,69 @@ def test_a_returning_node_suspends_the_file_of_an_earlier_tenant(joined, program
     if successor == "file":
         reload(first, files[0], new)
     wait_until(lambda: not closed(first) and not closed(second), DEADLINE)
+
+
+@pytest.mark.parametrize("earlier", ["stored", "file", "twin"])
+def test_a_claim_at_a_cut_off_node_ends_with_its_tenant(joined, program, tmp_path_factory, earlier):
+    files = [tmp_path_factory.mktemp("tenants") / "acme.yaml" for _ in range(2)]
+    old, new = ({"auth": {"hmac_secret_key": letter * 40}, "public": True, "claims": {"hosts": ["*.shop.test"]}} for letter in "ab")
+    cluster = joined(1, "--upstream.tenants-dir", files[0].parent)
+    second = cluster.join("--upstream.tenants-dir", files[1].parent)
+    first = cluster.nodes[0]
+    key = new_key(second.control[1])
+
+    def store(node, settings):
+        assert Api(node.admin, key).send("PUT" if settings else "DELETE", "tenants/acme", settings).status < 300
+
+    def claim(node, host, settings):
+        token = tokens.token(settings["auth"]["hmac_secret_key"], piko=ALL)
+        agent = program("agent", "http", "web", 1, "--host", host, "--connect.tenant-id", "acme", *node.agent_flags(token))
+        agent.wait_log("^connected", timeout=DEADLINE)
+        agent.stop()
+
+    if earlier == "stored":
+        store(first, old)
+    if earlier == "file":
+        reload(first, files[0], old)
+        reload(second, files[1], old)
+    assert first.server.stop() == 0
+    cluster.settle()
+    if earlier == "stored":
+        store(second, None)
+    if earlier == "file":
+        reload(second, files[1], None)
+    store(second, new)
+    created = time.time()
+    claim(second, "new.shop.test", new)
+    assert second.server.stop() == 0
+
+    first.start(*cluster.first_words)
+    if earlier == "twin":
+        wait_until(lambda: time.time() > created + 1, DEADLINE, "a later second, so that the twin is the younger one")
+        store(first, old)
+    claim(first, "old.shop.test", old)
+    second.start()
+    for node in cluster.nodes:
+        wait_until(lambda node=node: [row["name"] for row in node.status("routes")] == ["new.shop.test"], DEADLINE)
+
+
+@pytest.mark.parametrize("more, status", [({}, 409), ({"token": "required"}, 201)])
+def test_no_earlier_guard_replaces_a_new_tenants_token(joined, more, status):
+    (node,) = joined(1).nodes
+    api = Api(node.admin, new_key(node.control[1]))
+    assert node.apply({"endpoints": [{"match": "acme/*", "forward_auth": {"endpoint_id": "gate"}} | more]}).returncode == 0
+    assert api.send("PUT", "tenants/acme", {}).status == 201
+    assert api.send("DELETE", "tenants/acme").status < 300
+    assert api.send("PUT", "tenants/acme", {}).status == status
+
+
+def test_a_tenant_in_another_case_cannot_change_a_rule(joined):
+    (node,) = joined(1).nodes
+    api = Api(node.admin, new_key(node.control[1]))
+    assert api.send("PUT", "tenants/acme", {}).status == 201
+    succeeds("rules", "add", "acme/web", "--allow-ip", "192.0.2.1", *node.control)
+    assert api.send("PUT", "tenants/Acme", {}).status == 201
+    for words in ["add", "Acme/web", "--allow-ip", "192.0.2.2"], ["remove", "Acme/web"]:
+        done = piko("rules", *words, *node.control)
+        assert done.returncode == 1 and 'tenant "acme"' in done.stderr
+    succeeds("rules", "remove", "acme/web", *node.control)

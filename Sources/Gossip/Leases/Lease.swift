@@ -8,7 +8,7 @@ public struct Lease: Equatable, Sendable {
     public var name: ClaimName
     /// The owner's whole name: `ENDPOINT` or `TENANT/ENDPOINT`.
     public var endpoint: ExactName
-    /// The token subject whose limit the lease counts against.
+    /// The token subject whose limit the lease counts against. In a tenant's lease, the upper half is the `tenantMark`.
     public var holder: UInt64
     /// Grows when a released name is granted again.
     public var round: UInt32
@@ -42,6 +42,15 @@ public struct Lease: Equatable, Sendable {
         return parts.count > 1 ? parts[0] : ""
     }
 
+    /// Tells apart the tenants that have had one name. It is random in a lease from before version 0.5.0.
+    public var tenantMark: UInt32 {
+        get { UInt32(holder >> 32) }
+        set { holder = UInt64(newValue) << 32 | holder & Self.subjectMask }
+    }
+
+    /// The part of a holder that stands for the token's subject.
+    public static func subject(of holder: UInt64, tenant: String) -> UInt64 { tenant.isEmpty ? holder : holder & subjectMask }
+
     /// The later round wins, then the older grant, then the endpoint that sorts first. Copies of the same grant are combined.
     public func merged(with other: Lease) -> Lease {
         if round != other.round { return round > other.round ? self : other }
@@ -70,5 +79,6 @@ public struct Lease: Equatable, Sendable {
         isReleased = words[6] == "r"
     }
 
+    private static let subjectMask = UInt64(UInt32.max)
     private static let secondsMax: UInt64 = 10_000_000_000
 }

@@ -31,6 +31,11 @@ public struct LeaseBook {
         let tenant: String
         /// Nil for the tenant as a whole.
         let subject: UInt64?
+
+        init(tenant: String, subject: UInt64?) {
+            self.tenant = tenant
+            self.subject = subject.map { Lease.subject(of: $0, tenant: tenant) }
+        }
     }
 
     /// Includes released leases, which stop older copies from coming back.

@@ -38,9 +38,9 @@ public struct OperatorEndpoints: Sendable {
             }
             if rule.isGuard || !rule.requestHeaders.isEmpty, let word = OwnerName.firstWord(of: stem) { guards[word] = use }
         }
-        for rule in LostGuards.exemptions(in: config.rules.endpoints) {
+        for (rule, skipped) in Self.exemptions(in: config) {
             let stem = String(rule.match.prefix { $0 != "*" })
-            let use = "endpoints has a rule for \"\(rule.match)\" that skips a later guard"
+            let use = "endpoints has a rule for \"\(rule.match)\" that skips \(skipped)"
             guard stem.contains("/") == rule.match.contains("/") else { continue }
             if let word = OwnerName.firstWord(of: stem) {
                 exemptions[word] = use
@@ -54,6 +54,14 @@ public struct OperatorEndpoints: Sendable {
             add(service, "the server uses \"\(service)\" for forward_auth", [service])
             if let word = OwnerName.firstWord(of: service) { authServices[word, default: []].append(service) }
         }
+    }
+
+    /// A login or a forward auth takes the place of a token, so it would let an earlier owner's people in.
+    private static func exemptions(in config: ServerConfig) -> [(rule: EndpointRule, skipped: String)] {
+        let usersNeedTokens = config.proxy.auth.isEnabled && !config.proxy.visitors.isHTTPPublic
+        let waivers = config.rules.endpoints.filter { ($0.hasLogin || $0.hasForwardAuth) && !$0.requiresToken }
+        return waivers.filter { usersNeedTokens || $0.match.contains("/") }.map { ($0, "the token") }
+            + LostGuards.exemptions(in: config.rules.endpoints).map { ($0, "a later guard") }
     }
 
     /// One message for each user who owns a forward auth service.

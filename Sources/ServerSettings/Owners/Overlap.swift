@@ -148,7 +148,16 @@ extension OwnerMap {
         let claimant = owner(ofEndpoint: endpoint)
         if let user = grantees.first?.user { return claimant != .user(user) }
         if claimant.tenant != nil { return !grantees.isEmpty && !grantees.contains(claimant) }
-        return tenant(thatMayClaim: name) != nil
+        return tenant(thatMayClaim: name) != nil && !(grantees.isEmpty && hasNearestWildcard(claimant, above: name))
+    }
+
+    /// A user shares a tenant's wildcard if its own is the same, or narrower.
+    private func hasNearestWildcard(_ user: OwnerName, above name: ClaimName) -> Bool {
+        for domain in Self.ancestors(of: name.text).dropFirst() {
+            if recorded["*." + domain].contains(where: { $0.owner == user }) { return true }
+            if configured["*." + domain].contains(where: { $0.kind == .grant }) { return false }
+        }
+        return false
     }
 
     /// Whether the host lies below one that another owner has claimed from a wildcard, whose cookies would cover it. The operator's

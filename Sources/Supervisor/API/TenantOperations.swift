@@ -136,7 +136,7 @@ struct TenantOperations: OperationSource {
 
     /// The operator's routes and header values were meant for the tenant that had the name before.
     private func refuseInheritance(_ name: String) throws(Refusal) {
-        guard store.stored.endedNames.contains(name), let gift = OperatorEndpoints(lifecycle.setup.config).gifts[.tenant(name)] else {
+        guard store.stored.hasEnded(name), let gift = OperatorEndpoints(lifecycle.setup.config).gifts[.tenant(name)] else {
             return
         }
         throw Refusal(

@@ -60,7 +60,18 @@ struct RuleOperations: OperationSource {
         RecordKey(.rule, String(decoding: ASCII.lowercased(pattern.utf8), as: UTF8.self))
     }
 
+    /// The tenants that a pattern names. Their names differ only in case.
+    private func tenants(namedBy pattern: String) -> [String] {
+        let wanted = NameSearch.tenant(pattern).lowercased()
+        return wanted.isEmpty ? [] : config.upstream.tenants.map(\.id).filter { $0.lowercased() == wanted }
+    }
+
     private func add(_ call: Call<RuleRequest, RuleDocument>) throws {
+        let named = tenants(namedBy: call.input.match)
+        if named.count > 1, let other = named.first(where: { $0 != NameSearch.tenant(call.input.match) }) {
+            let reason = "patterns ignore case, so it would also cover the tenant \"\(other)\""
+            throw Refusal(.conflict, field: "match", "\(reason); add the guard to endpoints in the tenant's own settings")
+        }
         let key = Self.key(call.input.match)
         let former = GuardTable.rules(in: records[key])
         let rule = try rule(for: call.input, after: former)
@@ -152,6 +163,10 @@ struct RuleOperations: OperationSource {
         guard records.value(key) != nil else {
             if other == nil { throw Refusal(.unknown, "no rule has the pattern \(call.name); list them with piko rules list") }
             throw Refusal(.conflict, "the rule for \(call.name) was not added here; change it in \(place)")
+        }
+        let written = GuardTable.rules(in: records[key]).map { NameSearch.tenant($0.match) }
+        if tenants(namedBy: call.name).count > 1, !written.contains(NameSearch.tenant(call.name)), let tenant = written.first {
+            throw Refusal(.conflict, "that rule was added for the tenant \"\(tenant)\"; spell it as piko rules list does")
         }
         var answer = DoneDocument()
         if other != nil { answer.receipt.warn("another rule for \(call.name) still applies; change it in \(place)") }

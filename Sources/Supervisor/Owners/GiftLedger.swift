@@ -89,7 +89,7 @@ final class GiftLedger: NodeFeature {
             return table.named.gifts[gift.owner] == nil ? .anyone : .noUser(since: StateFolder.now)
         }
         // Version 0.4.0 kept only the name of a removed tenant.
-        return !hasCaughtUp && tenants.stored.endedNames.contains(tenant) ? .tenant(id: "ended", keys: "") : .anyone
+        return !hasCaughtUp && tenants.stored.hasEnded(tenant) ? .tenant(id: "ended", keys: "") : .anyone
     }
 
     private func presentOwners() -> [OwnerName: Recipient] {

@@ -120,7 +120,7 @@ final class FormerTenants: NodeFeature {
         if !changes.isEmpty { parts.records.write(changes, isBestEffort: true) }
     }
 
-    /// A claim has only its tenant's name, so it must end when a file starts or stops hiding a stored tenant.
+    /// A claim leads to its tenant's name, so it must end when a file starts or stops hiding a stored tenant.
     /// `isNews`: false if another node has recorded the change, and so has freed the claims.
     private func remember(_ entry: FileTenantMemory.Entry?, as name: String, isNews: Bool = true) {
         let before = exchange(&memory.entries[name], with: entry)

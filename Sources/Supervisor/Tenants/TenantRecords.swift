@@ -90,8 +90,8 @@ struct TenantRecords {
 
     /// The IDs with a field that several nodes have written at once.
     private(set) var contested: Set<String> = []
-    /// The names of removed tenants.
-    private(set) var endedNames: Set<String> = []
+    /// What the leases of removed tenants carry, by their names.
+    private(set) var endedMarks: [String: Set<UInt32>] = [:]
     private var byName: [String: Set<String>] = [:]
     private var fieldKeys: [String: Set<RecordKey>] = [:]
     /// The IDs whose base differs from their fields, or that have ended and left records.
@@ -114,6 +114,11 @@ struct TenantRecords {
         return (byName[name] ?? []).compactMap { self[$0] }.sorted { rank($0) < rank($1) }
     }
 
+    /// The IDs of the others.
+    func losers(named name: String) -> [String] { byName[name, default: []].count > 1 ? named(name).dropFirst().map(\.id) : [] }
+
+    func hasEnded(_ name: String) -> Bool { endedMarks[name] != nil }
+
     func config(named name: String) -> TenantConfig? { named(name).first.flatMap { try? entries[$0.id]?.config.get() } }
 
     /// Takes changed records of `kinds`.
@@ -133,7 +138,7 @@ struct TenantRecords {
         untidy.remove(id)
         let record = map[RecordKey(.tenant, id)]
         if let name = record?.ending {
-            endedNames.insert(String(decoding: name, as: UTF8.self))
+            endedMarks[String(decoding: name, as: UTF8.self), default: []].insert(TenantLeases.mark(of: id))
             if leftovers(of: id, map).isEmpty { fieldKeys[id] = nil } else { untidy.insert(id) }
         }
         guard let json = record?.value.flatMap(JSONValue.init(document:)) else { return }

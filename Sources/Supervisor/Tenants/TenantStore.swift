@@ -147,7 +147,7 @@ final class TenantStore: NodeFeature {
     /// For totals whose owner is unknown. An older tenant may come from a late volume, together with its own totals.
     private func mayFollowAnother(_ tenant: TenantConfig) -> Bool {
         let isYoung = stored[tenant.ownerID].map { $0.created >= started } ?? false
-        return isYoung || stored.endedNames.contains(tenant.id)
+        return isYoung || stored.hasEnded(tenant.id)
     }
 
     var problems: [Problem] {

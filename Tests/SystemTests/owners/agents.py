@@ -117,6 +117,9 @@ class Agents:
     def disconnect(self, listener: Listener) -> None:
         self.peers.call(listener.disconnect())
 
+    def connected(self, owners: list[Owner]) -> list[Listener]:
+        return [listener for listener in self.listeners if listener.owner in owners and listener.is_connected]
+
     def restart(self, owner: Owner) -> None:
         for listener in self.listeners:
             if listener.owner is owner:

@@ -210,6 +210,13 @@ class Changes:
             owner.claims.add(place)
             self.agents.listeners.append(listener)
 
+    def claim_briefly(self, node: Member, owner: Owner, host: str) -> Outcome:
+        listener = Listener(owner, owner.endpoints[0], host)
+        self.agents.peers.call(listener.connect(node, self.model.credential_of(owner)))
+        outcome = Outcome(listener.is_connected, listener.refusal)
+        self.agents.disconnect(listener)
+        return self.site.record(node, f"{owner} claims {host}, and leaves", outcome)
+
     def route(self, node: Member, routes: dict[str, Gift]) -> None:
         entries = [{"host": host, "endpoint_id": gift.pattern} for host, gift in routes.items()]
         if self.site.apply(node, {"proxy": {"routes": entries}}):
@@ -246,7 +253,13 @@ class Changes:
 
     def add_guard(self, node: Member, pattern: str, guard: Effect) -> None:
         flags = ["--require-token"] if guard is Effect.TOKEN else ["--allow-ip", OFFICE]
-        if self.expect(self.site.command(node, "rules", "add", pattern, *flags)):
+        outcome = self.site.command(node, "rules", "add", pattern, *flags)
+        named = [tenant for tenant in self.model.living() if tenant.tenant and pattern.lower().startswith(tenant.word.lower())]
+        if len({tenant.name for tenant in named}) < 2:
+            self.expect(outcome)
+        elif outcome and len({listener.owner.name for listener in self.agents.connected(named)}) > 1:
+            self.violations.append(Violation(2, "one tenant's rule changes another's", pattern))
+        if outcome:
             self.model.guards.append(Rule(pattern, guard))
 
     def remove_guards(self, node: Member, pattern: str) -> None:

@@ -254,6 +254,19 @@ class Steps:
                 self.changes.claim(self.node, owner, host)
                 self.changes.claim(self.node, owner, self.site.ports[port])
 
+    @step(who=ANYONE, other=ANYONE)
+    def share_wildcard(self, who: int, other: int) -> None:
+        owner, rival = self.pick(who, *PEOPLE), self.pick(other, *PEOPLE)
+        domain = f"shared{self.checked_steps}.example"
+        if owner and rival and self.can_claim(owner) and self.changes.grant(self.node, owner, [f"*.{domain}"], []):
+            self.changes.grant(self.node, rival, [f"*.{domain}"], [])
+            self.check()
+            if not self.changes.claim_briefly(self.node, owner, f"web.{domain}"):
+                self.tell([Violation(2, "another owner's grant disables a wildcard", domain)])
+
+    def can_claim(self, owner: Owner) -> bool:
+        return owner.is_active and not self.model.may_be_blocked(owner)
+
     @step(who=ANYONE, host=[None, None, *HOSTS])
     def route(self, who: int, host: str | None) -> None:
         if owner := self.pick(who):
@@ -426,6 +439,17 @@ class ThreeNodes(Steps):
             for node in self.site.nodes:
                 self.check_heir(heir, node)
             self.changes.apply_rules(there, [])
+
+    @step(who=ANYONE, host=HOSTS[:3])
+    def claim_as_replaced_owner(self, who: int, host: str) -> None:
+        here, there = self.two_nodes()
+        if (owner := self.pick(who, *STORED)) and self.can_claim(owner) and self.changes.grant(here, owner, [host], []):
+            self.check()
+            self.visitors.hang_up()
+            with self.site.partition():
+                if heir := self.replace(here, owner):
+                    self.changes.grant(here, heir, [host], [])
+                self.changes.claim_briefly(there, owner, host)
 
     @step(who=ANYONE, is_away=EITHER)
     def give_in_own_file(self, who: int, is_away: bool) -> None:

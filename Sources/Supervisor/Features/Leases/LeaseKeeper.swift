@@ -47,6 +47,7 @@ final class LeaseKeeper: NodeFeature, OperationSource {
     private var hasKey = false
     /// Ends agents at this node, with the streams that they carry.
     var disconnect: (DisconnectOrder) -> Void = { _ in }
+    var hasEndedTenant: (Lease) -> Bool = { _ in false }
     /// Released nodes would count the notes of ordinary TCP endpoints as endpoints.
     private var withholdsTCP = false
     private lazy var flusher = CallbackTimer(loop) { [unowned self] in flush() }
@@ -132,6 +133,7 @@ final class LeaseKeeper: NodeFeature, OperationSource {
     func configurationChanged() {
         if let before = knownPolicy.take(), hasLeases { endWithdrawnClaims(since: before) }
         store.file.refresh()
+        release(where: hasEndedTenant)
         if hasKey == config.cluster.gossip.keyBytes.isEmpty {
             hasKey.toggle()
             cluster()?.repeatNotes()
@@ -145,6 +147,7 @@ final class LeaseKeeper: NodeFeature, OperationSource {
     private func tick() {
         followOwners()
         releaseUnowned(of: [])
+        release(where: hasEndedTenant)
         let used: [ClaimName] = facts.local.keys.compactMap { if case .use(let name) = $0 { name } else { nil } }
         let hasExpired = store.change { book, now in
             for name in used { book.renew(name, now: now) }
@@ -178,7 +181,7 @@ final class LeaseKeeper: NodeFeature, OperationSource {
         }
     }
 
-    /// A node that was cut off may have granted claims to a tenant that has ended. Its successor has no agent here yet.
+    /// Also frees the leases that lack the tenant's mark, such as those from version 0.4.0. Its successor has no agent here yet.
     func tenantEnded(_ tenant: String, succeeded: UInt64?) {
         release { lease in
             lease.tenant == tenant && (lease.granted / 1_000 < succeeded ?? .max || facts.local[.use(lease.name)] != nil)
@@ -284,7 +287,7 @@ final class LeaseKeeper: NodeFeature, OperationSource {
                 let (access, hasEnded) = (owners.book.users[line.offer.holder]?.access, owners.book.ended.contains(line.offer.holder))
                 guard let lost = leases.first(where: { hasEnded || access?.hasLost($0.name) == true }) else {
                     if !dropped.isEmpty { release { dropped.contains($0) } }
-                    return .success(leases)
+                    return .success(leases.map { book[$0.name] == nil ? TenantLeases.marking($0, in: config) : $0 })
                 }
                 return .failure(ClaimRefusal(.token, lost.name))
             } catch {
@@ -472,8 +475,9 @@ final class LeaseKeeper: NodeFeature, OperationSource {
         case .note(.lease(let lease), _, let isPresent):
             guard isPresent, hasKey else { break }
             store.merge([lease])
-            // A node that was cut off may have granted it after its user ended.
-            if store.book[lease.name] == lease, UserLeases(owners: owners.book).hasEnded(lease) { release { $0 == lease } }
+            // A node that was cut off may have granted it after its owner ended.
+            guard store.book[lease.name] == lease else { break }
+            if UserLeases(owners: owners.book).hasEnded(lease) || hasEndedTenant(lease) { release { $0 == lease } }
         case .note(.fact(let fact), let node, let isPresent): facts.set(fact, at: node, isPresent: isPresent, now: loop.now)
         case .note: return
         }

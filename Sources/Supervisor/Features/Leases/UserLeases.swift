@@ -20,7 +20,10 @@ struct UserLeases {
     /// Whether an agent with this holder has the same owner as the lease. `subject`: the digest of its `sub`. A token without one may be
     /// shared by strangers.
     func isOwn(_ lease: Lease, holder: UInt64, subject: UInt64?, endpoint: String) -> Bool {
-        lease.tenant == Lease.tenant(of: endpoint) && (lease.holder == subject || user(of: lease)?.id == holder)
+        let tenant = lease.tenant
+        guard tenant == Lease.tenant(of: endpoint) else { return false }
+        let hasSameSubject = Lease.subject(of: lease.holder, tenant: tenant) == subject.map { Lease.subject(of: $0, tenant: tenant) }
+        return hasSameSubject || user(of: lease)?.id == holder
     }
 
     func hasEnded(_ lease: Lease) -> Bool {
