@@ -37,7 +37,7 @@ public struct ClaimPolicy: ClaimRules {
         switch name {
         case .host(let host):
             if let reason = reservation(of: host, against: endpoint) { return reason }
-            if isNew, hosts.isBelowForeignClaim(host, for: endpoint, claimant: claimant) { return .taken }
+            if isNew, hosts.isBelowForeignHost(host, for: endpoint, claimant: claimant) { return .taken }
         case .port(let port):
             guard agentPorts.contains(where: { $0.contains(port) }) else { return .notOffered }
         case .udpPort(let port):

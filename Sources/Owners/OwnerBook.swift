@@ -42,6 +42,8 @@ public struct OwnerBook {
     private var byName: [String: [UInt64]] = [:]
     /// For each user, the records that give others reach to it.
     private var reachGrants: [UInt64: Set<RecordKey>] = [:]
+    /// The users that were blocked after the last batch. Others' reach to them is withheld.
+    private var wereBlocked: Set<UInt64> = []
     /// For each fleet, its enrolment tokens.
     private var enrolments: [String: Set<String>] = [:]
 
@@ -83,14 +85,23 @@ public struct OwnerBook {
         }
         if fleets.contains(user.name) { return "\(user.name) can serve the names of a fleet's devices; revoke the user" }
         for name in Owner.exactNames(in: user.scope) {
-            if let rival = names.rival(of: user.name, for: name) { return "\(name.phrase) belongs to \(rival); take it from one of them" }
+            guard let rival = names.rival(of: user.name, for: name) else { continue }
+            // A grant does not take a claim away, so either user may have the visitors.
+            let isGrantedTwice = names.grantee(of: name)?.user.map { $0 != user.name } ?? false
+            return "\(name.phrase) \(isGrantedTwice ? "is also granted to" : "belongs to") \(rival); take it from one of them"
         }
-        return nil
+        return user.reach.first { isMisdirected($0, of: user) }.map { "its reach to \"\($0)\" was meant for a blocked user; remove it" }
+    }
+
+    /// Whether the reach was meant for a user who has lost the name to another owner.
+    private func isMisdirected(_ reach: String, of user: User) -> Bool {
+        Self.target(of: facts[user.id]?[.grant(.reach, reach)]).flatMap { users[$0] }.flatMap(blocker) != nil
     }
 
     public func access(of user: User) -> UserAccess {
         var access = user.access
         access.created = user.created
+        access.reach.removeAll { isMisdirected($0, of: user) }
         // A node that had not heard of this user may have suspended its own user of that name.
         if users(named: user.name).contains(where: \.isSuspended) { access.standing = .suspended }
         if blocker(of: user) != nil { access.standing = .blocked }
@@ -158,6 +169,11 @@ public struct OwnerBook {
         for name in changes.fleets {
             changes.users.formUnion(byName[name] ?? [])
             if active.contains(name) { held.insert(Owner(fleet: name)) } else { held.remove(.fleet(name)) }
+        }
+        let contested = changes.users.compactMap { users[$0] }.filter { blocker(of: $0) != nil || wereBlocked.contains($0.id) }
+        for user in contested {
+            if blocker(of: user) == nil { wereBlocked.remove(user.id) } else { wereBlocked.insert(user.id) }
+            changes.users.formUnion((reachGrants[user.id] ?? []).compactMap { UInt64($0.name.prefix { $0 != " " }, radix: 16) })
         }
         return changes
     }

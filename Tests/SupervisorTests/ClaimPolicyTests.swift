@@ -117,6 +117,18 @@ private let withTenants =
         #expect(map.isSetAside(.host("x.a.eu.s.test"), against: "ada-web") != mayClaim)
     }
 
+    @Test(arguments: [("*.s.test", false), ("*.eu.s.test", false), ("*.own.eu.s.test", true), ("x.own.eu.s.test", true)])
+    func noClaimGetsAnotherOwnersCookies(granted: String, mayClaim: Bool) {
+        var server = ServerConfig()
+        server.server.domain = "piko.test"
+        var map = OwnerMap(server)
+        map.recorded.insert(Owner(user: "ada", ClaimScope(hosts: [granted], ports: []), created: 1))
+        map.recorded.insert(Owner(user: "bob", ClaimScope(hosts: ["own.eu.s.test"], ports: []), created: 2))
+        #expect(map.isBelowForeignHost("x.own.eu.s.test", for: "ada-web", claimant: { _ in nil }) != mayClaim)
+        #expect(map.isShared(cookieDomain: "own.eu.s.test", host: "own.eu.s.test", by: .user("bob"), infersTenant: false) == mayClaim)
+        #expect(map.isShared(cookieDomain: "eu.s.test", host: "own.eu.s.test", by: .user("bob"), infersTenant: false))
+    }
+
     @Test func theFile() throws {
         let text = "piko-leases 1\nshop.test acme/web z 0 1800000000000 1800608400 h\n20001 ssh 1 2 1800000000001 1800608400 r\n"
         let read = try #require(LeaseFile.parse(Array((text + "damaged\n").utf8)))

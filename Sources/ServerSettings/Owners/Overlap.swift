@@ -154,21 +154,27 @@ extension OwnerMap {
     /// A user shares a tenant's wildcard if its own is the same, or narrower.
     private func hasNearestWildcard(_ user: OwnerName, above name: ClaimName) -> Bool {
         for domain in Self.ancestors(of: name.text).dropFirst() {
-            if recorded["*." + domain].contains(where: { $0.owner == user }) { return true }
-            if configured["*." + domain].contains(where: { $0.kind == .grant }) { return false }
+            let holders = wildcardHolders(at: domain)
+            if holders.contains(user) { return true }
+            if holders.contains(where: { $0.tenant != nil }) { return false }
         }
         return false
     }
 
-    /// Whether the host lies below one that another owner has claimed from a wildcard, whose cookies would cover it. The operator's
-    /// exact grants may nest. `claimant` gives a claimed host's endpoint.
-    public func isBelowForeignClaim(_ host: String, for endpoint: String, claimant: (String) -> String?) -> Bool {
+    /// Whether the host lies below another owner's, whose cookies would cover it. Only the operator may nest owners, with a grant
+    /// below the other's host. `claimant` gives a claimed host's endpoint.
+    public func isBelowForeignHost(_ host: String, for endpoint: String, claimant: (String) -> String?) -> Bool {
         let wanting = owner(ofEndpoint: endpoint)
         guard server.hasDomain, wanting != .operator, grantee(of: .host(host)) == nil else { return false }
-        return Self.ancestors(of: host).dropFirst().contains { name in
-            guard let other = claimant(name).map(owner(ofEndpoint:)) else { return false }
-            return other != wanting && other != .operator && grantee(of: .host(name)) == nil
+        var isGrantBelow = false
+        for name in Self.ancestors(of: host).dropFirst() {
+            isGrantBelow = isGrantBelow || wildcardHolders(at: name).contains(wanting)
+            let given = place(of: name).owner
+            guard let other = given ?? claimant(name).map(owner(ofEndpoint:)) else { continue }
+            if other == wanting { return false }
+            if other != .operator, given == nil || !isGrantBelow { return true }
         }
+        return false
     }
 
     /// Why an agent of the endpoint can't claim the host, or nil. The nearest domain above the host decides.

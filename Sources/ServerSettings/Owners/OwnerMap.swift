@@ -124,6 +124,7 @@ public struct OwnerMap: Sendable {
             (server.hasDomain || holding.kind == .domain) && receiver(of: holding) != owner
         }
         if foreign != nil { return true }
+        if server.hasDomain, domain != host, isOpenToClaims(domain, against: owner) { return true }
         guard owner.tenant != nil, domain != host else { return false }
         func isInOwnDomain(_ name: String) -> Bool {
             Self.ancestors(of: name).contains { domains(at: $0).contains { $0.kind == .domain && $0.owner == owner } }
@@ -131,7 +132,19 @@ public struct OwnerMap: Sendable {
         return !isInOwnDomain(domain) && (infersTenant || !isInOwnDomain(host))
     }
 
+    /// Whether another owner could still claim a host in the domain, from a wildcard above it.
+    private func isOpenToClaims(_ domain: String, against owner: OwnerName) -> Bool {
+        for name in Self.ancestors(of: domain) {
+            if wildcardHolders(at: name).contains(where: { $0 != owner }) { return true }
+            if place(of: name).owner == owner { return false }
+        }
+        return false
+    }
+
     // MARK: Holdings
+
+    /// The owners that may claim hosts below the name.
+    func wildcardHolders(at name: String) -> [OwnerName] { holdings(named: "*." + name).filter { $0.kind == .grant }.map(\.owner) }
 
     /// The name and every domain above it.
     static func ancestors(of name: String) -> some Sequence<String> {

@@ -99,6 +99,8 @@ def test_fifty_thousand_devices(fleet, service):
     fleet.start(3)
     clients = Clients(fleet, [fleet.device("a", service().port).device], 0.005)
     fleet.wait_reported(1)
+    # After their first start, the nodes copy the devices into the records. Requests must stay fast meanwhile.
+    wait_until(lambda: fleet.count("piko_records") / 3 + fleet.count("piko_records_devices_skipped_total") >= 50_000, 60, every=0.5)
     took = {}
     for form in ("table", "csv", "json"):
         started = time.monotonic()

@@ -264,6 +264,16 @@ class Steps:
             if not self.changes.claim_briefly(self.node, owner, f"web.{domain}"):
                 self.tell([Violation(2, "another owner's grant disables a wildcard", domain)])
 
+    @step(who=ANYONE, other=ANYONE)
+    def claim_below_granted_host(self, who: int, other: int) -> None:
+        owner, rival = self.pick(who, *PEOPLE), self.pick(other, *PEOPLE)
+        domain = f"nested{self.checked_steps}.example"
+        if owner and rival and rival is not owner and self.can_claim(owner) and self.changes.grant(self.node, owner, [f"own.{domain}"], []):
+            self.changes.grant(self.node, rival, [f"*.{domain}"], [])
+            self.check()
+            if self.changes.claim_briefly(self.node, rival, f"web.own.{domain}"):
+                self.tell([Violation(3, "a claim gets another owner's cookies", domain)])
+
     def can_claim(self, owner: Owner) -> bool:
         return owner.is_active and not self.model.may_be_blocked(owner)
 
@@ -450,6 +460,21 @@ class ThreeNodes(Steps):
                 if heir := self.replace(here, owner):
                     self.changes.grant(here, heir, [host], [])
                 self.changes.claim_briefly(there, owner, host)
+
+    @step(who=ANYONE)
+    def grant_reach_to_twin(self, who: int) -> None:
+        """Both sides invite one name. The reach is meant for the younger user, who loses it."""
+        here, there = self.two_nodes()
+        name = f"twin{self.checked_steps}x"
+        if user := self.pick(who, Kind.USER):
+            self.visitors.hang_up()
+            with self.site.partition():
+                older = self.changes.add(here, Kind.USER, name)
+                invited = time.time()
+                wait_until(lambda: time.time() > invited + 1, PATIENCE, "the next second")
+                self.changes.expect(self.site.change(there, "PUT", f"users/{name}", {}))
+                if self.changes.set(there, user, {"reach": [f"{name}-db"]}):
+                    user.reach.latecomers.append(older)
 
     @step(who=ANYONE, is_away=EITHER)
     def give_in_own_file(self, who: int, is_away: bool) -> None:
