@@ -2,6 +2,7 @@
 # ruff: noqa: F811
 
 import json
+import secrets
 import time
 
 import pytest
@@ -120,7 +121,7 @@ def test_a_returning_node_suspends_the_file_of_an_earlier_tenant(joined, program
 @pytest.mark.parametrize("earlier", ["stored", "file", "twin"])
 def test_a_claim_at_a_cut_off_node_ends_with_its_tenant(joined, program, tmp_path_factory, earlier):
     files = [tmp_path_factory.mktemp("tenants") / "acme.yaml" for _ in range(2)]
-    old, new = ({"auth": {"hmac_secret_key": letter * 40}, "public": True, "claims": {"hosts": ["*.shop.test"]}} for letter in "ab")
+    old, new = ({"auth": {"hmac_secret_key": secrets.token_hex(20)}, "public": True, "claims": {"hosts": ["*.shop.test"]}} for _ in files)
     cluster = joined(1, "--upstream.tenants-dir", files[0].parent)
     second = cluster.join("--upstream.tenants-dir", files[1].parent)
     first = cluster.nodes[0]
@@ -165,7 +166,7 @@ def test_a_claim_at_a_cut_off_node_ends_with_its_tenant(joined, program, tmp_pat
 def test_no_earlier_guard_replaces_a_new_tenants_token(joined, more, status):
     (node,) = joined(1).nodes
     api = Api(node.admin, new_key(node.control[1]))
-    assert node.apply({"endpoints": [{"match": "acme/*", "forward_auth": {"endpoint_id": "gate"}} | more]}).returncode == 0
+    assert node.apply({"endpoints": [{"match": "acme/*", "forward_auth": {"endpoint_id": "gate", "path": "/"}} | more]}).returncode == 0
     assert api.send("PUT", "tenants/acme", {}).status == 201
     assert api.send("DELETE", "tenants/acme").status < 300
     assert api.send("PUT", "tenants/acme", {}).status == status
