@@ -47,7 +47,7 @@ public struct ClaimPolicy: ClaimRules {
         guard tenant.isEmpty ? !needsTenant : tenants[tenant]?.scope.permits(name) == true else { return .tenant }
         if isNew, hosts.isSetAside(name, against: endpoint) { return .reserved }
         // A mistake in one tenant's file must not close another tenant's port, so an overlap only stops new claims.
-        if isNew, name.isPort, hosts.grantees(of: name).compactMap(\.tenant).count > 1 { return .sharedPort }
+        if isNew, name.isPort, hosts.oldestGrantees(of: name).count > 1 { return .sharedPort }
         return nil
     }
 

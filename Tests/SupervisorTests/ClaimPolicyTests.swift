@@ -129,6 +129,21 @@ private let withTenants =
         #expect(map.isShared(cookieDomain: "eu.s.test", host: "own.eu.s.test", by: .user("bob"), infersTenant: false))
     }
 
+    @Test func aFilesGrantTakesNothingFromAStoredTenant() throws {
+        var server = try config(common + "  tenants:\n" + tenant("acme", "claims: {hosts: [a.test], ports: [20001]}"))
+        server.server.domain = "piko.test"
+        var stored = server.upstream.tenants[0]
+        (stored.id, stored.ownerID, stored.created) = ("stored", "1", 1)
+        server.upstream.tenants.append(stored)
+        for name in [ClaimName.host("a.test"), .port(20_001)] {
+            #expect(ClaimPolicy(server).objection(to: name, of: "stored/web", isNew: true) == nil)
+            #expect(ClaimPolicy(server).objection(to: name, of: "acme/web", isNew: true) == .reserved)
+            #expect(ClaimPolicy(server).objection(to: name, of: "acme/web", isNew: false) == nil)
+        }
+        #expect(!OwnerMap(server).isShared(cookieDomain: "a.test", host: "a.test", by: .tenant("stored"), infersTenant: false))
+        #expect(OwnerMap(server).contestedHosts.count == 2)
+    }
+
     @Test func theFile() throws {
         let text = "piko-leases 1\nshop.test acme/web z 0 1800000000000 1800608400 h\n20001 ssh 1 2 1800000000001 1800608400 r\n"
         let read = try #require(LeaseFile.parse(Array((text + "damaged\n").utf8)))

@@ -82,7 +82,30 @@ extension OwnerMap {
     }
 
     /// One message for each host that two owners would have.
-    public var contestedHosts: [String] { contestedEndpoints + contestedURLs }
+    public var contestedHosts: [String] { contestedEndpoints + contestedURLs + contestedGrants + contestedPorts }
+
+    private var contestedGrants: [String] {
+        let grants = configured.owners.values.lazy.flatMap(\.hosts).filter { $0.kind == .grant }
+        return grants.compactMap { grant in
+            rival(ofGrant: grant).map { "\(grant.owner.phrase) and \($0.phrase) both have \"\(grant.name)\"; take it from one of them" }
+        }.sorted()
+    }
+
+    private var contestedPorts: [String] {
+        let ranges = configured.owners.values.flatMap { owner in owner.ports.map { (ports: $0, owner: owner.name) } }
+        let sorted = ranges.sorted { ($0.ports.lowerBound, $0.owner) < ($1.ports.lowerBound, $1.owner) }
+        return zip(sorted, sorted.dropFirst()).filter { $0.ports.overlaps($1.ports) }.map {
+            "\($0.owner.phrase) and \($1.owner.phrase) both have port \($1.ports.lowerBound); give each tenant its own range"
+        }
+    }
+
+    /// The other owner that has a granted host, or the domain of a wildcard. Nothing refuses such a grant in a tenant's file.
+    func rival(ofGrant grant: Holding) -> OwnerName? {
+        guard grant.kind == .grant, grant.name != "*" else { return nil }
+        let above = Self.ancestors(of: grant.name).lazy.compactMap { domains(at: $0).first { $0.kind == .domain } }.first
+        let owner = (grant.isWildcard ? nil : place(of: grant.name).owner).flatMap { $0 == grant.owner ? nil : $0 } ?? above?.owner
+        return owner == grant.owner || owner == .operator ? nil : owner
+    }
 
     private var contestedURLs: [String] {
         guard server.hasDomain else { return [] }
@@ -144,7 +167,7 @@ extension OwnerMap {
 
     /// Whether the name is set aside for an owner that does not have the endpoint.
     public func isSetAside(_ name: ClaimName, against endpoint: String) -> Bool {
-        let grantees = grantees(of: name)
+        let grantees = oldestGrantees(of: name)
         let claimant = owner(ofEndpoint: endpoint)
         if let user = grantees.first?.user { return claimant != .user(user) }
         if claimant.tenant != nil { return !grantees.isEmpty && !grantees.contains(claimant) }
@@ -166,13 +189,10 @@ extension OwnerMap {
     public func isBelowForeignHost(_ host: String, for endpoint: String, claimant: (String) -> String?) -> Bool {
         let wanting = owner(ofEndpoint: endpoint)
         guard server.hasDomain, wanting != .operator, grantee(of: .host(host)) == nil else { return false }
-        var isGrantBelow = false
         for name in Self.ancestors(of: host).dropFirst() {
-            isGrantBelow = isGrantBelow || wildcardHolders(at: name).contains(wanting)
-            let given = place(of: name).owner
-            guard let other = given ?? claimant(name).map(owner(ofEndpoint:)) else { continue }
-            if other == wanting { return false }
-            if other != .operator, given == nil || !isGrantBelow { return true }
+            if wildcardHolders(at: name).contains(wanting) { return false }
+            guard let other = claimant(name).map(owner(ofEndpoint:)) ?? place(of: name).owner, other != .operator else { continue }
+            return other != wanting
         }
         return false
     }

@@ -101,6 +101,13 @@ public struct OwnerMap: Sendable {
         }
     }
 
+    /// Those of them that may claim it. Tenants from files have no age, so there can be several.
+    public func oldestGrantees(of name: ClaimName) -> [OwnerName] {
+        let all = grantees(of: name)
+        guard let age = all.first.flatMap({ configured.owners[$0]?.created }) else { return Array(all.prefix(1)) }
+        return all.filter { configured.owners[$0]?.created == age }
+    }
+
     /// The user or fleet whose endpoint the host names, and the tenant whose domain it is. The oldest comes first, and has the host.
     func contenders(for host: String) -> [OwnerName] {
         let tenants = domains(at: host).map(\.owner).filter { $0 != .operator }.prefix(1)
@@ -121,7 +128,7 @@ public struct OwnerMap: Sendable {
         if server.hasDomain, let other = place(of: domain).owner, other != owner { return true }
         let foreign = first(atOrBelow: domain) { holding in
             // A wildcard counts before its first claim, because browsers keep cookies.
-            (server.hasDomain || holding.kind == .domain) && receiver(of: holding) != owner
+            (server.hasDomain || holding.kind == .domain) && receiver(of: holding) != owner && !isVoid(holding, beside: owner)
         }
         if foreign != nil { return true }
         if server.hasDomain, domain != host, isOpenToClaims(domain, against: owner) { return true }
@@ -132,10 +139,14 @@ public struct OwnerMap: Sendable {
         return !isInOwnDomain(domain) && (infersTenant || !isInOwnDomain(host))
     }
 
+    /// Whether it only grants a name that the owner has already.
+    private func isVoid(_ holding: Holding, beside owner: OwnerName) -> Bool { rival(ofGrant: holding) == owner }
+
     /// Whether another owner could still claim a host in the domain, from a wildcard above it.
     private func isOpenToClaims(_ domain: String, against owner: OwnerName) -> Bool {
         for name in Self.ancestors(of: domain) {
-            if wildcardHolders(at: name).contains(where: { $0 != owner }) { return true }
+            let wildcards = holdings(named: "*." + name).filter { $0.kind == .grant && $0.owner != owner }
+            if wildcards.contains(where: { !isVoid($0, beside: owner) }) { return true }
             if place(of: name).owner == owner { return false }
         }
         return false

@@ -117,7 +117,8 @@ def cookies_in_wildcards(model: Model, answers: Answers) -> Iterator[Violation]:
     for other, base in wildcards:
         for probe, answer in answers.items():
             is_covered = any(is_within(base, domain) and is_within(probe.place, domain) for domain in answer.cookie_domains)
-            if is_covered and answer.owner is not other and not probe.is_tcp and not model.may_be_blocked(other):
+            is_void = any(is_within(base, domain) for domain in answer.owner.settings.get("domains", []))
+            if is_covered and not is_void and answer.owner is not other and not probe.is_tcp and not model.may_be_blocked(other):
                 yield Violation(3, "a cookie covers another owner's wildcard", f"{answer} at {probe.place}, beside {other}")
 
 

@@ -274,6 +274,26 @@ class Steps:
             if self.changes.claim_briefly(self.node, rival, f"web.own.{domain}"):
                 self.tell([Violation(3, "a claim gets another owner's cookies", domain)])
 
+    @step(who=ANYONE, other=ANYONE)
+    def claim_above_wildcard(self, who: int, other: int) -> None:
+        owner, rival = self.pick(who, *PEOPLE), self.pick(other, *PEOPLE)
+        host = f"own.above{self.checked_steps}.example"
+        if owner and rival and rival is not owner and self.can_claim(owner) and self.changes.grant(self.node, owner, [f"*.{host}"], []):
+            self.changes.grant(self.node, rival, [f"*.{parent(host)}"], [])
+            self.check()
+            self.changes.claim_briefly(self.node, rival, host)
+            if not self.changes.claim_briefly(self.node, owner, f"web.{host}"):
+                self.tell([Violation(2, "another owner's claim disables a wildcard", host)])
+
+    @step(who=ANYONE, other=ANYONE)
+    def grant_host_twice(self, who: int, other: int) -> None:
+        owner, rival = self.pick(who, *STORED), self.pick(other, *PEOPLE)
+        host = f"twice{self.checked_steps}.example"
+        if owner and rival and rival is not owner and self.can_claim(owner) and self.changes.grant(self.node, owner, [host], []):
+            self.changes.grant(self.node, rival, [host], [])
+            if self.changes.claim_briefly(self.node, rival, host):
+                self.tell([Violation(2, "a later grant takes another owner's host", host)])
+
     def can_claim(self, owner: Owner) -> bool:
         return owner.is_active and not self.model.may_be_blocked(owner)
 
