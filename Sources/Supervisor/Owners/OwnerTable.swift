@@ -39,6 +39,8 @@ final class OwnerTable: NodeFeature {
     private var lines: [UInt64: String] = [:]
     private var closedToFleets: Set<String> = []
     private var conflicts: [UInt64: Problem] = [:]
+    /// Nil after a change. The search covers all tenants.
+    private var contestedHosts: [String]?
 
     private static let conflictsListedMax = 32
     /// More would not fit into a control message.
@@ -78,6 +80,7 @@ final class OwnerTable: NodeFeature {
     }
 
     func configurationChanged() {
+        contestedHosts = nil
         let before = exchange(&named, with: OperatorEndpoints(config))
         let concerned = Set(before.authServices.keys).union(named.authServices.keys).flatMap { book.users(named: $0) }
         FeatureUpdate.users(update(concerned.map(\.id))).send(to: processes.workers.map(\.link))
@@ -96,6 +99,7 @@ final class OwnerTable: NodeFeature {
     func recordsChanged(_ keys: [RecordKey]) {
         guard keys.contains(where: { OwnerRecords.kinds.contains($0.kind) }) else { return }
         let changes = book.follow(keys, in: parts.records.map)
+        contestedHosts = nil
         // First, so that an ended user is told the reason.
         if !changes.revocations.isEmpty {
             revocations.record(changes.revocations, isRevoked: book.isRevoked)
@@ -167,7 +171,8 @@ final class OwnerTable: NodeFeature {
     }
 
     var problems: [Problem] {
-        let hosts = names.contestedHosts
+        let hosts = contestedHosts ?? names.contestedHosts
+        contestedHosts = hosts
         let all = conflicts.values.sorted { $0.text < $1.text } + hosts.map { Problem(.configuration, .warning, since: started, $0) }
         return Array(all.prefix(Self.conflictsListedMax))
     }
