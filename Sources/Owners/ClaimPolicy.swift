@@ -7,8 +7,8 @@ public import PikoServerSettings
 
 /// The rules of one configuration.
 public struct ClaimPolicy: ClaimRules {
-    /// The endpoint that has claimed a host. Only new claims need it.
-    public var claimant: (_ host: String) -> String? = { _ in nil }
+    /// The endpoint that has claimed a name. Only new claims need it.
+    public var claimant: (ClaimName) -> String? = { _ in nil }
     private var hosts: OwnerMap
     private let hasFileTenants: Bool
     private var tenants: [String: (scope: ClaimScope, countMax: Int)] = [:]
@@ -34,10 +34,11 @@ public struct ClaimPolicy: ClaimRules {
 
     public func objection(to name: ClaimName, of endpoint: String, isNew: Bool) -> ClaimRefusal.Reason? {
         let tenant = Lease.tenant(of: endpoint)
+        let isNew = isNew && !staysWithOwner(name, of: endpoint)
         switch name {
         case .host(let host):
             if let reason = reservation(of: host, against: endpoint) { return reason }
-            if isNew, hosts.isBelowForeignHost(host, for: endpoint, claimant: claimant) { return .taken }
+            if isNew, hosts.isBelowForeignHost(host, for: endpoint, claimant: { claimant(.host($0)) }) { return .taken }
         case .port(let port):
             guard agentPorts.contains(where: { $0.contains(port) }) else { return .notOffered }
         case .udpPort(let port):
@@ -49,6 +50,12 @@ public struct ClaimPolicy: ClaimRules {
         // A mistake in one tenant's file must not close another tenant's port, so an overlap only stops new claims.
         if isNew, name.isPort, hosts.oldestGrantees(of: name).count > 1 { return .sharedPort }
         return nil
+    }
+
+    /// Whether the claim only moves between the endpoints of one user or tenant.
+    private func staysWithOwner(_ name: ClaimName, of endpoint: String) -> Bool {
+        guard let owner = claimant(name).map(hosts.owner(ofEndpoint:)) else { return false }
+        return owner != .operator && owner == hosts.owner(ofEndpoint: endpoint)
     }
 
     /// Why the host belongs to someone else by configuration, or nil.

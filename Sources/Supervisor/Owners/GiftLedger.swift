@@ -23,6 +23,8 @@ final class GiftLedger: NodeFeature {
     private var local: [String: Recipient] = [:]
     /// Who had each name when the ledger last looked.
     private var owners: [OwnerName: Recipient] = [:]
+    /// The same for tenants from files. New gifts are theirs, even if they hide a stored tenant.
+    private var fileOwners: [OwnerName: Recipient] = [:]
     private var isRunning = false
     /// Whether it has judged the gifts that the node started with.
     private var hasCaughtUp = false
@@ -83,7 +85,7 @@ final class GiftLedger: NodeFeature {
     private func recipient(of gift: Gift) -> Recipient { applied[gift.id] ?? local[gift.id] ?? recipient(ofNew: gift) }
 
     private func recipient(ofNew gift: Gift) -> Recipient {
-        if let present = owners[gift.owner] { return present }
+        if let present = fileOwners[gift.owner] ?? owners[gift.owner] { return present }
         guard let tenant = gift.owner.tenant else {
             // The first user of a name may have its exemption.
             return table.named.gifts[gift.owner] == nil ? .anyone : .noUser(since: StateFolder.now)
@@ -99,11 +101,19 @@ final class GiftLedger: NodeFeature {
             guard let user = name.user.flatMap({ table.book.users(named: $0).first }) else { continue }
             found[name] = .user(id: user.idText, created: user.created)
         }
-        let map = parts.records.map
-        let inFiles = config.upstream.tenants.prefix(while: \.ownerID.isEmpty).filter { texts[.tenant($0.id)] != nil }
         // A stored tenant keeps its gifts while a file hides it.
-        for tenant in inFiles + texts.keys.compactMap(\.tenant).compactMap(tenants.stored.config) {
-            guard !TenantKeyHistory.isOutdated(tenant, in: map) else { continue }
+        return found.merging(recipients(inFiles + texts.keys.compactMap(\.tenant).compactMap(tenants.stored.config))) { $1 }
+    }
+
+    private var inFiles: [TenantConfig] {
+        gifts.isEmpty ? [] : config.upstream.tenants.prefix(while: \.ownerID.isEmpty).filter { texts[.tenant($0.id)] != nil }
+    }
+
+    /// The last tenant of a name wins.
+    private func recipients(_ tenants: [TenantConfig]) -> [OwnerName: Recipient] {
+        let map = parts.records.map
+        var found: [OwnerName: Recipient] = [:]
+        for tenant in tenants where !TenantKeyHistory.isOutdated(tenant, in: map) {
             found[.tenant(tenant.id)] = .tenant(id: map.id(of: tenant), keys: TenantSuccession.keys(of: tenant))
         }
         return found
@@ -129,11 +139,12 @@ final class GiftLedger: NodeFeature {
     /// Notes the recipients of new gifts, and the new keys and IDs of rightful owners. Returns the records for that.
     private func follow(_ present: [OwnerName: Recipient]) -> [RecordChange] {
         let before = exchange(&owners, with: present)
+        fileOwners = recipients(inFiles)
         var remembered: [String: Recipient] = [:]
         var changes: [RecordChange] = []
         for gift in gifts {
             let meant = recipient(of: gift)
-            let next = inherited.contains(gift) ? meant : present[gift.owner] ?? meant
+            let next = present[gift.owner].flatMap { meant.excludes($0) ? nil : $0 } ?? meant
             remembered[gift.id] = next
             // Only after a change, so that nodes which disagree do not write in turn.
             let isNews = next != meant && next != before[gift.owner]

@@ -210,8 +210,8 @@ class Changes:
             owner.claims.add(place)
             self.agents.listeners.append(listener)
 
-    def claim_briefly(self, node: Member, owner: Owner, host: str) -> Outcome:
-        listener = Listener(owner, owner.endpoints[0], host)
+    def claim_briefly(self, node: Member, owner: Owner, host: str, endpoint: str = "") -> Outcome:
+        listener = Listener(owner, endpoint or owner.endpoints[0], host)
         self.agents.peers.call(listener.connect(node, self.model.credential_of(owner)))
         outcome = Outcome(listener.is_connected, listener.refusal)
         self.agents.disconnect(listener)

@@ -294,6 +294,28 @@ class Steps:
             if self.changes.claim_briefly(self.node, rival, host):
                 self.tell([Violation(2, "a later grant takes another owner's host", host)])
 
+    @step(who=ANYONE, other=ANYONE)
+    def move_claim_below_another(self, who: int, other: int) -> None:
+        user, rival = self.pick(who, Kind.USER), self.pick(other, *PEOPLE)
+        domain = f"moved{self.checked_steps}.example"
+        if user and rival and self.can_claim(user) and self.changes.grant(self.node, user, [f"*.{domain}"], []):
+            self.changes.grant(self.node, rival, [f"*.{domain}"], [])
+            self.changes.expect(self.changes.claim_briefly(self.node, user, f"web.eu.{domain}"))
+            self.changes.claim_briefly(self.node, rival, f"eu.{domain}")
+            self.check()
+            if not self.changes.claim_briefly(self.node, user, f"web.eu.{domain}", user.name):
+                self.tell([Violation(2, "another owner's claim pins a host to its endpoint", domain)])
+
+    @step(who=ANYONE)
+    def give_to_hiding_file(self, who: int) -> None:
+        if (stored := self.pick(who, Kind.TENANT)) and self.can_claim(stored):
+            self.changes.apply_rules(self.node, [])
+            hiding = self.changes.add(self.node, Kind.FILE_TENANT, stored.name, True)
+            self.check()
+            rule = self.changes.new_rule(stored.full_name("web"), Effect.HEADER)
+            self.changes.apply_rules(self.node, [rule])
+            self.changes.end(self.node, hiding)
+
     def can_claim(self, owner: Owner) -> bool:
         return owner.is_active and not self.model.may_be_blocked(owner)
 

@@ -88,7 +88,7 @@ final class LeaseKeeper: NodeFeature, OperationSource {
         ownersStamp = StateFile.stamp(.tenantNames, config)
         let record = config.upstream.tenantsFolder.isEmpty ? nil : StateFile.peek(.tenantNames, config)
         var policy = ClaimPolicy(config, owners: lifecycle.setup.owners, recorded: TenantFileLedger(record: record ?? []))
-        policy.claimant = { [store] in store.book[.host($0)]?.endpoint.text }
+        policy.claimant = { [store] in store.book[$0]?.endpoint.text }
         knownPolicy = policy
         return policy.with(owners.book.held)
     }
