@@ -59,7 +59,7 @@ final class Node {
     private lazy var sharedSettings: SharedSettings = .init(parts, editor: editor) { [unowned self] in releaseTraffic() }
     private lazy var fleet = FleetFeature(
         parts, lifecycle: lifecycle, registry: registry, oldNodes: oldNodes, counters: counters, cluster: currentCluster)
-    private lazy var ledger = GiftLedger(parts, lifecycle: lifecycle, table: ownerTable, tenants: tenants)
+    private lazy var ledger = GiftLedger(parts, lifecycle: lifecycle, table: ownerTable, tenants: tenants, shared: sharedSettings)
     private lazy var formers = FormerTenants(
         parts, lifecycle: lifecycle, table: ownerTable, owners: owners, tenants: tenants, keys: keys, ledger: ledger,
         usedEnrolments: fleet.enrolments)

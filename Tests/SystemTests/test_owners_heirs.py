@@ -182,3 +182,28 @@ def test_a_tenant_in_another_case_cannot_change_a_rule(joined):
         done = piko("rules", *words, *node.control)
         assert done.returncode == 1 and 'tenant "acme"' in done.stderr
     succeeds("rules", "remove", "acme/web", *node.control)
+
+
+def test_a_value_stays_with_its_tenant_while_a_nodes_file_hides_it(joined, tmp_path_factory):
+    file = tmp_path_factory.mktemp("tenants") / "acme.yaml"
+    cluster = joined(1, "--upstream.tenants-dir", file.parent)
+    (node,) = cluster.nodes
+    assert Api(node.admin, new_key(node.control[1])).send("PUT", "tenants/acme", {}).status == 201
+    reload(node, file, {"auth": {"hmac_secret_key": "a" * 40}, "public": True})
+    assert node.apply(header_for("acme/*")).returncode == 0
+    reload(node, file, None)
+    for settings in {"endpoints": [{"match": "db", "timeout": "5m"}]}, {}:
+        reload(node, cluster.config, settings)
+    assert closed(node)
+
+
+def test_a_port_in_a_file_holds_up_no_other_owner(joined, tmp_path_factory):
+    file = tmp_path_factory.mktemp("tenants") / "late.yaml"
+    (node,) = joined(1, "--upstream.tenants-dir", file.parent).nodes
+    api = Api(node.admin, new_key(node.control[1]))
+    assert api.send("PUT", "tenants/acme", {"public": True, "claims": {"ports": ["20001-20002"]}}).status == 201
+    assert api.send("PUT", "users/ada", {"ports": ["20005"]}).status == 201
+    reload(node, file, {"auth": {"hmac_secret_key": "a" * 40}, "public": True, "claims": {"ports": ["20000-20009"]}})
+    assert api.send("PATCH", "tenants/acme", {"public": False}).status == 200
+    assert api.send("PATCH", "tenants/acme", {"claims": {"ports": ["20001-20003"]}}).status == 409
+    assert str(node.status("problems")).count("both have port") == 2

@@ -19,7 +19,7 @@ public struct OperatorEndpoints: Sendable {
 
     public init(_ config: ServerConfig) {
         func add(_ endpoint: String, _ use: String, _ texts: [String]) {
-            let owner = OwnerName.firstWord(of: endpoint).map(OwnerName.user) ?? .tenant(String(endpoint.prefix { $0 != "/" }))
+            let owner = Self.recipient(of: endpoint)
             gifts[owner] = use
             giftTexts[owner, default: []] += texts
         }
@@ -54,6 +54,11 @@ public struct OperatorEndpoints: Sendable {
             add(service, "the server uses \"\(service)\" for forward_auth", [service])
             if let word = OwnerName.firstWord(of: service) { authServices[word, default: []].append(service) }
         }
+    }
+
+    /// The user or tenant that would have the endpoint.
+    public static func recipient(of endpoint: String) -> OwnerName {
+        OwnerName.firstWord(of: endpoint).map(OwnerName.user) ?? .tenant(String(endpoint.prefix { $0 != "/" }))
     }
 
     /// A login or a forward auth takes the place of a token, so it would let an earlier owner's people in.

@@ -87,16 +87,27 @@ extension OwnerMap {
     private var contestedGrants: [String] {
         let grants = configured.owners.values.lazy.flatMap(\.hosts).filter { $0.kind == .grant }
         return grants.compactMap { grant in
-            rival(ofGrant: grant).map { "\(grant.owner.phrase) and \($0.phrase) both have \"\(grant.name)\"; take it from one of them" }
+            rival(ofGrant: grant).map { Self.contest(grant.owner, $0, over: "\"\(grant.name)\"") }
         }.sorted()
     }
 
     private var contestedPorts: [String] {
-        let ranges = configured.owners.values.flatMap { owner in owner.ports.map { (ports: $0, owner: owner.name) } }
-        let sorted = ranges.sorted { ($0.ports.lowerBound, $0.owner) < ($1.ports.lowerBound, $1.owner) }
-        return zip(sorted, sorted.dropFirst()).filter { $0.ports.overlaps($1.ports) }.map {
-            "\($0.owner.phrase) and \($1.owner.phrase) both have port \($1.ports.lowerBound); give each tenant its own range"
+        let owners = [configured, recorded].lazy.flatMap(\.owners.values)
+        let ranges = owners.flatMap { owner in owner.ports.map { (ports: $0, owner: owner.name) } }
+        var furthest: (ports: ClosedRange<UInt16>, owner: OwnerName)?
+        var messages: [String] = []
+        for range in ranges.sorted(by: { ($0.ports.lowerBound, $0.owner) < ($1.ports.lowerBound, $1.owner) }) {
+            // A user's own status tells of another user.
+            if let furthest, furthest.ports.overlaps(range.ports), furthest.owner.tenant ?? range.owner.tenant != nil {
+                messages.append(Self.contest(furthest.owner, range.owner, over: "port \(range.ports.lowerBound)"))
+            }
+            if range.ports.upperBound > furthest?.ports.upperBound ?? 0 { furthest = range }
         }
+        return messages
+    }
+
+    private static func contest(_ one: OwnerName, _ other: OwnerName, over name: String) -> String {
+        "\(one.phrase) and \(other.phrase) both have \(name); take it from one of them"
     }
 
     /// The other owner that has a granted host, or the domain of a wildcard. Nothing refuses such a grant in a tenant's file.

@@ -2,6 +2,7 @@
 // that may be in another node's file, or be applied at the same time.
 
 import PikoJSON
+import PikoNodeState
 import PikoOwners
 import PikoRecords
 import PikoServerSettings
@@ -15,6 +16,7 @@ final class GiftLedger: NodeFeature {
     private let lifecycle: Lifecycle
     private let table: OwnerTable
     private let tenants: TenantStore
+    private let shared: SharedSettings
     private let file: StateFile
     private var texts: [OwnerName: [String]] = [:]
     private(set) var gifts: Set<Gift> = []
@@ -31,11 +33,12 @@ final class GiftLedger: NodeFeature {
 
     static let followedKinds: Set<RecordKind> = [.recipient, .user, .tenant, .tenantFileID, .endedTenantKeys]
 
-    init(_ parts: NodeParts, lifecycle: Lifecycle, table: OwnerTable, tenants: TenantStore) {
+    init(_ parts: NodeParts, lifecycle: Lifecycle, table: OwnerTable, tenants: TenantStore, shared: SharedSettings) {
         self.parts = parts
         self.lifecycle = lifecycle
         self.table = table
         self.tenants = tenants
+        self.shared = shared
         file = StateFile(.recipients, in: parts.state)
         file.contents = { [unowned self] in JSONValue.object(local.map { JSONMember($0.key, $0.value.json) }).documentBytes }
         file.merge = { [unowned self] bytes in
@@ -131,9 +134,21 @@ final class GiftLedger: NodeFeature {
         guard parts.records.progress != .catchingUp, !lifecycle.isFrozen else { return }
         var changes = follow(present)
         // A setting that was shared may last have been in this node's own file, where no `apply` removes it.
-        changes += withdrawn.filter { applied[$0.id] != nil }.map { .delete($0.key) }
+        changes += withdrawn.filter { applied[$0.id] != nil && !isStillShared($0) }.map { .delete($0.key) }
         hasCaughtUp = true
         if !changes.isEmpty { parts.records.write(changes, isBestEffort: true) }
+    }
+
+    /// This node's own file may only hide it for a while.
+    private func isStillShared(_ gift: Gift) -> Bool {
+        guard let values = shared.recorded?.bundle.values else { return false }
+        var unhidden = config
+        unhidden.rules.endpoints = values.rules
+        unhidden.proxy.routes = (values.texts["proxy.routes"] ?? []).compactMap { try? HostRoute(settingText: $0) }
+        let hasPort = values.under("proxy.ports").texts.contains { key, texts in
+            key.hasSuffix(".endpoint_id") && texts.contains { OperatorEndpoints.recipient(of: $0) == gift.owner }
+        }
+        return hasPort || Gift.all(in: OperatorEndpoints(unhidden)).contains(gift)
     }
 
     /// Notes the recipients of new gifts, and the new keys and IDs of rightful owners. Returns the records for that.

@@ -226,7 +226,9 @@ struct TenantRecords {
         }
         var whole = current
         for id in byName[tenant.id] ?? [] { whole.remove(ownerID: id) }
-        let ports = TenantClaims.merged(tenant.claims.scope.ports)
+        // A file may list one of its ports. That must not hold up a new secret.
+        let held = self.config(named: tenant.id)?.claims.scope.ports ?? []
+        let ports = TenantClaims.merged(tenant.claims.scope.ports.filter { wanted in !held.contains { wanted.clamped(to: $0) == wanted } })
         for other in whole.config.upstream.tenants where !ports.isEmpty && !other.claims.ports.isEmpty {
             guard other.claims.scope.ports.contains(where: { taken in ports.contains { $0.overlaps(taken) } }) else { continue }
             throw Refusal(.conflict, field: "claims.ports", "tenant \"\(other.id)\" has some of them; give each tenant its own range")

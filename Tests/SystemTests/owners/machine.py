@@ -167,7 +167,9 @@ class Steps:
     @step(who=ANYONE, method=METHODS)
     def write_note(self, who: int, method: str) -> None:
         if owner := self.pick(who, *STORED):
-            self.changes.set(self.node, owner, {"note": f"step {self.checked_steps}"}, method)
+            outcome = self.changes.set(self.node, owner, {"note": f"step {self.checked_steps}"}, method)
+            if method == "PATCH" and self.agents.connected([owner]):
+                self.changes.expect(outcome)
 
     @step(who=ANYONE, resumes=EITHER)
     def suspend(self, who: int, resumes: bool) -> None:

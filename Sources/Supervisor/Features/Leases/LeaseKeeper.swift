@@ -44,6 +44,8 @@ final class LeaseKeeper: NodeFeature, OperationSource {
     private var changedNames: Set<ClaimName> = []
     /// Whether a lease has changed hands, so that a tunnel may have lost it.
     private var hasLosses = false
+    /// The grant times of lost leases whose streams have been ended. A later change of the user must not end its new streams.
+    private var disconnected: [ClaimName: UInt64] = [:]
     private var hasKey = false
     /// Ends agents at this node, with the streams that they carry.
     var disconnect: (DisconnectOrder) -> Void = { _ in }
@@ -148,6 +150,7 @@ final class LeaseKeeper: NodeFeature, OperationSource {
         followOwners()
         releaseUnowned(of: [])
         release(where: hasEndedTenant)
+        disconnected = disconnected.filter { facts.holds(.use($0.key)) }
         let used: [ClaimName] = facts.local.keys.compactMap { if case .use(let name) = $0 { name } else { nil } }
         let hasExpired = store.change { book, now in
             for name in used { book.renew(name, now: now) }
@@ -205,6 +208,7 @@ final class LeaseKeeper: NodeFeature, OperationSource {
         let rules = UserLeases(owners: owners.book)
         for lease in store.book.records.values where !lease.isReleased || facts.holds(.use(lease.name)) {
             guard let user = rules.user(of: lease), users.contains(user.id), user.access.hasLost(lease.name) else { continue }
+            guard disconnected.updateValue(lease.granted, forKey: lease.name) != lease.granted else { continue }
             var order = DisconnectOrder(number: Random.number())
             (order.endpoint, order.subject) = (
                 TokenDigest.endpoint(Array(lease.endpoint.text.utf8)), TokenDigest.subject(Array(user.name.utf8))
