@@ -207,3 +207,14 @@ def test_a_port_in_a_file_holds_up_no_other_owner(joined, tmp_path_factory):
     assert api.send("PATCH", "tenants/acme", {"public": False}).status == 200
     assert api.send("PATCH", "tenants/acme", {"claims": {"ports": ["20001-20003"]}}).status == 409
     assert str(node.status("problems")).count("both have port") == 2
+
+
+def test_a_rejected_guard_in_a_tenants_file_is_a_problem(joined, tmp_path_factory):
+    file = tmp_path_factory.mktemp("tenants") / "acme.yaml"
+    (node,) = joined(1, "--upstream.tenants-dir", file.parent).nodes
+    settings = {"auth": {"hmac_secret_key": "a" * 40}, "public": True}
+    reload(node, file, settings)
+    file.write_text(json.dumps(settings | {"endpoints": [{"match": "web", "token": "maybe"}]}))
+    wait_until(lambda: "acme.yaml" in str(node.status("problems")), DEADLINE)
+    reload(node, file, settings)
+    wait_until(lambda: "acme.yaml" not in str(node.status("problems")), DEADLINE)

@@ -23,6 +23,10 @@ final class GiftLedger: NodeFeature {
     /// By `Gift.id`.
     private var applied: [String: Recipient] = [:]
     private var local: [String: Recipient] = [:]
+    /// The gifts that an `apply` has removed, and when. A concurrent one may still have them in its list.
+    private var removed: [String: (recipient: Recipient, time: UInt64)] = [:]
+    /// `local` before its last change. Version 0.4.0 applied gifts without records.
+    private var lastRecipients: [String: Recipient] = [:]
     /// Who had each name when the ledger last looked.
     private var owners: [OwnerName: Recipient] = [:]
     /// The same for tenants from files. New gifts are theirs, even if they hide a stored tenant.
@@ -31,6 +35,7 @@ final class GiftLedger: NodeFeature {
     /// Whether it has judged the gifts that the node started with.
     private var hasCaughtUp = false
 
+    private static let removedMax = 1_024
     static let followedKinds: Set<RecordKind> = [.recipient, .user, .tenant, .tenantFileID, .endedTenantKeys]
 
     init(_ parts: NodeParts, lifecycle: Lifecycle, table: OwnerTable, tenants: TenantStore, shared: SharedSettings) {
@@ -75,14 +80,25 @@ final class GiftLedger: NodeFeature {
     /// The records for an `apply` that has replaced a configuration with the gifts `before`.
     func changes(since before: Set<Gift>) -> [RecordChange] {
         let added = gifts.subtracting(before).map { RecordChange.set($0.key, recipient(ofNew: $0).json.documentBytes) }
-        return added + before.subtracting(gifts).filter { applied[$0.id] != nil }.map { .delete($0.key) }
+        let gone = before.subtracting(gifts).compactMap { gift -> RecordChange? in
+            guard let meant = applied[gift.id] ?? lastRecipients[gift.id] else { return nil }
+            return .set(gift.key, meant.json.updating(fields: ["removed": .count(StateFolder.now)]).documentBytes)
+        }
+        let written = Set((added + gone).map(\.key.name))
+        let oldest = removed.filter { applied[$0.key] == nil && !written.contains($0.key) }.sorted { $0.value.time > $1.value.time }
+        return added + gone + oldest.dropFirst(Self.removedMax).map { .delete(RecordKey(.recipient, $0.key)) }
     }
 
     /// The records for a node whose own settings become the cluster's.
     var sharing: [RecordChange] { gifts.map { .set($0.key, recipient(of: $0).json.documentBytes) } }
 
     private func read(_ keys: [RecordKey]) {
-        for key in keys { applied[key.name] = parts.records.value(key).flatMap(JSONValue.init(document:)).map(Recipient.init) }
+        for key in keys {
+            let json = parts.records.value(key).flatMap(JSONValue.init(document:))
+            let isRemoved = json?["removed"] != nil
+            applied[key.name] = isRemoved ? nil : json.map(Recipient.init)
+            removed[key.name] = isRemoved ? json.map { (Recipient($0), UInt64(clamping: $0.number("removed"))) } : nil
+        }
     }
 
     private func recipient(of gift: Gift) -> Recipient { applied[gift.id] ?? local[gift.id] ?? recipient(ofNew: gift) }
@@ -126,6 +142,8 @@ final class GiftLedger: NodeFeature {
         guard isRunning else { return }
         let present = presentOwners()
         let withdrawn = inherited.subtracting(gifts)
+        for id in removed.keys { applied[id] = nil }
+        for gift in stillShared(gifts.filter { removed[$0.id] != nil }) { applied[gift.id] = removed[gift.id]?.recipient }
         inherited = gifts.filter { gift in
             guard let meant = applied[gift.id] ?? local[gift.id], let owner = present[gift.owner] else { return false }
             return meant.excludes(owner)
@@ -134,21 +152,26 @@ final class GiftLedger: NodeFeature {
         guard parts.records.progress != .catchingUp, !lifecycle.isFrozen else { return }
         var changes = follow(present)
         // A setting that was shared may last have been in this node's own file, where no `apply` removes it.
-        changes += withdrawn.filter { applied[$0.id] != nil && !isStillShared($0) }.map { .delete($0.key) }
+        changes += withdrawn.subtracting(stillShared(withdrawn)).filter { applied[$0.id] != nil }.map { .delete($0.key) }
         hasCaughtUp = true
         if !changes.isEmpty { parts.records.write(changes, isBestEffort: true) }
     }
 
-    /// This node's own file may only hide it for a while.
-    private func isStillShared(_ gift: Gift) -> Bool {
-        guard let values = shared.recorded?.bundle.values else { return false }
+    /// Those that the shared settings have, whether or not this node's own file hides them.
+    private func stillShared(_ candidates: Set<Gift>) -> Set<Gift> {
+        guard !candidates.isEmpty, let values = shared.recorded?.bundle.values else { return [] }
         var unhidden = config
         unhidden.rules.endpoints = values.rules
         unhidden.proxy.routes = (values.texts["proxy.routes"] ?? []).compactMap { try? HostRoute(settingText: $0) }
-        let hasPort = values.under("proxy.ports").texts.contains { key, texts in
-            key.hasSuffix(".endpoint_id") && texts.contains { OperatorEndpoints.recipient(of: $0) == gift.owner }
+        unhidden.proxy.ports = values.under("proxy.ports").texts.filter { $0.key.hasSuffix(".endpoint_id") }.compactMap { key, endpoints in
+            let text = values.texts[key.dropLast("endpoint_id".count) + "bind_addr"]?.first
+            guard let text, let address = try? PortRange(settingText: text) else { return nil }
+            var port = TCPPortConfig()
+            port.address = address
+            port.endpointID = endpoints.first ?? ""
+            return port
         }
-        return hasPort || Gift.all(in: OperatorEndpoints(unhidden)).contains(gift)
+        return candidates.intersection(Gift.all(in: OperatorEndpoints(unhidden)))
     }
 
     /// Notes the recipients of new gifts, and the new keys and IDs of rightful owners. Returns the records for that.
@@ -165,7 +188,10 @@ final class GiftLedger: NodeFeature {
             let isNews = next != meant && next != before[gift.owner]
             if isNews, applied[gift.id] != nil { changes.append(.set(gift.key, next.json.documentBytes)) }
         }
-        if exchange(&local, with: remembered) != remembered { file.save() }
+        if local != remembered {
+            lastRecipients = exchange(&local, with: remembered)
+            file.save()
+        }
         return changes
     }
 }

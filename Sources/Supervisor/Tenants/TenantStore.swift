@@ -22,6 +22,7 @@ final class TenantStore: NodeFeature {
     private(set) var stored: TenantRecords
     /// The same for the records. They can change during a reload.
     private var hasRecordChanges = false
+    private var rejectedSince: UInt64 = 0
     /// Whether a file may have become outdated, or valid again.
     private var hasKeyChanges = false
     /// Whether the running configuration has the result of the last look at the records, so that only changes need another.
@@ -152,10 +153,14 @@ final class TenantStore: NodeFeature {
 
     var problems: [Problem] {
         blockedSince = Dictionary(uniqueKeysWithValues: stored.problems.keys.map { ($0, blockedSince[$0] ?? StateFolder.now) })
-        return stored.problems.sorted { $0.key < $1.key }.prefix(Self.namesLoggedMax).compactMap { id, text in
+        let rejected = reportedProblems.prefix(Self.namesLoggedMax).map {
+            Problem(.configuration, .warning, since: rejectedSince, "a change to the tenants' files is not in effect: \($0.text)")
+        }
+        let blocked: [Problem] = stored.problems.sorted { $0.key < $1.key }.prefix(Self.namesLoggedMax).compactMap { id, text in
             guard let name = stored[id]?.name, let since = blockedSince[id] else { return nil }
             return Problem(.configuration, .warning, since: since, "the stored tenant \(name) is blocked: \(text)")
         }
+        return rejected + blocked
     }
 
     func hasRejectedFile(of tenant: String) -> Bool { reportedProblems.contains { $0.tenant == tenant } }
@@ -286,6 +291,7 @@ final class TenantStore: NodeFeature {
                 $0.field("err", problem.text)
             }
         }
+        if reportedProblems.isEmpty { rejectedSince = StateFolder.now }
         reportedProblems = problems
     }
 }

@@ -520,6 +520,25 @@ class ThreeNodes(Steps):
                 if self.changes.set(there, user, {"reach": [f"{name}-db"]}):
                     user.reach.latecomers.append(older)
 
+    @step(who=ANYONE)
+    def repeat_removed_gift(self, who: int) -> None:
+        """The later write wins, and its list still has the earlier owner's value."""
+        here, there = self.two_nodes()
+        if (owner := self.pick(who, *STORED)) and not self.model.may_be_blocked(owner):
+            gift = self.changes.new_rule(owner.full_name(owner.endpoints[0]), Effect.HEADER)
+            self.changes.apply_rules(here, [gift])
+            self.check()
+            self.visitors.hang_up()
+            with self.site.partition():
+                self.changes.apply_rules(here, [])
+                heir = self.replace(here, owner)
+                for number in range(4):
+                    self.changes.apply_rules(there, [gift, self.changes.new_rule(f"other{number}", Effect.TIMEOUT)])
+            if heir:
+                self.agents.reconnect()
+                self.tell(list(judge.forbidden_visits(self.model, self.visitors.visit_all(here))))
+            self.changes.apply_rules(there, [])
+
     @step(who=ANYONE, is_away=EITHER)
     def give_in_own_file(self, who: int, is_away: bool) -> None:
         first, second, _ = self.site.nodes
