@@ -539,6 +539,16 @@ class ThreeNodes(Steps):
                 self.tell(list(judge.forbidden_visits(self.model, self.visitors.visit_all(here))))
             self.changes.apply_rules(there, [])
 
+    @step()
+    def shut_ports_in_partition(self) -> None:
+        here, there = self.two_nodes()
+        self.visitors.hang_up()
+        with self.site.partition():
+            self.changes.shut_ports(here, "tcp")
+            for limit in range(1_000, 1_004):
+                ports = [entry | {"limits": {"max_connections": limit}} for entry in self.site.port_entries]
+                self.changes.expect(self.site.apply(there, {"proxy": {"ports": ports}}))
+
     @step(who=ANYONE, is_away=EITHER)
     def give_in_own_file(self, who: int, is_away: bool) -> None:
         first, second, _ = self.site.nodes
