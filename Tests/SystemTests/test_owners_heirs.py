@@ -214,6 +214,7 @@ def test_a_rejected_guard_in_a_tenants_file_is_a_problem(joined, tmp_path_factor
     (node,) = joined(1, "--upstream.tenants-dir", file.parent).nodes
     settings = {"auth": {"hmac_secret_key": "a" * 40}, "public": True}
     reload(node, file, settings)
+    node.server.expected_errors.append("file rejected")
     file.write_text(json.dumps(settings | {"endpoints": [{"match": "web", "token": "maybe"}]}))
     wait_until(lambda: "acme.yaml" in str(node.status("problems")), DEADLINE)
     reload(node, file, settings)
