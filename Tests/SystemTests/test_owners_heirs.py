@@ -219,3 +219,37 @@ def test_a_rejected_guard_in_a_tenants_file_is_a_problem(joined, tmp_path_factor
     wait_until(lambda: "acme.yaml" in str(node.status("problems")), DEADLINE)
     reload(node, file, settings)
     wait_until(lambda: "acme.yaml" not in str(node.status("problems")), DEADLINE)
+
+
+def test_a_broken_file_keeps_its_names_over_a_restart(joined, tmp_path_factory):
+    file = tmp_path_factory.mktemp("tenants") / "acme.yaml"
+    cluster = joined(1, "--upstream.tenants-dir", file.parent)
+    (node,) = cluster.nodes
+    key = new_key(node.control[1])
+
+    def add(name, settings):
+        return Api(node.admin, key).send("PUT", f"tenants/{name}", settings).status
+
+    def blocked():
+        return str(node.status("problems")).count("is blocked")
+
+    assert add("acme", {}) == add("beta", {"domains": ["a.test"]}) == 201
+    reload(node, file, {"auth": {"hmac_secret_key": "a" * 40}, "public": True, "domains": ["a.test"], "routes": ["r.test=web"]})
+    assert blocked() == 2
+    assert node.server.stop() == 0
+    file.write_text("limts: 1")
+    node.start(*cluster.first_words)
+    node.server.expected_errors.append("file rejected")
+    assert blocked() == 2
+    assert add("late", {"routes": ["r.test=web"]}) == 409
+    file.unlink()
+    wait_until(lambda: not blocked(), DEADLINE)
+    assert add("late", {"routes": ["r.test=web"]}) == 201
+
+
+@pytest.mark.parametrize("endpoint, status", [("ada", 409), ("acme/web", 201), ("fallback", 201)])
+def test_an_exact_route_takes_no_visitors_of_another_owners_wildcard(joined, endpoint, status):
+    (node,) = joined(1).nodes
+    node.invite("ada")
+    assert node.apply({"proxy": {"routes": [f"*.shop.test={endpoint}"]}}).returncode == 0
+    assert Api(node.admin, new_key(node.control[1])).send("PUT", "tenants/acme", {"routes": ["a.shop.test=web"]}).status == status

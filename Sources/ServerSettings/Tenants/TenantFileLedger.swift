@@ -73,6 +73,24 @@ package struct TenantFileLedger: Equatable {
         }
     }
 
+    /// Only the names of these files.
+    package func keeping(_ kept: Set<String>) -> TenantFileLedger {
+        var part = TenantFileLedger()
+        if !kept.isEmpty { part.files = files.filter { kept.contains($0.value) } }
+        return part
+    }
+
+    /// Why a stored tenant would take one of these names, or nil.
+    package func objection(to tenant: TenantConfig, _ config: ServerConfig) -> String? {
+        if files.isEmpty { return nil }
+        for name in Self.names(of: tenant) {
+            if let file = files[name] { return "\(file) has an error, but keeps \"\(name.text)\"; mend or remove that file" }
+        }
+        var owners = OwnerMap(server: config)
+        complete(&owners)
+        return RouteCheck.conflict(of: Owner(tenant), in: owners)
+    }
+
     package func hasRoute(for host: String, in file: String) -> Bool { files[Name(kind: .route, text: host)] == file }
 
     package func file(ofTenant id: String) -> String? { files[Name(kind: .tenant, text: id)] }

@@ -111,7 +111,8 @@ final class FormerTenants: NodeFeature {
         var changes: [RecordChange] = []
         for name in missingFiles {
             // An error without a tenant concerns the whole folder.
-            let mayBeMended = [name, ""].contains(where: tenants.hasRejectedFile) && tenants.stored.named(name).isEmpty
+            let isNameFree = tenants.stored.named(name).isEmpty || tenants.stored.reserved.file(ofTenant: name) != nil
+            let mayBeMended = [name, ""].contains(where: tenants.hasRejectedFile) && isNameFree
             guard !mayBeMended, let entry = memory.entries[name] else { continue }
             let change = succession.removal(of: name, entry, in: parts.records.map, enrolments)
             remember(nil, as: name, isNews: change != nil)

@@ -57,6 +57,9 @@ struct TenantFolder {
     /// Whether the last `refresh` ran out of time.
     var isInterrupted: Bool { !remaining.isEmpty }
 
+    /// The names of the files that have had an error since the start, and so have no last good version.
+    var reserved: TenantFileLedger { (owners ?? TenantFileLedger()).keeping(Set(entries.filter { $0.value.tenant == nil }.keys)) }
+
     /// What is wrong at present.
     var problems: [Problem] {
         let files = entries.filter { $0.value.problem != nil }.sorted { $0.key < $1.key }.compactMap { name, entry in

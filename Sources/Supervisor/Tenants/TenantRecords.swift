@@ -87,6 +87,8 @@ struct TenantRecords {
     private var order: [(created: UInt64, id: String)] = []
     /// By ID, since the last `adding`.
     private(set) var problems: [String: String] = [:]
+    /// What tenants' files keep although they are not in effect.
+    var reserved = TenantFileLedger()
 
     /// The IDs with a field that several nodes have written at once.
     private(set) var contested: Set<String> = []
@@ -183,6 +185,7 @@ struct TenantRecords {
         switch result {
         case .failure(let error): return error.message
         case .success(var config):
+            if let objection = reserved.objection(to: config, whole.config) { return objection }
             config.isSuspended = tenant.isSuspended
             return whole.add(config, "").map { Self.error($0.message, of: tenant.name).message }
         }
@@ -224,6 +227,7 @@ struct TenantRecords {
         if let domain = tenant.domains.first(where: { shared.contains($0.lowercased()) }) {
             throw Refusal(.conflict, field: "domains", "\(domain) is the server's own domain; use a name such as \(tenant.id).\(domain)")
         }
+        if let objection = reserved.objection(to: tenant, config) { throw Self.error(objection, of: tenant.id) }
         var whole = current
         for id in byName[tenant.id] ?? [] { whole.remove(ownerID: id) }
         // A file may list one of its ports. That must not hold up a new secret.

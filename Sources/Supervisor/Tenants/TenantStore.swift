@@ -68,6 +68,7 @@ final class TenantStore: NodeFeature {
     /// Takes the folder as it was read when the node started, and adds the records before any worker runs.
     func adopt(_ folder: TenantFolder) {
         self.folder = folder
+        stored.reserved = folder.reserved
         record.keep(folder.record, waits: true)
         let withFiles = TenantKeyHistory.suspendingOutdated(lifecycle.setup.config, in: parts.records.map)
         let next = GenerationSetup(stored.adding(to: withFiles), after: lifecycle.setup) { _ in true }
@@ -200,7 +201,9 @@ final class TenantStore: NodeFeature {
     }
 
     private func addingFiles(to config: ServerConfig) -> ServerConfig {
-        TenantKeyHistory.suspendingOutdated(folder.adding(to: config), in: parts.records.map)
+        let whole = folder.adding(to: config)
+        stored.reserved = folder.reserved
+        return TenantKeyHistory.suspendingOutdated(whole, in: parts.records.map)
     }
 
     /// Reads changed files of tenants.
@@ -225,7 +228,8 @@ final class TenantStore: NodeFeature {
         if exchange(&hasKeyChanges, with: false) || hasChanges {
             var base = lifecycle.setup.config
             base.upstream.tenants.removeAll { $0.isFromFile || !$0.ownerID.isEmpty }
-            whole = TenantSet(stored.adding(to: addingFiles(to: base)))
+            let withFiles = addingFiles(to: base)
+            whole = TenantSet(stored.adding(to: withFiles))
         } else {
             whole = resolve(&stored)
         }

@@ -405,6 +405,18 @@ class OneNode(Steps):
             self.check()
             self.add(successor, tenant.name, True)
 
+    @step(who=ANYONE)
+    def take_from_broken_file(self, who: int) -> None:
+        node = self.node
+        domains = {"domains": [f"broken{self.checked_steps}.example"]}
+        if (tenant := self.pick(who, Kind.FILE_TENANT)) and self.can_claim(tenant) and self.changes.set(node, tenant, domains):
+            self.stop(node)
+            self.site.write_tenant(tenant.name, {"public": "maybe"})
+            self.site.start(node)
+            if self.site.change(node, "PUT", "tenants/taker", domains):
+                self.tell([Violation(2, "a broken file loses its domain", str(tenant))])
+            self.changes.write_file(tenant, "mend it")
+
     @step(pattern=PATTERNS, effect=[Effect.TIMEOUT, *GUARDS], restarts=EITHER)
     def try_rule_in_file(self, pattern: str, effect: Effect, restarts: bool) -> None:
         own = self.changes.new_rule(pattern, effect)
