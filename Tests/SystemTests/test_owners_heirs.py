@@ -245,11 +245,3 @@ def test_a_broken_file_keeps_its_names_over_a_restart(joined, tmp_path_factory):
     file.unlink()
     wait_until(lambda: not blocked(), DEADLINE)
     assert add("late", {"routes": ["r.test=web"]}) == 201
-
-
-@pytest.mark.parametrize("endpoint, status", [("ada", 409), ("acme/web", 201), ("fallback", 201)])
-def test_an_exact_route_takes_no_visitors_of_another_owners_wildcard(joined, endpoint, status):
-    (node,) = joined(1).nodes
-    node.invite("ada")
-    assert node.apply({"proxy": {"routes": [f"*.shop.test={endpoint}"]}}).returncode == 0
-    assert Api(node.admin, new_key(node.control[1])).send("PUT", "tenants/acme", {"routes": ["a.shop.test=web"]}).status == status

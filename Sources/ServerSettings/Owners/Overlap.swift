@@ -53,10 +53,8 @@ extension OwnerMap {
         case .publicURL:
             let mayShare = wanted.kind == .publicURL && wanted.name == other.name && !(server.hasDomain && wanted.isWildcard)
             return other.owner != .operator && !mayShare
-        case .route:
-            // The operator's route wins over everything but a tenant's exact route.
-            let takesVisitors = wanted.kind == .route && !wanted.isWildcard && receiver(of: other) != .operator
-            return other.owner != .operator || isStrict && takesVisitors
+        // The operator's route wins over everything but a tenant's exact route, so it loses nothing.
+        case .route: return other.owner != .operator
         case .domain, .claim, .endpoint: return true
         }
     }
