@@ -10,6 +10,8 @@ public struct TokenIdentity: Equatable, Sendable {
     /// `sub` and `jti`, shortened; empty: the token has none.
     public var subject: String
     public var id: String
+    /// The demands of a `TokenPolicy` that the token meets.
+    package var terms = TokenTerms()
 
     /// Bytes of either text.
     public static let textBytesMax = 128
@@ -25,6 +27,7 @@ public struct TokenIdentity: Equatable, Sendable {
             key: key.mark, subject: claims.subject.map(TokenDigest.subject) ?? 0, id: claims.id.map(TokenDigest.id) ?? 0)
         subject = Self.text(claims.subject)
         id = Self.text(claims.id)
+        terms = TokenTerms(issuer: claims.issuer, audiences: claims.audiences ?? [], namesEndpoints: claims.endpoints != nil)
     }
 
     private static func text(_ claim: [UInt8]?) -> String {
@@ -56,6 +59,12 @@ public enum TokenDigest {
 
     /// Of a `jti`.
     public static func id(_ value: [UInt8]) -> UInt64 { digest(2, value) }
+
+    /// Of an `iss`.
+    static func issuer(_ value: [UInt8]) -> UInt64 { digest(6, value) }
+
+    /// Of one `aud`.
+    static func audience(_ value: [UInt8]) -> UInt64 { digest(7, value) }
 
     /// Of a key.
     static func key(_ key: VerificationKey) -> UInt64 { digest(3, key.fingerprint) }

@@ -262,6 +262,18 @@ const char *ctls_session_host(const ctls_session *session) {
 
 bool ctls_session_is_resumed(const ctls_session *session) { return SSL_session_reused(session->ssl) == 1; }
 
+bool ctls_session_is_trusted(const ctls_session *session, const ctls_context *judge) {
+    X509 *peer = SSL_get0_peer_certificate(session->ssl);
+    if (peer == NULL) return false;
+    X509_STORE *store = SSL_CTX_get_cert_store(judge->library);
+    X509_STORE_CTX *check = X509_STORE_CTX_new();
+    bool is_trusted = check != NULL && X509_STORE_CTX_init(check, store, peer, SSL_get_peer_cert_chain(session->ssl)) == 1 &&
+                      X509_STORE_CTX_set_default(check, "ssl_client") == 1 && X509_verify_cert(check) > 0;
+    X509_STORE_CTX_free(check);
+    ERR_clear_error();
+    return is_trusted;
+}
+
 bool ctls_session_sends_in_kernel(const ctls_session *session) {
     BIO *target = SSL_get_wbio(session->ssl);
     return target != NULL && BIO_get_ktls_send(target);

@@ -61,6 +61,8 @@ public enum TLSTrust: Sendable, Equatable {
 public final class TLSContext {
     let core: OpaquePointer
     public let isServer: Bool
+    /// Empty for a client.
+    let portName: String
     /// A client's `server_name` setting. Empty: the host that it connects to.
     public var configuredName = ""
 
@@ -84,6 +86,7 @@ public final class TLSContext {
     ) throws(TLSError) {
         unsafe core = try Self.make(isServer: true)
         isServer = true
+        portName = name
         for index in certificates.indices { try add(certificates[index], index) }
         if let clientAuthorities { try trust(clientAuthorities) }
         let identity = MessageAuthentication(key: Array("piko TLS sessions".utf8)).code(
@@ -95,6 +98,7 @@ public final class TLSContext {
     public init(clientTrusting trust: TLSTrust, certificate: TLSCertificate? = nil) throws(TLSError) {
         unsafe core = try Self.make(isServer: false)
         isServer = false
+        portName = ""
         if let certificate { try add(certificate, 0) }
         switch trust {
         case .system:

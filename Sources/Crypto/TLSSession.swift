@@ -128,6 +128,12 @@ public final class TLSSession {
 
     public var isResumed: Bool { unsafe ctls_session_is_resumed(core) }
 
+    /// Whether that context is for this session's port, and would not accept its client's certificate.
+    package func isRefused(by judge: TLSContext) -> Bool {
+        guard judge.portName == context.portName else { return false }
+        return unsafe !ctls_session_is_trusted(core, judge.core)
+    }
+
     /// Whether the kernel makes the records that are sent.
     public var sendsInKernel: Bool { unsafe ctls_session_sends_in_kernel(core) }
 

@@ -154,7 +154,7 @@ final class Worker {
         next = nil
         self.setup = setup
         telemetry.configure(config)
-        tls.configure(config)
+        disconnector.endAll(at: tls.configure(config))
         proxyContext.settings = HTTPSettings(proxy: config)
         ports.upstream.context.settings = HTTPSettings(upstream: config)
         nodes.configure(config)

@@ -35,6 +35,7 @@ final class WorkerTLS {
     /// What the contexts of automatic certificates share with their port.
     private var tickets: [SecretBytes] = []
     private var clientAuthorities: [ListenerKind: [UInt8]] = [:]
+    private var demands = ClientAuthorities()
     /// The names of each port's own certificates, which come before automatic ones.
     private var fileNames: [ListenerKind: Set<String>] = [:]
 
@@ -42,6 +43,8 @@ final class WorkerTLS {
     private struct Owner: Hashable {
         let kind: ListenerKind
         let number: UInt16
+
+        var contextName: String { kind == .tcp ? "tcp \(number)" : "\(kind.name)" }
     }
 
     /// How a connection of a port begins.
@@ -56,15 +59,16 @@ final class WorkerTLS {
         engine = TLSEngine(loop)
         engine.handshakeDone = { session in telemetry.handshakeDone(isResumed: session.isResumed) }
         engine.handshakeFailed = { text, channel in telemetry.handshakeFailed(text, peer: channel.peer, isServer: channel.isServer) }
-        configure(config)
+        _ = configure(config)
     }
 
-    /// Applies a new configuration. Certificates come separately.
-    func configure(_ config: ServerConfig) {
+    /// Applies a new configuration. Certificates come separately. Returns the ports whose plain connections must end.
+    func configure(_ config: ServerConfig) -> ClientAuthorities.Ports {
         nodeName = config.proxy.nodeTLS.serverName
         settings = PortSettings.table(config).map(\.tls)
         let files = [config.proxy.nodeTLS.rootAuthorities, config.proxy.nodeTLS.certificate, config.proxy.tls.clientAuthorities]
         requiresCertificates = files.contains { !$0.isEmpty }
+        return demands.configure(config)
     }
 
     /// Whether requests to other nodes share links. Without TLS they don't, so that their bytes are spliced.
@@ -159,7 +163,7 @@ final class WorkerTLS {
         var freshTCP: [UInt16: TLSContext] = [:]
         for (port, material) in ports where !material.certificates.isEmpty {
             // A session is resumed only under the same name, so a ticket of one port or role opens no other.
-            let context = try material.context(name: port.kind == .tcp ? "tcp \(port.number)" : "\(port.kind.name)")
+            let context = try material.context(name: port.contextName)
             context.setTicketKeys(tickets)
             if port.kind == .tcp { freshTCP[port.number] = context } else { fresh[port.kind] = context }
         }
@@ -172,5 +176,9 @@ final class WorkerTLS {
         automatic.forgetContexts()
         nodeMaterial = nodes
         nodeContext = nil
+        let bundles = Dictionary(uniqueKeysWithValues: ports.map { ($0.key.contextName, $0.value.clientAuthorities) })
+        for (name, authorities) in demands.replace(with: bundles.compactMapValues(\.self)) {
+            engine.endClients(refusedBy: try TLSContext(server: [], clientAuthorities: authorities, name: name))
+        }
     }
 }

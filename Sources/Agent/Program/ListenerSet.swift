@@ -24,6 +24,7 @@ final class ListenerSet {
         let group: TunnelGroup
         let service: TunnelService
         let watch: ListenerWatch
+        let guards: ListenerGuards
         /// nil: its service is not checked.
         var health: HealthCheck?
         /// Its part in the set's tally; nil: it is not in the configuration.
@@ -35,6 +36,7 @@ final class ListenerSet {
 
         init(_ config: ListenerConfig, _ service: TunnelService, _ group: TunnelGroup) {
             self.service = service
+            guards = ListenerGuards(config)
             watch = ListenerWatch(config)
             watch.anyService = service
             self.group = group
@@ -77,6 +79,8 @@ final class ListenerSet {
         var isHeld: Bool
         /// Whether it is in `draining`.
         var isDraining = false
+        /// Whether it may carry visitors whom its endpoint now refuses.
+        var isTooLax = false
         /// The end of the wait, then of the drain.
         var timer: CallbackTimer?
 
@@ -113,6 +117,8 @@ final class ListenerSet {
 
     /// How long the old and the new one both serve.
     static let overlap = Duration.milliseconds(250)
+    /// The drain of a listener that is too lax.
+    private static let shortDrain = Duration.milliseconds(1_500)
     /// Listeners that finish what runs, for each that serves, and at least: beyond that the oldest is cut.
     static let drainingPerListener = 4
     static let drainingLeast = 64
@@ -255,6 +261,16 @@ final class ListenerSet {
         for entry in fresh { entry.start() }
         for (entry, successor) in replaced { leave(entry, successor) }
         for index in plan.removed { leave(old[index], nil) }
+        shortenDrains(for: fresh)
+    }
+
+    /// Also covers the listeners that earlier reloads have replaced.
+    private func shortenDrains(for fresh: [Entry]) {
+        let successors = Dictionary(grouping: fresh, by: \.endpoint)
+        for one in leaving.values where !one.isTooLax {
+            one.isTooLax = successors[one.entry.endpoint]?.allSatisfy { $0.guards.areStricter(than: one.entry.guards) } == true
+            if one.isTooLax, one.isDraining { limitDrain(of: one) }
+        }
     }
 
     /// Takes nothing new and ends when what runs is done; `finished` is called then.
@@ -390,16 +406,19 @@ final class ListenerSet {
         changed()
     }
 
+    private func limitDrain(of one: Leaving) {
+        one.timer?.cancel()
+        guard one.isTooLax || config.drainTimeout > .zero else { return }
+        one.timer = CallbackTimer(context.loop) { [unowned self, unowned one] in
+            self.context.logger.warn(.main, "closing the remaining connections") { $0.field("endpoint-id", one.entry.endpoint) }
+            one.entry.abandon()
+        }
+        one.timer?.schedule(after: one.isTooLax ? Self.shortDrain : config.drainTimeout)
+    }
+
     private func drain(_ one: Leaving) {
         one.isHeld = false
-        one.timer?.cancel()
-        if config.drainTimeout > .zero {
-            one.timer = CallbackTimer(context.loop) { [unowned self, unowned one] in
-                self.context.logger.warn(.main, "closing the remaining connections") { $0.field("endpoint-id", one.entry.endpoint) }
-                one.entry.abandon()
-            }
-            one.timer?.schedule(after: config.drainTimeout)
-        }
+        limitDrain(of: one)
         context.logger.info(.main, "listener drains") { $0.field("endpoint-id", one.entry.endpoint) }
         one.isDraining = true
         if draining.count > 2 * drainingCount + Self.drainingLeast { draining.removeAll { leaving[$0] == nil } }

@@ -144,6 +144,8 @@ void ctls_session_protocol(const ctls_session *session, const uint8_t **name, un
 /* The host that the client asked for; NULL: none. */
 const char *ctls_session_host(const ctls_session *session);
 bool ctls_session_is_resumed(const ctls_session *session);
+/* Whether another server's context would accept the client's certificate. A resumed session has lost its intermediate CAs. */
+bool ctls_session_is_trusted(const ctls_session *session, const ctls_context *judge);
 /* Whether the kernel makes the records that are sent. */
 bool ctls_session_sends_in_kernel(const ctls_session *session);
 

@@ -158,10 +158,20 @@ final class Authentications {
 
     /// Whether the key that an agent's token was signed with is still there.
     func hasKey(_ mark: UInt64, of tenant: [UInt8]) -> Bool {
-        let port = tenant.isEmpty ? upstream : tenants.named(String(decoding: tenant, as: UTF8.self))?.upstream
+        let port = upstream(of: tenant)
         if devices.hasKey(mark, of: tenant) { return true }
         if devices.isEnabled, port?.isEnabled == false { return false }
         return port?.keepsTunnels(ofKey: mark) ?? true
+    }
+
+    func upstream(of tenant: [UInt8]) -> PortAuthentication? {
+        tenant.isEmpty ? upstream : tenants.named(String(decoding: tenant, as: UTF8.self))?.upstream
+    }
+
+    /// Whether the tunnel's token lacks a claim that its port now demands. The tokens of other keys have their own rules.
+    func lacksClaim(_ tunnel: Tunnel) -> Bool {
+        guard let port = upstream(of: tunnel.endpoint.tenant), !tunnel.token.terms.meets(port.demands) else { return false }
+        return port.hasKey(tunnel.token.marks.key) || port.isInviteKey(tunnel.token.marks.key)
     }
 
     /// Whether the tunnel's agent is an enrolled device.

@@ -75,15 +75,25 @@ final class Disconnector {
         for stream in connections.streams.values where stream.evadesAddressList { _ = stream.revoke(Self.forbidden) }
         let tenants = authentications.tenants
         let checksPort = tenants.hasUsers && !port.entrances.rules(.upstream).access.isOpen
-        if tenants.isEmpty, !checksPort { return }
+        if tenants.isEmpty, !tenants.hasUsers { return }
         var refused: Set<UInt64> = []
         for tunnel in tunnels.open {
+            if authentications.lacksClaim(tunnel) { refused.insert(tunnel.number) }
             let access = tunnel.endpoint.tenant.isEmpty ? nil : tenants.named(NameSearch.tenant(tunnel.endpoint.name))?.access
             guard checksPort || access?.isOpen == false, let address = SocketAddress(text: tunnel.origin.address)?.ip else { continue }
             let isShutOut = checksPort && !port.entrances.mayConnect(.upstream, PeerAddress(ip: address, port: 0))
             if isShutOut || access?.admits(address) == false { refused.insert(tunnel.number) }
         }
         if !refused.isEmpty { _ = endAgents(.disconnected) { _, agent, _ in refused.contains(agent) } }
+    }
+
+    /// Ends every connection that came in at these ports.
+    func endAll(at ports: ClientAuthorities.Ports) {
+        if ports.kinds.isEmpty, ports.numbers.isEmpty { return }
+        _ = endClients(Self.forbidden) { $0.request.localPort.map(ports.numbers.contains) ?? ports.kinds.contains(.proxy) }
+        for connection in connections.all where ports.kinds.contains(connection.listener) && !connection.isRelayed { connection.drop() }
+        if ports.kinds.contains(.proxy) { for client in Array(connections.http2.values) { client.goAway() } }
+        if ports.kinds.contains(.upstream) { _ = endAgents(.disconnected) { _, _, _ in true } }
     }
 
     /// Asks agents whose token was signed with a removed key to come back with another one. Those that don't are disconnected a little later.

@@ -42,6 +42,7 @@ final class PortAuthentication {
 
     /// Whether tunnels end with their token.
     let endsTunnels: Bool
+    let demands: TokenTerms
 
     /// `subjectKey`: the node's, for the subjects of quotas.
     init(_ listener: ListenerKind, tenant: String = "", _ config: AuthConfig, subjectKey: [UInt8], users: UserDirectory? = nil) {
@@ -60,6 +61,7 @@ final class PortAuthentication {
         policy.tenant = Array(tenant.utf8)
         policy.subjectKey = subjectKey
         verifier = TokenVerifier(keys: TokenKeys(), policy: policy)
+        demands = config.isEnabled ? TokenTerms(policy) : TokenTerms()
     }
 
     /// Whether an agent's tunnel may go on whose token was signed with that key. Without any key, they are still on their way.

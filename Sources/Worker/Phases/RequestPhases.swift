@@ -116,7 +116,11 @@ struct RequestPhases {
         let policy = all.visitors.policy(of: endpoint, tenant)
         if tenant?.proxyAccess.admits(address) == false { return false }
         if policy?.stillAdmits(visit, from: address, isStream: isRaw || target.tcp != nil) == false { return false }
-        guard isRaw else { return permission != nil || !Self.needsToken(policy, tenant, isStream: target.tcp != nil, port) }
+        if let visitor = visit?.visitor, all.visitors.login?.vouches(for: visitor) == false { return false }
+        guard isRaw else {
+            let hasToken = permission?.identity.terms.meets((tenant?.proxy ?? all.proxy).demands) == true
+            return hasToken || !Self.needsToken(policy, tenant, isStream: target.tcp != nil, port)
+        }
         let hasTurnedPrivate = all.tenants.passesTLSThrough(to: target.tenant) && !all.tenants.passesTLSThrough(to: tenant)
         return policy?.requiresToken != true && !(hasTurnedPrivate && port.leases.kind(of: endpoint.name) == .tls)
     }

@@ -92,7 +92,8 @@ final class Reception {
     /// Whether a client's port still admits it, and still leads to the endpoint's owner. `number`: `RequestPhases.localPort`.
     func stillAdmits(_ peer: PeerAddress, at number: UInt16?, to endpoint: String) -> Bool {
         if number == 0 { return true }
-        guard let number, number != port.config.bindAddress.port else { return entrances.mayConnect(.proxy, peer) }
+        guard let number else { return entrances.mayConnect(.proxy, peer) }
+        if number == port.config.bindAddress.port { return port.config.passesTLSThrough && entrances.mayConnect(.proxy, peer) }
         // The clients of a port that a reload has closed or moved may finish.
         guard let tcp = tcpPorts.first(where: { $0.config.address.numbers.contains(number) }) else { return true }
         let owners = port.hosts.places.map

@@ -135,7 +135,7 @@ struct LoginHost {
         for sentence in advice { warn("a login lacks a claim", request, sentence, visitor) }
         let began = SystemClock.unixSeconds
         let session = Session(
-            provider: provider.mark, host: request.host, endpoint: Array(request.endpoint.utf8), began: began,
+            provider: provider.mark, terms: provider.terms, host: request.host, endpoint: Array(request.endpoint.utf8), began: began,
             groupsDigest: policy.groupsDigest, visitor: visitor)
         let ticket = keys.seal(.ticket, request.fields + session.fields, until: began + Self.ticketSeconds)
         return LoginPage.redirect(to: "https://\(request.authority)/_piko/session?ticket=\(ticket)")

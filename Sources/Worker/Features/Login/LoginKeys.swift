@@ -23,6 +23,14 @@ final class LoginKeys {
         let config: LoginProvider
         /// Changes with the issuer or client, which ends the provider's sessions.
         let mark: String
+        /// Changes with the settings that decide which address and groups a visitor has.
+        let terms: String
+
+        init(_ config: LoginProvider) {
+            self.config = config
+            mark = EndpointPolicy.digest([config.id, config.issuer, config.clientID])
+            terms = EndpointPolicy.digest([config.groupsClaim, "\(config.trustsEmail)", "\(config.trustsUnverifiedEmail)"])
+        }
     }
 
     let config: RulesConfig
@@ -55,7 +63,7 @@ final class LoginKeys {
         self.config = config
         hostName = Array(config.hostName.utf8)
         lifetime = UInt64(config.sessionLifetime.components.seconds)
-        providers = config.providers.map { Provider(config: $0, mark: EndpointPolicy.digest([$0.id, $0.issuer, $0.clientID])) }
+        providers = config.providers.map(Provider.init)
         marks = Dictionary(providers.map { ($0.config.id, $0.mark) }) { first, _ in first }
         let secrets = config.keys.map { Array($0.utf8) }
         boxes = Dictionary(uniqueKeysWithValues: Purpose.allCases.map { ($0, SealedBox(secrets: secrets, purpose: $0.rawValue)) })
@@ -66,6 +74,12 @@ final class LoginKeys {
 
     /// The provider's mark, without a copy of its settings.
     func mark(ofProvider id: String?) -> String? { id == nil ? providers[0].mark : id.flatMap { marks[$0] } }
+
+    /// Whether the provider at which the visitor logged in is still the same.
+    func vouches(for visitor: Visitor) -> Bool {
+        guard let login = visitor.login else { return true }
+        return providers.contains { $0.mark == login.provider && (login.terms == nil || $0.terms == login.terms) }
+    }
 
     func seal(_ purpose: Purpose, _ fields: [String], until expiry: UInt64) -> String {
         var bytes: [UInt8] = []
@@ -103,6 +117,7 @@ final class LoginKeys {
         if let known = sessions[key], SealedBox.isSame(known.text, text) { return now < known.expiry ? known.session : nil }
         let cookie = [UInt8](copying: text)
         guard let (fields, expiry) = open(.session, cookie, now: now), let session = Session(fields: fields) else { return nil }
+        guard vouches(for: session.visitor) else { return nil }
         if sessions.count >= Self.sessionsMax { sessions.removeAll(keepingCapacity: true) }
         let end = min(expiry, session.began + lifetime)
         sessions[key] = OpenedCookie(cookie, session, expiry: end)

@@ -12,6 +12,8 @@ final class Visitor {
     let groups: [String]
     /// The field lines that tell the service.
     let lines: [UInt8]
+    /// The `mark` and `terms` of the provider at the login. Sessions of version 0.4.0 have no terms.
+    fileprivate(set) var login: (provider: String, terms: String?)?
 
     init(subject: String, email: String, domain: String, groups: [String] = []) {
         self.subject = subject
@@ -54,14 +56,17 @@ final class Session {
     private var verdicts: [(policy: EndpointPolicy, isAdmitted: Bool)] = []
 
     private static let verdictsMax = 8
+    /// Version 0.4.0 takes the field with this prefix for a group, which no rule can name.
+    private static let termsPrefix = "\0"
 
-    init(provider: String, host: [UInt8], endpoint: [UInt8], began: UInt64, groupsDigest: String, visitor: Visitor) {
+    init(provider: String, terms: String?, host: [UInt8], endpoint: [UInt8], began: UInt64, groupsDigest: String, visitor: Visitor) {
         self.provider = provider
         self.host = host
         self.endpoint = endpoint
         self.began = began
         self.groupsDigest = groupsDigest
         self.visitor = visitor
+        visitor.login = (provider, terms)
     }
 
     func verdict(of policy: EndpointPolicy) -> Bool? { verdicts.last { $0.policy === policy }?.isAdmitted }
@@ -73,14 +78,16 @@ final class Session {
 
     var fields: [String] {
         let place = [provider, String(decoding: host, as: UTF8.self), String(decoding: endpoint, as: UTF8.self), "\(began)", groupsDigest]
-        return place + [visitor.subject, visitor.email, visitor.domain] + visitor.groups
+        let terms: [String] = visitor.login?.terms.map { [Self.termsPrefix + $0] } ?? []
+        return place + [visitor.subject, visitor.email, visitor.domain] + visitor.groups + terms
     }
 
     convenience init?(fields: some Collection<String>) {
-        let fields = Array(fields)
+        var fields = Array(fields)
+        let terms = fields.last?.hasPrefix(Self.termsPrefix) == true ? String(fields.removeLast().dropFirst()) : nil
         guard fields.count >= 8, let began = UInt64(fields[3]) else { return nil }
         self.init(
-            provider: fields[0], host: Array(fields[1].utf8), endpoint: Array(fields[2].utf8), began: began, groupsDigest: fields[4],
-            visitor: Visitor(subject: fields[5], email: fields[6], domain: fields[7], groups: Array(fields[8...])))
+            provider: fields[0], terms: terms, host: Array(fields[1].utf8), endpoint: Array(fields[2].utf8), began: began,
+            groupsDigest: fields[4], visitor: Visitor(subject: fields[5], email: fields[6], domain: fields[7], groups: Array(fields[8...])))
     }
 }
