@@ -72,7 +72,7 @@ public struct FieldRecords {
     /// The overrides for a patch. Write a new copy of the base with them.
     /// `yieldsToOlderNodes`: a member runs version 0.4.0, and must be able to set a field back to a former value.
     public func changes(for patch: Fields, yieldsToOlderNodes: Bool) -> [RecordChange] {
-        outdated.union(patch.keys).sorted().map { path in
+        outdated.union(patch.keys).union(patch.keys.compactMap(StrictestValue.companion)).sorted().map { path in
             let former = (replaced[path] ?? []) + ((rivals[path] ?? []) + [fields[path] ?? .null]).map(Self.digest)
             // The oldest value stays, because a node that missed all overrides has it.
             let kept = former.prefix(1) + former.dropFirst().suffix(Self.replacedMax - 1)

@@ -25,6 +25,11 @@ package enum StrictestValue {
         return latest
     }
 
+    /// The field that a write to this one repeats. Otherwise a concurrent rotation would keep a replaced secret as an extra one.
+    static func companion(of path: String) -> String? {
+        ["hmac_secret_key", "hmac_secret_key_file"].first { path.hasSuffix(".\($0)") }.map { "\(path.dropLast($0.count))extra_\($0)s" }
+    }
+
     /// `SettingsBundle` keeps fleet.key in the field "fleet.cert".
     private static let signingKeys: Set = ["fleet.cert", "fleet.key_file", "login.keys", "login.key_files"]
 
