@@ -19,6 +19,8 @@ final class DeviceRecords {
     private var reported: Set<String> = []
     private var forgotten: Set<String> = []
     private var live: Set<String>?
+    /// Counted anew for each batch that needs it.
+    private var shares: DeviceShares?
     private lazy var timer = CallbackTimer(parts.loop) { [unowned self] in work() }
 
     private static let kind = RecordKind("device")
@@ -45,8 +47,15 @@ final class DeviceRecords {
     private var isShared: Bool { !store.members.isEmpty && (!store.roster.others.isEmpty || store.map.count(of: Self.kind) > 0) }
 
     /// Devices leave most of the room to users and certificates.
-    private var hasRoom: Bool {
-        store.map.count(of: Self.kind) < store.map.limits.recordsMax / 4 && store.map.bytes < store.map.limits.bytesMax / 2
+    private func take(_ growth: DeviceShares.Room, for key: String) -> Bool {
+        if shares == nil {
+            let map = store.map
+            let free = DeviceShares.Room(
+                count: map.limits.recordsMax / 4 - map.count(of: Self.kind), bytes: map.limits.bytesMax / 2 - map.bytes)
+            let stored = map.records(of: Self.kind).compactMap { record in record.value.map { (key: record.key.name, bytes: $0.count) } }
+            shares = DeviceShares(free: free, stored: stored)
+        }
+        return shares?.take(growth, for: key) == true
     }
 
     /// The IDs of the enrolment tokens that a tenant's devices have used, at any node.
@@ -93,6 +102,7 @@ final class DeviceRecords {
         let keys = live == nil ? [] : Array(pending.prefix(Self.batchMax))
         pending.subtract(keys)
         let changes = keys.compactMap(compare)
+        shares = nil
         if !changes.isEmpty { store.write(changes, isBestEffort: true) }
         if !pending.isEmpty { timer.schedule(after: live == nil ? Self.delay : Self.batchPause) }
     }
@@ -113,13 +123,13 @@ final class DeviceRecords {
         if record != nil, stored == nil, !wasReported, inventory.forget(key) { return nil }
         guard let facts = JSONValue(document: entry.facts) else { return nil }
         if let known = stored?["facts"], Self.lastingFacts.allSatisfy({ known[$0] == facts[$0] }) { return nil }
-        guard hasRoom else {
+        let kept = JSONValue.object(facts.allMembers.filter { $0.name != "order" })
+        let value = JSONValue(fields: ["node": .string(store.nodeID), "seen": .count(entry.seen), "facts": kept]).documentBytes
+        guard take(DeviceShares.Room(count: stored == nil ? 1 : 0, bytes: value.count - (record?.value?.count ?? 0)), for: key) else {
             unshared += 1
             return nil
         }
-        let kept = JSONValue.object(facts.allMembers.filter { $0.name != "order" })
-        let value = JSONValue(fields: ["node": .string(store.nodeID), "seen": .count(entry.seen), "facts": kept])
-        return .set(RecordKey(Self.kind, key), value.documentBytes)
+        return .set(RecordKey(Self.kind, key), value)
     }
 
     /// Whether this node has to list that node's devices.
