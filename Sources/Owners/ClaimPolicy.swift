@@ -9,6 +9,8 @@ public import PikoServerSettings
 public struct ClaimPolicy: ClaimRules {
     /// The endpoint that has claimed a name. Only new claims need it.
     public var claimant: (ClaimName) -> String? = { _ in nil }
+    /// The tenants that keep their names although they are not in effect. Only new claims need them.
+    public var absent: () -> OwnerIndex = { OwnerIndex() }
     private var hosts: OwnerMap
     private let hasFileTenants: Bool
     private var tenants: [String: (scope: ClaimScope, countMax: Int)] = [:]
@@ -46,7 +48,7 @@ public struct ClaimPolicy: ClaimRules {
         }
         let needsTenant = hasFileTenants && hosts.owner(ofEndpoint: endpoint).user == nil
         guard tenant.isEmpty ? !needsTenant : tenants[tenant]?.scope.permits(name) == true else { return .tenant }
-        if isNew, hosts.isSetAside(name, against: endpoint) { return .reserved }
+        if isNew, hosts.isSetAside(name, against: endpoint) || hosts.isKept(name, for: absent(), against: endpoint) { return .reserved }
         // A mistake in one tenant's file must not close another tenant's port, so an overlap only stops new claims.
         if isNew, name.isPort, hosts.oldestGrantees(of: name).count > 1 { return .sharedPort }
         return nil

@@ -59,6 +59,9 @@ public struct OwnerBook {
 
     func hasHadFleet(_ word: String) -> Bool { enrolments[word]?.isEmpty == false }
 
+    /// Whether a fleet of this name exists, or would return if a line left a list of revoked tokens.
+    public func mayHaveFleet(_ word: String) -> Bool { enrolments[word]?.contains { !revoked.contains(Revocation(.id, $0)) } == true }
+
     public var sortedUsers: [User] { byName.keys.sorted().flatMap(users(named:)) }
 
     public var revocations: Set<Revocation> { revoked.union(listed.lazy.filter { !$0.value.isEmpty }.map(\.key)) }

@@ -8,9 +8,9 @@ public import PikoServerSettings
 extension RecordKind {
     public static let user = RecordKind("user")
     static let userFact = RecordKind("user-fact")
-    static let fleet = RecordKind("fleet")
+    package static let fleet = RecordKind("fleet")
     static let revocation = RecordKind("revocation")
-    static let listedRevocation = RecordKind("listed-revocation")
+    package static let listedRevocation = RecordKind("listed-revocation")
 }
 
 /// A part of a user that merges by itself.

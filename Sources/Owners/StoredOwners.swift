@@ -36,7 +36,9 @@ public struct StoredOwners {
     /// What a tenant's file must not take. `valid`: the tenants of files. One whose file is broken keeps its claims.
     package func heldNames(tenants valid: [TenantConfig], recorded: TenantFileLedger, _ config: ServerConfig) -> OwnerMap {
         let scopes = Dictionary((tenants + valid).map { ($0.id, $0.claims.scope) }) { _, last in last }
-        return OwnerMap(server: config).with(book.held).adding(
+        var names = OwnerMap(server: config).with(book.held)
+        names.configured.insert(Owner(operatorWith: config.proxy.routes, publicURL: ""))
+        return names.adding(
             leases.filter { lease in
                 let isKept = recorded.file(ofTenant: lease.tenant) != nil || book.userName(ofEndpoint: lease.endpoint.text) != nil
                 return scopes[lease.tenant]?.permits(lease.name) ?? isKept

@@ -63,8 +63,9 @@ final class Node {
     private lazy var formers = FormerTenants(
         parts, lifecycle: lifecycle, table: ownerTable, owners: owners, tenants: tenants, keys: keys, ledger: ledger,
         usedEnrolments: fleet.enrolments)
+    private lazy var absent = AbsentTenants(parts, lifecycle: lifecycle, table: ownerTable, tenants: tenants, formers: formers)
     private lazy var guards = GuardTable(
-        parts, lifecycle: lifecycle, processes: processes, shared: sharedSettings, tenants: tenants, formers: formers)
+        parts, lifecycle: lifecycle, processes: processes, shared: sharedSettings, tenants: tenants, formers: formers, absent: absent)
     private lazy var membership = Membership(parts, lifecycle: lifecycle, readiness: readiness, cluster: currentCluster)
     private lazy var sheets = UsageExchange(parts, lifecycle: lifecycle, identity: identity, totals: usage, cluster: currentCluster)
     /// They get each event in this order, and stop in reverse.
@@ -87,7 +88,7 @@ final class Node {
         LoginService(parts, lifecycle: lifecycle, counters: counters, helper: keySets.helper),
         BackupSource(parts, lifecycle: lifecycle),
         // The ledger needs the ID that `formers` gives a new file.
-        tenants, formers, ledger, guards,
+        tenants, formers, absent, ledger, guards,
         commands,
     ]
     private(set) lazy var tenants = TenantStore(
@@ -116,7 +117,8 @@ final class Node {
     private var operationSources: [any OperationSource] {
         let usage = ClusterUsage(parts, sheets)
         let tenants = TenantOperations(
-            records: parts.records, lifecycle: lifecycle, registry: registry, store: self.tenants, owners: owners, usage: usage)
+            records: parts.records, lifecycle: lifecycle, registry: registry, store: self.tenants, absent: absent, owners: owners,
+            usage: usage)
         let sources: [any OperationSource] = [
             UserOperations(store: owners),
             RuleOperations(

@@ -22,6 +22,26 @@ extension OwnerMap {
         return owner.ports == before?.ports ? nil : overlap(ofPorts: owner.ports)
     }
 
+    /// Another owner to whom one of the tenant's routes or domains would lead here. Nested domains share no host.
+    public func rival(ofHostsOf tenant: Owner) -> OwnerName? {
+        for holding in tenant.hosts where holding.kind == .route || holding.isDomain {
+            let domain = Wildcard.base(of: holding.name)
+            if server.isForAllOwners(domain: domain) { continue }
+            let names = holding.isWildcard ? Array(configured.names(in: domain)) : [holding.name, "*." + DomainName.parent(domain)]
+            let rivals = names.flatMap { configured[$0] }.filter { $0.kind == .route || $0.isDomain }.map(\.owner)
+            if let rival = rivals.filter({ $0 != tenant.name }).min() { return rival }
+        }
+        return nil
+    }
+
+    /// Another tenant that has one of the owner's new ports.
+    public func tenant(withPortOf owner: Owner, replacing before: Owner?) -> OwnerName? {
+        let gained = owner.ports.filter { wanted in before?.ports.contains { wanted.clamped(to: $0) == wanted } != true }
+        if gained.isEmpty { return nil }
+        let rivals = configured.owners.values.filter { other in other.ports.contains { taken in gained.contains { $0.overlaps(taken) } } }
+        return rivals.map(\.name).filter { $0 != owner.name }.min()
+    }
+
     private func overlap(ofPorts ports: [ClosedRange<UInt16>]) -> Overlap? {
         guard let port = recorded.firstSinglePort(in: ports), let user = grantee(of: .port(port)) else { return nil }
         return Overlap(key: "claims.ports", rival: user, reason: "\(user.phrase) has \"\(port)\"")
@@ -42,8 +62,15 @@ extension OwnerMap {
             near += [claimed, recorded, configured].flatMap { index in index.names(in: base).sorted().flatMap { index[$0] } }
         }
         var found = near.first { collides(wanted, with: $0, isStrict: isStrict) }
+        if found == nil, isStrict { found = wildcardRoute(hiddenBy: wanted) }
         if found == nil, wanted.isDomain { found = first(atOrBelow: base) { collides(wanted, with: $0, isStrict: isStrict) } }
         return found.map { Overlap(key: wanted.kind.rawValue, rival: receiver(of: $0), reason: ownership(of: $0)) }
+    }
+
+    /// The operator's wildcard route that gives the host of a tenant's exact route to a third owner.
+    private func wildcardRoute(hiddenBy wanted: Holding) -> Holding? {
+        guard server.hasDomain, wanted.kind == .route, !wanted.isWildcard else { return nil }
+        return routes(named: "*." + DomainName.parent(wanted.name)).first { ![.operator, wanted.owner].contains(receiver(of: $0)) }
     }
 
     private func collides(_ wanted: Holding, with other: Holding, isStrict: Bool) -> Bool {
@@ -183,6 +210,16 @@ extension OwnerMap {
         if let user = grantees.first?.user { return claimant != .user(user) }
         if claimant.tenant != nil { return !grantees.isEmpty && !grantees.contains(claimant) }
         return tenant(thatMayClaim: name) != nil && !(grantees.isEmpty && hasNearestWildcard(claimant, above: name))
+    }
+
+    /// The same for the names of tenants that are not in effect. An owner keeps what it has here.
+    public func isKept(_ name: ClaimName, for absent: OwnerIndex, against endpoint: String) -> Bool {
+        if absent.owners.isEmpty { return false }
+        let claimant = owner(ofEndpoint: endpoint)
+        if grantees(of: name).contains(claimant) || !name.isPort && place(of: name.text).owner == claimant { return false }
+        let others = with(tenants: absent)
+        let holder = name.isPort ? nil : others.place(of: name.text).owner?.tenant
+        return holder.map { $0 != claimant.tenant } ?? others.isSetAside(name, against: endpoint)
     }
 
     /// A user shares a tenant's wildcard if its own is the same, or narrower.

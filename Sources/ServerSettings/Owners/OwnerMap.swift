@@ -44,6 +44,13 @@ public struct OwnerMap: Sendable {
         return map
     }
 
+    /// The same users and fleets, with these tenants instead.
+    public func with(tenants: OwnerIndex) -> OwnerMap {
+        var map = self
+        map.configured = tenants
+        return map
+    }
+
     // MARK: Owners
 
     /// `endpoint`: the whole name.

@@ -102,7 +102,8 @@ package struct TenantFileLedger: Equatable {
         func isHeld(_ name: Name, _ holding: Holding?) -> Bool {
             guard files[name] != file, let holding, let overlap = held().overlap(of: holding) else { return false }
             let noun = name.kind.rawValue
-            let remedy = overlap.rival.user != nil ? "take the name from the user" : "free the host with piko server release"
+            var remedy = overlap.rival.user != nil ? "take the name from the user" : "free the host with piko server release"
+            if name.kind == .route, !held().routes(for: name.text).isEmpty { remedy = "move it to proxy.routes" }
             let message = "\(overlap.key): \(overlap.reason), so the file applies without that \(noun); remove the \(noun), or \(remedy)"
             if !messages.contains(message) { messages.append(message) }
             return true

@@ -15,6 +15,7 @@ struct TenantOperations: OperationSource {
     let lifecycle: Lifecycle
     let registry: Registry
     let store: TenantStore
+    let absent: AbsentTenants
     let owners: OwnerService
     let usage: ClusterUsage
 
@@ -201,6 +202,9 @@ struct TenantOperations: OperationSource {
             let config = try tenant.config()
             if isNew, TenantSuccession(lifecycle.setup.config).wouldInherit(config, in: records.map) {
                 throw Refusal(.conflict, field: "name", TenantSuccession.giftAdvice)
+            }
+            if isNew, let node = absent.node(withOtherThan: config) {
+                throw Refusal(.conflict, field: "name", "a file at node \(node) defines \(tenant.name); remove it, or choose another name")
             }
             let others = try store.stored.check(config, in: store.intended)
             try owners.check(config, replacing: isNew ? nil : try? old.config(), among: others)

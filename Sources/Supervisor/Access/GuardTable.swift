@@ -30,6 +30,7 @@ final class GuardTable: NodeFeature {
     private let shared: SharedSettings
     private let tenants: TenantStore
     private let formers: FormerTenants
+    private let absent: AbsentTenants
 
     /// Other settings that decide who gets in. A node that can't apply a change of them closes all endpoints.
     private static let accessKeys = [
@@ -41,14 +42,16 @@ final class GuardTable: NodeFeature {
 
     init(
         _ parts: NodeParts, lifecycle: Lifecycle, processes: ProcessTable, shared: SharedSettings, tenants: TenantStore,
-        formers: FormerTenants
+        formers: FormerTenants, absent: AbsentTenants
     ) {
+        self.absent = absent
         self.formers = formers
         self.parts = parts
         self.lifecycle = lifecycle
         self.processes = processes
         self.shared = shared
         self.tenants = tenants
+        absent.closedChanged = { [unowned self] in update() }
         shared.failureChanged = { [unowned self] in update() }
     }
 
@@ -87,7 +90,7 @@ final class GuardTable: NodeFeature {
         var next = (settings.map(unusedGuards) ?? []) + added
         next += (settings?.rivalRules ?? []).map { GuardList($0, from: .concurrent) }
         next += contested.flatMap(\.rivalRules)
-        next += formers.closed.keys.sorted().map(Self.closing)
+        next += Set(formers.closed.keys).union(absent.closed.keys.map(OwnerName.tenant)).sorted().map(Self.closing)
         next.removeAll { !$0.entries.contains(where: \.isGuard) }
 
         var fields = (settings?.document.rivals ?? [:]).keys.map { "the shared setting \($0)" }

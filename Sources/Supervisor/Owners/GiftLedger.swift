@@ -36,7 +36,7 @@ final class GiftLedger: NodeFeature {
     private var hasCaughtUp = false
 
     private static let removedMax = 1_024
-    static let followedKinds: Set<RecordKind> = [.recipient, .user, .tenant, .tenantFileID, .endedTenantKeys]
+    static let followedKinds: Set<RecordKind> = [.recipient, .user, .fleet, .listedRevocation, .tenant, .tenantFileID, .endedTenantKeys]
 
     init(_ parts: NodeParts, lifecycle: Lifecycle, table: OwnerTable, tenants: TenantStore, shared: SharedSettings) {
         self.parts = parts
@@ -117,7 +117,7 @@ final class GiftLedger: NodeFeature {
         if gifts.isEmpty { return [:] }
         var found: [OwnerName: Recipient] = [:]
         for name in texts.keys {
-            guard let user = name.user.flatMap({ table.book.users(named: $0).first }) else { continue }
+            guard let user = name.user.flatMap({ table.book.users(named: $0).first }), table.book.blocker(of: user) == nil else { continue }
             found[name] = .user(id: user.idText, created: user.created)
         }
         // A stored tenant keeps its gifts while a file hides it.
@@ -145,8 +145,10 @@ final class GiftLedger: NodeFeature {
         for id in removed.keys { applied[id] = nil }
         for gift in stillShared(gifts.filter { removed[$0.id] != nil }) { applied[gift.id] = removed[gift.id]?.recipient }
         inherited = gifts.filter { gift in
-            guard let meant = applied[gift.id] ?? local[gift.id], let owner = present[gift.owner] else { return false }
-            return meant.excludes(owner)
+            guard let meant = applied[gift.id] ?? local[gift.id] else { return false }
+            if let owner = present[gift.owner] { return meant.excludes(owner) }
+            guard case .user = meant, let word = gift.owner.user else { return false }
+            return table.book.fleets.contains(word)
         }
         // Until it has caught up, the node may know only the earlier owners.
         guard parts.records.progress != .catchingUp, !lifecycle.isFrozen else { return }

@@ -106,9 +106,22 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
         let wanted = Owner(tenant)
         let before = old.map(Owner.init)
         guard wanted != before else { return }
-        guard let overlap = configured.with(table.book.held).adding(leases.permitted).overlap(of: wanted, replacing: before) else { return }
-        throw Refusal(.conflict, field: overlap.key, overlap.reason)
+        let names = configured.with(table.book.held)
+        for map in [names.adding(leases.permitted), names.with(tenants: table.absent())] {
+            if let other = map.tenant(withPortOf: wanted, replacing: before) {
+                throw Refusal(.conflict, field: "claims.ports", "\(other.phrase) has some of them; give each tenant its own range")
+            }
+            if let overlap = map.overlap(of: wanted, replacing: before) { throw Refusal(.conflict, field: overlap.key, overlap.reason) }
+        }
+        let scope = tenant.claims.scope
+        for lease in leases.permitted where lease.name.isPort && lease.tenant != tenant.id && scope.permits(lease.name) {
+            if old?.claims.scope.permits(lease.name) == true { continue }
+            let other = names.owner(ofEndpoint: lease.endpoint.text)
+            throw Refusal(.conflict, field: "claims.ports", "\(other.phrase) has claimed \(lease.name.phrase); choose other ports")
+        }
     }
+
+    private var absentNames: OwnerMap { table.names.with(tenants: table.absent()) }
 
     // MARK: Changes
 
@@ -211,7 +224,8 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
         // A guard may be that of the operator's own endpoint. If the name was a user's, it stays for the next one.
         let guarded = table.book.endings[name] == nil ? table.named.guards[name] : nil
         let configured = table.named.gifts[.user(name)] ?? guarded ?? Inheritance(table.book, table.named).ofUser(name)
-        return (table.names.use(ofName: name) ?? configured ?? currentUse(of: name)).map { "\(name) is in use: \($0); choose another name" }
+        let owned = table.names.use(ofName: name) ?? absentNames.use(ofName: name)
+        return (owned ?? configured ?? currentUse(of: name)).map { "\(name) is in use: \($0); choose another name" }
     }
 
     /// The operator's own agents need no setting, so only their tunnels and claims show their names.
@@ -229,8 +243,9 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
         for name in Set(wanted).subtracting(Owner.exactNames(in: user.scope)).sorted() {
             let claims = [name, name.number.map(ClaimName.udpPort) ?? name].compactMap { leases.store.book[$0]?.endpoint.text }
             let claimant = claims.first { OwnerName.firstWord(of: $0) != user.name }
-            guard let owner = table.names.rival(of: user.name, for: name) ?? claimant.map({ "the endpoint \(VisibleText.escaping($0))" })
-            else { continue }
+            let isKept = table.names.isKept(name, for: table.absent(), against: user.name)
+            let rival = (isKept ? absentNames : table.names).rival(of: user.name, for: name)
+            guard let owner = rival ?? claimant.map({ "the endpoint \(VisibleText.escaping($0))" }) else { continue }
             throw Refusal(.conflict, field: name.isPort ? "ports" : "hosts", "\(name.phrase) belongs to \(owner); choose another one")
         }
     }

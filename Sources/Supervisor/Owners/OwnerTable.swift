@@ -18,6 +18,8 @@ final class OwnerTable: NodeFeature {
     /// Gets the users whose records have changed.
     var usersChanged: (Set<UInt64>) -> Void = { _ in }
     var revocationsChanged: (Set<Revocation>) -> Void = { _ in }
+    /// See `AbsentTenants`.
+    var absent: () -> OwnerIndex = { OwnerIndex() }
     /// True while this node can't know which invites of version 0.3.0 are revoked.
     var holdsOldInvites = false {
         didSet { if holdsOldInvites != oldValue { send([.holdsOldInvites(holdsOldInvites)], to: processes.workers) } }

@@ -2,12 +2,13 @@
 
 import PikoJSON
 
-/// Holds only digests.
+/// Holds no secret.
 struct FileTenantMemory {
     /// What the record of the tenant's removal would need.
     struct Entry: Equatable {
         let keys: String
         let gifts: Set<String>
+        let outline: TenantOutline
     }
 
     /// By the tenant's name.
@@ -15,7 +16,8 @@ struct FileTenantMemory {
 
     var bytes: [UInt8] {
         let members = entries.sorted { $0.key < $1.key }.map { name, entry in
-            JSONMember(name, JSONValue(fields: ["keys": .string(entry.keys), "gifts": JSONValue(strings: entry.gifts.sorted())]))
+            let gifts = JSONValue(strings: entry.gifts.sorted())
+            return JSONMember(name, JSONValue(fields: ["keys": .string(entry.keys), "gifts": gifts, "outline": entry.outline.json]))
         }
         return JSONValue.object(members).documentBytes
     }
@@ -24,7 +26,9 @@ struct FileTenantMemory {
     mutating func merge(stored bytes: [UInt8]) -> Bool {
         guard case .object(let members)? = try? JSONValue.parse(bytes.span, bytesMax: bytes.count) else { return false }
         for member in members where entries[member.name] == nil {
-            entries[member.name] = Entry(keys: member.value.text("keys"), gifts: Set(member.value["gifts"]?.allStrings ?? []))
+            entries[member.name] = Entry(
+                keys: member.value.text("keys"), gifts: Set(member.value["gifts"]?.allStrings ?? []),
+                outline: TenantOutline(json: member.value["outline"] ?? .object([])))
         }
         return true
     }

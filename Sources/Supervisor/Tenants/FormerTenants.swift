@@ -17,7 +17,9 @@ final class FormerTenants: NodeFeature {
     private let ledger: GiftLedger
     private let enrolments: TenantSuccession.Enrolments
     private var succession = TenantSuccession()
-    private var memory = FileTenantMemory()
+    /// Gets the name of each file that has changed. Nil: other tenants may be blocked or rejected now.
+    var filesChanged: (String?) -> Void = { _ in }
+    private(set) var memory = FileTenantMemory()
     private let file: StateFile
     private var isRunning = false
     /// Whether the node knows which files it had before, in this run or the last.
@@ -103,10 +105,11 @@ final class FormerTenants: NodeFeature {
         }
     }
 
-    private var missingFiles: [String] { memory.entries.keys.filter { !succession.hasFile($0) } }
+    var missingFiles: [String] { memory.entries.keys.filter { !succession.hasFile($0) } }
 
     /// Ends the tenants whose files went while the node was stopped, or while it rejected them.
     private func endMissingFiles() {
+        filesChanged(nil)
         guard isRunning, parts.records.progress != .catchingUp, !lifecycle.isFrozen else { return }
         var changes: [RecordChange] = []
         for name in missingFiles {
@@ -127,6 +130,7 @@ final class FormerTenants: NodeFeature {
         let before = exchange(&memory.entries[name], with: entry)
         guard before != entry, let keys = (entry ?? before)?.keys else { return }
         file.save()
+        filesChanged(name)
         // An earlier tenant's file is suspended, and has made no claims.
         if TenantKeyHistory(of: name, in: parts.records.map).hasEnded(keys) { return }
         let comesOrGoes = before == nil || entry == nil

@@ -26,6 +26,8 @@ struct TenantKeyHistory {
 
     func hasEnded(_ keys: String) -> Bool { map.list(ended).contains(keys) }
 
+    func wasReplaced(_ keys: String) -> Bool { map.list(replaced).contains(keys) }
+
     /// The operator has written a file. It may go back to ended keys, as after a typing mistake.
     func writing(_ keys: String, over before: String?) -> [RecordChange] {
         var changes: [RecordChange] = hasEnded(keys) ? [.list(ended, map.list(ended).filter { $0 != keys })] : []

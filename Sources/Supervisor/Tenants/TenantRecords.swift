@@ -123,6 +123,8 @@ struct TenantRecords {
 
     func config(named name: String) -> TenantConfig? { named(name).first.flatMap { try? entries[$0.id]?.config.get() } }
 
+    var blocked: [TenantConfig] { problems.keys.compactMap { try? entries[$0]?.config.get() } }
+
     /// Takes changed records of `kinds`.
     mutating func follow(_ keys: [RecordKey], in map: RecordMap) {
         for key in keys where key.kind == .tenantField { fieldKeys[FieldRecords.id(of: key), default: []].insert(key) }
@@ -230,13 +232,6 @@ struct TenantRecords {
         if let objection = reserved.objection(to: tenant, config) { throw Self.error(objection, of: tenant.id) }
         var whole = current
         for id in byName[tenant.id] ?? [] { whole.remove(ownerID: id) }
-        // A file may list one of its ports. That must not hold up a new secret.
-        let held = self.config(named: tenant.id)?.claims.scope.ports ?? []
-        let ports = TenantClaims.merged(tenant.claims.scope.ports.filter { wanted in !held.contains { wanted.clamped(to: $0) == wanted } })
-        for other in whole.config.upstream.tenants where !ports.isEmpty && !other.claims.ports.isEmpty {
-            guard other.claims.scope.ports.contains(where: { taken in ports.contains { $0.overlaps(taken) } }) else { continue }
-            throw Refusal(.conflict, field: "claims.ports", "tenant \"\(other.id)\" has some of them; give each tenant its own range")
-        }
         if let conflict = whole.add(tenant, "")?.message ?? whole.mistakes.dropFirst(current.mistakes.count).first?.message {
             throw Self.error(conflict, of: tenant.id)
         }

@@ -123,12 +123,13 @@ struct TenantSuccession {
 
     func hasFile(_ name: String) -> Bool { holders[name]?.ownerID.isEmpty == true }
 
-    /// The tenants from files that are new, or have other keys or gifts.
+    /// The tenants from files that are new, or have other settings or gifts.
     func changedFiles(since before: TenantSuccession) -> [String: FileTenantMemory.Entry] {
         holders.compactMapValues { tenant in
             let name = tenant.id
-            let isSame = before.hasFile(name) && before.holders[name]?.$auth == tenant.$auth && before.gifts[name] == gifts[name]
-            return isSame || !tenant.ownerID.isEmpty ? nil : FileTenantMemory.Entry(keys: Self.keys(of: tenant), gifts: digests(of: name))
+            let isSame = before.holders[name] == tenant && before.gifts[name] == gifts[name]
+            if isSame || !tenant.ownerID.isEmpty { return nil }
+            return FileTenantMemory.Entry(keys: Self.keys(of: tenant), gifts: digests(of: name), outline: TenantOutline(tenant))
         }
     }
 
@@ -195,11 +196,7 @@ struct TenantSuccession {
         let isJudgedNew = map.id(of: holder) == Self.fileID(of: holder, after: former)
         guard former.wasFile, holder.ownerID.isEmpty, !isJudgedNew else { return false }
         if before.hasFile(holder.id), before.holders[holder.id].map(Self.keys) == former.keys { return true }
-        return holder.auth.extraSecrets.contains { secret in
-            var earlier = holder
-            earlier.auth.hmacSecretKey = secret
-            return Self.keys(of: earlier) == former.keys
-        }
+        return Self.allKeys(of: holder).dropFirst().contains(former.keys)
     }
 
     private func isRemoved(_ old: TenantConfig) -> Bool {
@@ -243,6 +240,15 @@ struct TenantSuccession {
     }
 
     private func digests(of name: String) -> Set<String> { Set((gifts[name] ?? []).map { JSONValue.string($0).revision }) }
+
+    /// Its `keys`, and those that it has while an extra secret is the main one.
+    static func allKeys(of tenant: TenantConfig) -> [String] {
+        ([tenant.auth.hmacSecretKey] + tenant.auth.extraSecrets).map { secret in
+            var rotated = tenant
+            rotated.auth.hmacSecretKey = secret
+            return keys(of: rotated)
+        }
+    }
 
     static func keys(of tenant: TenantConfig) -> String {
         let auth = tenant.auth

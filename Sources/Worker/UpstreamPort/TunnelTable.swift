@@ -385,7 +385,9 @@ final class TunnelTable {
         bridgeCount += ends.count
         do {
             var state = ByteBuffer()
-            let terms = try MovedTunnel.read(description, state: &state)
+            var terms = try MovedTunnel.read(description, state: &state)
+            // Its token has met these demands. Any further one makes the agent show the token again.
+            terms.token.terms = authentications.upstream(of: routes.endpoint(named: name).tenant)?.demands ?? TokenTerms()
             let tunnel = Tunnel(self, id: supervisor.newNumber(), endpoint: routes.endpoint(named: name), terms)
             let stream = try Stream(loop, adopting: descriptor)
             entrances.lease(stream, .upstream)

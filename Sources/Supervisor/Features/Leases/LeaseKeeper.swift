@@ -91,6 +91,7 @@ final class LeaseKeeper: NodeFeature, OperationSource {
         let record = config.upstream.tenantsFolder.isEmpty ? nil : StateFile.peek(.tenantNames, config)
         var policy = ClaimPolicy(config, owners: lifecycle.setup.owners, recorded: TenantFileLedger(record: record ?? []))
         policy.claimant = { [store] in store.book[$0]?.endpoint.text }
+        policy.absent = { [owners] in owners.absent() }
         knownPolicy = policy
         return policy.with(owners.book.held)
     }
