@@ -50,6 +50,18 @@ def remove_unseen(is_broken, successor):
 
 
 FOUND = {
+    "names of absent owners": [
+        add(Kind.TENANT, "acme"),
+        add(Kind.FILE_TENANT, "ada"),
+        add(Kind.FLEET, "adam"),
+        *((name, {"who": 0}) for name in ("take_from_blocked_tenant", "take_from_broken_file", "take_from_paused_fleet")),
+    ],
+    "names within a range": [
+        add(Kind.USER, "ada"),
+        claim_in_wildcard("web.shop.test"),
+        ("take_claimed_ports", {}),
+        ("take_from_wildcard_route", {"who": 0}),
+    ],
     "file goes while stopped": remove_unseen(False, Kind.FILE_TENANT),
     "broken file goes": remove_unseen(True, Kind.TENANT),
     "key returns": [add(Kind.FILE_TENANT, "acme"), ("restore_with_wrong_key", {"who": 0}), replace_first(Kind.FILE_TENANT)],

@@ -130,6 +130,8 @@ final class AbsentTenants: NodeFeature {
         for peer in peers where StateFolder.now >= since + Self.rolloutSeconds {
             texts += peer.different.keys.sorted().map { "node \(peer.node) has another file for \(OwnerName.tenant($0).phrase)" }
         }
-        return texts.prefix(Self.problemsMax).map { Problem(.configuration, .warning, since: since, $0 + "; give all nodes the same files") }
+        return texts.prefix(Self.problemsMax).map {
+            Problem(.configuration, .warning, since: since, $0 + "; give all nodes the same files")
+        }
     }
 }

@@ -108,6 +108,7 @@ struct RequestPhases {
     func isStillPermitted(_ port: ProxyPort) -> Bool {
         guard origin.needsAdmission, isRaw || cursor.rawValue > Phase.rules.rawValue, let endpoint = target.endpoint else { return true }
         let all = port.authentications
+        if let visitor = visit?.visitor, all.visitors.login?.vouches(for: visitor) == false { return false }
         // A server without owners leaves open connections alone, as the original does.
         guard all.tenants.hasUsers || target.tenant != nil || all.visitors.hasGuardLists else { return true }
         guard port.hosts.places.stillLeads(target.host, wasOwned: target.isOwnedHost, to: endpoint.name) else { return false }
@@ -116,7 +117,6 @@ struct RequestPhases {
         let policy = all.visitors.policy(of: endpoint, tenant)
         if tenant?.proxyAccess.admits(address) == false { return false }
         if policy?.stillAdmits(visit, from: address, isStream: isRaw || target.tcp != nil) == false { return false }
-        if let visitor = visit?.visitor, all.visitors.login?.vouches(for: visitor) == false { return false }
         guard isRaw else {
             let hasToken = permission?.identity.terms.meets((tenant?.proxy ?? all.proxy).demands) == true
             return hasToken || !Self.needsToken(policy, tenant, isStream: target.tcp != nil, port)

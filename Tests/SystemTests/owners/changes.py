@@ -158,7 +158,7 @@ class Changes:
             tokens = self.site.ask(node, "POST", f"{path_of(owner)}/invites", {})["token"].split("~")
         self.model.credentials.append(Credential(owner, number, *tokens))
 
-    def replace_keys(self, node: Member, tenant: Owner) -> None:
+    def replace_keys(self, node: Member, tenant: Owner) -> dict[str, Any] | None:
         keys = self.new_keys()
         if tenant.kind is Kind.FILE_TENANT:
             self.file_keys[tenant] = keys
@@ -166,12 +166,13 @@ class Changes:
         elif self.site.change(node, "PATCH", path_of(tenant), keys | {"public": False}):
             tenant.settings["public"] = False
         else:
-            return
+            return None
         for credential in self.model.credentials:
             credential.has_lost_key |= credential.owner is tenant
         self.issue(node, tenant, keys)
         self.named.add(tenant)
         self.agents.restart(tenant)
+        return keys
 
     def replace_token(self, node: Member, owner: Owner) -> None:
         old = self.model.credential_of(owner)

@@ -3,6 +3,7 @@
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from typing import Any
 
 from owners import judge
 from owners.agents import Agents
@@ -318,6 +319,48 @@ class Steps:
             self.changes.apply_rules(self.node, [rule])
             self.changes.end(self.node, hiding)
 
+    def try_to_take(self, kind: str, settings: dict[str, Any]) -> None:
+        if self.site.change(self.node, "PUT", "tenants/taker", settings):
+            self.tell([Violation(2, kind, str(settings))])
+            self.site.change(self.node, "DELETE", "tenants/taker")
+
+    @step(who=ANYONE)
+    def take_from_blocked_tenant(self, who: int) -> None:
+        domains = {"domains": [f"blocked{self.checked_steps}.example"]}
+        hosts = [f"kept{self.checked_steps}.example"]
+        if (tenant := self.pick(who, Kind.TENANT)) and self.can_claim(tenant) and self.changes.set(self.node, tenant, domains):
+            self.changes.expect(self.changes.grant(self.node, tenant, hosts, []))
+            self.site.write_tenant("blocker", self.changes.new_keys() | domains)
+            self.try_to_take("a blocked tenant loses its grant", {"claims": {"hosts": hosts}})
+            self.site.write_tenant("blocker", None)
+
+    @step(who=ANYONE)
+    def take_from_wildcard_route(self, who: int) -> None:
+        domain = f"routed{self.checked_steps}.example"
+        routes = self.model.routes
+        if (owner := self.pick(who)) and self.can_claim(owner):
+            self.changes.route(self.node, routes | {f"*.{domain}": Gift(owner.full_name(owner.endpoints[0]))})
+            if routes != self.model.routes:
+                self.try_to_take("an exact route takes a wildcard route's host", {"routes": [f"web.{domain}=web"]})
+                self.changes.route(self.node, routes)
+
+    @step()
+    def take_claimed_ports(self) -> None:
+        for listener in self.agents.connected(self.model.living()):
+            if listener.claim.isdigit():
+                self.try_to_take("a grant covers another owner's claim", {"claims": {"ports": [listener.claim]}})
+
+    @step(who=ANYONE, key=["audience", "issuer"])
+    def demand_claim(self, who: int, key: str) -> None:
+        tenant = self.pick(who, Kind.TENANT)
+        if tenant and self.site.change(self.node, "PATCH", path_of(tenant), {"auth": {key: "another"}}):
+            self.changes.named.add(tenant)
+            try:
+                wait_until(lambda: not self.agents.connected([tenant]), PATIENCE)
+            except AssertionError:
+                self.tell([Violation(5, "a tunnel outlasts a demand on its token", str(tenant))])
+            self.changes.expect(self.site.change(self.node, "PATCH", path_of(tenant), {"auth": {key: None}}))
+
     def can_claim(self, owner: Owner) -> bool:
         return owner.is_active and not self.model.may_be_blocked(owner)
 
@@ -410,12 +453,24 @@ class OneNode(Steps):
         node = self.node
         domains = {"domains": [f"broken{self.checked_steps}.example"]}
         if (tenant := self.pick(who, Kind.FILE_TENANT)) and self.can_claim(tenant) and self.changes.set(node, tenant, domains):
+            hosts = [f"kept{self.checked_steps}.example"]
+            self.changes.expect(self.changes.grant(node, tenant, hosts, []))
             self.stop(node)
             self.site.write_tenant(tenant.name, {"public": "maybe"})
             self.site.start(node)
-            if self.site.change(node, "PUT", "tenants/taker", domains):
-                self.tell([Violation(2, "a broken file loses its domain", str(tenant))])
+            self.try_to_take("a broken file loses its domain", domains)
+            self.try_to_take("a broken file loses its grant", {"claims": {"hosts": hosts}})
             self.changes.write_file(tenant, "mend it")
+
+    @step(who=ANYONE)
+    def take_from_paused_fleet(self, who: int) -> None:
+        """A line in the list of revoked tokens can be withdrawn."""
+        if (fleet := self.pick(who, Kind.FLEET)) and self.can_claim(fleet):
+            self.changes.named.add(fleet)
+            with self.site.listing_as_revoked(self.node, f"image-{fleet.number}"):
+                wait_until(lambda: not self.agents.connected([fleet]), PATIENCE, "the devices to leave")
+                if self.site.change(self.node, "PUT", f"users/{fleet.word}", {}):
+                    self.tell([Violation(2, "a paused fleet loses its name", str(fleet))])
 
     @step(pattern=PATTERNS, effect=[Effect.TIMEOUT, *GUARDS], restarts=EITHER)
     def try_rule_in_file(self, pattern: str, effect: Effect, restarts: bool) -> None:
@@ -481,6 +536,19 @@ class ThreeNodes(Steps):
             with self.site.partition():
                 self.restrict(here, owner, how)
                 self.edit_harmlessly(there, owner)
+
+    @step(who=ANYONE)
+    def rotate_replaced_secret(self, who: int) -> None:
+        """One side replaces a secret, while the other keeps it as an extra one."""
+        here, there = self.two_nodes()
+        if (tenant := self.pick(who, Kind.TENANT)) and self.can_claim(tenant):
+            old = self.changes.replace_keys(here, tenant)
+            self.check()
+            self.visitors.hang_up()
+            with self.site.partition():
+                if old and (new := self.changes.replace_keys(here, tenant)):
+                    extras = {"extra_hmac_secret_keys": [old["auth"]["hmac_secret_key"]]}
+                    self.site.change(there, "PATCH", path_of(tenant), {"auth": new["auth"] | extras})
 
     def check_heir(self, heir: Owner | None, node: Member) -> None:
         """The node must say that the heir is closed. Meanwhile only what must not happen counts."""

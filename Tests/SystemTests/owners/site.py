@@ -105,6 +105,21 @@ class Site:
         for node in self.cluster.running:
             node.run("reload")
 
+    @contextlib.contextmanager
+    def listing_as_revoked(self, node: Member, jti: str) -> Iterator[None]:
+        file = node.state / "revoked.yaml"
+        before = file.read_text()
+
+        def write(text: str, is_listed: bool) -> None:
+            file.with_suffix(".next").write_text(text)
+            file.with_suffix(".next").replace(file)
+            wait_until(lambda: (f'"{jti}"' in self.ask(node, "GET", "revocations").text) == is_listed, DEADLINE, every=0.2)
+
+        self.history.append(f"list {jti} as revoked for a moment")
+        write(before.replace("[]", "") + f"\n- {{jti: {jti}}}\n", True)
+        yield
+        write(before, False)
+
     def start(self, node: Member) -> None:
         self.history.append(f"start {node.host}")
         node.start(*(self.cluster.first_words if node is self.nodes[0] else ()))

@@ -1,0 +1,110 @@
+"""Nodes whose tenants' files differ."""
+# ruff: noqa: F811
+
+import json
+
+import pytest
+
+from peer.http1 import wait_until
+from support import tokens
+from support.api import Api, new_key
+from support.claims import ALL
+from support.domain import succeeds
+from support.joined import DEADLINE, DOMAIN, joined  # noqa: F401
+from support.services import demo  # noqa: F401
+
+pytestmark = pytest.mark.timeout(300)
+
+
+class Pair:
+    """Two nodes, each with its own folder."""
+
+    def __init__(self, joined, folders):
+        cluster = joined(1, "--upstream.tenants-dir", folders[0])
+        cluster.join("--upstream.tenants-dir", folders[1])
+        self.nodes = cluster.nodes
+        self.folders = dict(zip(self.nodes, folders, strict=True))
+        self.api = Api(self.nodes[1].admin, new_key(self.nodes[1].control[1]))
+
+    def write(self, node, name, letter, **more):
+        """Without the letter of a key, it removes the file."""
+        file = self.folders[node] / f"{name}.yaml"
+        if letter:
+            file.with_suffix(".new").write_text(json.dumps(tenant(letter, **more)))
+            file.with_suffix(".new").replace(file)
+        else:
+            file.unlink()
+        succeeds("server", "reload", *node.control)
+
+
+@pytest.fixture
+def pair(joined, tmp_path_factory):
+    return Pair(joined, [tmp_path_factory.mktemp("tenants") for _ in range(2)])
+
+
+def tenant(letter, **more):
+    return {"auth": {"hmac_secret_key": tokens.SECRET + letter}, "public": True, **more}
+
+
+def visit(node):
+    return node.get("forward", headers=[("x-piko-tenant-id", "acme"), ("x-piko-endpoint", "web")]).status
+
+
+def wait_problem(node, text):
+    wait_until(lambda: text in str(node.status("problems")), DEADLINE, text, 0.2)
+
+
+def serve(program, demo, node, *flags):
+    credentials = node.agent_flags(tokens.token(tokens.SECRET + "a", piko=ALL))
+    return program("agent", "http", "web", demo[0], "--connect.tenant-id", "acme", *credentials, *flags)
+
+
+@pytest.mark.parametrize("is_stored", [True, False])
+@pytest.mark.parametrize("rival", ["acme", "beta"])
+def test_no_name_or_host_leads_to_two_tenants(pair, program, demo, is_stored, rival):
+    first, second = pair.nodes
+    if is_stored:
+        assert pair.api.send("PUT", "tenants/acme", tenant("a", domains=["shop.test"])).status == 201
+    else:
+        pair.write(second, "acme", "a", domains=["shop.test"])
+    serve(program, demo, second).wait_log("^connected")
+    pair.write(first, rival, "b", routes=["web.shop.test=web"])
+    wait_problem(second, "gets no visitors")
+    wait_until(lambda: visit(second) == 403, DEADLINE)
+    assert visit(first) != 200
+    pair.write(first, rival, None)
+    wait_until(lambda: visit(second) == 200, DEADLINE)
+
+
+def test_a_change_that_has_reached_one_node_closes_nobody(pair, program, demo):
+    first, second = pair.nodes
+    for node in pair.nodes:
+        pair.write(node, "acme", "a", domains=["shop.test"])
+        pair.write(node, "beta", "b")
+    serve(program, demo, second).wait_log("^connected")
+    pair.write(first, "acme", "c")
+    pair.write(first, "beta", "b", domains=["shop.test"])
+    for node in pair.nodes:
+        wait_problem(node, "has another file")
+        assert "gets no visitors" not in str(node.status("problems")) and visit(node) == 200
+
+
+def test_nobody_gets_the_names_in_another_nodes_file(pair, program, demo):
+    first, second = pair.nodes
+    assert pair.api.send("PUT", "tenants/acme", tenant("a", claims={"hosts": ["*.shop.test"]})).status == 201
+    pair.write(first, "beta", "b", domains=[f"eve.{DOMAIN}", "b.test"], claims={"hosts": ["own.shop.test"], "ports": ["20001-20002"]})
+    wait_problem(second, "has another file")
+    writes = [
+        ("tenants/beta", {}),
+        ("tenants/late", {"domains": ["b.test"]}),
+        ("tenants/late", {"claims": {"ports": ["20002-20003"]}}),
+        ("users/eve", {}),
+        ("users/ada", {"hosts": ["own.shop.test"]}),
+        ("users/ada", {"ports": ["20001"]}),
+    ]
+    for path, body in writes:
+        assert pair.api.send("PUT", path, body).status == 409, (path, body)
+    agent = serve(program, demo, second, "--host", "own.shop.test")
+    wait_until(lambda: "cannot claim" in agent.tail(), DEADLINE, agent.tail)
+    assert first.server.stop() == 0
+    wait_until(lambda: pair.api.send("PUT", "tenants/late", {"domains": ["b.test"]}).status < 300, DEADLINE, every=0.2)
