@@ -12,15 +12,20 @@ public import PikoServerSettings
 /// The stored state at one moment.
 public struct StoredOwners {
     public static let tenantKind = RecordKind("tenant")
-    static let kinds = OwnerRecords.kinds.union([tenantKind])
+    package static let filesKind = RecordKind("node-tenants")
+    static let kinds = OwnerRecords.kinds.union([tenantKind, filesKind])
 
     public let book: OwnerBook
     /// The tenants that are records, the oldest first.
     private let tenants: [TenantConfig]
     private let leases: [Lease]
+    /// The tenants that have a file at any running node of a cluster.
+    private let inFiles: Set<String>
 
     init(_ map: RecordMap, leases: [Lease]) {
         (book, self.leases) = (OwnerBook(map), leases)
+        let pages = leases.isEmpty ? [] : Set(map.records(of: Self.filesKind).compactMap(\.value))
+        inFiles = Set(pages.flatMap { JSONValue(document: $0)?.allMembers ?? [] }.map(\.name))
         let found = map.records(of: Self.tenantKind).compactMap { record -> (created: Int64, config: TenantConfig)? in
             guard let json = record.value.flatMap(JSONValue.init(document:)), let settings = json["settings"]?.documentBytes,
                 let root = try? YAML.read(settings.span),
@@ -41,7 +46,7 @@ public struct StoredOwners {
         return names.adding(
             leases.filter { lease in
                 let isKept = recorded.file(ofTenant: lease.tenant) != nil || book.userName(ofEndpoint: lease.endpoint.text) != nil
-                return scopes[lease.tenant]?.permits(lease.name) ?? isKept
+                return scopes[lease.tenant]?.permits(lease.name) ?? (isKept || inFiles.contains(lease.tenant))
             })
     }
 

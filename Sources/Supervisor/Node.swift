@@ -63,7 +63,8 @@ final class Node {
     private lazy var formers = FormerTenants(
         parts, lifecycle: lifecycle, table: ownerTable, owners: owners, tenants: tenants, keys: keys, ledger: ledger,
         usedEnrolments: fleet.enrolments)
-    private lazy var absent = AbsentTenants(parts, lifecycle: lifecycle, table: ownerTable, tenants: tenants, formers: formers)
+    private lazy var absent = AbsentTenants(
+        parts, lifecycle: lifecycle, table: ownerTable, leases: leases, tenants: tenants, formers: formers)
     private lazy var guards = GuardTable(
         parts, lifecycle: lifecycle, processes: processes, shared: sharedSettings, tenants: tenants, formers: formers, absent: absent)
     private lazy var membership = Membership(parts, lifecycle: lifecycle, readiness: readiness, cluster: currentCluster)

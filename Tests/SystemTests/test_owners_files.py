@@ -85,7 +85,7 @@ def test_a_change_that_has_reached_one_node_closes_nobody(pair, program, demo):
     pair.write(first, "acme", "c")
     pair.write(first, "beta", "b", domains=["shop.test"])
     for node in pair.nodes:
-        wait_problem(node, "has another file")
+        wait_problem(node, "missing or different here")
         assert "gets no visitors" not in str(node.status("problems")) and visit(node) == 200
 
 
@@ -93,7 +93,7 @@ def test_nobody_gets_the_names_in_another_nodes_file(pair, program, demo):
     first, second = pair.nodes
     assert pair.api.send("PUT", "tenants/acme", tenant("a", claims={"hosts": ["*.shop.test"]})).status == 201
     pair.write(first, "beta", "b", domains=[f"eve.{DOMAIN}", "b.test"], claims={"hosts": ["own.shop.test"], "ports": ["20001-20002"]})
-    wait_problem(second, "has another file")
+    wait_problem(second, "missing or different here")
     writes = [
         ("tenants/beta", {}),
         ("tenants/late", {"domains": ["b.test"]}),
@@ -108,3 +108,29 @@ def test_nobody_gets_the_names_in_another_nodes_file(pair, program, demo):
     wait_until(lambda: "cannot claim" in agent.tail(), DEADLINE, agent.tail)
     assert first.server.stop() == 0
     wait_until(lambda: pair.api.send("PUT", "tenants/late", {"domains": ["b.test"]}).status < 300, DEADLINE, every=0.2)
+
+
+def test_the_repair_of_a_name_leaves_no_agent_of_the_other_tenant(pair, program, demo):
+    first, second = pair.nodes
+    pair.write(first, "acme", "b")
+    pair.write(second, "acme", "a")
+    serve(program, demo, second).wait_log("^connected")
+    wait_until(lambda: visit(second) == 403, DEADLINE)
+    pair.write(second, "acme", "b")
+    assert wait_until(lambda: {visit(second)} - {403}, DEADLINE) == {502}
+
+
+@pytest.mark.parametrize("is_away", [False, True])
+def test_no_file_takes_the_claim_of_a_tenant_at_another_node(pair, program, demo, is_away):
+    first, second = pair.nodes
+    second.server.expected_errors.append("file rejected")
+    pair.write(first, "acme", "a", claims={"hosts": ["web.shop.test"]})
+    serve(program, demo, first, "--host", "web.shop.test").wait_log("^connected")
+    wait_problem(second, "missing or different here")
+    if is_away:
+        assert first.server.stop() == 0
+        wait_until(lambda: "missing or different here" not in str(second.status("problems")), DEADLINE)
+    pair.write(second, "beta", "b", domains=["shop.test"])
+    if is_away:
+        first.start(*first.cluster.first_words)
+    wait_problem(second, "has claimed")

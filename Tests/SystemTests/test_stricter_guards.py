@@ -74,10 +74,12 @@ def test_a_plain_port_that_gains_client_cas_closes_its_clients(new_node, tunnel,
     port = {"bind_addr": f"127.0.0.1:{number}", "endpoint_id": "app"}
     node = new_node(workers=2, config=json.dumps({"proxy": {"ports": [port]}}))
     tunnel(node, agents.demo, name="app")
-    guard = {"tls": tls_settings(certificates, client_cas=str(certificates / "authority.pem"))}
     with websocket(Connection(node.proxy), HOST) as http, websocket(Connection(("127.0.0.1", number)), HOST) as raw:
-        configure(node, json.dumps({"proxy": {"ports": [port]} | guard if is_proxy else {"ports": [port | guard]}}))
-        changed(node, "reload")
+        for guard in {}, {"client_cas": str(certificates / "authority.pem")}:
+            assert echoes(http) and echoes(raw)
+            tls = {"tls": tls_settings(certificates, **guard)}
+            configure(node, json.dumps({"proxy": {"ports": [port]} | tls if is_proxy else {"ports": [port | tls]}}))
+            changed(node, "reload")
         lost, kept = (http, raw) if is_proxy else (raw, http)
         assert closes(lost) and echoes(kept)
 

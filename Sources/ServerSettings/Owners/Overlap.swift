@@ -27,8 +27,9 @@ extension OwnerMap {
         for holding in tenant.hosts where holding.kind == .route || holding.isDomain {
             let domain = Wildcard.base(of: holding.name)
             if server.isForAllOwners(domain: domain) { continue }
-            let names = holding.isWildcard ? Array(configured.names(in: domain)) : [holding.name, "*." + DomainName.parent(domain)]
-            let rivals = names.flatMap { configured[$0] }.filter { $0.kind == .route || $0.isDomain }.map(\.owner)
+            var names: Set = [holding.name, "*." + DomainName.parent(holding.name)]
+            if holding.isWildcard { names = configured.names(in: domain).union(claimed.names(in: domain)) }
+            let rivals = names.flatMap(holdings(named:)).filter { $0.endpoint != nil || $0.isDomain }.map(receiver)
             if let rival = rivals.filter({ $0 != tenant.name }).min() { return rival }
         }
         return nil

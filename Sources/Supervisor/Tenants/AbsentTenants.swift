@@ -1,6 +1,8 @@
 // Keeps the names of the tenants that are not in effect here: they are blocked, their file has an error, or only another node has it.
 // For that, each node tells the others of its files.
 
+import PikoControl
+import PikoGossip
 import PikoJSON
 import PikoReactor
 import PikoRecords
@@ -14,6 +16,8 @@ final class AbsentTenants: NodeFeature {
     var closedChanged: () -> Void = {}
     private let parts: NodeParts
     private let lifecycle: Lifecycle
+    private let table: OwnerTable
+    private let leases: LeaseKeeper
     private let tenants: TenantStore
     private let formers: FormerTenants
     private var pages: [Int: [UInt8]] = [:]
@@ -32,18 +36,29 @@ final class AbsentTenants: NodeFeature {
     private static let rolloutSeconds: UInt64 = 10
     private static let problemsMax = 20
 
-    init(_ parts: NodeParts, lifecycle: Lifecycle, table: OwnerTable, tenants: TenantStore, formers: FormerTenants) {
+    init(_ parts: NodeParts, lifecycle: Lifecycle, table: OwnerTable, leases: LeaseKeeper, tenants: TenantStore, formers: FormerTenants) {
+        self.table = table
+        self.leases = leases
         self.parts = parts
         self.lifecycle = lifecycle
         self.tenants = tenants
         self.formers = formers
         table.absent = { [unowned self] in owners }
+        formers.isDisputed = { [unowned self] in closed[$0] != nil }
         formers.filesChanged = { [unowned self] name in
             knownOwners = nil
             guard let name else { return }
             outdatedPages.insert(PeerFiles.page(of: name))
             comparer.schedule(after: .zero)
+            if closed[name] != nil { disconnect(name) }
         }
+    }
+
+    /// The new file may be the other owner's, so the agents of the old one get no time to change their key.
+    private func disconnect(_ tenant: String) {
+        var order = DisconnectOrder(number: Random.number())
+        order.tenant = tenant
+        leases.disconnect(order)
     }
 
     private var config: ServerConfig { lifecycle.setup.config }
@@ -71,6 +86,8 @@ final class AbsentTenants: NodeFeature {
 
     func configurationChanged() { judgeSoon() }
 
+    func clusterChanged(_ event: ClusterEvent) { if case .note(.lease, _, _) = event { judgeSoon() } }
+
     func recordsChanged(_ keys: [RecordKey]) {
         let kinds: Set<RecordKind> = [.nodeTenants, .endedTenantKeys, .replacedTenantKeys]
         if keys.contains(where: { kinds.contains($0.kind) }) { comparer.schedule(after: .zero) }
@@ -91,7 +108,7 @@ final class AbsentTenants: NodeFeature {
     private func compare() {
         if config.server.domain.isEmpty { return }
         if !live.isEmpty { publish() }
-        peers = live.sorted().map { PeerFiles(of: $0, in: records.map, own: pages) }.filter { !$0.different.isEmpty }
+        peers = live.sorted().map { PeerFiles(of: $0, in: records.map, own: pages) }.filter { !$0.different.isEmpty || !$0.missing.isEmpty }
         differingSince = peers.isEmpty ? nil : differingSince ?? StateFolder.now
         knownOwners = nil
         judgeSoon()
@@ -116,8 +133,10 @@ final class AbsentTenants: NodeFeature {
     }
 
     private func closeRivals() {
-        let server = OwnerMap(server: config)
-        let rivals = Dictionary(peers.flatMap { $0.rivals(of: config.upstream.tenants, server, in: records.map) }) { first, _ in first }
+        let users = table.names.with(tenants: OwnerIndex())
+        let claims = Array(leases.store.book.records.values)
+        let found = peers.flatMap { $0.rivals(of: config.upstream.tenants, users, leases: claims, in: records.map) }
+        let rivals = Dictionary(found) { first, _ in first }
         let confirmed = rivals.filter { suspects.contains($0.key) }
         suspects = Set(rivals.keys)
         if confirmed.count < rivals.count { judgeSoon() }
@@ -128,7 +147,7 @@ final class AbsentTenants: NodeFeature {
         guard let since = differingSince else { return [] }
         var texts = closed.map { "\(OwnerName.tenant($0.key).phrase) gets no visitors: \($0.value)" }.sorted()
         for peer in peers where StateFolder.now >= since + Self.rolloutSeconds {
-            texts += peer.different.keys.sorted().map { "node \(peer.node) has another file for \(OwnerName.tenant($0).phrase)" }
+            texts += peer.different.keys.sorted().map { "the file of tenant \"\($0)\" at node \(peer.node) is missing or different here" }
         }
         return texts.prefix(Self.problemsMax).map {
             Problem(.configuration, .warning, since: since, $0 + "; give all nodes the same files")

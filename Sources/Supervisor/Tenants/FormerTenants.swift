@@ -19,6 +19,8 @@ final class FormerTenants: NodeFeature {
     private var succession = TenantSuccession()
     /// Gets the name of each file that has changed. Nil: other tenants may be blocked or rejected now.
     var filesChanged: (String?) -> Void = { _ in }
+    /// Whether another node's file contradicts the tenant. New keys may then be another owner's.
+    var isDisputed: (String) -> Bool = { _ in false }
     private(set) var memory = FileTenantMemory()
     private let file: StateFile
     private var isRunning = false
@@ -90,7 +92,7 @@ final class FormerTenants: NodeFeature {
     private func noteIfWritten(_ keys: String, of name: String) {
         let before = memory.entries[name]?.keys
         guard before.map({ $0 != keys }) ?? hasSeenFiles else { return }
-        let changes = TenantKeyHistory(of: name, in: parts.records.map).writing(keys, over: before)
+        let changes = TenantKeyHistory(of: name, in: parts.records.map).writing(keys, over: isDisputed(name) ? nil : before)
         if !changes.isEmpty { parts.records.write(changes, isBestEffort: true) }
     }
 

@@ -1,13 +1,15 @@
 // Compares this node's tenants with another node's files, so that no name or host has two owners in a cluster. Does no I/O.
 
+import PikoGossip
 import PikoJSON
+import PikoOwners
 import PikoRecords
 import PikoServerSettings
 import PikoText
 
 extension RecordKind {
     /// The `TenantOutline`s of a running node's files, named "PAGE NODE".
-    static let nodeTenants = RecordKind("node-tenants")
+    static let nodeTenants = StoredOwners.filesKind
 }
 
 /// Where one other node's files differ from ours. Equal pages are not read.
@@ -44,10 +46,12 @@ struct PeerFiles {
         return Dictionary(members.map { ($0.name, TenantOutline(json: $0.value)) }) { $1 }
     }
 
-    /// The tenants in effect here whose visitors would meet another owner there, with the reason.
-    func rivals(of tenants: [TenantConfig], _ server: OwnerMap, in map: RecordMap) -> [String: String] {
-        if different.isEmpty { return [:] }
-        var hosts = server
+    /// The tenants in effect here whose visitors would meet another owner there, with the reason. `users` has no tenants.
+    func rivals(of tenants: [TenantConfig], _ users: OwnerMap, leases: [Lease], in map: RecordMap) -> [String: String] {
+        // That node may have granted a claim before it knew of our file.
+        let known = Set(tenants.map(\.id)).subtracting(missing).union(different.keys)
+        let claims = users.adding(missing.isEmpty ? [] : leases.filter { $0.tenant.isEmpty || known.contains($0.tenant) })
+        var hosts = users
         for (name, outline) in different { hosts.configured.insert(outline.owner(named: name, withGrants: false)) }
         var reasons: [String: String] = [:]
         for tenant in tenants {
@@ -56,6 +60,8 @@ struct PeerFiles {
             } else if !tenant.ownerID.isEmpty || missing.contains(tenant.id), let rival = hosts.rival(ofHostsOf: Owner(tenant)) {
                 // A tenant with a file at both nodes is giving the host up, and must not lose its others meanwhile.
                 reasons[tenant.id] = "a file at node \(node) gives one of its hosts to \(rival.phrase)"
+            } else if missing.contains(tenant.id), let rival = claims.rival(ofHostsOf: Owner(tenant)) {
+                reasons[tenant.id] = "node \(node) lacks its file, and \(rival.phrase) has claimed one of its hosts"
             }
         }
         return reasons

@@ -12,14 +12,18 @@ struct ClientAuthorities {
         var numbers: Set<UInt16> = []
     }
 
+    /// Those that may still have a connection without TLS.
     private var plain = Ports()
     /// PEM, by the name of the port's context.
     private var bundles: [String: [UInt8]] = [:]
 
-    /// Returns the ports that had no TLS, and now demand a certificate.
+    /// Returns the ports that once had no TLS, and now demand a certificate.
     mutating func configure(_ config: ServerConfig) -> Ports {
-        let before = exchange(&plain, with: Self.ports(of: config) { !$0.isEnabled })
+        let before = plain
+        let open = Self.ports(of: config) { !$0.isEnabled }
         let guarded = Self.ports(of: config) { !$0.clientAuthorities.isEmpty }
+        plain.kinds = before.kinds.subtracting(guarded.kinds).union(open.kinds)
+        plain.numbers = before.numbers.subtracting(guarded.numbers).union(open.numbers)
         return Ports(kinds: before.kinds.intersection(guarded.kinds), numbers: before.numbers.intersection(guarded.numbers))
     }
 

@@ -23,6 +23,8 @@ struct RuleCheck {
     static let unproven = HTTPError(
         status: 503, reason: "the endpoint's rules were not checked", cause: .rulesUnproven,
         hint: "give all nodes the same version, rules and cluster key")
+    private static let ownerClosed = HTTPError(
+        status: 403, reason: "the endpoint's owner is closed", cause: .addressDenied, hint: "piko server status problems says why")
     private static let notHTTP = HTTPError(status: 403, reason: "the endpoint's rules allow only HTTP", cause: .wrongKind)
     private static let loginRequired = HTTPError(
         status: 401, reason: "login required", cause: .loginRequired, hint: "open the site in a browser to log in")
@@ -63,7 +65,9 @@ struct RuleCheck {
         if let proof { visit.visitor = proof.visitor }
         guard isClient else { return nil }
         if policy.restrictsAddresses {
-            for rule in policy.rules where !rule.access.admits(visit.address) { throw TenantTable.notAllowed }
+            for rule in policy.rules where !rule.access.admits(visit.address) {
+                throw rule.source == .former ? Self.ownerClosed : TenantTable.notAllowed
+            }
         }
         let session = login.flatMap { SessionLookup(keys: $0, policy: policy, target: target, port: port).find(own: cookie, head, bytes) }
         if let outcome = try checkLogin(visit, session, head, bytes) { return outcome }
