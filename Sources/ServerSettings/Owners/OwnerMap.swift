@@ -120,7 +120,8 @@ public struct OwnerMap: Sendable {
         let tenants = domains(at: host).map(\.owner).filter { $0 != .operator }.prefix(1)
         guard let named = endpointHolding(host)?.owner else { return server.isForAllOwners(domain: host) ? [] : Array(tenants) }
         guard let tenant = tenants.first else { return [named] }
-        let isTenantOlder = configured.owners[tenant]?.created ?? .max < recorded.owners[named]?.created ?? .max
+        // Neither a file nor a fleet has an age. A file that came later would not have got the domain.
+        let isTenantOlder = configured.owners[tenant]?.created ?? .max <= recorded.owners[named]?.created ?? .max
         return isTenantOlder ? [tenant, named] : [named, tenant]
     }
 

@@ -10,7 +10,7 @@ from owners.agents import Agents
 from owners.changes import PATIENCE, Changes, path_of
 from owners.histories import Report, step
 from owners.judge import Violation
-from owners.model import DOMAIN, GUARDS, OFFICE, STREET, Effect, Gift, Kind, Model, Owner, Rule, is_within, parent
+from owners.model import DOMAIN, GUARDS, OFFICE, STREET, Effect, Gift, Kind, Model, Owner, Probe, Rule, is_within, parent
 from owners.site import Site
 from owners.visitors import HOSTS, Visitors
 from peer.http1 import wait_until
@@ -360,6 +360,32 @@ class Steps:
             except AssertionError:
                 self.tell([Violation(5, "a tunnel outlasts a demand on its token", str(tenant))])
             self.changes.expect(self.site.change(self.node, "PATCH", path_of(tenant), {"auth": {key: None}}))
+
+    @step(who=ANYONE)
+    def enrol_at_tenants_domain(self, who: int) -> None:
+        word = f"line{self.checked_steps}x"
+        host = f"{word}.{DOMAIN}"
+        if (tenant := self.pick(who, *TENANTS)) and self.can_claim(tenant) and self.changes.set(self.node, tenant, {"domains": [host]}):
+            self.check()
+            self.changes.add(self.node, Kind.FLEET, word)
+            self.check()
+            answer = self.visitors.visit(self.node, Probe(f"web.{host}", credential=self.model.client_of(tenant)))
+            if answer and host not in answer.cookie_domains and Effect.COOKIE not in self.model.effects(tenant, "web"):
+                self.tell([Violation(2, "a fleet takes a tenant's domain", host)])
+
+    @step(who=ANYONE)
+    def replace_auth_service(self, who: int) -> None:
+        """Every service of this test would admit the visitor."""
+        if (tenant := self.pick(who, *TENANTS)) and self.can_claim(tenant):
+            self.changes.apply_rules(self.node, [])
+            rule = {"match": "asker", "forward_auth": {"endpoint_id": tenant.full_name("web"), "path": "/"}}
+            self.changes.expect(self.site.apply(self.node, {"endpoints": [rule]}))
+            self.changes.end(self.node, tenant)
+            self.changes.add(self.node, Kind.FILE_TENANT, tenant.name, True)
+            self.agents.reconnect()
+            if any(node.get("asker").status != 503 for node in self.site.cluster.running):
+                self.tell([Violation(6, "forward auth asks a later owner", str(tenant))])
+            self.changes.apply_rules(self.node, [])
 
     def can_claim(self, owner: Owner) -> bool:
         return owner.is_active and not self.model.may_be_blocked(owner)

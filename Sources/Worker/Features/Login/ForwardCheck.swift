@@ -65,8 +65,12 @@ final class ForwardCheck: Channel {
         let name = (rule.isOperators ? "" : target.tenant.map { "\($0.id)/" } ?? "") + rule.config.forwardAuth.endpointID
         // The question skips the rules of the endpoint that it asks, and a tenant must not skip the operator's.
         if !rule.isOperators, port.authentications.visitors.isRestricted(name) { throw restricted }
-        // Only the services in this node's own configuration are withheld from the user of their name.
-        if rule.source != .settings, port.hosts.places.map.owner(ofEndpoint: name).user != nil { throw unavailable }
+        // Only the services in this node's own configuration are withheld from users, and from later tenants of their name.
+        if rule.isOperators, rule.source != .settings {
+            let owner = port.hosts.places.map.owner(ofEndpoint: name)
+            if owner.user != nil || owner.tenant != nil { throw unavailable }
+        }
+        if port.authentications.visitors.hasClosedOwner(name) { throw unavailable }
         let host = String(decoding: EndpointName.host(from: head, bytes: bytes), as: UTF8.self)
         guard EndpointHosts.isOwn(host, of: target, visit.policy, port) else { throw otherHost }
         visit.checkedRules = index + 1

@@ -19,6 +19,7 @@ final class VisitorRules {
     private let hosts: HostTable
     private var rules: [PreparedRule] = []
     private var guardLists: [(tenant: String?, entries: [PreparedRule])] = []
+    private var hasClosures = false
     private var reader = GuardList.Reader()
     private var next: RulesConfig?
     /// Changes with every configuration, which outdates the policies that endpoints have cached.
@@ -48,6 +49,7 @@ final class VisitorRules {
     /// Takes lines of `GuardList`s. Returns whether new lists have come into effect.
     func told(guards lines: [String]) -> Bool {
         guard let lists = lines.compactMap({ reader.read($0) }).last else { return false }
+        hasClosures = lists.contains { $0.source == .former }
         guardLists = lists.map { list in
             (list.tenant, list.entries.map { PreparedRule($0, isOperators: list.tenant == nil, isHidden: true, source: list.source) })
         }
@@ -84,6 +86,9 @@ final class VisitorRules {
 
     /// Whether the operator's rules restrict who reaches the endpoint of that whole name.
     func isRestricted(_ name: String) -> Bool { policy(named: name).rules.contains { $0.isOperators && $0.config.isGuard } }
+
+    /// Whether nobody may visit the owner of the endpoint of that whole name.
+    func hasClosedOwner(_ name: String) -> Bool { hasClosures && policy(named: name).rules.contains { $0.source == .former } }
 
     /// Whether one of the operator's rules asks the endpoint of that whole name for forward auth.
     func decidesForOperator(_ name: String) -> Bool {
