@@ -57,6 +57,9 @@ def test_only_the_link_admits_and_nobody_else_sees_its_key(site, laptop, service
     assert (answer.status, answer.get("cache-control")) == (200, "private")
     (seen,) = recorder.requests
     assert seen.all("cookie") == ["a=1; b=2; c=3"] and seen.get("origin") != url
+    assert key not in cookie
+    for headers, status in (cookies, 403), (offer(key), 200):
+        assert site.get("forward", headers=[*headers, ("x-piko-endpoint", "ada-one")]).status == status
 
     neighbour = ("Sec-Fetch-Site", "same-site")
     for headers, status in [

@@ -1,6 +1,7 @@
 // The cookies of a secret link. The key travels only in Cookie and Set-Cookie, which access logs hide.
 
 internal import PikoMemory
+internal import PikoText
 internal import PikoWire
 
 /// Reads, sets and removes those cookies.
@@ -16,6 +17,12 @@ enum LinkCookie {
         return [prefix + id + "=", offer + "="].compactMap { name in
             pairs.first { $0.starts(with: name.utf8) }.map { Array($0.dropFirst(name.utf8.count)) }
         }
+    }
+
+    /// What a browser keeps in place of the key. It opens only the request's host, because that host's next owner receives it too.
+    static func pass(from key: String, _ head: Head, _ bytes: Span<UInt8>) -> String {
+        let host = String(decoding: EndpointName.host(from: head, bytes: bytes), as: UTF8.self)
+        return Hex.encode(Secret(host, salt: key).code.prefix(16))
     }
 
     static func fields(id: String, key: String, seconds: UInt64) -> [UInt8] {

@@ -56,9 +56,11 @@ final class LinkGate {
         let isLink = [UInt8](copying: path.extracting(LoggedPath.range(in: path))).reversed().starts(with: SecretLink.path.utf8.reversed())
         if isLink, head.method != .post { return LinkPage.opening }
         let seconds = link.secondsLeft
-        guard seconds > 0, LinkCookie.keys(head, bytes, id: id).contains(where: secret.matches) else { return LinkPage.refusal }
+        let pass = LinkCookie.pass(from: link.key, head, bytes)
+        let isKnown = LinkCookie.keys(head, bytes, id: id).contains { secret.matches($0) || Secret(pass).matches($0) }
+        guard seconds > 0, isKnown else { return LinkPage.refusal }
         guard !Self.isFromOtherSite(head, bytes) else { return LinkPage.otherSite }
-        return isLink ? OwnAnswer(status: 200, fields: LinkCookie.fields(id: id, key: link.key, seconds: seconds)) : nil
+        return isLink ? OwnAnswer(status: 200, fields: LinkCookie.fields(id: id, key: pass, seconds: seconds)) : nil
     }
 
     /// SameSite does not stop the pages of other users under the same domain. They may only link here.
