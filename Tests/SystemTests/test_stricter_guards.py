@@ -11,9 +11,10 @@ from peer import agent as agents
 from peer.http1 import Connection, wait_until
 from support.api import Api, new_key
 from support.certificates import SecureConnection, certificates, client_context  # noqa: F401
+from support.domain import succeeds
 from support.joined import DEADLINE, DOMAIN, joined  # noqa: F401
-from support.login_site import APP, HOST, REQUIRED, logged_in, provider, site  # noqa: F401
-from support.logins import STAFF, WEBSOCKET, entry, settings, verdict
+from support.login_site import APP, DENIED, HOST, REQUIRED, logged_in, provider, site  # noqa: F401
+from support.logins import ADA, STAFF, WEBSOCKET, Browser, entry, settings, verdict
 from support.ports import free_port
 from support.reload import changed, configure
 from support.services import demo  # noqa: F401
@@ -155,3 +156,23 @@ def test_an_agents_new_guard_closes_the_streams_of_all_earlier_listeners(joined,
             write(guard)
             agent.process.send_signal(signal.SIGHUP)
             assert closes(older) and closes(newer)
+
+
+@one_transport
+def test_a_new_first_provider_ends_agents_logins_and_moves_no_rule(new_node, real_agent, demo, provider, tmp_path):
+    providers = [entry(provider), entry(provider) | {"id": "lax", "trust_unverified_email": True}]
+
+    def config():
+        return settings(provider, login={"providers": providers}, server={"state_dir": str(tmp_path)})
+
+    node = new_node(workers=1, config=config())
+    real_agent(node.upstream, "http", "app", demo[0], "--allow-email", ADA["email"])
+    succeeds("rules", "add", "wiki", "--allow-email", ADA["email"], "--server.control-socket", node.control)
+    with websocket(Connection(node.proxy), HOST, logged_in(provider, node).cookies(HOST)) as client:
+        providers.reverse()
+        configure(node, config())
+        changed(node, "reload")
+        assert closes(client)
+    succeeds("rules", "add", "wiki", "--allow-email", "bob@example.com", "--server.control-socket", node.control)
+    provider.claims = ADA | {"email_verified": False}
+    assert verdict(Browser(provider, node).follow("https://wiki.piko.test/")) == DENIED

@@ -99,8 +99,9 @@ struct RuleOperations: OperationSource {
         func joined(_ given: [String]?, _ old: [String]) -> [String] { Set(old + (given ?? [])).sorted() }
         // Rules that several nodes have added at once all apply, so joining their lists would admit more than the request names.
         let addresses = former.map(\.access.allow).reduce([], StrictestValue.intersection)
-        let people = former.filter(\.hasLogin).map(\.login.people)
-        guard people.allSatisfy({ $0 == people[0] }) else {
+        let logins = former.filter(\.hasLogin).map(\.login)
+        let people = logins.map(\.people)
+        guard logins.allSatisfy({ $0 == logins[0] }) else {
             throw Refusal(.conflict, field: "match", "several nodes gave it different logins at the same time; remove its rule first")
         }
         let needsToken = request.requiresToken == true || former.contains(where: \.requiresToken)
@@ -127,8 +128,11 @@ struct RuleOperations: OperationSource {
                 throw Refusal(.conflict, field: field, "this server has no login; set login.providers first (docs/visitors.md)")
             }
             // An endpoint has only one provider.
-            let beside = config.rules.endpoints.first { $0.hasLogin && EndpointPattern($0.match).mayOverlap(EndpointPattern(rule.match)) }
-            rule.login.provider = beside?.login.provider ?? provider.id
+            let ofTenant = config.upstream.tenants.first { $0.id == NameSearch.tenant(rule.match) }?.endpoints ?? []
+            let beside = (config.rules.endpoints + ofTenant).first {
+                $0.hasLogin && EndpointPattern($0.match).mayOverlap(EndpointPattern(rule.match))
+            }
+            rule.login.provider = logins.first?.provider ?? beside?.login.provider ?? provider.id
         }
         if let problem = rule.problem ?? RulesConfig.problem(ofAdded: rule, config) { throw Refusal(field: "match", problem) }
         if let host = DomainName.normalised(rule.match), host.contains("."), !isServed(rule), owners.owner(ofHost: host) != nil {

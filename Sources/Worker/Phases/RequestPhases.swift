@@ -117,6 +117,10 @@ struct RequestPhases {
         let policy = all.visitors.policy(of: endpoint, tenant)
         if tenant?.proxyAccess.admits(address) == false { return false }
         if policy?.stillAdmits(visit, from: address, isStream: isRaw || target.tcp != nil) == false { return false }
+        // The agent's own rules may rely on the login.
+        if let used = visit?.visitor?.login?.provider, let due = all.visitors.login?.mark(ofProvider: policy?.provider), used != due {
+            return false
+        }
         guard isRaw else {
             let hasToken = permission?.identity.terms.meets((tenant?.proxy ?? all.proxy).demands) == true
             return hasToken || !Self.needsToken(policy, tenant, isStream: target.tcp != nil, port)
