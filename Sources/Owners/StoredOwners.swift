@@ -19,7 +19,7 @@ public struct StoredOwners {
     /// The tenants that are records, the oldest first.
     private let tenants: [TenantConfig]
     private let leases: [Lease]
-    /// The tenants that have a file at any running node of a cluster.
+    /// The tenants that have a file at any node of a cluster.
     private let inFiles: Set<String>
 
     init(_ map: RecordMap, leases: [Lease]) {

@@ -107,6 +107,10 @@ def test_nobody_gets_the_names_in_another_nodes_file(pair, program, demo):
     agent = serve(program, demo, second, "--host", "own.shop.test")
     wait_until(lambda: "cannot claim" in agent.tail(), DEADLINE, agent.tail)
     assert first.server.stop() == 0
+    wait_until(lambda: "missing or different here" not in str(second.status("problems")), DEADLINE)
+    for path, body in writes[1:]:
+        assert pair.api.send("PUT", path, body).status == 409, (path, body)
+    succeeds("nodes", "remove", first.id, *second.control)
     wait_until(lambda: pair.api.send("PUT", "tenants/late", {"domains": ["b.test"]}).status < 300, DEADLINE, every=0.2)
 
 
@@ -120,17 +124,21 @@ def test_the_repair_of_a_name_leaves_no_agent_of_the_other_tenant(pair, program,
     assert wait_until(lambda: {visit(second)} - {403}, DEADLINE) == {502}
 
 
-@pytest.mark.parametrize("is_away", [False, True])
-def test_no_file_takes_the_claim_of_a_tenant_at_another_node(pair, program, demo, is_away):
+def test_no_file_takes_the_claim_of_a_tenant_at_another_node(pair, program, demo):
     first, second = pair.nodes
     second.server.expected_errors.append("file rejected")
     pair.write(first, "acme", "a", claims={"hosts": ["web.shop.test"]})
     serve(program, demo, first, "--host", "web.shop.test").wait_log("^connected")
     wait_problem(second, "missing or different here")
-    if is_away:
-        assert first.server.stop() == 0
-        wait_until(lambda: "missing or different here" not in str(second.status("problems")), DEADLINE)
     pair.write(second, "beta", "b", domains=["shop.test"])
-    if is_away:
-        first.start(*first.cluster.first_words)
-    wait_problem(second, "has claimed")
+    wait_problem(second, "applies without that domain")
+
+
+def test_a_file_that_returns_with_its_node_takes_no_claim(pair, program, demo):
+    first, second = pair.nodes
+    assert first.server.stop() == 0
+    pair.write(second, "acme", "a", claims={"hosts": ["web.shop.test"]})
+    serve(program, demo, second, "--host", "web.shop.test").wait_log("^connected")
+    (pair.folders[first] / "beta.yaml").write_text(json.dumps(tenant("b", domains=["shop.test"])))
+    first.start(*first.cluster.first_words)
+    wait_problem(first, "has claimed one of its hosts")

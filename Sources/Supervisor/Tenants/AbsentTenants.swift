@@ -24,6 +24,7 @@ final class AbsentTenants: NodeFeature {
     private var outdatedPages = Set(PeerFiles.pages)
     private var live: Set<String> = []
     private var peers: [PeerFiles] = []
+    private var away: [PeerFiles] = []
     private var differingSince: UInt64?
     private var knownOwners: OwnerIndex?
     /// Those that the last look found. Records arrive in any order, so only a second look closes a tenant.
@@ -68,6 +69,9 @@ final class AbsentTenants: NodeFeature {
         if let knownOwners { return knownOwners }
         var index = OwnerIndex()
         if config.server.domain.isEmpty { return index }
+        for (name, outline) in away.flatMap(\.different) where formers.memory.entries[name] == nil {
+            if !TenantSuccession.wasRemoved(name, keys: outline.keys.first, in: records.map) { index.insert(outline.owner(named: name)) }
+        }
         for (name, outline) in peers.flatMap(\.different) { index.insert(outline.owner(named: name)) }
         for name in formers.missingFiles {
             if let outline = formers.memory.entries[name]?.outline { index.insert(outline.owner(named: name)) }
@@ -89,15 +93,21 @@ final class AbsentTenants: NodeFeature {
     func clusterChanged(_ event: ClusterEvent) { if case .note(.lease, _, _) = event { judgeSoon() } }
 
     func recordsChanged(_ keys: [RecordKey]) {
-        let kinds: Set<RecordKind> = [.nodeTenants, .endedTenantKeys, .replacedTenantKeys]
+        let kinds: Set<RecordKind> = [.nodeTenants, .formerTenant, .endedTenantKeys, .replacedTenantKeys]
         if keys.contains(where: { kinds.contains($0.kind) }) { comparer.schedule(after: .zero) }
     }
 
-    /// A node's files may change while it is away, so its pages go with it.
     func recordsStateChanged() {
         let gone = exchange(&live, with: Set(records.currentPeers)).subtracting(live)
-        let stale = records.records(of: .nodeTenants).filter { $0.value != nil && gone.contains(PeerFiles.node(of: $0.key)) }
-        write(stale.map { .delete($0.key) })
+        let known = Set((records.roster.others.map(\.id) + [records.nodeID]).flatMap { [$0, $0 + PeerFiles.awayMark] })
+        let changes = records.records(of: .nodeTenants).flatMap { record -> [RecordChange] in
+            let node = PeerFiles.node(of: record.key)
+            guard let page = record.value else { return [] }
+            guard known.contains(node) else { return [.delete(record.key)] }
+            let awayKey = RecordKey(.nodeTenants, record.key.name + PeerFiles.awayMark)
+            return gone.contains(node) ? [.set(awayKey, page), .delete(record.key)] : []
+        }
+        write(changes)
         comparer.schedule(after: .zero)
     }
 
@@ -107,7 +117,11 @@ final class AbsentTenants: NodeFeature {
 
     private func compare() {
         if config.server.domain.isEmpty { return }
-        if !live.isEmpty { publish() }
+        let others = records.roster.others.map(\.id)
+        if !others.isEmpty || !pages.isEmpty { publish() }
+        let unheard = others.filter { !live.contains($0) } + others.map { $0 + PeerFiles.awayMark }
+        let writers = Set(records.records(of: .nodeTenants).filter { $0.value != nil }.map { PeerFiles.node(of: $0.key) })
+        away = unheard.filter(writers.contains).map { PeerFiles(of: $0, in: records.map, own: pages) }
         peers = live.sorted().map { PeerFiles(of: $0, in: records.map, own: pages) }.filter { !$0.different.isEmpty || !$0.missing.isEmpty }
         differingSince = peers.isEmpty ? nil : differingSince ?? StateFolder.now
         knownOwners = nil
@@ -125,7 +139,8 @@ final class AbsentTenants: NodeFeature {
             if records.value(key) == pages[page] { return nil }
             return pages[page].map { .set(key, $0) } ?? .delete(key)
         }
-        write(changes)
+        let outdated = PeerFiles.pages.map { PeerFiles.key(page: $0, of: records.nodeID + PeerFiles.awayMark) }
+        write(changes + outdated.filter { records.value($0) != nil }.map(RecordChange.delete))
     }
 
     private func judgeSoon() {

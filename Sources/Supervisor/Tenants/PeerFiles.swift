@@ -8,7 +8,7 @@ import PikoServerSettings
 import PikoText
 
 extension RecordKind {
-    /// The `TenantOutline`s of a running node's files, named "PAGE NODE".
+    /// The `TenantOutline`s of a node's files, named "PAGE NODE".
     static let nodeTenants = StoredOwners.filesKind
 }
 
@@ -21,6 +21,8 @@ struct PeerFiles {
     private(set) var missing: Set<String> = []
 
     static let pages = 0..<64
+    /// Follows the ID of a node that has gone. Its files may change meanwhile, so those pages keep names but close no tenant.
+    static let awayMark = " away"
 
     static func page(of tenant: String) -> Int { Int(FNV.hash32(Array(tenant.utf8).span) % UInt32(pages.count)) }
 

@@ -163,6 +163,9 @@ struct TenantSuccession {
         }
     }
 
+    /// Whether some node has lost the file with these keys.
+    static func wasRemoved(_ name: String, keys: String?, in map: RecordMap) -> Bool { Former.named(name, in: map)?.keys == keys }
+
     /// The records for a new stored tenant, which may follow one from a file.
     static func arrival(of tenant: TenantConfig, in map: RecordMap) -> [RecordChange] {
         guard let former = Former.named(tenant.id, in: map), former.wasFile, former.keys != keys(of: tenant) else { return [] }
