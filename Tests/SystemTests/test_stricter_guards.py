@@ -167,12 +167,12 @@ def test_a_new_first_provider_ends_agents_logins_and_moves_no_rule(new_node, rea
 
     node = new_node(workers=1, config=config())
     real_agent(node.upstream, "http", "app", demo[0], "--allow-email", ADA["email"])
-    succeeds("rules", "add", "wiki", "--allow-email", ADA["email"], "--server.control-socket", node.control)
+    succeeds("rules", "add", "wiki", "--allow-email", ADA["email"], "--server.control-socket", node.control_socket)
     with websocket(Connection(node.proxy), HOST, logged_in(provider, node).cookies(HOST)) as client:
         providers.reverse()
         configure(node, config())
         changed(node, "reload")
         assert closes(client)
-    succeeds("rules", "add", "wiki", "--allow-email", "bob@example.com", "--server.control-socket", node.control)
+    succeeds("rules", "add", "wiki", "--allow-email", "bob@example.com", "--server.control-socket", node.control_socket)
     provider.claims = ADA | {"email_verified": False}
     assert verdict(Browser(provider, node).follow("https://wiki.piko.test/")) == DENIED
