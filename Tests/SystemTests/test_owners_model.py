@@ -57,6 +57,7 @@ FOUND = {
         *((name, {"who": 0}) for name in ("take_from_blocked_tenant", "take_from_broken_file", "take_from_paused_fleet")),
     ],
     "roles of a file": [add(Kind.FILE_TENANT, "acme"), ("enrol_at_tenants_domain", {"who": 0}), ("replace_auth_service", {"who": 0})],
+    "device of two owners": [add(Kind.TENANT, "acme"), ("revoke_device_of_two_owners", {"who": 0})],
     "names within a range": [
         add(Kind.USER, "ada"),
         claim_in_wildcard("web.shop.test"),

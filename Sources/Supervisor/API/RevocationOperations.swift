@@ -11,12 +11,14 @@ import PikoServerSettings
 protocol RevocationStore {
     var revocations: [(entry: Revocation, isFinal: Bool)] { get }
     func user(named name: String) -> User?
+    func isRevoked(subject: String, ofTenant tenant: String) -> Bool
     func revoke(_ entry: Revocation, _ done: @escaping (WriteOutcome) -> Void) throws(Refusal)
 }
 
 /// The agents that the cluster has seen.
 protocol AgentDirectory {
     func findAgent(lockedOutBy entry: Revocation, _ done: @escaping (Bool) -> Void)
+    func findTenants(withDevice name: String, _ done: @escaping ([String]) -> Void)
     /// Refuses the call unless it names a device.
     func find<Input, Answer>(_ call: Call<Input, Answer>, found: @escaping (_ key: String, DeviceDocument) -> Void)
 }
@@ -76,14 +78,27 @@ struct RevocationOperations: OperationSource {
     /// A device's name is the subject of its tokens. It comes from the device's key, so no other device has it.
     private func revokeDevice(_ call: Call<NoInput, RevocationDocument>) {
         agents.find(call) { key, device in
-            do throws(Refusal) {
-                guard device.view.isEnrolled else { throw Refusal(.conflict, "\(key) is not enrolled; revoke its token or its user") }
-                let entry = Revocation(.subject, device.view.name, tenant: device.view.tenant ?? "")
-                let answer = Self.document(entry, isFinal: true)
-                try store.revoke(entry) { call.reply(answer, isNew: true, audit: AuditEntry(detail: key), after: $0) }
-            } catch {
-                call.refuse(error)
+            guard device.view.isEnrolled else {
+                return call.refuse(Refusal(.conflict, "\(key) is not enrolled; revoke its token or its user"))
             }
+            let entry = Revocation(.subject, device.view.name, tenant: device.view.tenant ?? "")
+            guard entry.tenant.isEmpty else { return lockOut(entry, key, call) }
+            // An entry without a tenant covers all of them, and the device may have been handed to one.
+            agents.findTenants(withDevice: entry.value) { tenants in
+                guard let other = tenants.first(where: { !store.isRevoked(subject: entry.value, ofTenant: $0) }) else {
+                    return lockOut(entry, key, call)
+                }
+                call.refuse(Refusal(.conflict, "tenant \"\(other)\" would lose \(key) too; first revoke it with --tenant-id \(other)"))
+            }
+        }
+    }
+
+    private func lockOut(_ entry: Revocation, _ key: String, _ call: Call<NoInput, RevocationDocument>) {
+        let answer = Self.document(entry, isFinal: true)
+        do throws(Refusal) {
+            try store.revoke(entry) { call.reply(answer, isNew: true, audit: AuditEntry(detail: key), after: $0) }
+        } catch {
+            call.refuse(error)
         }
     }
 

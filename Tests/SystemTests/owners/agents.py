@@ -25,9 +25,9 @@ def agent_headers(owner: Owner, token: str) -> list[tuple[str, str]]:
     return bearer(token) + ([("x-piko-tenant-id", owner.tenant)] if owner.tenant else [])
 
 
-def enrol(node: Member, enrolment_token: str, tenant: str = "") -> str | None:
+def enrol(node: Member, enrolment_token: str, tenant: str = "", key: ed25519.Ed25519PrivateKey | None = None) -> str | None:
     """Returns a new device's token."""
-    key = ed25519.Ed25519PrivateKey.generate()
+    key = key or ed25519.Ed25519PrivateKey.generate()
     path = "/piko/v1/token"
 
     def post(*headers: tuple[str, str]) -> Any:

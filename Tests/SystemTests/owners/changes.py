@@ -6,6 +6,7 @@ import json
 from typing import Any
 
 import jwt
+from cryptography.hazmat.primitives.asymmetric import ed25519
 
 from owners.agents import Agents, Listener, enrol
 from owners.judge import Violation
@@ -194,6 +195,26 @@ class Changes:
             self.model.credential_of(fleet).is_revoked = True
             # The fleet keeps its name, but has no other device.
             fleet.settings["suspended"] = True
+
+    def hand_over_and_revoke_device(self, node: Member, tenant: Owner) -> None:
+        """One key enrols for the operator, and then for the tenant."""
+        key = ed25519.Ed25519PrivateKey.generate()
+        fleet = Owner(Kind.FLEET, f"spare{next(self.numbers)}x", 0)
+        enrolments = {
+            fleet: piko("fleet", "key", "--key-file", self.site.fleet_key, "--prefix", fleet.name, "--jti", fleet.name),
+            tenant: piko("tenants", "token", tenant.name, "--fleet", fleet.name, *node.control),
+        }
+        for owner, made in enrolments.items():
+            device_token = enrol(node, made.stdout.strip(), owner.tenant, key)
+            device = Listener(owner, claims_of(device_token)["sub"])
+            self.agents.peers.call(device.connect(node, Credential(owner, 0, device_token, "")))
+            path = f"devices/{device.endpoint}" + (f"?tenant={owner.tenant}" if owner.tenant else "")
+            wait_until(lambda path=path: self.site.ask(node, "GET", path), PATIENCE, every=0.2)
+            self.agents.disconnect(device)
+        if self.site.command(node, "fleet", "revoke", device.endpoint):
+            self.violations.append(Violation(2, "the operator's revocation takes a tenant's device", device.endpoint))
+        for flags in ["--tenant-id", tenant.name], []:
+            self.expect(self.site.command(node, "fleet", "revoke", device.endpoint, *flags))
 
     # Hosts and ports
 

@@ -387,6 +387,11 @@ class Steps:
                 self.tell([Violation(6, "forward auth asks a later owner", str(tenant))])
             self.changes.apply_rules(self.node, [])
 
+    @step(who=ANYONE)
+    def revoke_device_of_two_owners(self, who: int) -> None:
+        if self.site.has_rule_commands and (tenant := self.pick(who, Kind.TENANT)) and self.can_claim(tenant):
+            self.changes.hand_over_and_revoke_device(self.node, tenant)
+
     def can_claim(self, owner: Owner) -> bool:
         return owner.is_active and not self.model.may_be_blocked(owner)
 

@@ -31,6 +31,7 @@ struct DeviceOperations: OperationSource, AgentDirectory {
     private let facts: ClusterQuestion
     private let forgetting: ClusterQuestion
     private let holder: ClusterQuestion
+    private let tenants: ClusterQuestion
 
     init(_ parts: NodeParts, _ inventory: InventoryStore, cluster: @escaping () -> Cluster?) {
         index = ClusterQuestion("device-index", parts, cluster: cluster) { question in
@@ -51,6 +52,13 @@ struct DeviceOperations: OperationSource, AgentDirectory {
             let isKnown = (0..<InventoryPages.count).contains { DeviceList.hasAgent(lockedOutBy: entry, in: inventory.entries(onPage: $0)) }
             return isKnown ? [1] : []
         }
+        tenants = ClusterQuestion("device-tenants", parts, cluster: cluster) { question in
+            let suffix = "/" + question.text("name")
+            let found = (0..<InventoryPages.count).flatMap {
+                inventory.entries(onPage: $0).filter { $1.isEnrolled && $0.hasSuffix(suffix) }.keys
+            }
+            return JSONValue(fields: ["tenants": JSONValue(strings: found.map { NameSearch.tenant($0) })]).documentBytes
+        }
     }
 
     var operations: [Operation] {
@@ -70,6 +78,12 @@ struct DeviceOperations: OperationSource, AgentDirectory {
     func findAgent(lockedOutBy entry: Revocation, _ done: @escaping (Bool) -> Void) {
         holder.ask(JSONValue(fields: ["revocation": .string(entry.recordName)]), of: holder.liveNodes) { answers, failures in
             done(!failures.isEmpty || answers.values.contains { !$0.isEmpty })
+        }
+    }
+
+    func findTenants(withDevice name: String, _ done: @escaping ([String]) -> Void) {
+        tenants.ask(JSONValue(fields: ["name": .string(name)]), of: tenants.liveNodes) { answers, _ in
+            done(answers.values.flatMap { JSONValue(document: $0)?["tenants"]?.allStrings ?? [] }.sorted())
         }
     }
 
