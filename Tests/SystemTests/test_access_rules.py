@@ -363,3 +363,13 @@ def test_concurrent_writes_lose_no_guard_and_revive_no_secret(joined: Any) -> No
     here("PATCH", "tenants/twice", {"suspended": False})
     for host in "one", "two", "web.twice.test":
         becomes(502, second, host)
+
+
+def test_the_command_puts_back_what_it_has_shown(joined: Any, tmp_path: Any) -> None:
+    (node,) = joined(1).nodes
+    file = tmp_path / "acme.json"
+    file.write_text("{public: true, limits: {max_tunnels: 3}, endpoints: [{match: web, max_request_rate: 5}]}")
+    succeeds("tenants", "put", "acme", file, *node.control)
+    file.write_text(succeeds("tenants", "show", "acme", *node.control))
+    succeeds("tenants", "put", "acme", file, *node.control)
+    assert succeeds("tenants", "show", "acme", *node.control) == file.read_text()

@@ -148,7 +148,9 @@ enum TenantCommands {
     }
 
     private static func json(_ node: YAMLNode, at path: String = "") -> JSONValue {
-        switch node.content {
+        // The output of `piko tenants show` has the keys one level down.
+        let path = path == "settings" ? "" : path
+        return switch node.content {
         case .list(let items): .array(items.map { json($0, at: path) })
         case .map(let entries): .object(entries.map { JSONMember($0.key, json($0.value, at: TenantKeys.path($0.key, in: path))) })
         case .scalar where node.isNull: .null
