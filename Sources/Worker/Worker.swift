@@ -189,6 +189,7 @@ final class Worker {
         case .users(let lines):
             let updates = lines.compactMap(UserUpdate.init)
             disconnector.recheck(invites: authentications.told(users: updates))
+            disconnector.recheckFreeHosts(hosts.places)
             if updates.contains(where: { if case .revoked = $0 { true } else { false } }) { disconnector.endRevoked() }
         case .guards(let lines): if authentications.visitors.told(guards: lines) { accessChanged() }
         case .login(let answer): authentications.visitors.questions.answered(answer)

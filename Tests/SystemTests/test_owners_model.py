@@ -58,6 +58,7 @@ FOUND = {
     ],
     "roles of a file": [add(Kind.FILE_TENANT, "acme"), ("enrol_at_tenants_domain", {"who": 0}), ("replace_auth_service", {"who": 0})],
     "device of two owners": [add(Kind.TENANT, "acme"), ("revoke_device_of_two_owners", {"who": 0})],
+    "user at an inferred host": [add(Kind.TENANT, "acme"), ("infer_tenants", {"infers": True}), add(Kind.USER, "ada")],
     "names within a range": [
         add(Kind.USER, "ada"),
         claim_in_wildcard("web.shop.test"),

@@ -69,6 +69,15 @@ final class Disconnector {
         _ = endAgents(.disconnected) { endpoint, _, token in invites.contains(token.id) && !authentications.mayServe(endpoint, token) }
     }
 
+    /// Ends the requests for hosts that belonged to nobody, and that a new user or fleet has got.
+    func recheckFreeHosts(_ places: HostPlaces) {
+        _ = endClients(Self.forbidden) { connection in
+            let target = connection.request.target
+            guard !target.isOwnedHost, let endpoint = target.endpoint else { return false }
+            return !places.stillLeads(target.host, wasOwned: false, to: endpoint.name)
+        }
+    }
+
     /// Ends the clients and agents that the current tenants and rules would refuse.
     func recheck(_ port: ProxyPort) {
         _ = endClients(Self.forbidden) { !$0.request.isStillPermitted(port) }
