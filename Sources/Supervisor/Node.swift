@@ -64,7 +64,8 @@ final class Node {
         parts, lifecycle: lifecycle, table: ownerTable, owners: owners, tenants: tenants, keys: keys, ledger: ledger,
         usedEnrolments: fleet.enrolments)
     private lazy var absent = AbsentTenants(
-        parts, lifecycle: lifecycle, table: ownerTable, leases: leases, tenants: tenants, formers: formers)
+        parts, lifecycle: lifecycle, table: ownerTable, tenants: tenants, formers: formers,
+        leases: { [leases] in Array(leases.store.book.records.values) }, endAgents: { [leases] in leases.disconnect($0) })
     private lazy var guards = GuardTable(
         parts, lifecycle: lifecycle, processes: processes, shared: sharedSettings, tenants: tenants, formers: formers, absent: absent)
     private lazy var membership = Membership(parts, lifecycle: lifecycle, readiness: readiness, cluster: currentCluster)

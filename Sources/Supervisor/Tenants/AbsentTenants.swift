@@ -17,7 +17,8 @@ final class AbsentTenants: NodeFeature {
     private let parts: NodeParts
     private let lifecycle: Lifecycle
     private let table: OwnerTable
-    private let leases: LeaseKeeper
+    private let leases: () -> [Lease]
+    private let endAgents: (DisconnectOrder) -> Void
     private let tenants: TenantStore
     private let formers: FormerTenants
     private var pages: [Int: [UInt8]] = [:]
@@ -37,9 +38,13 @@ final class AbsentTenants: NodeFeature {
     private static let rolloutSeconds: UInt64 = 10
     private static let problemsMax = 20
 
-    init(_ parts: NodeParts, lifecycle: Lifecycle, table: OwnerTable, leases: LeaseKeeper, tenants: TenantStore, formers: FormerTenants) {
+    init(
+        _ parts: NodeParts, lifecycle: Lifecycle, table: OwnerTable, tenants: TenantStore, formers: FormerTenants,
+        leases: @escaping () -> [Lease], endAgents: @escaping (DisconnectOrder) -> Void
+    ) {
         self.table = table
         self.leases = leases
+        self.endAgents = endAgents
         self.parts = parts
         self.lifecycle = lifecycle
         self.tenants = tenants
@@ -59,7 +64,7 @@ final class AbsentTenants: NodeFeature {
     private func disconnect(_ tenant: String) {
         var order = DisconnectOrder(number: Random.number())
         order.tenant = tenant
-        leases.disconnect(order)
+        endAgents(order)
     }
 
     private var config: ServerConfig { lifecycle.setup.config }
@@ -149,7 +154,7 @@ final class AbsentTenants: NodeFeature {
 
     private func closeRivals() {
         let users = table.names.with(tenants: OwnerIndex())
-        let claims = Array(leases.store.book.records.values)
+        let claims = leases()
         let found = peers.flatMap { $0.rivals(of: config.upstream.tenants, users, leases: claims, in: records.map) }
         let rivals = Dictionary(found) { first, _ in first }
         let confirmed = rivals.filter { suspects.contains($0.key) }
