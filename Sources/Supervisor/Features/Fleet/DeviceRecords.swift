@@ -19,13 +19,15 @@ final class DeviceRecords {
     private var reported: Set<String> = []
     private var forgotten: Set<String> = []
     private var live: Set<String>?
-    /// Counted anew for each batch that needs it.
+    /// Counting them reads every device's record, so one count serves many batches.
     private var shares: DeviceShares?
+    private var nextCount = Instant(nanoseconds: 0)
     private lazy var timer = CallbackTimer(parts.loop) { [unowned self] in work() }
 
     private static let kind = RecordKind("device")
     private static let lastingFacts = ["host", "version", "labels", "endpoints", "config", "jti", DeviceOwners.fact]
     private static let delay = Duration.seconds(1)
+    private static let countInterval = Duration.seconds(2)
     private static let batchMax = 256
     private static let batchPause = Duration.milliseconds(100)
 
@@ -47,11 +49,15 @@ final class DeviceRecords {
     private var isShared: Bool { !store.members.isEmpty && (!store.roster.others.isEmpty || store.map.count(of: Self.kind) > 0) }
 
     /// Devices leave most of the room to users and certificates.
+    private var free: DeviceShares.Room {
+        let map = store.map
+        return DeviceShares.Room(count: map.limits.recordsMax / 4 - map.count(of: Self.kind), bytes: map.limits.bytesMax / 2 - map.bytes)
+    }
+
     private func take(_ growth: DeviceShares.Room, for key: String) -> Bool {
         if shares == nil {
             let map = store.map
-            let free = DeviceShares.Room(
-                count: map.limits.recordsMax / 4 - map.count(of: Self.kind), bytes: map.limits.bytesMax / 2 - map.bytes)
+            nextCount = parts.loop.now + Self.countInterval
             let stored = map.records(of: Self.kind).compactMap { record in record.value.map { (key: record.key.name, bytes: $0.count) } }
             shares = DeviceShares(free: free, stored: stored)
         }
@@ -101,8 +107,10 @@ final class DeviceRecords {
         if !deletions.isEmpty { store.write(deletions, isBestEffort: true) }
         let keys = live == nil ? [] : Array(pending.prefix(Self.batchMax))
         pending.subtract(keys)
+        if parts.loop.now >= nextCount { shares = nil }
+        let room = free
+        shares?.free = room
         let changes = keys.compactMap(compare)
-        shares = nil
         if !changes.isEmpty { store.write(changes, isBestEffort: true) }
         if !pending.isEmpty { timer.schedule(after: live == nil ? Self.delay : Self.batchPause) }
     }

@@ -7,7 +7,7 @@ struct DeviceShares {
         var bytes = 0
     }
 
-    private var free: Room
+    var free: Room
     private var used: [Substring: Room] = [:]
 
     init(free: Room, stored: [(key: String, bytes: Int)]) {
