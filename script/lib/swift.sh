@@ -7,6 +7,12 @@ swift_build() {
     if [ -e "$allocator" ]; then LD_PRELOAD=$allocator MALLOC_CONF=thp:always swift build "$@"; else swift build "$@"; fi
 }
 
+# test_build ARGUMENT…: a debug build for one run of tests. Whole modules compile faster, but not incrementally.
+test_build() {
+    swift_build "$@" -Xswiftc -index-ignore-system-modules \
+        -Xswiftc -whole-module-optimization -Xswiftc -num-threads -Xswiftc 2 -Xswiftc -no-emit-module-separately-wmo
+}
+
 # release_build [FOLDER,… [ARGUMENT…]]: the optimised programs, and those of the given folders of Tests. Debug information takes an eighth of the time,
 # and backtraces name functions without it. PIKO_BUILD_FLAGS='' includes it, as script/release does.
 release_build() {
