@@ -30,7 +30,7 @@ public enum VisibleText {
     /// A program's whole output with each control character as "\u001b". JSON and YAML read that as the same character. Tabs and line
     /// ends stay, and bytes that are not UTF-8 become U+FFFD.
     public static func output(_ bytes: [UInt8]) -> [UInt8] {
-        if bytes.allSatisfy({ $0 &- 0x20 < 0x5F || $0 == 0x0A }) { return bytes }
+        if isPlainASCII(bytes) { return bytes }
         var output: [UInt8] = []
         var rest = String(decoding: bytes, as: UTF8.self).unicodeScalars[...]
         while let scalar = rest.popFirst() {
@@ -41,6 +41,17 @@ public enum VisibleText {
             }
         }
         return output
+    }
+
+    /// Whether there are only printable characters and line ends, which are CRLF in CSV.
+    private static func isPlainASCII(_ bytes: [UInt8]) -> Bool {
+        bytes.indices.allSatisfy { index in
+            switch bytes[index] {
+            case UInt8(ascii: " ")...UInt8(ascii: "~"), UInt8(ascii: "\n"): true
+            case UInt8(ascii: "\r"): index + 1 < bytes.count && bytes[index + 1] == UInt8(ascii: "\n")
+            default: false
+            }
+        }
     }
 
     private static func isHidden(_ scalar: Unicode.Scalar) -> Bool {

@@ -15,6 +15,8 @@ final class DeviceRecords {
     private var unshared: UInt64 = 0
     /// Keys whose entry and record have to be compared.
     private var pending: Set<String> = []
+    /// The same, oldest first. Taking keys in the set's own order would crowd the rest into one end of its table, and stall the loop.
+    private var queue: ArraySlice<String> = []
     /// Those of them that a device's own report has changed.
     private var reported: Set<String> = []
     private var forgotten: Set<String> = []
@@ -98,14 +100,15 @@ final class DeviceRecords {
 
     private func check(_ keys: some Collection<String>) {
         guard isShared, !keys.isEmpty else { return }
-        pending.formUnion(keys)
+        for key in keys where pending.insert(key).inserted { queue.append(key) }
         if !timer.isScheduled { timer.schedule(after: Self.delay) }
     }
 
     private func work() {
         let deletions = exchange(&forgotten, with: []).map { RecordChange.delete(RecordKey(Self.kind, $0)) }
         if !deletions.isEmpty { store.write(deletions, isBestEffort: true) }
-        let keys = live == nil ? [] : Array(pending.prefix(Self.batchMax))
+        let keys = live == nil ? [] : Array(queue.prefix(Self.batchMax))
+        queue = keys.count == queue.count ? [] : queue.dropFirst(keys.count)
         pending.subtract(keys)
         if parts.loop.now >= nextCount { shares = nil }
         let room = free
