@@ -26,3 +26,8 @@ def test_only_costs_that_both_builds_have_are_compared():
     ours, theirs = [{"cpu_us": 3, "rate": 1}], [{"cpu_us": 2, "rate": 2}]
     values = {"piko-mux": ours, "earlier-mux": theirs, "piko-new": ours, "haproxy": theirs}
     assert LIMITS["factors"](values) == {("piko-mux", "cpu_us"): [1.5]}
+
+
+@pytest.mark.parametrize("figure", ["server_mb", "agent_mb"])
+def test_memory_under_load_is_compared(figure):
+    assert LIMITS["factors"]({"piko": [{figure: 40}], "earlier": [{figure: 20}]}) == {("piko", figure): [2]}

@@ -3,7 +3,7 @@
 import math
 
 # CPU time and memory. Rates and latencies vary too much between rounds.
-FIGURES = ("cpu_us", "cpu_s_gb", "cpu_tunnel_us", "rss_bytes", "private_mb")
+FIGURES = ("cpu_us", "cpu_s_gb", "cpu_tunnel_us", "rss_bytes", "private_mb", "server_mb", "agent_mb")
 FACTOR_MAX = 1.1
 ROUNDS_MAX = 25
 # The level of each one-sided sign test, not of a whole run. The test is exact, since the normal approximation fails for a few rounds.

@@ -81,6 +81,9 @@ class Report:
 
     def compare_builds(self) -> bool:
         """Says the costs of this build over those of the earlier one. True: none has regressed."""
+        if not self.factors:
+            self.say("Nothing was compared with the earlier build. Choose a scenario that measures CPU time or memory.")
+            return False
         rows = [["over the earlier build", "factor", "its range", ""]]
         for name, factors in self.factors.items():
             median = statistics.median(factors)
