@@ -32,7 +32,7 @@ public struct ProcessConfig: Equatable, Sendable {
             "domain", \.domain, flag: "domain", placeholder: "NAME", check: ServerDomain.rule, isGuard: true,
             """
             Run a public server for NAME and *.NAME. This changes other defaults: HTTPS on port 443 for visitors and agents, and tunnels \
-            only for users of piko server invite. piko server check shows the result (docs/guides/team.md).
+            only for invited users. piko server check shows the result (docs/guides/team.md).
             """),
         Setting(
             "workers", \.workers, check: Rule.within(0...1024),
