@@ -1,5 +1,6 @@
-"""Builds the programs of earlier releases."""
+"""Builds the programs of earlier releases. As a program, it builds them all, so that no test spends its time limit on a build."""
 
+import fcntl
 import os
 import subprocess
 from pathlib import Path
@@ -22,18 +23,31 @@ def earlier(request):
 
 
 def built(commit):
-    """The folder of the programs of an earlier commit, built once."""
+    """The folder of the programs of an earlier commit. One process builds them, while the others wait."""
     folder = ROOT / ".build" / "earlier" / commit
-    found = folder / ".build" / "debug"
-    if not (found / "piko-worker").exists():
-        folder.mkdir(parents=True, exist_ok=True)
-        archive = subprocess.run(["git", "-C", ROOT, "archive", commit], capture_output=True)
-        if archive.returncode != 0:
-            pytest.skip(f"the history does not reach back to {commit}")
-        subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)
-        subprocess.run(["swift", "build", "--package-path", folder, "-debug-info-format", "none", "--disable-index-store"], check=True, stdout=subprocess.DEVNULL)
-    return found
+    folder.mkdir(parents=True, exist_ok=True)
+    finished = folder / "debug-build-finished"
+    with open(folder / "debug-build-lock", "w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not finished.exists():
+            build(commit, folder)
+            finished.touch()
+    return folder / ".build" / "debug"
+
+
+def build(commit, folder):
+    archive = subprocess.run(["git", "-C", ROOT, "archive", commit], capture_output=True)
+    if archive.returncode != 0:
+        pytest.skip(f"the history does not reach back to {commit}")
+    subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)
+    command = ["swift", "build", "--package-path", folder, "-debug-info-format", "none", "--disable-index-store"]
+    subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
 
 
 def build_of(program):
     return Path(os.readlink(f"/proc/{program.pid}/exe")).parent
+
+
+if __name__ == "__main__":
+    for release in [*EARLIER, VERSION_0_2_0, VERSION_0_3_0, VERSION_0_4_0]:
+        built(release)
