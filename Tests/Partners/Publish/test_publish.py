@@ -97,6 +97,8 @@ def test_a_failed_run_can_be_repeated_and_a_good_one_cannot(publish, tmp_path):
     assert all(fetch(f"manifests/{image['digest']}", "v2")["layers"] for image in images)
     for chart in "piko", "piko-agent":
         assert fetch(f"charts/{chart}/tags/list")["tags"] == [VERSION]
+        values = shell(f"helm show values {chart}-{VERSION}.tgz", release / "files")
+        assert f'repository: "{REGISTRY}/ada/piko"' in values
 
     assert "already published" in publish().stderr
 

@@ -7,7 +7,7 @@ replicaCount: 2
 fullnameOverride: ""
 
 image:
-  # -- Required. No image is published: build one (docs/containers.md).
+  # -- Where the image is. If this is empty, build an image (docs/containers.md) and name it here.
   repository: ""
   # -- When nodes fetch it.
   pullPolicy: IfNotPresent

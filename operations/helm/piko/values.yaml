@@ -28,7 +28,7 @@ nameOverride: ""
 fullnameOverride: ""
 
 image:
-  # -- Where the image is; needed. No image is published: build one (docs/containers.md), and set this.
+  # -- Where the image is. If this is empty, build an image (docs/containers.md) and name it here.
   repository: ""
   # -- When nodes fetch it.
   pullPolicy: IfNotPresent

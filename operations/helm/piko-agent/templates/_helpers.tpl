@@ -42,7 +42,7 @@ labels:
 {{/* Mistakes that the schema can't see. */}}
 {{- define "agent.check" -}}
 {{- if not .Values.image.repository }}
-{{- fail "image.repository is needed: no image is published (docs/containers.md)" }}
+{{- fail "image.repository is needed: build an image (docs/containers.md) and name it there" }}
 {{- end }}
 {{- with include "agent.invite" . | fromJson }}
 {{- range $key := list "url" "tenantId" "tokenSecretName" }}
