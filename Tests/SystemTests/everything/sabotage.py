@@ -82,7 +82,7 @@ def hoard_bodies(run):
 
 def delete_the_totals(run):
     def delete():
-        for path in run.site.folder.glob("*/usage.json*"):
+        for path in [*run.site.folder.glob("*/usage.json*"), *run.site.folder.glob("*/usage-sheets*")]:
             path.unlink()
 
     run.restart_all(while_stopped=delete)
