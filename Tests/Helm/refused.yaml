@@ -2,7 +2,7 @@
 - values: {replicas: 3}
   says: replicas
 - values: {image: {repository: ""}}
-  says: "image.repository is needed: no image is published"
+  says: "image.repository is needed: build an image"
 - values: {server: {proxyPort: 80}}
   says: proxyPort
 - values: {server: {proxyPort: 8001}}
