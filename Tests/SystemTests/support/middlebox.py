@@ -3,8 +3,11 @@
 import asyncio
 import contextlib
 import ctypes
+import os
 import socket
 import struct
+
+import pytest
 
 from peer.secure import like
 
@@ -13,7 +16,12 @@ def lose_packets(connection):
     """The socket acknowledges nothing from now on."""
     attach_filter = 26
     drop_all = ctypes.create_string_buffer(struct.pack("HBBI", 0x06, 0, 0, 0))
-    connection.setsockopt(socket.SOL_SOCKET, attach_filter, struct.pack("HP", 1, ctypes.addressof(drop_all)))
+    try:
+        connection.setsockopt(socket.SOL_SOCKET, attach_filter, struct.pack("HP", 1, ctypes.addressof(drop_all)))
+    except PermissionError:
+        if os.geteuid() == 0:
+            raise
+        pytest.skip("this kernel lets only root filter a TCP socket")
 
 
 class Middlebox:
