@@ -75,13 +75,15 @@ def build_release(root=ROOT):
 def build_previous_release() -> Path:
     """The folder of its programs, which are built once."""
     folder = ROOT / ".build" / "earlier" / PREVIOUS_RELEASE
-    if not (folder / ".build" / "release" / "piko-worker").exists():
+    finished = folder / "release-build-finished"
+    if not finished.exists():
         archive = subprocess.run(["git", "-C", ROOT, "archive", PREVIOUS_RELEASE], capture_output=True)
         if archive.returncode != 0:
             raise Failure("this clone lacks the previous release. Run git fetch --unshallow, or name its programs with --earlier.")
         folder.mkdir(parents=True, exist_ok=True)
         subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)
         build_release(folder)
+        finished.touch()
     return folder / ".build" / "release"
 
 

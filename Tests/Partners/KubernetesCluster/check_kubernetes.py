@@ -35,12 +35,9 @@ def unpack_earlier(commit, folder, *paths):
 
 
 def build_earlier(commit):
-    """In the same place as the system tests do, so that it is built once."""
-    folder = ROOT / ".build/earlier" / commit
-    if not (folder / ".build/debug/piko-worker").exists():
-        unpack_earlier(commit, folder)
-        subprocess.run(["swift", "build", "--package-path", folder], check=True)
-    return folder / ".build/debug"
+    """The folder of its programs, which the system tests share."""
+    command = [sys.executable, "-B", "-m", "support.releases", commit]
+    return Path(subprocess.check_output(command, cwd=ROOT / "Tests/SystemTests", text=True).strip())
 
 
 def outside(given):

@@ -1,8 +1,12 @@
-"""Builds the programs of earlier releases. As a program, it builds them all, so that no test spends its time limit on a build."""
+"""Builds the programs of earlier releases.
+
+As a program, it builds the given commits or all releases, and prints their folders. Then no test spends its time limit on a build.
+"""
 
 import fcntl
 import os
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -38,7 +42,7 @@ def built(commit):
 def build(commit, folder):
     archive = subprocess.run(["git", "-C", ROOT, "archive", commit], capture_output=True)
     if archive.returncode != 0:
-        pytest.skip(f"the history does not reach back to {commit}")
+        pytest.skip(f"the history does not reach back to {commit}; run git fetch --unshallow")
     subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)
     command = ["swift", "build", "--package-path", folder, "-debug-info-format", "none", "--disable-index-store"]
     subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
@@ -49,5 +53,8 @@ def build_of(program):
 
 
 if __name__ == "__main__":
-    for release in [*EARLIER, VERSION_0_2_0, VERSION_0_3_0, VERSION_0_4_0]:
-        built(release)
+    try:
+        for release in sys.argv[1:] or [*EARLIER, VERSION_0_2_0, VERSION_0_3_0, VERSION_0_4_0]:
+            print(built(release))
+    except pytest.skip.Exception as reason:
+        sys.exit(reason.msg)
