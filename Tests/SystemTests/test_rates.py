@@ -36,7 +36,9 @@ def test_bytes_of_a_tenant_a_second(new_node, agent, endpoint, host, way):  # no
     async def echo(stream):
         while data := await stream.read():
             await stream.write(data)
-    node = new_node(workers=2, config=limited())
+    # One request after the other must be able to exceed the rate, also on a slow build.
+    rate = int(RATE / SLOW) if way == "small" else RATE
+    node = new_node(workers=2, config=limited(rate))
     size = 10_000 if way == "small" else 3 * RATE
     for tenant in ("acme", "beta"):
         agent(node, tenant, echo if way == "tcp" else agents.Recorder(body=b"x" * size if way != "upload" else b""))
@@ -50,7 +52,7 @@ def test_bytes_of_a_tenant_a_second(new_node, agent, endpoint, host, way):  # no
                     client.send(b"y" * (RATE // 2))
                     assert client.read_exactly(RATE // 2) == b"y" * (RATE // 2)
                 return
-            for _ in range(3 * RATE // size):
+            for _ in range(3 * rate // size):
                 answer = client.request("POST" if way == "upload" else "GET", headers=of(tenant), host=host, body=b"y" * size if way == "upload" else b"")
                 assert answer.status == 200 and len(answer.body) == (0 if way == "upload" else size)
     # Nobody waits for the last piece, which is a large one on a busy machine.
