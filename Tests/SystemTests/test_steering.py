@@ -101,7 +101,7 @@ def test_http2_clients_are_steered_until_their_endpoint_gets_busy(start, certifi
                 heavy.request(target="/large", host=HOST)
             for client in clients:
                 if not client.seen(http2.GOAWAY):
-                    client.ping()
+                    client.ping(or_until=http2.GOAWAY)
             return sum(bool(client.seen(http2.GOAWAY)) for client in clients)
 
         wait_until(lambda: dismissed() == steered - 1, 60 * SLOW, "GOAWAY for all steered clients but one")

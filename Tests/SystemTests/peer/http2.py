@@ -133,11 +133,11 @@ class Peer:
         self.until(lambda: stream.ended or stream.reset is not None)
         return stream
 
-    def ping(self):
-        """Returns when the other side has handled all frames so far."""
+    def ping(self, or_until=None):
+        """Returns when the other side has handled all frames so far, or has sent a frame of the type `or_until`."""
         count = len(self.seen(PING))
         self.send(frame(PING, payload=b"in step?"))
-        self.until(lambda: any(one.opaque_data == b"in step?" for one in self.seen(PING)[count:]))
+        self.until(lambda: any(one.opaque_data == b"in step?" for one in self.seen(PING)[count:]) or self.seen(or_until))
 
     def begin(self, fields, body=None, end=True):
         self.last += 2
