@@ -72,8 +72,7 @@ def test_each_name_is_ordered_once_and_every_node_answers_tls_and_dns_challenges
     serials = [members.agreed(name) for name in names]
     assert setup.ca.ordered() == names and len(setup.ca.accounts) == 1
     assert {order["challenge"] for order in setup.ca.orders} == {"dns-01", "tls-alpn-01"}
-    # A node waits 5 s for the others, however slow the build is.
-    assert SLOW > 1 or not any(node.logged("have not picked up") for node in members.nodes)
+    assert not any(node.logged("have not picked up") for node in members.nodes)
 
     code, text = command(members.nodes[2], "certificates", "--renew", "unknown.test", "--new-account")
     assert code == 1 and "has no certificate" in text
