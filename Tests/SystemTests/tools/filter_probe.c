@@ -31,9 +31,13 @@ static int refusal_of(long number) {
     }
 }
 
+static void interrupt(int number) { (void)number; }
+
 static void confine(void) {
-    struct itimerval time = {.it_value = {.tv_sec = 0, .tv_usec = 100000}}; /* for calls that wait */
-    setitimer(ITIMER_REAL, &time, NULL);
+    /* Interrupts calls that wait. It must not end the process: on a busy machine it can fire before the call is made. */
+    sigaction(SIGALRM, &(struct sigaction){.sa_handler = interrupt}, NULL);
+    struct timeval period = {.tv_usec = 1000};
+    setitimer(ITIMER_REAL, &(struct itimerval){.it_value = period, .it_interval = period}, NULL);
     if (cio_filter_install(true) != 0) _exit(99);
 }
 
