@@ -119,4 +119,4 @@ def test_each_client_gets_its_own_bytes(new_node, real_agent, real_forward, serv
         runs = [pool.submit(client.run, protocol) for client, protocol in zip(clients, [Client.http1, Client.http2, Client.tcp] * 3)]
     failures = [repr(run.exception()) for run in runs if run.exception()]
     assert not failures, "\n".join([*failures, f"{metric(node, 'piko_tls_handshakes_failed_total'):g} handshakes failed", node.tail(20)])
-    assert not node.logged("worker ended")
+    assert not node.logged("worker ended"), node.tail(60)
