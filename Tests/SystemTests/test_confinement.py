@@ -123,14 +123,14 @@ def test_refused_call_is_explained(new_node):
     wait_until(lambda: len(node.workers()) == 2, what="two workers again")
 
 
-# What the filter lets through when all arguments are zero. The calls that it looks into more closely (fcntl, ioctl,
-# setsockopt, socketpair, prctl, tgkill, newfstatat) are refused then; see ConfinementTests.swift for those.
+# What the filter lets through with the probe's arguments. The calls that it looks into more closely (fcntl, ioctl,
+# setsockopt, socketpair, prctl, tgkill, newfstatat) are refused then; ConfinementTests.swift tries more arguments.
 LET_THROUGH = """
     io_uring_enter epoll_pwait2 epoll_pwait epoll_wait epoll_ctl epoll_create1 recvfrom recvmsg sendto sendmsg read write readv
     writev splice close shutdown getpeername getsockname getsockopt ppoll poll pipe2 eventfd2 timerfd_create timerfd_settime
     timerfd_gettime memfd_create ftruncate fstat pread64 pwrite64 lseek dup munmap mremap madvise brk futex clock_gettime
     clock_getres gettimeofday clock_nanosleep getrandom sched_yield sched_getaffinity sysinfo getpid gettid restart_syscall
-    rt_sigreturn rt_sigaction rt_sigprocmask sigaltstack exit exit_group mmap mprotect prlimit64 openat open accept4 recvmmsg sendmmsg
+    rt_sigreturn rt_sigaction rt_sigprocmask sigaltstack exit exit_group mmap mprotect prlimit64 accept4 recvmmsg sendmmsg
 """.split()
 
 

@@ -1,5 +1,5 @@
-/* Tries every system call under the worker's filter, each in a process of its own and with all arguments zero, and prints how
- * each number ended: "NUMBER refused" or "NUMBER let-through". With x32 or i386 as its argument it makes one call by that
+/* Tries every system call under the worker's filter, each in a process of its own and mostly with all arguments zero, and prints
+ * how each number ended: "NUMBER refused" or "NUMBER let-through". With x32 or i386 as its argument it makes one call by that
  * other way in.
  *
  *   cc -D_GNU_SOURCE -ISources/CIOCore -ISources/CIOCore/include -o probe filter_probe.c Sources/CIOCore/filter.c
@@ -11,6 +11,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/prctl.h>
 #include <sys/syscall.h>
 #include <sys/time.h>
 #include <sys/wait.h>
@@ -26,8 +27,21 @@ static int refusal_of(long number) {
     case SYS_prctl: return EINVAL;
     case SYS_ioctl: return ENOTTY;
     case SYS_setsockopt: return ENOPROTOOPT;
+#if defined(SYS_open)
+    case SYS_open:
+#endif
+    case SYS_openat:
     case SYS_newfstatat: return EACCES;
     default: return ENOSYS;
+    }
+}
+
+/* Zero, unless the kernel would answer that with the filter's own error. */
+static long first_argument_of(long number) {
+    switch (number) {
+    case SYS_prctl: return PR_GET_DUMPABLE;
+    case SYS_ioctl: return -1;
+    default: return 0;
     }
 }
 
@@ -45,7 +59,8 @@ static int try_number(long number) {
     pid_t pid = fork();
     if (pid == 0) {
         confine();
-        _exit(syscall(number, 0, 0, 0, 0, 0, 0) == -1 && errno == refusal_of(number) ? FAILED : 0);
+        long result = syscall(number, first_argument_of(number), 0, 0, 0, 0, 0);
+        _exit(result == -1 && errno == refusal_of(number) ? FAILED : 0);
     }
     int status = 0;
     waitpid(pid, &status, 0);
