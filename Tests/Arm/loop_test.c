@@ -196,7 +196,9 @@ static void *wake_later(void *loop) {
 }
 
 static void test_time(void) {
-    for (int round = 0; round < 3; round++) turn(0); /* what the last test left is done */
+    /* Earlier tests leave timers of up to 2 s in the loop, which would end a wait early. */
+    uint64_t quiet = cio_clock_monotonic() + 3 * SECOND;
+    while (cio_clock_monotonic() < quiet) turn(quiet);
     uint64_t start = cio_clock_monotonic();
     turn(start + SECOND / 20);
     CHECK(cio_clock_monotonic() - start >= SECOND / 20 && cio_loop_now(state.loop) >= start + SECOND / 20);
