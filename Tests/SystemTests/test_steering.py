@@ -105,6 +105,7 @@ def test_http2_clients_are_steered_until_their_endpoint_gets_busy(start, certifi
             return sum(bool(client.seen(http2.GOAWAY)) for client in clients)
 
         wait_until(lambda: dismissed() == steered - 1, 60 * SLOW, "GOAWAY for all steered clients but one")
+        assert not [frame for client in clients for frame in client.seen(http2.GOAWAY) if frame.error_code != 0]
 
 
 @pytest.mark.parametrize("is_shared", [False, True])
