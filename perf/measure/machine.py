@@ -1,5 +1,6 @@
 """What the figures were measured on, and what has to be there: packages, our release build, the tools in C."""
 
+import fcntl
 import os
 import platform
 import shutil
@@ -75,15 +76,18 @@ def build_release(root=ROOT):
 def build_previous_release() -> Path:
     """The folder of its programs, which are built once."""
     folder = ROOT / ".build" / "earlier" / PREVIOUS_RELEASE
+    folder.mkdir(parents=True, exist_ok=True)
     finished = folder / "release-build-finished"
-    if not finished.exists():
-        archive = subprocess.run(["git", "-C", ROOT, "archive", PREVIOUS_RELEASE], capture_output=True)
-        if archive.returncode != 0:
-            raise Failure("this clone lacks the previous release. Run git fetch --unshallow, or name its programs with --earlier.")
-        folder.mkdir(parents=True, exist_ok=True)
-        subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)
-        build_release(folder)
-        finished.touch()
+    # The system tests build in the same folder.
+    with open(folder / "build-lock", "w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not finished.exists():
+            archive = subprocess.run(["git", "-C", ROOT, "archive", PREVIOUS_RELEASE], capture_output=True)
+            if archive.returncode != 0:
+                raise Failure("this clone lacks the previous release. Run git fetch --unshallow, or name its programs with --earlier.")
+            subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)
+            build_release(folder)
+            finished.touch()
     return folder / ".build" / "release"
 
 

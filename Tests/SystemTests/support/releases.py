@@ -31,7 +31,7 @@ def built(commit):
     folder = ROOT / ".build" / "earlier" / commit
     folder.mkdir(parents=True, exist_ok=True)
     finished = folder / "debug-build-finished"
-    with open(folder / "debug-build-lock", "w") as lock:
+    with open(folder / "build-lock", "w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not finished.exists():
             build(commit, folder)
