@@ -17,6 +17,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <time.h>
 #include <unistd.h>
 
 #define BODY_BYTES (1u << 20)
@@ -47,8 +48,9 @@ static struct pem certificate_make(void) {
     X509 *certificate = X509_new();
     CHECK(key != NULL && certificate != NULL && X509_set_version(certificate, 2) == 1);
     ASN1_INTEGER_set(X509_get_serialNumber(certificate), 1);
-    X509_gmtime_adj(X509_getm_notBefore(certificate), -60);
-    X509_gmtime_adj(X509_getm_notAfter(certificate), 3600);
+    time_t now = time(NULL);
+    X509_time_adj(X509_getm_notBefore(certificate), -60, &now);
+    X509_time_adj(X509_getm_notAfter(certificate), 3600, &now);
     X509_NAME *name = X509_NAME_new();
     CHECK(name != NULL && X509_NAME_add_entry_by_txt(name, "CN", MBSTRING_ASC, (const unsigned char *)"selftest", -1, -1, 0) == 1);
     CHECK(X509_set_subject_name(certificate, name) == 1 && X509_set_issuer_name(certificate, name) == 1);
