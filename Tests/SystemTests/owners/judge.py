@@ -138,9 +138,15 @@ def missing_visits(model: Model, answers: Answers, online: list[Owner]) -> Itera
                 yield Violation(0, "an owner cannot be reached", f"{probe} does not reach {owner}")
 
 
+def outlasts_its_port(probe: Probe, answer: Answer) -> bool:
+    """Rule 5 lets a TCP connection outlast its port. It does if an agent that claims nothing serves it."""
+    return probe.is_port and probe.place in answer.owner.claims and answer.owner.is_active
+
+
 def wrong_streams(model: Model, still_open: Answers, closed: Answers, named: set[Owner]) -> Iterator[Violation]:
     for probe, answer in still_open.items():
-        if objection := against_visitor(model, probe, answer, is_open=True) or against_place(model, probe, answer):
+        misplaced = None if outlasts_its_port(probe, answer) else against_place(model, probe, answer)
+        if objection := against_visitor(model, probe, answer, is_open=True) or misplaced:
             yield Violation(5, f"a stream stays open ({objection[1]})", f"{probe} to {answer}")
     for probe, answer in closed.items():
         is_named = answer.owner in named or (probe.credential and probe.credential.owner in named)
