@@ -383,8 +383,11 @@ class Steps:
             self.changes.end(self.node, tenant)
             self.changes.add(self.node, Kind.FILE_TENANT, tenant.name, True)
             self.agents.reconnect()
-            if any(node.get("asker").status != 503 for node in self.site.cluster.running):
-                self.tell([Violation(6, "forward auth asks a later owner", str(tenant))])
+            statuses = {node.get("asker").status for node in self.site.cluster.running}
+            # Other guards refuse the visitor before forward auth is asked.
+            is_guarded = self.model.shut_ports == "proxy" or any(guard.pattern == "*" for guard in self.model.guards)
+            if not statuses <= ({401, 403, 503} if is_guarded else {503}):
+                self.tell([Violation(6, "forward auth asks a later owner", f"{tenant}, with status {statuses}")])
             self.changes.apply_rules(self.node, [])
 
     @step(who=ANYONE)
