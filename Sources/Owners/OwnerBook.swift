@@ -68,11 +68,6 @@ public struct OwnerBook {
 
     public func isRevoked(_ entry: Revocation) -> Bool { revoked.contains(entry) || listed[entry]?.isEmpty == false }
 
-    /// The invites that version 0.3.0 would accept although their users are suspended.
-    public var suspendedOldInvites: [String] {
-        users.values.filter(\.isSuspended).flatMap(\.invites).filter(\.isOldKind).map(\.id).sorted()
-    }
-
     /// Why none of the user's invites work, or nil. Version 0.3.0 let a user share a fleet's name, and such a user goes on.
     public func blocker(of user: User) -> String? {
         if byName[user.name]?.first != user.id { return "another node invited \(user.name) first; revoke the name, and invite again" }

@@ -79,8 +79,6 @@ public enum OwnerRecords {
 
     public static func forget(_ invite: User.Invite, of user: UInt64) -> RecordChange { .delete(UserFact.invite(invite.id).key(of: user)) }
 
-    public static func isSuspension(_ key: RecordKey) -> Bool { key.kind == .userFact && key.name.hasSuffix(" suspended") }
-
     /// Devices of this enrolment token have names that start with the word.
     public static func fleetKey(word: String, enrolment: String) -> RecordKey { RecordKey(.fleet, "\(word) \(enrolment)") }
 

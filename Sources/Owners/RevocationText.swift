@@ -10,20 +10,15 @@ public struct RevocationText {
     private static let copyMark = "  # from the cluster's records"
     private static let endMark = "  # ends its user"
     private static let withdrawMark = " # withdraw"
-    /// `RevocationFile.parse` skips such lines.
-    private static let rollbackMark = "  # only for version 0.3.0"
-    /// Version 0.3.0 refuses to start with this line, and shows its key.
-    private static let barrier = "- this version ignores the settings in shared.yaml; copy them to its file and delete this line: true"
 
     /// The entries of the operator, and of version 0.3.0.
     public let own: [Revocation]
-    /// Copies of records, for a rollback.
+    /// Copies of records. A node that has lost its records imports them again.
     public var copied: [Revocation]
     /// The invites of users who were revoked while the server was stopped.
     public var ended: [Revocation]
     /// Lines that the operator takes back for all nodes, because the node that listed them is gone.
     private(set) var withdrawn: Set<Revocation>
-    private var rollbackLines: [String]
     private let path: String
     private let ownLines: [ArraySlice<UInt8>]
 
@@ -32,7 +27,7 @@ public struct RevocationText {
         let text = SavedText.withLineFeeds(SavedText.utf8(bytes))
         let lines = text.dropLast(text.last == 0x0a ? 1 : 0).split(separator: 0x0a, omittingEmptySubsequences: false)
         let groups = Dictionary(grouping: lines) { line in
-            [Self.copyMark, Self.endMark, Self.withdrawMark, Self.rollbackMark]
+            [Self.copyMark, Self.endMark, Self.withdrawMark, RevocationFile.obsoleteMark]
                 .first { line.reversed().starts(with: $0.utf8.reversed()) } ?? ""
         }
         func entries(_ mark: String) throws(ConfigError) -> [Revocation] {
@@ -40,7 +35,6 @@ public struct RevocationText {
         }
         (own, copied, ended) = (try entries(""), try entries(Self.copyMark), try entries(Self.endMark))
         withdrawn = Set(try entries(Self.withdrawMark))
-        rollbackLines = (groups[Self.rollbackMark] ?? []).map { String(decoding: $0, as: UTF8.self) }
         (self.path, ownLines) = (path, groups[""] ?? [])
     }
 
@@ -51,26 +45,20 @@ public struct RevocationText {
         return count > 0 && (isBlockList || !copied.isEmpty) ? RevocationFile.countMax - count : 0
     }
 
-    public static var barrierLine: [UInt8] { Array((barrier + rollbackMark + "\n").utf8) }
-
     public static func copies(of entries: [Revocation]) -> [UInt8] { entries.flatMap { (line($0) + copyMark + "\n").utf8 } }
 
     /// Adds what the records revoke, and removes the copies of withdrawn lines. Returns whether that changed anything.
-    /// `barsRollback`: version 0.3.0 must not start.
-    public mutating func copy(from book: OwnerBook, barsRollback: Bool = false) -> Bool {
-        let suspended = book.suspendedOldInvites.map { Self.line(Revocation(.id, $0)) }
-        let lines = (suspended + (barsRollback ? [Self.barrier] : [])).map { $0 + Self.rollbackMark }
+    public mutating func copy(from book: OwnerBook) -> Bool {
         let kept = copied.filter { book.listed[$0]?.isEmpty != true || book.revoked.contains($0) }
         let missing = book.revocations.subtracting(own + kept + ended).map { ($0.recordName, $0) }.sorted { $0.0 < $1.0 }.map(\.1)
-        defer { (copied, withdrawn, rollbackLines) = (kept + missing, [], lines) }
-        return kept.count != copied.count || !missing.isEmpty || !withdrawn.isEmpty || lines != rollbackLines
+        defer { (copied, withdrawn) = (kept + missing, []) }
+        return kept.count != copied.count || !missing.isEmpty || !withdrawn.isEmpty
     }
 
     /// The operator's entries and comments stay as they are.
     public func bytes() throws(ConfigError) -> [UInt8] {
         let kept = own.isEmpty ? ownLines.filter { $0.first == UInt8(ascii: "#") } : ownLines
-        var added = ended.map { Self.line($0) + Self.endMark } + copied.map { Self.line($0) + Self.copyMark }
-        added += rollbackLines
+        let added = ended.map { Self.line($0) + Self.endMark } + copied.map { Self.line($0) + Self.copyMark }
         let bytes = kept.flatMap { $0 + [0x0a] } + (own.isEmpty && added.isEmpty ? ["[]"] : added).flatMap { ($0 + "\n").utf8 }
         guard bytes.count <= RevocationFile.bytesMax,
             (try? RevocationFile.parse(ConfigFile(name: path, bytes: bytes))) == own + ended + copied

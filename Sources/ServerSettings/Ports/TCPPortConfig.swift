@@ -116,11 +116,6 @@ public struct TCPPortConfig: Equatable, Sendable {
         return TenantRule.id(String(text[..<slash])) ?? Rule.endpoint(String(text[slash...].dropFirst()))
     }
 
-    /// The keys in use that change which sockets the node has. A program without them can't take over.
-    public static func socketKeys(_ config: ServerConfig) -> [String] {
-        (config.proxy.ports.isEmpty ? [] : ["proxy.ports"]) + (config.sharesPort ? ["upstream.host"] : [])
-    }
-
     /// Checks the entries, and that none takes one of the server's other ports.
     static func validate(_ config: ServerConfig, besides others: [(String, BindAddress)]) throws(ConfigError) {
         let ports = config.proxy.ports

@@ -57,11 +57,13 @@ public enum RevocationFile {
         try RevocationMemo.shared.withLock { memo throws(ConfigError) in try memo.parse(file) }
     }
 
+    /// Ends the lines that versions 0.4.0 and 0.5.0 wrote for a rollback. They are skipped.
+    public static let obsoleteMark = "  # only for version 0.3.0"
+
     /// The entries of a file that was read; nil if it is blank.
     public static func parse(_ file: ConfigFile) throws(ConfigError) -> [Revocation]? {
         if file.isBlank { return nil }
-        // `RevocationText` writes these lines for a rollback.
-        let mark = Array("  # only for version 0.3.0".utf8)
+        let mark = Array(obsoleteMark.utf8)
         let lines = file.normalised.bytes.split(separator: 0x0a, omittingEmptySubsequences: false)
         let kept: [ArraySlice<UInt8>] = lines.map { $0.suffix(mark.count) == mark[...] ? [] : $0 }
         let rest = ConfigFile(name: file.name, bytes: Array(kept.joined(separator: [0x0a])))

@@ -164,8 +164,7 @@ final class GuardTable: NodeFeature {
 
     func objection(toProgram report: JSONValue) -> String? {
         // The next program would serve until it has tried the settings itself.
-        if lists.contains(Self.closure), let failure = shared.failure { return "cannot use the shared settings: \(failure)" }
-        guard report["guards"] != .bool(true), let pattern = lists.first?.entries.first(where: \.isGuard)?.match else { return nil }
-        return "the other version would lose the guard for \"\(pattern)\"; see piko rules list, and move it to the shared settings first"
+        guard lists.contains(Self.closure), let failure = shared.failure else { return nil }
+        return "cannot use the shared settings: \(failure)"
     }
 }

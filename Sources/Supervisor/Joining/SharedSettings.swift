@@ -73,10 +73,7 @@ final class SharedSettings: NodeFeature {
 
     func objection(toProgram report: JSONValue) -> String? {
         // The next program would serve at once.
-        if parts.ports.holdsTraffic, failure != nil { return complaint }
-        guard report["stored_settings"] != .bool(true), let stored = try? editor.read() else { return nil }
-        guard let key = (stored.shared.keys + stored.node.keys).first(where: { stored.given.texts[$0] == nil }) else { return nil }
-        return "the other version ignores the settings in \(stored.folder), such as \(key); copy them into the configuration file first"
+        parts.ports.holdsTraffic && failure != nil ? complaint : nil
     }
 
     /// The cluster's settings. A node that has just joined has only its copy.

@@ -1,10 +1,9 @@
 // Keeps the records in step with the files that version 0.3.0 and `piko server invite` use. It imports `invites/` and the list of revoked
-// tokens, copies revocations back into that list for a rollback, and writes `invite-terms`.
+// tokens, copies revocations back into that list in case the records are lost, and writes `invite-terms`.
 
 import PikoBase
 import PikoConfig
 import PikoDocuments
-import PikoJSON
 import PikoNodeState
 import PikoOwners
 import PikoReactor
@@ -24,7 +23,6 @@ final class OwnerFileWatch: NodeFeature {
     private var invited: [String: FileImport.Invited] = [:]
     private var stamps: (invites: FileStamp?, list: FileStamp?)
     private var isStale = true
-    private var barsRollback = false
     private var listPath = ""
     /// Final revocations that the list lacks, and how many more it takes without being parsed again.
     private var uncopied: [Revocation] = []
@@ -65,11 +63,6 @@ final class OwnerFileWatch: NodeFeature {
         timer.cancel()
     }
 
-    func recordsChanged(_ keys: [RecordKey]) {
-        let suspended = keys.filter(OwnerRecords.isSuspension).compactMap { UInt64(FieldRecords.id(of: $0), radix: 16) }
-        if suspended.contains(where: { table.book.users[$0]?.hasOldInvites == true }) { refreshSoon() }
-    }
-
     private func revocationsChanged(_ entries: Set<Revocation>) {
         guard isRunning, entries.count <= room, entries.allSatisfy(table.book.revoked.contains) else { return refreshSoon() }
         if uncopied.isEmpty { timer.schedule(after: .milliseconds(50)) }
@@ -80,11 +73,8 @@ final class OwnerFileWatch: NodeFeature {
     /// One revocation must not cost a reading of all others.
     private func appendCopies() {
         let entries = exchange(&uncopied, with: [])
-        if !entries.isEmpty { appendToList(RevocationText.copies(of: entries)) }
-    }
-
-    private func appendToList(_ lines: [UInt8]) {
-        if isStale { return }
+        if entries.isEmpty || isStale { return }
+        let lines = RevocationText.copies(of: entries)
         func append() -> [UInt8]? { OwnerFiles.appendRevocations(lines, to: listPath, stamp: stamps.list) }
         guard let bytes = hasDomain ? files.locking(append) : append() else { return isStale = true }
         let stamp = FileStamp(of: listPath)
@@ -94,27 +84,10 @@ final class OwnerFileWatch: NodeFeature {
         stamps.list = stamp
     }
 
-    /// Whether version 0.3.0 would run without some shared settings. Other nodes may read a list outside the state folder.
-    private var needsSharedSettings: Bool {
-        guard hasDomain, config.server.revokedTokensFile.hasPrefix(config.stateFolder + "/"),
-            !FileAccess.isMissing("\(config.stateFolder)/\(StoredSettings.sharedName)")
-        else { return false }
-        guard parts.invocation.configPath.map(FileContents.isFileOrNothing) ?? true,
-            let stored = try? StoredSettings(parts.invocation, environment: ProgramEnvironment.variables)
-        else { return true }
-        return stored.shared.keys.contains { stored.given.texts[$0] == nil }
-    }
-
     func configurationChanged() {
-        let before = (barsRollback, listPath)
-        barsRollback = needsSharedSettings
-        listPath = config.server.revokedTokensFile
+        let before = exchange(&listPath, with: config.server.revokedTokensFile)
         followRecords()
-        if barsRollback, before == (false, listPath), room > 0 {
-            appendToList(RevocationText.barrierLine)
-        } else if before != (barsRollback, listPath) || room == 0 {
-            refreshSoon()
-        }
+        if before != listPath || room == 0 { refreshSoon() }
         if hasDomain { termsFile.keep(Array(terms.text.utf8), waits: true) }
     }
 
@@ -165,7 +138,7 @@ final class OwnerFileWatch: NodeFeature {
             list = $0; return false
         }
         if imports { importFiles(list) }
-        let isBehind = list?.copy(from: table.book, barsRollback: barsRollback) ?? !table.book.revocations.isEmpty
+        let isBehind = list?.copy(from: table.book) ?? !table.book.revocations.isEmpty
         if isBehind { copyRevocations() } else { copyProblem = nil }
         room = copyProblem == nil ? list?.room ?? 0 : 0
         uncopied = []
@@ -196,25 +169,17 @@ final class OwnerFileWatch: NodeFeature {
 
     private func copyRevocations() {
         func copy() throws(ConfigError) {
-            try OwnerFiles.editRevocations(at: config.server.revokedTokensFile) { $0.copy(from: table.book, barsRollback: barsRollback) }
+            try OwnerFiles.editRevocations(at: config.server.revokedTokensFile) { $0.copy(from: table.book) }
         }
         do throws(ConfigError) {
             if hasDomain { try files.locking(copy) } else { try copy() }
             copyProblem = nil
         } catch {
-            let text = "version 0.3.0 would accept revoked tokens after a rollback: \(error.message)"
+            let text = "cannot keep a copy of the revocations: \(error.message)"
             copyProblem = Problem(.configuration, .warning, since: copyProblem?.since ?? StateFolder.now, text)
         }
     }
 
-    /// A server without the list has not asked for one, so only a rollback mentions it.
+    /// A server without the list has not asked for one.
     var problems: [Problem] { config.server.revokedTokensFile.isEmpty ? [] : [copyProblem].compactMap(\.self) }
-
-    func objection(toProgram report: JSONValue) -> String? {
-        guard report["records"] != .bool(true) else { return nil }
-        isStale = true
-        refresh()
-        let suspended = table.book.users.values.filter { $0.isSuspended && $0.hasOldInvites }.map(\.name).min()
-        return copyProblem?.text ?? suspended.map { "the other version would admit the suspended user \($0); revoke or resume the user" }
-    }
 }

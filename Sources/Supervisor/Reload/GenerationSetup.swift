@@ -73,12 +73,11 @@ extension ServerConfig {
     /// The settings that are not the default. A program that lacks a key understands the others, as long as the key is not used.
     var differing: [(String, String)] {
         let defaults = Dictionary(ServerConfig().flattened) { first, _ in first }
-        // A released build would drop the whole configuration for one large tenant, or for two files that permit the same port. It
-        // ignores keys that it doesn't know, and checks nothing under this prefix.
+        // A large tenant is handed over in its packed form, under a prefix of its own.
         var plain = withoutTenants
         var large: [(String, String)] = []
         for tenant in upstream.tenants {
-            if tenant.isLarge || tenant.source == .record || tenant.isFromFile && !tenant.claims.ports.isEmpty {
+            if tenant.isLarge || tenant.source == .record {
                 large += tenant.packed.map { (Self.largePrefix + $0.0, $0.1) }
             } else {
                 plain.upstream.tenants.append(tenant)

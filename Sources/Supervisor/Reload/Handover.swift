@@ -6,7 +6,6 @@
 import PikoBase
 import PikoConfig
 import PikoControl
-import PikoJSON
 import PikoMemory
 import PikoReactor
 import PikoTelemetry
@@ -87,11 +86,10 @@ final class Handover {
         self.stopClocks = stopClocks
     }
 
-    /// Executes a program that has passed its trial run. Its `report` lists the state that it understands.
-    func upgrade(to supervisor: HeldProgram, worker: HeldProgram, report: JSONValue) {
-        func knows(_ name: String) -> Bool { report[name] == .bool(true) }
+    /// Executes a program that has passed its trial run.
+    func upgrade(to supervisor: HeldProgram, worker: HeldProgram) {
         next = (supervisor, worker)
-        nextKnows = (knows("clusters"), knows("quotas"), knows("agents"), knows("usage"))
+        nextKnows = (clusters: true, quotas: true, agents: true, usage: true)
         replace(with: supervisor.description, .upgrade)
     }
 

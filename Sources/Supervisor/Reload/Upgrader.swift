@@ -58,11 +58,10 @@ final class Upgrader {
             let task = UpgradeTask(parts, supervisor: supervisor, worker: worker) { [unowned self] result in
                 switch result {
                 case .failure(let error): upgradeFailed(error.description, reply)
-                case .success(let report) where report["ports"] != .bool(true) && !TCPPortConfig.socketKeys(lifecycle.setup.config).isEmpty:
-                    let keys = TCPPortConfig.socketKeys(lifecycle.setup.config).joined(separator: " and ")
-                    upgradeFailed("the other version does not know \(keys); reload without that setting first", reply)
-                case .success(let report) where report["ports"] != .bool(true) && RulesConfig.areUsed(by: lifecycle.setup.config):
-                    upgradeFailed("the other version would leave the endpoints with rules unprotected; remove the rules first", reply)
+                // Version 0.5.0 was the first to report this.
+                case .success(let report) where report["guards"] != .bool(true):
+                    let version = report["version"]?.string ?? "?"
+                    upgradeFailed("version \(version) is too old; a node can go back only to 0.5.0 (docs/upgrading.md)", reply)
                 case .success(let report):
                     if let reason = features.compactMap({ $0.objection(toProgram: report) }).first { return upgradeFailed(reason, reply) }
                     handOver(to: supervisor, worker: worker, report: report, reply)
@@ -90,7 +89,7 @@ final class Upgrader {
             parts.log.info(.server, "the new program passed its trial run and takes over now") {
                 $0.field("new_version", report["version"]?.string ?? "?")
             }
-            handover.upgrade(to: supervisor, worker: worker, report: report)
+            handover.upgrade(to: supervisor, worker: worker)
         }
     }
 

@@ -1,5 +1,4 @@
 // Keeps this node's own totals over a restart, in `usage.json`. Metrics show them, and a server without a cluster key has no others.
-// Version 0.4.0 bills from this file after a rollback.
 
 import PikoControl
 import PikoJSON

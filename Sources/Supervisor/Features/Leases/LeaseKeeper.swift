@@ -253,12 +253,6 @@ final class LeaseKeeper: NodeFeature, OperationSource {
 
     var operations: [Operation] { operatorView.operations }
 
-    func objection(toProgram report: JSONValue) -> String? {
-        guard report["ports"] != .bool(true), hasLeases else { return nil }
-        return "the other version does not know claims, and would send claimed hosts to other endpoints; "
-            + "list them with piko server status routes, and free them with piko server release"
-    }
-
     // MARK: Tunnels
 
     /// Why nothing new can be granted now.

@@ -3,7 +3,6 @@
 
 import PikoBase
 import PikoControl
-import PikoJSON
 import PikoReactor
 import PikoServerSettings
 import PikoTelemetry
@@ -61,10 +60,6 @@ final class PortLender: NodeFeature {
         guard case .portLoan(let answer) = request, let loan = loans[answer.address] else { return }
         loan.holders.remove(process.worker)
         if loan.deadline != nil { reviewSoon() }
-    }
-
-    func objection(toProgram report: JSONValue) -> String? {
-        report["udp"] == .bool(true) || loans.isEmpty ? nil : "the other version does not know UDP ports; reload without them first"
     }
 
     private func reviewSoon() { timer.schedule(after: .zero) }
