@@ -129,6 +129,7 @@ public struct CommandLineParser: Sendable {
     /// Understands the words after the program's name.
     public func parse(_ arguments: [String], home: HomeFolder = HomeFolder()) throws(CommandLineError) -> CommandLineOutcome {
         var words = Words(path: parents + [root.name], command: root, rest: arguments[...])
+        words.wantsHelp = arguments.isEmpty && root.command == nil
         if words.rest.first == "help" && !root.subcommands.isEmpty {
             words.rest.removeFirst()
             words.wantsHelp = true
