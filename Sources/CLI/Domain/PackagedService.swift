@@ -30,8 +30,19 @@ struct PackagedService {
     }
 
     /// Whether the service runs with the package's settings.
-    static var runsUntouched: Bool {
-        installedConfig().map(isUntouched) == true && Subprocess.run(["systemctl", "is-active", "--quiet", unit]).succeeded
+    static var runsUntouched: Bool { installedConfig().map(isUntouched) == true && isActive }
+
+    /// Whether the service runs as a setup with these flags has left it.
+    static func runs(_ invocation: Invocation) -> Bool {
+        let installed = try? FileContents.readFile(configPath, bytesMax: ConfigFile.bytesMax)
+        return installed == file(for: invocation) && !FileAccess.isMissing(dropInPath) && isActive
+    }
+
+    private static var isActive: Bool { Subprocess.run(["systemctl", "is-active", "--quiet", unit]).succeeded }
+
+    private static func file(for invocation: Invocation) -> [UInt8] {
+        let body = Array(SetupFile.text(invocation, folder: ProgramEnvironment.workingDirectory ?? ".").utf8)
+        return checksumLine(body) + body
     }
 
     private static func installedConfig() -> ServerConfig? {
@@ -77,7 +88,6 @@ struct PackagedService {
 
     /// Makes the invocation's flags the service's file, and says so. `failed` runs before the previous configuration starts again.
     func configure(_ invocation: Invocation, failed: () -> Void = {}) throws(CommandFailure) -> String {
-        let body = Array(SetupFile.text(invocation, folder: ProgramEnvironment.workingDirectory ?? ".").utf8)
         let backup = (1...).lazy.map { "\(Self.configPath).\($0).old" }.first(where: FileAccess.isMissing) ?? Self.configPath + ".old"
         let hadDropIn = !FileAccess.isMissing(Self.dropInPath)
         do throws(SystemError) {
@@ -87,7 +97,7 @@ struct PackagedService {
                 try FileAccess.share(Self.dropInFolder, mode: 0o755)
             }
             if !hadDropIn { try write(Array(Self.dropIn.utf8), to: Self.dropInPath, mode: 0o644, group: nil) }
-            try write(Self.checksumLine(body) + body, to: Self.configPath, mode: 0o640, group: group)
+            try write(Self.file(for: invocation), to: Self.configPath, mode: 0o640, group: group)
         } catch {
             throw CommandFailure("piko: cannot configure \(Self.unit): \(error)")
         }

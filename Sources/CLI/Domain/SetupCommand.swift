@@ -2,6 +2,7 @@
 
 internal import PikoConfig
 internal import PikoHelpers
+internal import PikoJSON
 internal import PikoServerSettings
 
 /// Configures the service, and waits until users can reach it.
@@ -11,7 +12,7 @@ enum SetupCommand {
     static func isMeant(by invocation: Invocation) -> Bool {
         let flags = Set(invocation.flags.map(\.name))
         return flags.contains("domain") && flags.isDisjoint(with: ["config.path", "admin.bind-addr", "server.control-socket"])
-            && PackagedService.isThisProgram && PackagedService.runsUntouched
+            && PackagedService.isThisProgram && (PackagedService.runsUntouched || PackagedService.runs(invocation))
     }
 
     static func run(_ invocation: Invocation) throws(CommandFailure) -> String {
@@ -19,9 +20,16 @@ enum SetupCommand {
         let config = try ConfigurationFile.load(ServerConfig.self, invocation, environment: [:])
         try ServerCheck.checkFiles(config)
         try DomainReadiness.checkNameServer(config)
-        _ = Output.print(try packaged.configure(invocation))
         var service = config
         service.server.controlSocket = ControlSocketPath.system
+        if PackagedService.runs(invocation) {
+            _ = Output.print("The service already runs with these settings.\n")
+            // The operator may have replaced a key's file, or mended DNS or a firewall.
+            _ = try ControlCommand.answer("reload", service, within: ControlCommand.changeTimeMax)
+            _ = try? ControlCommand.answer("certificates", service, [JSONMember("retry", .bool(true))])
+        } else {
+            _ = Output.print(try packaged.configure(invocation))
+        }
         return summary(of: config.server.domain, missing: DomainReadiness.wait(for: service))
     }
 
