@@ -51,14 +51,26 @@ enum FleetCommand {
 
     private static func enrolmentToken(_ invocation: Invocation) throws(CommandFailure) -> String {
         let config = try ConfigurationFile.load(EnrolmentConfig.self, invocation, environment: [:])
+        var request = EnrolmentRequest()
+        request.prefix = config.prefix
+        request.id = config.id.isEmpty ? ListenerDigest.of(Random.bytes(16)) : config.id
+        request.tenant = config.tenant.isEmpty ? nil : config.tenant
+        request.expiry = config.expires > .zero ? now + max(1, UInt64(clamping: config.expires.components.seconds)) : nil
+        guard invocation.flags.contains(where: { $0.name == "key-file" }) else {
+            let socket = invocation.flags.filter { $0.name == "server.control-socket" }
+            let server = try ControlCommand.target(of: Invocation(command: .manage, flags: socket))
+            do throws(CommandFailure) {
+                return TokenDocument(try ControlCommand.answer("fleet-key", server, request.json.allMembers)).token + "\n"
+            } catch {
+                throw CommandFailure("\(error.message)\nWith --key-file, this command needs no server.")
+            }
+        }
         do throws(ConfigError) {
             let secret = try SecretFile.read(config.keyFile, "--key-file", FileContents.read)
             guard SecretStrength.problem(of: secret) == nil, let keys = FleetKeys(secrets: [secret], tenant: config.tenant) else {
                 throw ConfigError("--key-file: \(config.keyFile): the secret is too weak; \(SecretStrength.hint)")
             }
-            let expiry = config.expires > .zero ? now + max(1, UInt64(clamping: config.expires.components.seconds)) : nil
-            let id = config.id.isEmpty ? ListenerDigest.of(Random.bytes(16)) : config.id
-            return keys.enrolmentToken(prefix: config.prefix, id: id, expiry: expiry) + "\n"
+            return keys.enrolmentToken(prefix: request.prefix, id: request.id, expiry: request.expiry) + "\n"
         } catch {
             throw CommandFailure("piko: \(error.message)")
         }

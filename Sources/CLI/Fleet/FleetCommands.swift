@@ -21,8 +21,8 @@ enum FleetCommands {
     private static let key = CommandSpec(
         name: "key", summary: "Make an enrolment token for an image.",
         details: "Prints a token with which any number of devices can enrol. Each device can serve only endpoints under its own name.",
-        command: .fleetKey, flags: EnrolmentConfig.keys.map(FlagSpec.init), needsOneOf: ["key-file"],
-        examples: [ExampleSpec("piko fleet key --key-file fleet.key --prefix pump > enrol.token", "For devices called pump-…:")])
+        command: .fleetKey, flags: EnrolmentConfig.keys.map(FlagSpec.init),
+        examples: [ExampleSpec("piko fleet key --prefix pump > enrol.token", "At any node, for devices called pump-…:")])
 
     private static let list = CommandSpec(
         name: "list", summary: "List devices and other agents.",

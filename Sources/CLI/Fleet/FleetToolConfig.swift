@@ -6,6 +6,7 @@ import PikoDocuments
 /// The enrolment token that `piko fleet key` makes.
 struct EnrolmentConfig: Configuration {
     var keyFile = ""
+    var controlSocket = ""
     var prefix = "device"
     var tenant = ""
     var id = ""
@@ -15,7 +16,8 @@ struct EnrolmentConfig: Configuration {
     init() {}
 
     static let schema = Schema<EnrolmentConfig>([
-        Setting("key_file", \.keyFile, placeholder: "FILE", "The server's fleet.key_file."),
+        Setting("key_file", \.keyFile, placeholder: "FILE", "Sign with this copy of fleet.key_file, instead of asking the server."),
+        Setting("server.control_socket", \.controlSocket, placeholder: "PATH", "The socket of the server on this machine."),
         Setting("prefix", \.prefix, check: wordProblem, "The start of each device's name."),
         Setting("tenant_id", \.tenant, check: { $0.isEmpty ? nil : TenantRule.id($0) }, "The tenant that owns the devices."),
         Setting("jti", \.id, check: { $0.isEmpty ? nil : wordProblem($0) }, "An ID to revoke the token by. Random by default."),

@@ -16,6 +16,7 @@ import PikoTelemetry
 /// Answers workers and operators, and hands each order to the worker that has the device.
 final class FleetFeature: NodeFeature, OperationSource {
     private let devices: DeviceOperations
+    private let enrolment: EnrolmentOperation
     private let log: Logger
     private let processes: ProcessTable
     private let inventory: InventoryStore
@@ -35,6 +36,7 @@ final class FleetFeature: NodeFeature, OperationSource {
         cluster: @escaping () -> Cluster?
     ) {
         log = parts.log
+        enrolment = EnrolmentOperation(lifecycle: lifecycle)
         processes = registry.processes
         inventory = InventoryStore(parts, owners: DeviceOwners(lifecycle: lifecycle, records: parts.records), counters: counters)
         devices = DeviceOperations(parts, inventory, cluster: cluster)
@@ -88,7 +90,7 @@ final class FleetFeature: NodeFeature, OperationSource {
         let reports = [StatusRoute.devices, .devicePage].map { route in
             Operation(status: route) { [inventory] path, reply in reply(inventory.report(page: path.dropFirst(route.rawValue.count))) }
         }
-        return devices.operations + reports + [Operation(command: "devices", run: command)]
+        return devices.operations + enrolment.operations + reports + [Operation(command: "devices", run: command)]
     }
 
     var agents: any AgentDirectory { devices }

@@ -1,0 +1,21 @@
+// What `piko fleet key` asks of a server.
+
+/// An enrolment token, whose ID and end the command has chosen.
+package struct EnrolmentRequest: RequestDocument {
+    package var prefix = ""
+    package var id = ""
+    package var tenant: String?
+    /// In seconds since 1970.
+    package var expiry: UInt64?
+
+    package init() {}
+
+    package mutating func map(_ fields: inout Fields) {
+        fields.map("prefix", &prefix)
+        fields.map("jti", &id)
+        fields.optional("tenant", &tenant)
+        fields.optional("expiry", &expiry)
+        fields.require(TokenRequest.isPrefix(prefix), field: "prefix", TokenRequest.prefixRule)
+        fields.require(TokenRequest.isPrefix(id), field: "jti", TokenRequest.prefixRule)
+    }
+}

@@ -1,0 +1,33 @@
+// Signs enrolment tokens for `piko fleet key`, so that the operator needs no copy of the fleet's key.
+
+import PikoAuthentication
+import PikoDocuments
+import PikoServerSettings
+
+/// Answers the command `fleet-key`.
+struct EnrolmentOperation: OperationSource {
+    let lifecycle: Lifecycle
+
+    var operations: [Operation] { [Operation(command: "fleet-key", audit: "fleet.key", run: sign)] }
+
+    private func sign(_ call: Call<EnrolmentRequest, TokenDocument>) throws {
+        let request = call.input
+        guard let keys = FleetKeys(secrets: lifecycle.setup.config.fleet.keys, tenant: try scope(ofTenant: request.tenant)) else {
+            throw Refusal(.conflict, "this server has no fleet key; set fleet.key_file (docs/guides/fleet.md)")
+        }
+        var answer = TokenDocument()
+        answer.token = keys.enrolmentToken(prefix: request.prefix, id: request.id, expiry: request.expiry)
+        answer.role = .enrolment
+        var entry = AuditEntry(values: request.json)
+        entry.object = request.prefix
+        call.reply(answer, audit: entry)
+    }
+
+    private func scope(ofTenant name: String?) throws(Refusal) -> String {
+        guard let name else { return "" }
+        guard let tenant = lifecycle.setup.config.upstream.tenants.first(where: { $0.id == name }) else {
+            throw Refusal(.unknown, "no tenant is called \(name); see piko tenants list")
+        }
+        return tenant.fleetScope
+    }
+}
