@@ -57,6 +57,23 @@ extension UserChange {
         }
     }
 
+    private subscript(grant: Grant) -> [String]? {
+        switch grant {
+        case .hosts: hosts
+        case .ports: ports
+        case .reach: reach
+        }
+    }
+
+    /// A sentence for each of the user's lists that loses items.
+    package func removals(from settings: UserChange) -> [String] {
+        Grant.allCases.compactMap { grant in
+            guard !adds, let items = self[grant] else { return nil }
+            let removed = Set(settings[grant] ?? []).subtracting(items.compactMap(grant.normalised))
+            return removed.isEmpty ? nil : "removed from \(grant.rawValue): \(removed.sorted().joined(separator: ", "))"
+        }
+    }
+
     /// Whether an invite of version 0.3.0 can say all of it.
     package func fitsOldInvite(of user: User) -> Bool {
         (reach ?? []).isEmpty && isSuspended != true && !user.isSuspended && (adds || user.invites.isEmpty || self == UserChange())
@@ -66,8 +83,8 @@ extension UserChange {
     package func records(for user: User) throws(Refusal) -> [RecordChange] {
         _ = try UserChange(checking: json)
         var changes: [RecordChange] = []
-        for case (let grant, let items?) in [(Grant.hosts, hosts), (.ports, ports), (.reach, reach)] {
-            changes += try records(grant, items, user)
+        for grant in Grant.allCases {
+            if let items = self[grant] { changes += try records(grant, items, user) }
         }
         if let endpointsMax, endpointsMax != user.chosenEndpointsMax {
             let (key, value) = (UserFact.endpointsMax.key(of: user.id), Array("\(endpointsMax)".utf8))

@@ -93,9 +93,12 @@ struct UserOperations: OperationSource {
         try call.checkConditions(revision: existing?.revision)
         if let settings = existing?.settings {
             if settings.applying(change) != settings { try call.requireBody() }
-            let warning = call.input.lifetime.seconds.map { _ in "\(call.name) exists and gets no new invite, so expires_in has no effect" }
+            var warnings = removals(by: change, from: settings, call)
+            if call.input.lifetime.seconds != nil {
+                warnings.append("\(call.name) exists and gets no new invite, so expires_in has no effect")
+            }
             let entry = AuditEntry(values: change.json)
-            return try store.change(call.name, change) { reply(to: call, warning: warning, audit: entry, after: $0) }
+            return try store.change(call.name, change) { reply(to: call, warnings: warnings, audit: entry, after: $0) }
         }
         try store.invite(InviteOrder(for: call.name, lasting: call.input.lifetime.duration), change) { invite, outcome in
             let entry = invite.auditEntry(call.input.json)
@@ -104,18 +107,26 @@ struct UserOperations: OperationSource {
     }
 
     private func change(_ call: Call<UserChange, UserDocument>) throws {
-        try store.change(try user(of: call).name, call.input) { reply(to: call, audit: AuditEntry(values: call.input.json), after: $0) }
+        let user = try user(of: call)
+        let warnings = removals(by: call.input, from: user.settings, call)
+        let entry = AuditEntry(values: call.input.json)
+        try store.change(user.name, call.input) { reply(to: call, warnings: warnings, audit: entry, after: $0) }
+    }
+
+    /// Whoever names a revision has seen the lists.
+    private func removals<Input>(by change: UserChange, from settings: UserChange, _ call: Call<Input, UserDocument>) -> [String] {
+        call.isConditional ? [] : change.removals(from: settings)
     }
 
     private func reply<Input>(
-        to call: Call<Input, UserDocument>, invite: InviteDocument? = nil, warning: String? = nil, audit: AuditEntry, after: WriteOutcome
+        to call: Call<Input, UserDocument>, invite: InviteDocument? = nil, warnings: [String] = [], audit: AuditEntry, after: WriteOutcome
     ) {
         guard let user = store.user(named: call.name) else {
             call.audit(audit)
             return call.refuse(Refusal(.conflict, "\(call.name) has just been revoked"))
         }
         var answer = document(user, at: call.now)
-        if let warning { answer.receipt.warn(warning) }
+        for warning in warnings { answer.receipt.warn(warning) }
         answer.invite = invite
         call.reply(answer, isNew: invite != nil, audit: audit, after: after)
     }
