@@ -92,7 +92,7 @@ final class Node {
             leases.store.book[.udpPort($0)]?.endpoint.text
         },
         LoginService(parts, lifecycle: lifecycle, counters: counters, helper: keySets.helper),
-        BackupSource(parts, lifecycle: lifecycle),
+        BackupSource(parts, lifecycle: lifecycle, sheets: sheets),
         // The ledger needs the ID that `formers` gives a new file.
         tenants, formers, absent, ledger, guards,
         NewerAccess(records: parts.records, guards: guards, owners: ownerTable, tenants: tenants),

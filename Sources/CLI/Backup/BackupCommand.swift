@@ -53,6 +53,9 @@ enum BackupCommand {
         if let keys = node["not_in_effect"]?.allStrings, !keys.isEmpty {
             warnings.append("the backup has settings that the server has not loaded yet: \(keys.joined(separator: ", "))")
         }
+        for silent in node["silent_nodes"]?.allStrings ?? [] {
+            warnings.append("node \(silent) did not answer, so the backup may lack its latest usage totals")
+        }
         let size = try write(archive, to: path)
         for warning in warnings { Output.complain("Warning: \(VisibleText.escaping(warning))\n") }
         if path == "-" { return "" }

@@ -13,13 +13,25 @@ import PikoServerSettings
 final class BackupSource: NodeFeature, OperationSource {
     private let parts: NodeParts
     private let lifecycle: Lifecycle
+    private let sheets: UsageExchange
 
-    init(_ parts: NodeParts, lifecycle: Lifecycle) { (self.parts, self.lifecycle) = (parts, lifecycle) }
+    init(_ parts: NodeParts, lifecycle: Lifecycle, sheets: UsageExchange) {
+        self.parts = parts
+        self.lifecycle = lifecycle
+        self.sheets = sheets
+    }
 
     var operations: [Operation] { [Operation(command: "backup", audit: "node.backup", run: backUp)] }
 
     private func backUp(_ call: Call<NoInput, JSONValue>) {
-        parts.state.saveAll { [self] in call.reply(outcome: answer(), audit: AuditEntry(object: parts.records.nodeID)) }
+        sheets.pullAll { [self] failures in
+            let roster = parts.records.roster
+            let silent = Set(failures.keys).union(roster.ids(.unreachable)).sorted().map { roster.label($0) }
+            parts.state.saveAll { [self] in
+                let answer = answer().updating(fields: ["silent_nodes": JSONValue(strings: silent)])
+                call.reply(outcome: answer, audit: AuditEntry(object: parts.records.nodeID))
+            }
+        }
     }
 
     private func answer() -> JSONValue {
