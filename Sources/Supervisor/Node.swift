@@ -318,9 +318,8 @@ final class Node {
         case .shutdown(let worker):
             pool.stopServing(worker)
             tell(worker, .shutdown)
-        case .kill(let worker):
-            pool.stopServing(worker)
-            processes[worker]?.child.signal(EndSignal.kill)
+        case .kill(let worker): pool.kill(worker)
+        case .abortStart(let worker, let time): pool.abortStart(of: worker, after: time)
         case .generationEnded(let generation):
             lifecycle.setups[generation] = nil
             log.info(.server, "the last worker of an old generation has ended") { $0.field("generation", UInt64(generation)) }

@@ -116,6 +116,8 @@ enum SupervisorAction: Equatable {
     case shutdown(UInt32)
     /// Kill it.
     case kill(UInt32)
+    /// Kill a worker that was not READY within that time.
+    case abortStart(UInt32, after: Duration)
     /// The last worker of an old generation has ended.
     case generationEnded(UInt32)
     /// The node can't run: say why.
@@ -679,7 +681,7 @@ struct SupervisorMachine {
                 failReload(.workerTooSlow(worker), now, &actions)
             }
             generations[index].places[place].state = .starting(worker: worker, until: .never)
-            actions.append(.kill(worker))
+            actions.append(.abortStart(worker, after: limits.startMax))
         case .retiring(let worker, _), .parting(let worker, _):
             generations[index].places[place].state = .draining(worker: worker, until: now + limits.cutTime)
             actions.append(.drain(worker, within: limits.cutTime))

@@ -121,7 +121,7 @@ private struct Driver {
         var driver = Driver(workers: 1)
         _ = driver.send(.begin)
         let (passed, actions) = driver.tick()
-        #expect(passed == .seconds(30) && actions == [.kill(1)])
+        #expect(passed == .seconds(30) && actions == [.abortStart(1, after: passed)])
         #expect(driver.machine.nextDeadline == .never)
         #expect(driver.send(.workerEnded(1)) == [])
         #expect(driver.tick().1 == [.start(worker: 2, generation: 1, place: 0)])
@@ -232,7 +232,7 @@ private struct Driver {
         // The next try has a number of its own.
         #expect(driver.send(.reload(workers: 1, SupervisorPolicy())) == [.start(worker: 5, generation: 3, place: 0)])
         let (passed, actions) = driver.tick()
-        #expect(passed == .seconds(30) && actions == [.shutdown(5), .reloadFailed(.workerTooSlow(5)), .kill(5)])
+        #expect(passed == .seconds(30) && actions == [.shutdown(5), .reloadFailed(.workerTooSlow(5)), .abortStart(5, after: passed)])
         // The workers that serve are replaced as ever.
         #expect(driver.send(.workerEnded(1), after: .seconds(60)) == [.start(worker: 6, generation: 1, place: 0)])
     }
@@ -399,7 +399,7 @@ private struct Driver {
                         let spot = Spot(generation: generation, place: place)
                         #expect(living[spot] == nil && seen.insert(worker).inserted, "seed \(seed) step \(step)")
                         living[spot] = worker
-                    case .kill(let worker), .shutdown(let worker), .drain(let worker, _), .retire(let worker, _), .part(let worker):
+                    case .kill(let worker), .abortStart(let worker, _), .shutdown(let worker), .drain(let worker, _), .retire(let worker, _), .part(let worker):
                         #expect(living.values.contains(worker), "seed \(seed) step \(step)")
                     case .switchOver(let generation):
                         #expect(driver.machine.currentGeneration == generation)

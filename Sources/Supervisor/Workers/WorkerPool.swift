@@ -306,6 +306,20 @@ final class WorkerPool {
 
     // MARK: Whether they are there
 
+    func kill(_ worker: UInt32) {
+        stopServing(worker)
+        processes[worker]?.child.signal(EndSignal.kill)
+    }
+
+    func abortStart(of worker: UInt32, after time: Duration) {
+        log.error(.server, "killing a worker that did not start in time") {
+            $0.field("slow_worker", UInt64(worker))
+            $0.field("seconds", Int(time.components.seconds))
+            $0.field("hint", "the machine may be short of CPU time or memory; raise its limits, or lower server.workers")
+        }
+        kill(worker)
+    }
+
     /// Asks every worker. One that has not answered for long is killed, and replaced.
     private func askAll() {
         for process in processes.workers where process.isLinked && process.child.isRunning {
