@@ -12,7 +12,7 @@ from .processes import Failure
 from .systems import ENVOY, find_program
 
 ROOT = Path(__file__).resolve().parents[2]
-PREVIOUS_RELEASE = "942bf17a2baa9102205fa5f86a1360dc12645599"    # 0.4.0
+PREVIOUS_RELEASE = "2736020c2f0a971be240852fde1b12702f17bf5f"    # 0.5.0
 PACKAGES = {"haproxy": "haproxy", "nginx": "nginx-light", "wrk": "wrk", "h2load": "nghttp2-client", "ss": "iproute2"}
 STREAM_MODULE = Path("/usr/lib/nginx/modules/ngx_stream_module.so")
 
