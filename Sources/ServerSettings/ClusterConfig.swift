@@ -125,7 +125,7 @@ extension ServerConfig.Gossip {
             "secret_keys", list: \.secretKeys, placeholder: "KEY", keepsBlanks: true, check: ClusterRule.secretKey, isSecret: true, isGuard: true,
             """
             The cluster's shared keys, at least 16 bytes each. Only nodes with one of these keys are trusted. The first key signs \
-            and all keys verify, so you can rotate keys node by node (docs/running-a-cluster.md). Other local users can see flags, \
+            and all keys verify, so you can rotate keys node by node (docs/cluster-by-hand.md). Other local users can see flags, \
             so prefer the configuration file or secret_key_files.
             """),
         Setting(

@@ -58,7 +58,8 @@ public struct ProcessConfig: Equatable, Sendable {
             """
             A folder for what must survive a restart: keys, certificates, users and their invites, tenants, revocations, shared \
             settings, claims, devices and usage totals. Defaults to $STATE_DIRECTORY, which systemd sets for units with \
-            StateDirectory=. Otherwise, a server with a domain uses /var/lib/piko as root, or ~/.local/state/piko.
+            StateDirectory=. Otherwise, a server with a domain uses $XDG_STATE_HOME/piko or ~/.local/state/piko. If HOME is /root or \
+            unset, /var/lib/piko replaces the latter.
             """),
         Setting(
             "revoked_tokens_file", \.revokedTokensFile, placeholder: "FILE", traits: .localPath,

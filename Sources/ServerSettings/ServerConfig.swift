@@ -228,7 +228,7 @@ public struct ServerConfig: Configuration {
             SettingList(
                 "upstream.tenants", \.upstream.tenants, new: { TenantConfig() }, TenantConfig.settings,
                 """
-                Tenants, each with its own keys and endpoint names (docs/tokens.md). If any tenant is set, every agent must belong \
+                Tenants, each with its own keys and endpoint names (docs/tenants.md). If any tenant is set, every agent must belong \
                 to a tenant, except for the invited users and devices of a server with a domain.
                 """),
             TCPPortConfig.list, RulesConfig.list,

@@ -75,7 +75,7 @@ public struct ClientTLS: Equatable, Sendable {
         sharedSettings + [
             Setting(
                 "server_name", \.serverName, placeholder: "NAME",
-                "The name to expect in other nodes' certificates. Defaults to the node's address.")
+                "The name to expect in other nodes' certificates (docs/tls.md). Defaults to forward.DOMAIN, or else the node's address.")
         ]
 
     package static let settings: [Setting<ClientTLS>] =

@@ -146,7 +146,7 @@ public struct TenantConfig: Equatable, Sendable {
                 "domains", list: \.domains, placeholder: "DOMAIN", check: TenantRule.domain,
                 """
                 The tenant's domains. With acme.example.com, requests for ENDPOINT.acme.example.com go to this tenant's ENDPOINT. An \
-                x-piko-tenant-id header overrides the domain.
+                x-piko-tenant-id header can name another tenant there only if server.domain is not set.
                 """),
             Setting(
                 "public_url", \.publicURL, placeholder: "URL", check: Rule.publicURL,

@@ -37,7 +37,7 @@ public struct VisitorConfig: Equatable, Sendable {
         Setting(
             "drop_shared_cookies", \.dropsSharedCookies,
             """
-            Remove a cookie that a tenant's service sets for a domain that other tenants share. By default, the server only counts \
+            Remove a cookie that a tenant's service sets for a domain that other tenants share. If false, the server only counts \
             it and logs a warning. Without tenants, this removes cookies for the domain of public_url.
             """),
         Setting(
