@@ -192,7 +192,7 @@ let package = Package(
             name: "PikoSimulate", dependencies: modules(["Base", "ClusterSimulator", "Gossip"]), path: "Tests/Simulate", swiftSettings: testSettings),
         tests("SimulationTests", ["Base", "ClusterSimulator", "Gossip"]),
         tests("ControlTests", ["Base", "Control", "Fleet", "JSON", "Memory"]),
-        tests("ConfigTests", ["Base", "CLI", "Config", "ServerSettings"], exclude: ["compare_pyyaml"]),
+        tests("ConfigTests", ["Base", "CLI", "Config", "NodeState", "ServerSettings"], exclude: ["compare_pyyaml"]),
         tests(
             "CLITests",
             [

@@ -2,6 +2,7 @@
 //
 // With PIKO_WRITE_DOCS=1 in the environment the tables in the document are written anew instead.
 import Foundation
+import PikoNodeState
 import Testing
 
 @testable import PikoConfig
@@ -10,25 +11,31 @@ import Testing
 @Suite struct DocumentationTests {
     private static let path = repositoryRoot.appending(path: "docs/configuration.md")
 
-    private static func table(_ keys: [SettingKey], lists: [(path: String, help: String)] = [], hasFlags: Bool = true) -> String {
-        var lines = ["| key | value | default | |", "|---|---|---|---|"]
-        for list in lists { lines.append("| `\(list.path)` | list of maps | | \(cell(list.help)) |") }
+    private static func table(_ keys: [SettingKey], lists: [(path: String, help: String)] = [], hasFlags: Bool = true) -> KeyTable {
+        var rows = lists.map { KeyTable.Row(path: $0.path, value: "list of maps", help: $0.help) }
         for key in keys {
             let fallback = key.isRequired ? "required" : key.defaultTexts.joined().isEmpty ? "" : "`\(key.defaultTexts.joined(separator: ", "))`"
             let derived = key.path.replacingOccurrences(of: "_", with: "-")
             let flag = hasFlags && key.flag != derived ? " The flag is `--\(key.flag)`." : ""
-            let value = key.isList ? "list of `\(key.placeholder)`" : "`\(cell(key.placeholder))`"
-            lines.append("| `\(key.path)` | \(value) | \(fallback) | \(cell(key.help))\(flag) |")
+            let value = key.isList ? "list of `\(key.placeholder)`" : "`\(key.placeholder)`"
+            rows.append(KeyTable.Row(path: key.path, value: value, defaultValue: fallback, help: key.help + flag))
         }
-        return lines.joined(separator: "\n")
+        return KeyTable(rows: rows)
     }
 
-    private static func cell(_ text: String) -> String { text.replacingOccurrences(of: "|", with: "\\|") }
+    private static var serverTable: KeyTable {
+        let needRestart = ServerConfig.schema.settings.filter { $0.traits.contains(.needsRestart) }.map(\.path)
+        var server = table(ServerConfig.keys)
+        for (index, row) in server.rows.enumerated() {
+            let scope = SharedKeys.contains(row.path) ? "shared" : "node"
+            server.rows[index].scope = needRestart.contains(row.path) ? "\(scope), restart" : scope
+        }
+        return server
+    }
 
-    /// The document with every table between its marks as it should be.
-    private static func regenerated(_ document: String) -> String {
-        let tables: [String: String] = [
-            "server": table(ServerConfig.keys),
+    private static var tables: [String: KeyTable] {
+        [
+            "server": serverTable,
             "tenants": table(ServerConfig.schema.lists[0].elementKeys, hasFlags: false),
             "extra": table(ServerConfig.schema.lists[1].elementKeys, hasFlags: false),
             "providers": table(ServerConfig.schema.lists[2].elementKeys, hasFlags: false),
@@ -40,24 +47,48 @@ import Testing
             "forward": table(ForwardConfig.keys, lists: ForwardConfig.schema.lists.map { ($0.path, $0.help) }),
             "ports": table(ForwardConfig.schema.lists[0].elementKeys, hasFlags: false),
         ]
+    }
+
+    /// The document with `text(NAME)` between each line that starts with `mark` and NAME, and the next end mark.
+    private static func regenerated(_ document: String, mark: String, text: (String) -> String?) -> String {
         var output: [Substring] = []
         var isInTable = false
         for line in document.split(separator: "\n", omittingEmptySubsequences: false) {
             if line == "<!-- end -->" { isInTable = false }
             if !isInTable { output.append(line) }
-            guard line.hasPrefix("<!-- keys of ") else { continue }
-            let name = line.dropFirst("<!-- keys of ".count).prefix { $0.isLetter }
-            output.append((tables[String(name)] ?? "no such table")[...])
+            guard line.hasPrefix(mark) else { continue }
+            let name = line.dropFirst(mark.count).prefix { $0.isLetter }
+            output.append((text(String(name)) ?? "no such table")[...])
             isInTable = true
         }
         return output.joined(separator: "\n")
     }
 
-    /// The test of extremes reads the keys from both documents.
-    @Test(arguments: [path, repositoryRoot.appending(path: "Tests/SystemTests/extremes/nested-keys.md")])
-    func documentAgreesWithTheTables(path: URL) throws {
+    @Test func referenceAgreesWithTheTables() throws {
+        try check(Self.path, mark: "<!-- table of ", text: KeyReference(Self.tables).markdown)
+    }
+
+    /// The test of extremes needs every key with its whole path.
+    @Test func listOfKeysAgreesWithTheTables() throws {
+        let tables = Self.tables
+        try check(repositoryRoot.appending(path: "Tests/SystemTests/extremes/nested-keys.md"), mark: "<!-- keys of ") { name in
+            guard let rows = tables[name]?.rows else { return nil }
+            return KeyTable(rows: rows.map { KeyTable.Row(path: $0.path, value: $0.value, help: "") }).markdown
+        }
+    }
+
+    @Test func onlyWholeCopiesOfAGroupAreFolded() {
+        func row(_ path: String, _ defaultValue: String = "") -> KeyTable.Row {
+            KeyTable.Row(path: path, value: "FILE", defaultValue: defaultValue, help: "")
+        }
+        let group = KeyTable.Group(title: "TLS", rows: [row("cert"), row("key")])
+        let table = KeyTable(rows: [row("a.cert"), row("a.more"), row("a.key"), row("b.cert"), row("b.key", "other"), row("c.cert")])
+        #expect(table.folding(group).rows.map(\.path) == ["a.*", "a.more", "b.cert", "b.key", "c.cert"])
+    }
+
+    private func check(_ path: URL, mark: String, text: (String) -> String?) throws {
         let document = try String(contentsOf: path, encoding: .utf8)
-        let wanted = Self.regenerated(document)
+        let wanted = Self.regenerated(document, mark: mark, text: text)
         if ProcessInfo.processInfo.environment["PIKO_WRITE_DOCS"] == "1" {
             try wanted.write(to: path, atomically: true, encoding: .utf8)
         } else {

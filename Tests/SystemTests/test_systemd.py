@@ -128,6 +128,6 @@ def test_filters_permit_what_is_used(analyze, name):
 def test_stop_takes_longer_than_the_grace_period(name, key):
     text = (ROOT / "packaging" / "systemd" / name).read_text()
     document = (ROOT / "docs/configuration.md").read_text()
-    grace = re.search(rf"<!-- keys of {key}.*?\| `grace_period` \| `DURATION` \| `(\d+)m0s` \|", document, re.S)
+    grace = re.search(rf"<!-- table of {key}.*?\| `grace_period` \| `DURATION` \| `(\d+)m0s` \|", document, re.S)
     assert int(re.search(r"^TimeoutStopSec=(\d+)s$", text, re.M)[1]) > 60 * int(grace[1])
     assert re.match(rf"/usr/bin/piko(-agent)? {key} ", re.search(r"^ExecStart=(.+)$", text, re.M)[1])
