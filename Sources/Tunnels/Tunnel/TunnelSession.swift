@@ -185,11 +185,15 @@ final class TunnelSession: MuxSessionDelegate, StreamOwner {
         connections[ObjectIdentifier(connection)] = nil
     }
 
-    func exchangeBegan() {
+    func exchangeBegan() { noteExchange(isShared: false) }
+
+    func sharedExchangeBegan() { noteExchange(isShared: true) }
+
+    private func noteExchange(isShared: Bool) {
         noteUse()
         guard !isRetired, let pool = listener.pool else { return }
         if lossWatch.exchangeBegan(now: loop.now, state: { mux?.sendState }) { pool.sessionLostPackets() }
-        listener.sessionWasUsed()
+        if isShared { pool.bypassed() } else { listener.sessionWasUsed() }
     }
 
     func exchangeEnded() { lossWatch.exchangeEnded() }
