@@ -290,6 +290,12 @@ bool ctls_session_is_trusted(const ctls_session *session, const ctls_context *ju
     return is_trusted;
 }
 
+bool ctls_session_has_sent_finished(const ctls_session *session) {
+    unsigned char first;
+    if (!session->context->is_server || SSL_version(session->ssl) != TLS1_3_VERSION) return false;
+    return SSL_get_finished(session->ssl, &first, sizeof first) > 0;
+}
+
 bool ctls_session_sends_in_kernel(const ctls_session *session) {
     BIO *target = SSL_get_wbio(session->ssl);
     return target != NULL && BIO_get_ktls_send(target);

@@ -137,6 +137,9 @@ public final class TLSSession {
     /// Whether the kernel makes the records that are sent.
     public var sendsInKernel: Bool { unsafe ctls_session_sends_in_kernel(core) }
 
+    /// Whether `sendsInKernel` is final although the handshake still waits for the client.
+    package var hasSentFinished: Bool { unsafe ctls_session_has_sent_finished(core) }
+
     private static func progress(_ result: Int) -> TLSProgress {
         if result >= 0 { return .done(result) }
         switch Int32(result) {

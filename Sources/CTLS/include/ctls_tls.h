@@ -150,6 +150,8 @@ bool ctls_session_is_resumed(const ctls_session *session);
 bool ctls_session_is_trusted(const ctls_session *session, const ctls_context *judge);
 /* Whether the kernel makes the records that are sent. */
 bool ctls_session_sends_in_kernel(const ctls_session *session);
+/* Whether a server of TLS 1.3 has its final sending key, so that the answer above is final too. Ask after CTLS_WANTS_READ. */
+bool ctls_session_has_sent_finished(const ctls_session *session);
 
 /* ---- Certificates, for people ---------------------------------------------------------------------------------------- */
 
