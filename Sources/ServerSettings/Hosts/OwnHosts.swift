@@ -12,7 +12,7 @@ public struct OwnHosts: Equatable, Sendable {
     /// `server.domain`, or empty.
     let domain: String
     /// The host of `proxy.public_url`.
-    let usual: PublicHost
+    public let usual: PublicHost
     let agentHost: String
     /// The names that clients may use with any endpoint.
     private let clientHosts: [String]

@@ -6,10 +6,13 @@ public struct PublicHost: Equatable, Sendable {
     public let name: String
     /// What follows the label with the "*"; nil if there is no "*".
     public let domain: String?
+    /// The name, split at each "*".
+    private let parts: [String]
 
     public init(url: String) {
         let host = (url.split(separator: "/").dropFirst().first ?? "").prefix { $0 != ":" }.lowercased()
         name = host.hasSuffix(".") ? String(host.dropLast()) : host
+        parts = name.split(separator: "*", omittingEmptySubsequences: false).map { String($0) }
         let labels = name.drop { $0 != "*" }
         domain = labels.isEmpty ? nil : String(labels.drop { $0 != "." }.dropFirst())
     }
@@ -19,7 +22,6 @@ public struct PublicHost: Equatable, Sendable {
 
     /// What the "*" stands for in a host. It covers at most one label.
     public func endpoint(of host: String) -> String? {
-        let parts = name.split(separator: "*", omittingEmptySubsequences: false)
         guard parts.count == 2, host.hasPrefix(parts[0]), host.hasSuffix(parts[1]) else { return nil }
         let label = host.dropFirst(parts[0].count).dropLast(parts[1].count)
         return label.isEmpty || label.contains(".") ? nil : String(label)

@@ -86,7 +86,7 @@ struct EndpointResolver {
     /// cookies, and cache the response for it.
     private static func checkHost(_ head: borrowing Head, _ bytes: Span<UInt8>, _ name: Range<Int>, _ port: ProxyPort) throws(HTTPError) {
         let host = String(decoding: EndpointName.host(from: head, bytes: bytes), as: UTF8.self)
-        guard let label = PublicHost(url: port.config.publicURL).endpoint(of: host), label != ServerDomain.clientLabel,
+        guard let label = port.entrances.roles.ownHosts.usual.endpoint(of: host), label != ServerDomain.clientLabel,
             label != String(decoding: [UInt8](copying: bytes.extracting(name)), as: UTF8.self).lowercased()
         else { return }
         throw HTTPError(status: 400, reason: "x-piko-endpoint names another endpoint than the host")

@@ -54,7 +54,7 @@ struct URLResolver {
 
     /// Says what the answer assumes about a bare name, or about a port that the server lacks.
     private mutating func completeQuestion() {
-        let usual = PublicHost(url: port.config.publicURL)
+        let usual = port.entrances.roles.ownHosts.usual
         if usual.name.hasPrefix("*."), question.host != usual.domain, !question.host.contains(where: ".:".contains) {
             question.host += usual.name.dropFirst()
             answer.notes.append("This is the answer for \(question.host).")

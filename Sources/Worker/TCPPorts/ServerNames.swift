@@ -71,7 +71,7 @@ struct ServerNames {
         }
         let place = tenants.isEmpty ? HostPlace() : port.hosts.places.map.place(of: name)
         if let tenant = place.tenant { return "\(tenant)/\(name.prefix { $0 != "." })" }
-        guard tenants.admits(""), let endpoint = PublicHost(url: port.config.publicURL).endpoint(of: name) else { return nil }
+        guard tenants.admits(""), let endpoint = port.entrances.roles.ownHosts.usual.endpoint(of: name) else { return nil }
         return port.hosts.places.map.permits(endpoint, at: place) ? endpoint : nil
     }
 }
