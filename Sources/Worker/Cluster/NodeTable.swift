@@ -111,7 +111,7 @@ final class NodeTable {
     private var takers: [UInt64: (Channel?) -> Void] = [:]
     private var nextDial: UInt64 = 1
     private var watch: CallbackTimer?
-    private var random = SystemRandomNumberGenerator()
+    private var random = TraceNumbers()
     /// Called when a node becomes unreachable, and again with `isFinal` when the cluster forgets it.
     var lost: (PeerNode, _ isFinal: Bool) -> Void = { _, _ in }
 

@@ -167,7 +167,7 @@ final class RouteTable {
     /// Whether clients can be sent to that sibling. The table may name one that is about to end.
     var isLinked: (UInt32) -> Bool = { _ in true }
     /// For choices among workers.
-    var random = SystemRandomNumberGenerator()
+    var random = TraceNumbers()
     private var second: UInt64 = 0
     private var askedInSecond = 0
     /// Whether anything was searched for.
