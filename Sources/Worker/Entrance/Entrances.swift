@@ -307,7 +307,14 @@ extension PeerAddress {
 
     /// From an address and a port.
     init(ip: IPAddress, port: UInt16) {
-        let bytes = ip.bytes + [UInt8(truncatingIfNeeded: port >> 8), UInt8(truncatingIfNeeded: port)]
+        var bytes = InlineArray<18, UInt8>(repeating: 0)
+        for index in 0..<8 {
+            let shift = UInt64(56 - 8 * index)
+            bytes[index] = UInt8(truncatingIfNeeded: ip.high >> shift)
+            bytes[index + 8] = UInt8(truncatingIfNeeded: ip.low >> shift)
+        }
+        bytes[16] = UInt8(truncatingIfNeeded: port >> 8)
+        bytes[17] = UInt8(truncatingIfNeeded: port)
         self = PeerAddress(encoded: bytes.span) ?? .none
     }
 }

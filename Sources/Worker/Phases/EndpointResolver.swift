@@ -158,10 +158,14 @@ struct EndpointResolver {
     private static func endpoint(_ prefix: [UInt8], _ name: Span<UInt8>, _ last: Endpoint?, _ routes: RouteTable) throws(HTTPError)
         -> Endpoint
     {
-        if prefix.isEmpty, let last, last.isNamed(name) { return last }
+        if prefix.isEmpty { return try endpoint(named: name, last, routes) }
         let whole = prefix + [UInt8](copying: name)
-        if let last, last.isNamed(whole.span) { return last }
-        guard whole.count <= EndpointName.bytesMax, let text = ReservedPath.text(whole.span) else {
+        return try endpoint(named: whole.span, last, routes)
+    }
+
+    private static func endpoint(named whole: Span<UInt8>, _ last: Endpoint?, _ routes: RouteTable) throws(HTTPError) -> Endpoint {
+        if let last, last.isNamed(whole) { return last }
+        guard whole.count <= EndpointName.bytesMax, let text = ReservedPath.text(whole) else {
             throw HTTPError(status: 400, reason: "invalid endpoint id")
         }
         return routes.endpoint(named: text)
