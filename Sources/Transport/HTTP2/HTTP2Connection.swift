@@ -21,6 +21,7 @@ open class HTTP2Connection: ChannelDelegate {
     final let session: HTTP2Session
     public final let isSecure: Bool
     final let carrier: Channel
+    private final let secureCarrier: TLSChannel?
     /// Its settings give the time limits: `headTimeout`, `idleTimeout` and `writeTimeout`.
     private final let context: HTTPContext
     /// By slot.
@@ -49,6 +50,7 @@ open class HTTP2Connection: ChannelDelegate {
         self.context = context
         self.carrier = carrier
         loop = context.loop
+        secureCarrier = carrier as? TLSChannel
         isSecure = carrier is TLSChannel
         session = HTTP2Session(role: role, limits: limits, now: loop.now)
         lastReceived = loop.now
@@ -277,7 +279,9 @@ open class HTTP2Connection: ChannelDelegate {
     private func flush() {
         guard !session.output.isEmpty else { return }
         if !isOver, !isFinished {
-            session.output.withSpan(0..<session.output.count) { carrier.write($0) }
+            session.output.withSpan(0..<session.output.count) { frames in
+                if let secureCarrier, loop.isAfterTurn { secureCarrier.writeCollected(frames) } else { carrier.write(frames) }
+            }
             if !carrier.isWritable { session.isCongested = true }
         }
         session.output.removeAll()
@@ -313,7 +317,7 @@ open class HTTP2Connection: ChannelDelegate {
         }
         if isFinished, isPast(settings.writeTimeout, lastBusy) || isPast(Self.tick, lastReceived) && !carrier.awaitsPeer { return close() }
         if session.phase == .announced { session.confirmGoAway() }
-        if (carrier as? TLSChannel)?.needsNewKeys == true { goAway() }
+        if secureCarrier?.needsNewKeys == true { goAway() }
         for channel in channels { channel?.sweep(idleTime: Self.channelIdleTime, writeTime: settings.writeTimeout) }
         workSoon()
         if session.phase == .open, isIdle, session.incompleteSince == nil, isPast(settings.idleTimeout, lastBusy) { return goAway() }
