@@ -145,6 +145,20 @@ private struct Side {
         #expect(read.copy(from: OwnerBook(RecordMap())) == false)
     }
 
+    @Test(arguments: ["", "- sub: x\n"]) func linesForAFormerRollbackRevokeNothing(own: String) throws {
+        let obsolete = [
+            "- jti: \"ada-1\"", "- this version ignores the settings in shared.yaml; copy them to its file and delete this line: true",
+        ]
+        let text = own + obsolete.map { "\($0)  # only for version 0.3.0\n" }.joined()
+        let expected: [Revocation] = own.isEmpty ? [] : [Revocation(.subject, "x")]
+        let parsed = try RevocationFile.parse(ConfigFile(name: "list", bytes: Array(text.utf8)))
+        #expect(parsed == expected)
+        let list = try RevocationText(path: "list", bytes: Array(text.utf8))
+        #expect(list.own == expected)
+        let rewritten = String(decoding: try list.bytes(), as: UTF8.self)
+        #expect(rewritten == (own.isEmpty ? "[]\n" : own))
+    }
+
     @Test func theLargestUserFitsIntoOneMessage() throws {
         var user = User(id: .max, name: "ada", created: 0)
         let label = String(repeating: "a", count: 60)

@@ -56,8 +56,6 @@ import Testing
         }
         try config.validate()
         #expect(try ServerConfig(differing: config.differing).upstream.tenants.map(\.inFile) == config.upstream.tenants)
-        // This is how 0.3.0 begins to read the state.
-        #expect(throws: Never.self) { try ServerConfig(flattened: ServerConfig.understood(config.differing)) }
     }
 
     @Test func secretsFromFilesArriveUntrimmed() throws {

@@ -9,7 +9,7 @@ import pytest
 
 from clusters import wait_all_active
 from peer.http1 import wait_until
-from programs import SLOW, Program
+from programs import BIN, SLOW, Program
 from support.acme import DOMAIN, KEY, issued, listed, setup  # noqa: F401
 from support.acme_ca import Refusal
 from support.domain import piko
@@ -90,17 +90,16 @@ def test_an_agent_follows_the_order_of_another_node(setup, share, clusters):
 
 
 @pytest.mark.soak
-def test_a_rollback_and_an_upgrade_keep_the_agent_and_the_storage(setup, share):
+def test_an_upgrade_from_0_3_0_keeps_the_agent_and_the_storage(setup, share, monkeypatch):
+    monkeypatch.setattr("programs.BIN", built(VERSION_0_3_0))
     setup.ca.invalid[f"app.{DOMAIN}"] = Refusal("dns", "NXDOMAIN")
     node = setup.node(setup.config())
     issued(node, DOMAIN)
     agent = share(node, "app")
-    shows(agent, "No certificate")
-    assert command(node, "upgrade", "--binary", built(VERSION_0_3_0) / "piko")[0] == 0
     shows(agent, "Status: online")
     wait_until(lambda: f"app.{DOMAIN}" in listed(node), 30 * SLOW, node.tail, 0.2)
     assert re.search(r"^warn +configuration.*^fail +certificate +app", command(node, "diagnose")[1], re.M | re.S)
-    assert command(node, "upgrade", "--binary", node.arguments[0])[0] == 0
+    assert command(node, "upgrade", "--binary", BIN / "piko")[0] == 0
     assert setup.serial(node, DOMAIN) and setup.ca.ordered().count(DOMAIN) == 1
 
 

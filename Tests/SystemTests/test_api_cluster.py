@@ -127,20 +127,13 @@ def test_tenants_and_changes_survive_reloads_upgrades_and_restarts(team, program
 
 
 @pytest.mark.soak
-def test_a_rollback_closes_stored_tenants_and_loses_none(team, program, web):
-    node = team.add()
-    api = admin_of(node)
-    api("PUT", "tenants/acme", {"domains": ["acme.localhost"]})
-    agent_token, client = api.token("acme"), bearer(api.token("acme", role="client"))
-    agent = node.agent(program, agent_token, "http", "web", web, "--connect.tenant-id", "acme")
-    succeeds("server", "upgrade", "--binary", built(VERSION_0_3_0) / "piko", *node.control)
-    assert node.get("web.acme").status >= 400
+def test_a_server_of_0_3_0_has_the_api_after_its_upgrade(team, monkeypatch):
+    with monkeypatch.context() as patch:
+        patch.setattr("support.domain.BIN", built(VERSION_0_3_0))
+        node = team.add()
     assert "too old" in piko("tenants", "list", *node.control).stderr
-    agent.kill()
     succeeds("server", "upgrade", "--binary", BIN / "piko", *node.control)
-    node.agent(program, agent_token, "http", "web", web, "--connect.tenant-id", "acme")
-    assert node.get("web.acme", headers=client).status == 200
-    assert api.names("tenants") == ["acme"]
+    succeeds("tenants", "list", *node.control)
 
 
 @pytest.mark.parametrize("delay", ["0s", pytest.param("10m", marks=pytest.mark.soak)])

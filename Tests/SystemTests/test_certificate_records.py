@@ -112,23 +112,24 @@ def test_a_new_node_has_all_imported_certificates_when_it_is_ready(setup, member
 
 @pytest.mark.soak
 @pytest.mark.timeout(900 * SLOW)
-def test_certificates_survive_a_rollback_to_0_3_0_and_the_next_upgrade(setup, members):
-    first, second = members.add(), members.add()
-    wait_all_active(members.nodes)
-    members.want(["new.test"], [second])
-    serial = members.agreed("new.test")
-    assert second.stop() == 0
-    members.use([first])
+def test_certificates_of_0_3_0_become_records(setup, members, monkeypatch):
+    with monkeypatch.context() as patch:
+        patch.setattr("programs.BIN", built(VERSION_0_3_0))
+        first = members.add()
+    names = ["kept.test", "renewed.test"]
+    members.want(names)
+    kept, replaced = map(members.agreed, names)
 
-    def change_to(folder):
-        code, text = command(first, "upgrade", "--binary", folder / "piko")
+    def upgrade():
+        code, text = command(first, "upgrade", "--binary", BIN / "piko")
         assert code == 0, text
 
-    change_to(built(VERSION_0_3_0))
-    members.want(["new.test", "old.test"])
-    assert members.agreed("old.test") and members.agreed("new.test") == serial
-    renewed = setup.ca.store(members.state(0) / "acme", "new.test", start=time.time() - 1).serial_number
-    change_to(BIN)
+    upgrade()
     members.add()
-    assert members.agreed("old.test") and members.agreed("new.test", unlike=serial) == renewed
-    assert setup.ca.ordered() == ["new.test", "old.test"] and len(setup.ca.accounts) == 1
+    members.want(names)
+    assert [members.agreed(name) for name in names] == [kept, replaced]
+    # A later certificate in the folder wins over the record.
+    renewed = setup.ca.store(members.state(0) / "acme", "renewed.test", start=time.time() - 1).serial_number
+    upgrade()
+    assert members.agreed("renewed.test", unlike=replaced) == renewed
+    assert setup.ca.ordered() == names and len(setup.ca.accounts) == 1

@@ -256,20 +256,10 @@ def test_a_released_node_stops_new_routes_and_claims(clusters, setup, earlier, m
     assert code == 1 and "proxy.routes: can't be added or changed" in said and old.id in said
     wait_until(lambda: served(old.proxy, "web.piko.test") == "web" and "//tcp db" not in endpoints(old, node.id), 10 * SLOW)
 
-    def upgrade(binary):
-        return command(old, "upgrade", "--binary", binary / "piko")
-
-    assert upgrade(BIN)[0] == 0
+    assert command(old, "upgrade", "--binary", BIN / "piko")[0] == 0
     wait_served(old.proxy, "web")
     wait_until(lambda: not status(node, "problems")["problems"], 10 * SLOW)
     changed(node, "reload")
-    old.expected_errors.append("not upgraded")
-    code, said = upgrade(earlier)
-    assert code == 1 and "piko server release" in said
-    setup.disconnect()
-    assert command(old, "release", "--host", SHOP)[0] == 0
-    assert upgrade(earlier)[0] == 0
-    wait_until(lambda: status(node, "problems")["problems"], 10 * SLOW)
 
 
 @pytest.mark.soak

@@ -46,22 +46,19 @@ def test_clones_are_reported_and_power_cuts_are_not(fleet: Fleet, web: int) -> N
 
 @pytest.mark.soak
 @pytest.mark.timeout(1_200)
-def test_a_fleet_upgrades_and_rolls_back(fleet: Fleet, web: int, monkeypatch: pytest.MonkeyPatch) -> None:  # noqa: F811
-    """Version 0.3.0 would keep notes about devices for ever, so a rollback must leave none."""
-    released = built(VERSION_0_3_0)
-    monkeypatch.setattr(programs, "BIN", released)
+def test_a_fleet_of_0_3_0_upgrades(fleet: Fleet, web: int, monkeypatch: pytest.MonkeyPatch) -> None:  # noqa: F811
+    monkeypatch.setattr(programs, "BIN", built(VERSION_0_3_0))
     node, _ = fleet.start(2, workers=2)
     old = fleet.device("old", web, "--control.allow", "diagnose")
     monkeypatch.setattr(programs, "BIN", BIN)
-    for count, build in enumerate((BIN, released), 2):
-        status, said = command(node, "upgrade", "--binary", build / "piko")
-        assert status == 0, said
-        new = fleet.device(f"new{count}", web, "--control.allow", "diagnose")
-        fleet.wait_reported(count)
-        assert [fleet.command("diagnose", agent.device).returncode for agent in (old, new)] == [0, 0]
+    status, said = command(node, "upgrade", "--binary", BIN / "piko")
+    assert status == 0, said
+    new = fleet.device("new", web, "--control.allow", "diagnose")
+    fleet.wait_reported(2)
+    assert [fleet.command("diagnose", agent.device).returncode for agent in (old, new)] == [0, 0]
 
-        def has_expected_notes(are_expected: bool = build == BIN) -> bool:
-            entries = fleet.get(node, "gossip/nodes/local")["Entries"]
-            return any("//device" in entry["key"] and not entry["deleted"] for entry in entries) == are_expected
+    def has_notes() -> bool:
+        entries = fleet.get(node, "gossip/nodes/local")["Entries"]
+        return any("//device" in entry["key"] and not entry["deleted"] for entry in entries)
 
-        wait_until(has_expected_notes, 5 * SLOW)
+    wait_until(has_notes, 5 * SLOW)

@@ -26,8 +26,6 @@ from support.load import Load
 from support.login_site import logged_in, provider  # noqa: F401
 from support.logins import KEY, STAFF, entry
 from support.ports import free_port
-from support.releases import VERSION_0_3_0, built
-from support.users import team  # noqa: F401
 
 CLOSED = {"access": {"deny": ["0.0.0.0/0"]}}
 
@@ -240,34 +238,6 @@ def test_a_returning_node_serves_only_with_the_rules_that_it_missed(joined, shar
     assert second.ask_admin("/ready").status == 200
 
 
-@pytest.mark.soak
-@pytest.mark.timeout(900)
-def test_a_restart_with_the_old_version_opens_nothing(team, tmp_path):  # noqa: F811
-    node, rules = team.add(), tmp_path / "rules.yaml"
-    node.stop()
-    ada, bob = node.invite("ada"), node.invite("bob")
-    node.start()
-    rules.write_text(json.dumps({"endpoints": [{"match": "bob", **CLOSED}]}))
-    assert node.change("ada", suspended=True) == 200
-    succeeds("server", "apply", rules, *node.control)
-    wait_until(lambda: "shared.yaml" in (node.state / "revoked-tokens.last-good").read_text(), DEADLINE)
-    node.stop()
-    old = [str(word) for word in (built(VERSION_0_3_0) / "piko", "server", *node.flags)]
-    done = subprocess.run(old, capture_output=True, text=True, timeout=DEADLINE, check=False)
-    assert done.returncode == 1 and "ignores the settings in shared.yaml" in done.stderr, done
-
-    node.flags += ["--config.path", rules]
-    node.start()
-    node.stop()
-    node.server = Program([*old, "--config.path", rules], name="0.3.0")
-    node.server.wait_log("server ready")
-    assert node.admits(bob, "bob") and not node.admits(ada, "ada")
-    node.stop()
-    node.start()
-    assert node.change("ada", suspended=False) == 200
-    wait_until(lambda: node.admits(ada, "ada") and "ada" not in (node.state / "revoked.yaml").read_text(), DEADLINE, every=0.1)
-
-
 def test_join_says_when_the_node_listens_on_all_addresses(joined):  # noqa: F811
     cluster = joined(1)
     first, new = cluster.nodes[0], cluster.machine()
@@ -275,15 +245,6 @@ def test_join_says_when_the_node_listens_on_all_addresses(joined):  # noqa: F811
     applies(first, {"proxy": {"bind_addr": f":{cluster.port}"}})
     # The first node has the port, so the new node ends without listening.
     assert "listens on all of its addresses" in piko("server", *words, "--address", new.host, *new.flags).stdout
-
-
-@pytest.mark.soak
-@pytest.mark.timeout(900)
-def test_a_version_that_would_ignore_the_shared_settings_is_refused(pair):
-    node = pair.nodes[1]
-    node.server.expected_errors.append("not upgraded")
-    done = node.run("upgrade", "--binary", built(VERSION_0_3_0) / "piko")
-    assert done.returncode == 1 and "ignores the settings" in done.stderr, done
 
 
 def test_a_refused_join_changes_nothing(joined):  # noqa: F811

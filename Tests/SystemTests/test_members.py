@@ -23,7 +23,7 @@ from support.api import Api, new_key
 from support.confinement import is_sanitized
 from support.domain import piko, succeeds
 from support.joined import DEADLINE, joined  # noqa: F401
-from support.releases import VERSION_0_4_0, built
+from support.releases import VERSION_0_4_0, VERSION_0_5_0, built
 from support.tokens import SECRET, token
 
 BODY = b"x" * 100
@@ -99,6 +99,14 @@ class Site:
             copy.id = copy.server.wait_log("continuing under a new one")["node-id"]
             copy.server.wait_log("^reloaded")
         self.cluster.settle()
+
+    def switch(self, node, build):
+        """Every node has new requests when this one changes its programs."""
+        for one in self.cluster.running:
+            self.visit(one, 2)
+        succeeds("server", "upgrade", "--binary", build / "piko", *node.control)
+        self.cluster.settle()
+        self.check()
 
     def restore(self, file):
         node = self.cluster.machine()
@@ -381,31 +389,47 @@ def test_a_tenant_inherits_no_total_from_an_earlier_one(joined, program, service
 @pytest.mark.soak
 @pytest.mark.timeout(1_800)
 def test_a_cluster_of_0_4_0_keeps_its_totals(site, monkeypatch, tmp_path):
-    old = built(VERSION_0_4_0)
-    monkeypatch.setattr(support.joined, "BIN", old)
+    monkeypatch.setattr(support.joined, "BIN", built(VERSION_0_4_0))
     site = site(3)
     first, second, third = site.cluster.nodes
     monkeypatch.undo()
     site.connect(first)
     site.visit(third, 4)
     assert third.run("backup", tmp_path / "backup").returncode == 0
-    for node, folder in (first, BIN), (second, None), (third, BIN), (third, old), (third, BIN):
-        for one in site.cluster.nodes:
-            site.visit(one, 2)
-        if folder:
-            done = node.run("upgrade", "--binary", folder / "piko")
-            assert done.returncode == 0, done
-        else:
-            assert node.server.stop() == 0
-            node.start()
-        site.cluster.settle()
-        site.check()
+    site.switch(first, BIN)
+    site.switch(third, BIN)
+    assert third.server.stop() == 0
+    wait_until(lambda: b"can't share totals" in site.api().send("GET", "tenants/acme/usage").body, DEADLINE, every=0.1)
+    third.start()
+    site.cluster.settle()
+    # The last node upgrades by a restart.
+    assert second.server.stop() == 0
+    second.start()
+    site.cluster.settle()
+    site.check()
     site.restore(tmp_path / "backup")
     assert third.server.stop() == 0
     site.check()
     assert not (first.state / "peers").exists()
-    assert second.run("upgrade", "--binary", old / "piko").returncode == 0
-    wait_until(lambda: b"can't share totals" in site.api().send("GET", "tenants/acme/usage").body, DEADLINE, every=0.1)
+
+
+@pytest.mark.soak
+@pytest.mark.timeout(1_800)
+def test_a_cluster_of_0_5_0_keeps_its_totals_through_a_rollback(site, monkeypatch, tmp_path):
+    old = built(VERSION_0_5_0)
+    with monkeypatch.context() as patch:
+        patch.setattr(support.joined, "BIN", old)
+        site = site(2)
+    first, second = site.cluster.nodes
+    site.connect(first)
+    site.visit(second, 4)
+    assert second.run("backup", tmp_path / "backup").returncode == 0
+    for build in BIN, old, BIN:
+        site.switch(first, build)
+        site.switch(second, build)
+    site.restore(tmp_path / "backup")
+    assert second.server.stop() == 0
+    site.check()
 
 
 def test_a_restart_keeps_the_drain_and_replaces_a_random_id(clusters, tmp_path):

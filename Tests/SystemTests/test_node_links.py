@@ -263,10 +263,15 @@ def test_a_node_of_0_4_0_gets_plain_requests_until_it_upgrades(start, share, mon
     share(old, new, "ada")
     share(new, old, "bob")
     with Load(new.proxy, ADA, "POST", b"x") as forth, Load(old.proxy, BOB, "POST", b"x") as back:
-        for build, has_links in ((BIN, True), (earlier, False)):
-            status, said = command(old, "upgrade", "--binary", build / "piko")
-            assert status == 0, said
+
+        def has_links():
             forth.more(100)
             back.more(100)
             with subscribed(new.proxy, ADA, 200):
-                assert (metric(new, LINKS) < 100) == has_links
+                return metric(new, LINKS) < 100
+
+        assert not has_links()
+        status, said = command(old, "upgrade", "--binary", BIN / "piko")
+        assert status == 0, said
+        # The old workers' idle connections count until they close.
+        wait_until(has_links, 60 * SLOW, "links to the upgraded node")

@@ -1,4 +1,4 @@
-"""Users through an upgrade from 0.3.0 and back, and in large numbers."""
+"""Users through an upgrade from 0.3.0, and in large numbers."""
 # ruff: noqa: F811
 
 import os
@@ -34,7 +34,7 @@ def certificate_at(node: Member, authority: Authority) -> bytes | None:
         return None
 
 
-def test_a_cluster_of_0_3_0_upgrades_and_rolls_back(
+def test_a_cluster_of_0_3_0_upgrades(
     team: Team, program: Any, service: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest
 ) -> None:
     earlier, authority = built(VERSION_0_3_0), Authority(tmp_path)
@@ -54,9 +54,9 @@ def test_a_cluster_of_0_3_0_upgrades_and_rolls_back(
     first.agent(program, valid["ada"], "http", "ada", service().port, "--host", HOST)
     issued = wait_until(lambda: certificate_at(first, authority), 3 * DEADLINE, first.server.tail)
 
-    def switch(node: Member, build: Path) -> None:
-        succeeds("server", "upgrade", "--binary", build / "piko", *node.control)
-        assert build_of(node.server) == build.resolve()
+    def upgrade(node: Member) -> None:
+        succeeds("server", "upgrade", "--binary", BIN / "piko", *node.control)
+        assert build_of(node.server) == BIN.resolve()
         for load in loads:
             load.more(30)
 
@@ -71,33 +71,28 @@ def test_a_cluster_of_0_3_0_upgrades_and_rolls_back(
     loads = [Load(node.address, HOST, "POST", b"x" * 1_000, clients=1) for node in nodes]
     with loads[0], loads[1], loads[2]:
         monkeypatch.setattr("support.domain.BIN", BIN)
-        switch(first, BIN)
+        upgrade(first)
         valid["mia"] = first.invite("mia")
         assert third.admits(valid["mia"], "mia") and "node1" in first.run_invite("mia", "--reach", "ada").stderr
         done, revoked["lee"] = first.run_invite("--revoke", "lee"), valid.pop("lee")
         assert done.returncode == 1 and "node1, node2" in done.stderr
-        switch(second, BIN)
-        switch(third, BIN)
+        upgrade(second)
+        # A revocation by the old command reaches the others when its node upgrades.
+        with monkeypatch.context() as patch:
+            patch.setattr("support.domain.BIN", earlier)
+            third.revoke("kim")
+        revoked["kim"] = valid.pop("kim")
+        upgrade(third)
         assert_nothing_is_lost()
         wait_until(lambda: third.change("bob", reach=["ada"]) == 200, DEADLINE)
         third.revoke("bob")
         revoked["bob"], new = valid.pop("bob"), third.invite("new")
-        switch(third, earlier)
         assert_nothing_is_lost()
-        assert first.admits(new, "new") and not third.admits(new, "new")
-        # A revocation by the old command reaches the others after the next upgrade.
-        monkeypatch.setattr("support.domain.BIN", earlier)
-        third.revoke("kim")
-        revoked["kim"] = valid.pop("kim")
-        switch(third, BIN)
-        assert_nothing_is_lost()
-    for build in earlier, BIN:
-        monkeypatch.setattr("support.domain.BIN", build)
-        for node in second, third:
-            node.stop()
-            node.start()
-        team.settle()
-        assert_nothing_is_lost()
+    for node in second, third:
+        node.stop()
+        node.start()
+    team.settle()
+    assert_nothing_is_lost()
     assert all(node.admits(new, "new") for node in nodes)
     # A node that has lost its disk gets the revocations back.
     third.stop()

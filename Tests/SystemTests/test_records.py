@@ -21,7 +21,7 @@ from peer.records import STORED, call_secret, file_of, push, record
 from programs import BIN, SLOW
 from support.domain import succeeds
 from support.ports import free_port
-from support.releases import VERSION_0_3_0, built
+from support.releases import VERSION_0_3_0, VERSION_0_5_0, built
 from support.reload import changed, command
 
 GOSSIP_KEY = "the key that workers hold too"
@@ -255,7 +255,19 @@ def test_records_survive_upgrades_and_a_rollback(start):
     changed(b, "upgrade")
     assert push(b, SECRET, record("eve")) == STORED
     agree([a, b], 3, timeout=2)
-    assert command(b, "upgrade", "--binary", built(VERSION_0_3_0) / "piko")[0] == 0
+    assert command(b, "upgrade", "--binary", built(VERSION_0_5_0) / "piko")[0] == 0
+    assert push(a, SECRET, record("ada", is_ended=True)) == STORED
+    agree([a, b], 2)
+    assert command(b, "upgrade", "--binary", BIN / "piko")[0] == 0
+    agree([a, b], 2)
+    assert [entry["key"].count("//records") for entry in status(b, "gossip/nodes/b")["Entries"]].count(1) == 1
+
+
+@pytest.mark.soak
+@pytest.mark.timeout(900)
+def test_a_node_of_0_3_0_gets_the_records_when_it_upgrades(start):
+    a = start("a", stored=[record("ada"), record("bob"), record("eve")])
+    b = start("b", a, command=lambda _, *words: [built(VERSION_0_3_0) / "piko", *words])
     wait_until(lambda: ready(a)["older_nodes"] == ["b"], 10 * SLOW, a.tail)
     code, text = command(a, "records-key")
     assert code == 1 and "too old" in text and not (a.state / "records.key").exists(), text

@@ -16,11 +16,11 @@ import pytest
 
 from peer import agent as agents
 from peer import http1
-from peer.http1 import request, response, wait_until
+from peer.http1 import request, wait_until
 from programs import BIN, SLOW, SOAK, Program, address_of, descriptors, is_alive, metric, resident_bytes, scaled
 from support.load import LoadProcess
 from support.ports import free_port
-from support.reload import broken_programs, changed, command, compiled, configure, generations, wait_for_generations
+from support.reload import broken_programs, changed, command, configure, generations, wait_for_generations
 from support.services import demo  # noqa: F401
 
 
@@ -465,6 +465,7 @@ def test_wrong_configuration(new_node, real_agent, service, endpoint, host):
 @pytest.mark.parametrize("kind, reason", [
     ("missing", "No such file"), ("not executable", "Permission denied"), ("other format", "Exec format error"),
     ("ends", "exit code 3"), ("hangs", "took more than"), ("no worker", "No such file"), ("worker ends", "worker"),
+    ("too old", "version 0.4.0 is too old; a node can go back only to 0.5.0"),
 ])
 def test_programs_that_cannot_take_over(new_node, real_agent, service, endpoint, host, tmp_path, kind, reason, transport):
     if kind == "hangs" and transport == "direct":
@@ -490,19 +491,10 @@ def test_goes_back_when_the_take_over_fails(new_node, real_agent, service, endpo
     node = new_node()
     real_agent(node.upstream, "http", endpoint, service().port)
     node.expected_errors += ["not upgraded", "not reloaded"]
-    folder = tmp_path / "new"
-    folder.mkdir()
-    for name in ["piko", "piko-supervisor"]:
-        shutil.copy(BIN / name, folder / name)
-    # The first start is the rehearsal's; every other one fails.
-    compiled(folder / "piko-worker", f'''int main(int count, char **words) {{
-        (void)count;
-        if (mkdir("{folder}/tried", 0700) == 0) execv("{BIN}/piko-worker", words);
-        return 5;
-    }}''')
+    failing = broken_programs(tmp_path / "new", "only the trial's worker runs")
     kept = http1.Connection(node.proxy)
     assert kept.request(host=host).status == 200
-    status, said = command(node, "upgrade", "--binary", folder / "piko")
+    status, said = command(node, "upgrade", "--binary", failing)
     assert status == 1 and "exit code 5" in said, said
     assert kept.request(host=host).status == 200
     assert os.readlink(f"/proc/{node.pid}/exe") == str((BIN / "piko-supervisor").resolve())

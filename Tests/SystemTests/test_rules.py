@@ -255,4 +255,3 @@ def test_a_released_node_leads_around_no_rule(clusters, tunnel, real_agent, serv
         status, said = command(old, "reload")
         assert status == 1 and "runs a version without them" in said
     wait_until(lambda: command(old, "reload")[0] == 0, 30 * SLOW, every=0.2)
-    assert command(old, "upgrade", "--binary", built(EARLIER[-1]) / "piko")[0] == 1

@@ -181,12 +181,11 @@ def test_clients_come_during_an_upgrade(start, release):
             assert client.request(host=HOST).status == 200
         return upgrade.done() and not old & set(node.workers())
 
-    for build in [BIN, first, BIN] if release else [BIN]:
-        old = set(node.workers())
-        with ThreadPoolExecutor() as pool:
-            upgrade = pool.submit(command, node, "upgrade", "--binary", build / "piko")
-            wait_until(is_over, 30 * SLOW, "the old workers' end")
-        assert upgrade.result()[0] == 0
+    old = set(node.workers())
+    with ThreadPoolExecutor() as pool:
+        upgrade = pool.submit(command, node, "upgrade", "--binary", BIN / "piko")
+        wait_until(is_over, 30 * SLOW, "the old workers' end")
+    assert upgrade.result()[0] == 0
     before = metric(node, STEERED)
     wait_until(lambda: is_over() and metric(node, STEERED) > before, 5 * SLOW, "a steered client")
 

@@ -17,14 +17,13 @@ from programs import BIN, SLOW, metric
 from support.claims import KEY, SHOP, claims, served, setup  # noqa: F401
 from support.domain import new_site  # noqa: F401
 from support.fleets import fleet, piko, web  # noqa: F401
-from support.releases import built
+from support.releases import VERSION_0_3_0, VERSION_0_5_0, built, upgrade_path
 from support.reload import changed, command, configure
 
 # ruff: noqa: F811
 pytestmark = [pytest.mark.usefixtures("backend", "transport"), pytest.mark.parametrize("backend, transport", [("auto", "direct")])]
 
 DEADLINE = 20 * SLOW
-VERSION_0_3_0 = "b27b4958c1c8773036ba343eb53aa96a164664b0"
 
 
 class Server:
@@ -318,21 +317,24 @@ def test_a_mistake_at_the_start_is_a_problem_until_it_is_fixed(new_node):
 
 @pytest.mark.soak
 @pytest.mark.timeout(1_200)
-def test_version_0_3_0_shares_the_files(server, monkeypatch):
-    old = built(VERSION_0_3_0)
+@pytest.mark.parametrize("release", [VERSION_0_3_0, VERSION_0_5_0])
+def test_the_files_of_a_release_stay_whole(server, monkeypatch, release):
+    old = built(release)
+    builds = upgrade_path(old)
+    names = list("abcd"[: 1 + len(builds)])
     monkeypatch.setattr(programs, "BIN", old)
     node = server.start()
     server.use("a", 1)
-    for name, folder in zip("bcd", (BIN, old, BIN), strict=True):
+    for name, folder in zip(names[1:], builds, strict=True):
         code, said = command(node, "upgrade", "--binary", folder / "piko")
         assert code == 0, said
         server.use(name, 1)
     assert node.stop() == 0
     (server.folder / "revoked").write_text("[")
-    for folder in (old, BIN):
+    for folder in builds[-2:]:
         monkeypatch.setattr(programs, "BIN", folder)
         node = server.start()
         node.expected_errors.append("last good")
-        assert server.held() == (list("abcd"), 4) and "using the last good list" in node.wait_log("a setting is wrong")["err"]
+        assert server.held() == (names, len(names)) and "using the last good list" in node.wait_log("a setting is wrong")["err"]
         assert node.stop() == 0
     assert not list(server.state.glob("*.lost-*"))

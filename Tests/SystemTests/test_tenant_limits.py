@@ -115,14 +115,14 @@ def test_check_names_every_file(folder, transport):  # noqa: F811
 @pytest.mark.timeout(1_200)
 @pytest.mark.parametrize("earlier", EARLIER[1:], indirect=True)
 def test_a_large_tenant_and_a_released_build(new_node, agent, folder, host, earlier, monkeypatch):  # noqa: F811
-    """The released build rejects the large tenant alone, before the upgrade and after the way back."""
+    """The released build rejects the large tenant alone."""
     folder.write("acme")
     folder.write("beta", f"proxy_access: {{deny: {blocks(1024)}}}\n")
     with monkeypatch.context() as patch:
         patch.setattr(programs, "BIN", earlier)
         node = start(new_node, folder.path)
     agent(node, "acme")
-    for build in (BIN, earlier):
-        status, said = command(node, "upgrade", "--binary", build / "piko")
-        assert status == 0, said
-        assert served_by(node, of("acme"), host=host) == "acme"
+    assert served_by(node, of("acme"), host=host) == "acme"
+    status, said = command(node, "upgrade", "--binary", BIN / "piko")
+    assert status == 0, said
+    assert served_by(node, of("acme"), host=host) == "acme"

@@ -220,9 +220,4 @@ def test_version_0_3_0_refuses_udp_agents_and_is_upgraded_to_udp_ports(clusters,
     configure(old, ports(tcp, udp_entry(port, endpoint_id="echo")))
     assert command(old, "upgrade", "--binary", BIN)[0] == 0
     public = Client(port).wait()
-    old.expected_errors.append("not upgraded")
-    configure(old, ports(tcp))
-    assert command(old, "upgrade", "--binary", released)[0] == 1
     assert public.wait() and private.wait() and not echo.moved()
-    changed(old, "reload")
-    assert command(old, "upgrade", "--binary", released)[0] == 0

@@ -1,7 +1,5 @@
-"""Installations of 0.3.0 upgrade to this build and back under load. They lose no request, and nothing that they have stored."""
+"""Installations upgrade to this build under load, and those of 0.5.0 go back. They lose no request, and nothing that they have stored."""
 
-
-import jwt
 import pytest
 
 from everything.run import Run
@@ -9,9 +7,9 @@ from peer.http1 import wait_until
 from programs import BIN, SLOW
 from support.domain import Laptop, Site, succeeds
 from support.load import Load
-from support.releases import VERSION_0_3_0, build_of, built
+from support.releases import VERSION_0_3_0, VERSION_0_5_0, build_of, built, upgrade_path
 
-pytestmark = [pytest.mark.soak, pytest.mark.timeout(1_800 * SLOW)]
+pytestmark = [pytest.mark.soak, pytest.mark.timeout(1_800 * SLOW), pytest.mark.parametrize("release", [VERSION_0_3_0, VERSION_0_5_0])]
 
 
 def switch_cluster(run, build):
@@ -33,16 +31,18 @@ def switch_cluster(run, build):
     run.inspect()
 
 
-def test_a_cluster_with_all_features(tmp_path):
-    earlier = built(VERSION_0_3_0)
+def test_a_cluster_with_all_features(tmp_path, release):
+    earlier = built(release)
 
     def scenario(run):
         run.interrupt_with([run.operations.reload])
-        # 0.3.0 drops a login that waits for the provider while the node upgrades. Sessions and unfinished logins are still tested.
-        probes, run.traffic.probes = run.traffic.probes, [probe for probe in run.traffic.probes if probe.name != "new login"]
+        if release == VERSION_0_3_0:
+            # It drops a login that waits for the provider while the node upgrades. Sessions and unfinished logins are still tested.
+            run.traffic.probes = [probe for probe in run.traffic.probes if probe.name != "new login"]
         switch_cluster(run, BIN)
         run.restart_all()
-        run.traffic.probes = probes
+        if earlier not in upgrade_path(earlier):
+            return
         switch_cluster(run, earlier)
         run.restart_all()
         # The same without a handover: each build starts from the files that the other one left.
@@ -54,8 +54,8 @@ def test_a_cluster_with_all_features(tmp_path):
     assert not findings, findings.report()
 
 
-def test_a_server_with_a_domain(tmp_path, program, service, monkeypatch, request):
-    earlier = built(VERSION_0_3_0)
+def test_a_server_with_a_domain(tmp_path, program, service, monkeypatch, request, release):
+    earlier = built(release)
     monkeypatch.setattr("support.domain.BIN", earlier)
     site, laptop = Site(tmp_path), Laptop(tmp_path / "home", program)
     request.addfinalizer(site.stop)
@@ -74,10 +74,7 @@ def test_a_server_with_a_domain(tmp_path, program, service, monkeypatch, request
 
     def assert_nothing_is_lost():
         assert {path: path.read_bytes() for path in keys} == keys
-        # Version 0.3.0 rejects the invites that need a record.
-        is_earlier = build_of(site.server) == earlier.resolve()
-        rejected = [is_earlier and "kid" in jwt.get_unverified_header(token.split("~")[0]) for token in valid]
-        assert [log_in(token) for token in valid + revoked] == rejected + [1] * len(revoked)
+        assert [log_in(token) for token in valid + revoked] == [0] * len(valid) + [1] * len(revoked)
         wait_until(lambda: site.get("ada").status == 200, 60 * SLOW, "the agent")
 
     assert laptop.log_in(site, valid[0]).returncode == 0
@@ -85,7 +82,7 @@ def test_a_server_with_a_domain(tmp_path, program, service, monkeypatch, request
     invite_and_revoke()
     load = Load(site.address, f"ada.localhost:{site.port}", "POST", b"x" * 1_000, clients=2)
     try:
-        for build in (BIN, earlier, BIN):
+        for build in upgrade_path(earlier):
             load.more(50)
             succeeds("server", "upgrade", "--binary", build / "piko", *site.control)
             assert build_of(site.server) == build.resolve()
@@ -96,7 +93,7 @@ def test_a_server_with_a_domain(tmp_path, program, service, monkeypatch, request
     finally:
         load.stop()
     assert load.failures == []
-    for build in (earlier, BIN):
+    for build in upgrade_path(earlier)[-2:]:
         site.stop()
         monkeypatch.setattr("support.domain.BIN", build)
         site.start()

@@ -19,9 +19,10 @@ from support.failure_causes import assert_named, row
 from support.load import LoadProcess
 from support.ports import free_port
 from support.releases import EARLIER, VERSION_0_2_0, VERSION_0_3_0, VERSION_0_4_0, VERSION_0_5_0, built, earlier  # noqa: F401
-from support.reload import changed, command, configure, wait_for_generations
+from support.releases import build_of, upgrade_path
+from support.reload import broken_programs, changed, command, configure, wait_for_generations
 from support.services import demo  # noqa: F401
-from support.tcp_ports import connect, echoes, entry, is_served, ports
+from support.tcp_ports import echoes, entry, is_served, ports
 
 # The fixture `earlier` alone gives the builds that know no ports, claims or rules.
 every_release = pytest.mark.parametrize("earlier", [*EARLIER, VERSION_0_2_0, VERSION_0_3_0, VERSION_0_4_0, VERSION_0_5_0], indirect=True)
@@ -52,17 +53,39 @@ def test_upgrade_from_an_earlier_commit(new_node, real_agent, service, demo, end
     assert {worker["version"] for worker in clusters.status(node, "workers")["workers"]} == {version_of(earlier), version_of(BIN)}
     if node.tls:
         kept = http1.Connection(node.proxy)     # that response was its last
-    # And back: the earlier one takes what this one hands over, as long as the format is its own.
-    status, said = command(node, "upgrade", "--binary", earlier / "piko")
-    assert status == 0, said
-    status, said = command(node, "upgrade", "--binary", BIN / "piko")
-    assert status == 0, said
+    for build in upgrade_path(earlier)[1:]:
+        status, said = command(node, "upgrade", "--binary", build / "piko")
+        assert status == 0, said
+    if earlier not in upgrade_path(earlier):
+        node.expected_errors.append("not upgraded")
+        status, said = command(node, "upgrade", "--binary", earlier / "piko")
+        assert status == 1 and f"version {version_of(earlier)} is too old" in said, said
     assert kept.request(host=host).status == 200
     report = load.stop()
     assert report["failures"] == 0, report["first"]
     if not node.tls:                            # released workers keep their TLS agents
         wait_for_generations(node, 1)
     assert metric(node, "piko_worker_restarts_total") == 0
+
+
+@pytest.mark.soak
+@pytest.mark.timeout(1_200)
+@every_release
+def test_a_failed_upgrade_falls_back(new_node, real_agent, service, endpoint, host, earlier, tmp_path):
+    """The earlier supervisor must read the state that this one hands back."""
+    node = new_node(command=lambda _, *words: [earlier / "piko", *words])
+    node.expected_errors += ["not upgraded", "not reloaded"]
+    real_agent(node.upstream, "http", endpoint, service().port)
+    failing = broken_programs(tmp_path / "new", "only the trial's worker runs")
+    with http1.Connection(node.proxy) as kept:
+        assert kept.request(host=host).status == 200
+        status, said = command(node, "upgrade", "--binary", failing)
+        assert status == 1 and "exit code 5" in said, said
+        assert build_of(node) == earlier.resolve()
+        assert kept.request(host=host).status == 200
+        status, said = command(node, "upgrade", "--binary", BIN / "piko")
+        assert status == 0, said
+        assert kept.request(host=host).status == 200
 
 
 @pytest.mark.soak
@@ -116,7 +139,7 @@ def test_clients_with_tls_and_agents_of_both(new_node, real_agent, service, endp
     threads = [threading.Thread(target=client, args=[number]) for number in range(len(served))]
     for thread in threads:
         thread.start()
-    for folder in (BIN, earlier, BIN):
+    for folder in upgrade_path(earlier):
         mark = sum(served)
         http1.wait_until(lambda: sum(served) > mark + 200, 60 * programs.SLOW, "requests")
         status, said = command(node, "upgrade", "--binary", folder / "piko")
@@ -179,7 +202,7 @@ def test_failures_are_counted_in_the_earlier_memory(new_node, real_agent, endpoi
 @pytest.mark.timeout(1_200)
 @pytest.mark.parametrize("security", ["tls"])
 def test_a_cluster_of_all_builds(new_node, real_agent, demo, monkeypatch):
-    """Each node has an agent of another build, and gets requests for all of them. Then each earlier node upgrades, and goes back."""
+    """Each node has an agent of another build, and gets requests for all of them. Then each earlier node upgrades."""
     builds = [*map(built, [*EARLIER, VERSION_0_3_0, VERSION_0_4_0, VERSION_0_5_0]), BIN]
     cluster, nodes = clusters.Clusters(new_node), []
     for folder in builds:
@@ -193,7 +216,7 @@ def test_a_cluster_of_all_builds(new_node, real_agent, demo, monkeypatch):
                      30 * programs.SLOW, "all routes")
     loads = [LoadProcess(node, ",".join(names), kept=6, fresh=1, websockets=3, bodies="0,100,70000") for node in nodes]
     for node, folder in zip(nodes, builds[:-1]):
-        for target in (BIN, folder):
+        for target in upgrade_path(folder):
             mark = metric(nodes[-1], "piko_proxy_requests_total")
             http1.wait_until(lambda: metric(nodes[-1], "piko_proxy_requests_total") > mark + 1_000, 60 * programs.SLOW, "requests", 0.2)
             status, said = command(node, "upgrade", "--binary", target / "piko")
@@ -205,7 +228,7 @@ def test_a_cluster_of_all_builds(new_node, real_agent, demo, monkeypatch):
 @pytest.mark.soak
 @pytest.mark.timeout(1_200)
 def test_tcp_ports_between_versions(new_node, real_agent, demo, endpoint, earlier, monkeypatch):
-    """Earlier workers keep their streams when they hear of new settings, and the way back is open only without TCP ports."""
+    """Earlier workers keep their streams when they hear of new settings."""
     monkeypatch.setattr(programs, "BIN", earlier)
     node = new_node(config="{}")
     monkeypatch.setattr(programs, "BIN", BIN)
@@ -219,12 +242,3 @@ def test_tcp_ports_between_versions(new_node, real_agent, demo, endpoint, earlie
         configure(node, ports(entry(port, endpoint_id=endpoint)))
         changed(node, "reload")
         assert echoes(before) and is_served(port)
-    node.expected_errors.append("not upgraded")
-    with connect(port) as client:
-        assert echoes(client)
-        configure(node, "{}")
-        status, said = command(node, "upgrade", "--binary", earlier / "piko")
-        assert status == 1 and "does not know proxy.ports" in said and is_served(port), said
-        changed(node, "reload")
-        status, said = command(node, "upgrade", "--binary", earlier / "piko")
-        assert status == 0 and echoes(client), said

@@ -33,7 +33,7 @@ class Run:
     def __init__(self, folder, seed, build=BIN):
         self.findings, self.counts = Findings(), collections.Counter()
         self.site = Site(folder, self.findings, random.Random(seed), build)
-        self.site.features = [feature(self.site) for feature in FEATURES + (NEW_FEATURES if build == BIN else [])]
+        self.site.features = [feature(self.site) for feature in FEATURES + ([] if self.site.runs_0_3_0 else NEW_FEATURES)]
         self.crashes, self.leaks = Crashes(self.site), Leaks(self.site)
 
     def feature(self, kind):

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from programs import ROOT
+from programs import BIN, ROOT
 
 # A build that can be upgraded, and whose formats this one must still take over. A new one is added with each version.
 EARLIER = ["1215afe8f9bfbd86050cc6d6479b12387685bae7", "21491d6e01c735d135744802f19a265aefe32035"]
@@ -38,6 +38,16 @@ def built(commit):
             build(commit, folder)
             finished.touch()
     return folder / ".build" / "debug"
+
+
+def is_release(programs, commit):
+    """Whether `built(commit)` gives that folder. It builds nothing."""
+    return commit in programs.parts
+
+
+def upgrade_path(earlier):
+    """The builds that a node of that release runs in turn. Only 0.5.0 has a way back."""
+    return [BIN, earlier, BIN] if is_release(earlier, VERSION_0_5_0) else [BIN]
 
 
 def build(commit, folder):

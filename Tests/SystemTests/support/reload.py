@@ -1,5 +1,6 @@
 """Reloads and upgrades a running node."""
 
+import json
 import shutil
 import subprocess
 from pathlib import Path
@@ -69,4 +70,14 @@ def broken_programs(folder, kind):
         worker.unlink()
     elif kind == "worker ends":
         compiled(worker, "int main(void) { return 4; }")
+    elif kind == "only the trial's worker runs":
+        compiled(worker, f"""int main(int count, char **words) {{
+            (void)count;
+            if (mkdir("{folder}/tried", 0700) == 0) execv("{BIN}/piko-worker", words);
+            return 5;
+        }}""")
+    elif kind == "too old":
+        # A trial run writes its report to descriptor 5.
+        report = json.dumps({"ok": True, "version": "0.4.0", "ports": True, "records": True})
+        compiled(supervisor, f"int main(void) {{ return write(5, {json.dumps(report)}, {len(report)}) < 0; }}")
     return folder / "piko"

@@ -3,7 +3,6 @@
 import ssl
 
 from peer.http1 import Connection
-from programs import BIN
 
 from ..checks import PATIENCE, Check, eventually, require
 from ..feature import Feature
@@ -30,8 +29,8 @@ class Certificates(Feature):
     def __init__(self, site):
         super().__init__(site)
         self.http, self.dns = free_port(), free_port()
-        # Earlier releases need a shared folder.
-        self.storage = "" if site.build == BIN else str(site.folder / "acme")
+        # Version 0.3.0 needs a shared folder.
+        self.storage = str(site.folder / "acme") if site.runs_0_3_0 else ""
         site.children.append("piko acme-dns")
         ports = {"http-01": self.http, "tls-alpn-01": site.ports.proxy, "dns-01": self.dns}
         site.authority.targets = {kind: [(address, port) for address in site.nodes] for kind, port in ports.items()}

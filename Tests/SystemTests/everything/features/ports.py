@@ -3,7 +3,7 @@
 import functools
 
 from peer.http1 import Connection
-from programs import BIN, Program, address_of
+from programs import Program, address_of
 
 from ..checks import PATIENCE, Check, require
 from ..feature import Feature, Probe
@@ -23,8 +23,8 @@ class Ports(Feature):
             ]
             for tenant in TENANTS
         }
-        # Earlier releases don't know this key.
-        if site.build == BIN:
+        # Version 0.3.0 doesn't know this key.
+        if not site.runs_0_3_0:
             for database, vault in self.own.values():
                 database["zero_copy"] = vault["zero_copy"] = True
 

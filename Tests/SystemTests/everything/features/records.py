@@ -1,7 +1,5 @@
 """Shared records. Whatever the other features write, all nodes end up with the same ones."""
 
-from programs import BIN
-
 from ..checks import Check, eventually
 from ..feature import Feature
 
@@ -13,5 +11,5 @@ class Records(Feature):
         return [state for state, _ in states] != ["caught_up"] and f"the nodes' records differ: {reports}"
 
     def verify(self, after_faults):
-        if self.site.build == BIN:
+        if not self.site.runs_0_3_0:
             eventually(Check.STATE, self.disagreement)
