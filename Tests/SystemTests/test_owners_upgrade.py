@@ -1,4 +1,4 @@
-"""A cluster of 0.4.0 with every kind of owner. The probes of the model test show that each credential and guard keeps working."""
+"""A released cluster with every kind of owner. The probes of the model test show that each credential and guard keeps working."""
 
 import shutil
 
@@ -13,7 +13,7 @@ from programs import BIN, SLOW, Program
 from support.domain import succeeds
 from support.joined import DEADLINE
 from support.load import Load
-from support.releases import VERSION_0_4_0, build_of, built
+from support.releases import VERSION_0_4_0, VERSION_0_5_0, build_of, built
 
 pytestmark = [pytest.mark.soak, pytest.mark.timeout(1_800 * SLOW)]
 
@@ -44,6 +44,8 @@ class Cluster(Steps):
         changes.route(node, {f"web.acme.{DOMAIN}": Gift("acme/web")})
         rules = {"pump-*": Effect.TOKEN, "ada-web": Effect.OFFICE_ONLY, "acme/web": Effect.HEADER}
         changes.apply_rules(node, [changes.new_rule(*rule) for rule in rules.items()])
+        if self.site.has_rule_commands:
+            changes.add_guard(node, "beta/web", Effect.OFFICE_ONLY)
         changes.grant(node, self.ada, ["web.shop.test"], self.site.ports[:1])
         changes.grant(node, in_file, [], self.site.ports[1:])
         self.check()
@@ -56,12 +58,12 @@ class Cluster(Steps):
             wait_until(lambda: places <= {probe.place for probe in self.visitors.visit_all(node)}, DEADLINE, every=0.5)
         self.check()
 
-    def upgrade(self, node):
+    def upgrade(self, node, build=BIN):
         self.visitors.hang_up()
-        self.site.history.append(f"upgrade {node.host}")
-        succeeds("server", "upgrade", "--binary", BIN / "piko", *node.control)
-        assert build_of(node.server) == BIN.resolve()
-        self.site.has_rule_commands = all(build_of(one.server) == BIN.resolve() for one in self.site.cluster.running)
+        self.site.history.append(f"upgrade {node.host} to {build}")
+        succeeds("server", "upgrade", "--binary", build / "piko", *node.control)
+        assert build_of(node.server) == build.resolve()
+        self.site.has_rule_commands |= all(build_of(one.server) == BIN.resolve() for one in self.site.cluster.running)
         self.check()
 
     def own_visits(self):
@@ -75,12 +77,17 @@ class Visits(Load):
         return self.address[client].connect(self.host)
 
 
+@pytest.fixture(params=[VERSION_0_4_0, VERSION_0_5_0])
+def release(request):
+    return request.param
+
+
 @pytest.fixture
-def cluster(monkeypatch, request):
-    """Set up by the commands of 0.4.0. Later commands are this build's."""
+def cluster(release, monkeypatch, request):
+    """Set up by the release's commands. Later commands are this build's."""
     with monkeypatch.context() as patch:
         for module in "domain", "joined":
-            patch.setattr(f"support.{module}.BIN", built(VERSION_0_4_0))
+            patch.setattr(f"support.{module}.BIN", built(release))
         one = Cluster(fail)
         request.addfinalizer(one.close)
         request.addfinalizer(lambda: print(*one.site.history, sep="\n"))
@@ -89,13 +96,17 @@ def cluster(monkeypatch, request):
     return one
 
 
-def test_it_upgrades_node_by_node_under_load(cluster, program, service):
-    nodes = cluster.site.nodes
-    before = cluster.own_visits()
+def start_load(nodes, program, service):
     program("agent", "http", "load", service().port, *nodes[1].agent_flags(nodes[1].invite("load")), "--access-log.disable")
     for node in nodes:
         node.wait_status("load")
-    with Visits(nodes, f"load.{DOMAIN}", "POST", b"x" * 1_000, clients=3) as load:
+    return Visits(nodes, f"load.{DOMAIN}", "POST", b"x" * 1_000, clients=3)
+
+
+def test_it_upgrades_node_by_node_under_load(cluster, program, service):
+    nodes = cluster.site.nodes
+    before = cluster.own_visits()
+    with start_load(nodes, program, service) as load:
         for node in nodes:
             cluster.upgrade(node)
             assert cluster.own_visits() == before
@@ -107,6 +118,27 @@ def test_it_upgrades_node_by_node_under_load(cluster, program, service):
     cluster.add_guard("shop/web", Effect.OFFICE_ONLY, removes_oldest=False)
     cluster.restart()
     cluster.check()
+
+
+@pytest.mark.parametrize("release", [VERSION_0_5_0])
+def test_it_goes_back_under_load_with_what_this_build_stored(cluster, release, program, service, monkeypatch):
+    nodes = cluster.site.nodes
+    for node in nodes:
+        cluster.upgrade(node)
+    assert cluster.changes.add(nodes[0], Kind.USER, "kim")
+    assert cluster.changes.add(nodes[1], Kind.TENANT, "gamma")
+    cluster.changes.reset(nodes[2], cluster.ada)
+    cluster.add_guard("shop/web", Effect.OFFICE_ONLY, removes_oldest=False)
+    before = cluster.own_visits()
+    with start_load(nodes, program, service) as load:
+        for node in nodes:
+            cluster.upgrade(node, built(release))
+            assert cluster.own_visits() == before
+            load.more(30)
+    monkeypatch.setattr("support.joined.BIN", built(release))
+    cluster.restart()
+    cluster.check()
+    assert cluster.own_visits() == before
 
 
 def test_its_backup_restores(cluster):
@@ -121,6 +153,7 @@ def test_its_backup_restores(cluster):
     assert cluster.own_visits() == before
 
 
+@pytest.mark.parametrize("release", [VERSION_0_4_0])
 @pytest.mark.parametrize("adds_rule", [False, True])
 def test_a_node_that_returns_late_serves_nothing_unguarded(cluster, adds_rule):
     first, second, late = cluster.site.nodes

@@ -21,11 +21,12 @@ from report import bad, finish, say, step  # noqa: E402
 
 # The parts that upgrade, each with its image's tag and the commit that it starts from.
 EARLIER = {"updates": ("earlier", "21491d6e01c735d135744802f19a265aefe32035"),
-           "released": ("released", "942bf17a2baa9102205fa5f86a1360dc12645599")}
+           "former": ("former", "942bf17a2baa9102205fa5f86a1360dc12645599"),
+           "released": ("released", "2736020c2f0a971be240852fde1b12702f17bf5f")}
 SERVER_PROGRAMS = ["piko", "piko-supervisor", "piko-worker"]
 PARTS = {part.__name__: part for part in (
     server_parts.installs, server_parts.updates, server_parts.manifests, server_parts.ports, gateway_api.gateways,
-    domain_parts.guide, domain_parts.machine, domain_parts.released, domain_parts.proxied, rendered_chart.rendered,
+    domain_parts.guide, domain_parts.machine, domain_parts.former, domain_parts.released, domain_parts.proxied, rendered_chart.rendered,
     controller_parts.services, controller_parts.ingress, controller_parts.balance,
     controller_parts.namespaces, controller_parts.many, controller_parts.faults)}
 
@@ -78,7 +79,7 @@ def inside(given):
 
 def main():
     parser = argparse.ArgumentParser(prog="script/check kubernetes")
-    for name in ("--binaries", "--earlier", "--released", "--inside"):
+    for name in ("--binaries", "--earlier", "--former", "--released", "--inside"):
         parser.add_argument(name, type=Path)
     parser.add_argument("parts", nargs="*", default=list(PARTS))
     given = parser.parse_args()

@@ -246,13 +246,27 @@ def machine(cluster):
 
 
 def released(cluster):
+    """The chart and the image of version 0.5.0, installed as its guide says."""
+    with Users(cluster) as users:
+        outside.new_namespace(cluster)
+        release("install", f"{AUTOMATIC} --set image.tag=released", chart="released/operations/helm/piko")
+        outside.give_address(cluster)
+        settle(cluster)
+        users.arrive()
+        users.check_pods("before the upgrade")
+        change_gracefully(cluster, "the upgrade from 0.5.0", AUTOMATIC)
+        users.check_pods("after the upgrade")
+    outside.delete_namespace(cluster)
+
+
+def former(cluster):
     """The chart, the image and the guide's values of version 0.4.0."""
-    text = Path("released", "docs/guides/kubernetes.md").read_text().replace("piko.example.com", DOMAIN)
+    text = Path("former", "docs/guides/kubernetes.md").read_text().replace("piko.example.com", DOMAIN)
     values = yaml.safe_load(re.search(r"values.yaml <<'END'\n(.*?)END", text, re.S)[1]) | SMALL
     with Users(cluster) as users:
         outside.new_namespace(cluster)
         run("kubectl -n piko create secret tls piko-tls --cert own.crt --key own.key")
-        release("install", "--set image.tag=released", values, "released/operations/helm/piko")
+        release("install", "--set image.tag=former", values, "former/operations/helm/piko")
         outside.give_address(cluster)
         settle(cluster)
         users.arrive(has_rules=False)
