@@ -109,6 +109,12 @@ def test_help(words):
         assert "xample" in found.stdout and "default" in found.stdout
 
 
+def test_bare_piko_prints_the_help():
+    found = run()
+    assert (found.returncode, found.stdout, found.stderr) == (0, run("--help").stdout, "")
+    assert run("token").returncode == 2
+
+
 @pytest.mark.parametrize("program", EXECUTABLES)
 def test_version(program):
     for flag in ("--version", "-v") if program == "piko" else ("--version",):

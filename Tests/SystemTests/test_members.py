@@ -128,6 +128,27 @@ def set_key(node, key):
     assert node.run("reload").returncode == 0
 
 
+def test_a_backup_has_the_latest_totals_of_other_nodes_or_names_them(site, tmp_path):
+    site = site(2)
+    first, second = site.cluster.nodes
+    site.connect(second)
+    site.visit(second, 3)
+    # Asking the first node would make it fetch the totals.
+    wait_until(lambda: site.total(second, "acme") == (3, 3 * len(BODY)), DEADLINE, every=0.1)
+    done = first.run("backup", tmp_path / "whole")
+    assert done.returncode == 0 and "did not answer" not in done.stderr, done
+
+    second.server.kill()
+    done = first.run("backup", tmp_path / "partial")
+    assert done.returncode == 0 and f"node {second.id} (" in done.stderr and "did not answer" in done.stderr, done
+
+    first.server.kill()
+    new = site.restore(tmp_path / "whole")
+    for lost in site.states().keys() - {new.id}:
+        site.api()("DELETE", f"nodes/{lost}")
+    site.check()
+
+
 def test_a_lost_node_is_named_until_it_is_removed(site):
     site = site(2)
     first, second = site.cluster.nodes

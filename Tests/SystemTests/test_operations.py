@@ -250,10 +250,23 @@ def test_a_change_without_effect_is_refused_or_warns(nodes, api, program, servic
     assert api("POST", "tenants/acme/tokens", {"sub": "berlin"}, status=409)["field"] == "sub"
     assert "warnings" not in api("POST", "users/alex/invites", {"reach": ["db"], "hosts": []})
     assert api("POST", "users/alex/invites", {"reach": []}, status=400)["field"] == "reach"
-    assert "expires_in" in api("PUT", "users/alex", {"expires_in": 60})["warnings"][0]
+    assert "expires_in" in api("PUT", "users/alex", {"reach": ["db"], "expires_in": 60})["warnings"][0]
     assert "no tenant called elsewhere" in api("POST", "revocations", {"sub": "berlin", "tenant": "elsewhere"})["warnings"][0]
     for done in piko("users", "invite", "alex", *nodes[0].control), nodes[1].run_invite("alex"):
         assert done.returncode == 0 and "alex already exists" in done.stderr
+
+
+def test_a_change_says_what_it_removes_from_a_list(nodes, api):
+    path = "users/lister"
+    api("PUT", path, {"reach": ["a", "b", "c"], "hosts": ["lister.test"]})
+    done = piko("users", "change", "lister", "--reach", "b,d", *nodes[0].control)
+    assert done.returncode == 0 and "warning: removed from reach: a, c\n" in done.stderr, done
+    for change in {"note": "n"}, {"reach": ["d", "b", "e"]}, {"hosts": ["LISTER.test"]}:
+        assert "warnings" not in api("PATCH", path, change)
+    # A caller who names the revision has seen the list.
+    seen = [("If-Match", api.send("GET", path).get("etag"))]
+    assert "warnings" not in api("PATCH", path, {"reach": ["b"]}, seen)
+    assert api("PUT", path, {"note": "n"})["warnings"] == ["removed from hosts: lister.test", "removed from reach: b"]
 
 
 def test_no_change_ignores_a_condition(nodes, api):

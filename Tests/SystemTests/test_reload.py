@@ -20,7 +20,7 @@ from peer.http1 import request, wait_until
 from programs import BIN, SLOW, SOAK, Program, address_of, descriptors, is_alive, metric, resident_bytes, scaled
 from support.load import LoadProcess
 from support.ports import free_port
-from support.reload import broken_programs, changed, command, configure, generations, wait_for_generations
+from support.reload import broken_programs, changed, command, compiled, configure, generations, wait_for_generations
 from support.services import demo  # noqa: F401
 
 
@@ -500,6 +500,29 @@ def test_goes_back_when_the_take_over_fails(new_node, real_agent, service, endpo
     assert os.readlink(f"/proc/{node.pid}/exe") == str((BIN / "piko-supervisor").resolve())
     changed(node, "upgrade")
     assert kept.request(host=host).status == 200
+
+
+@pytest.mark.soak
+def test_a_worker_that_starts_too_slowly_is_killed_with_a_reason(new_node, tmp_path):
+    folder = tmp_path / "slow"
+    folder.mkdir()
+    for name in ["piko", "piko-supervisor"]:
+        shutil.copy(BIN / name, folder / name)
+    compiled(folder / "piko-worker", f"""int main(int count, char **words) {{
+        (void)count;
+        if (unlink("{folder}/hang") == 0) for (;;) pause();
+        return execv("{BIN}/piko-worker", words);
+    }}""")
+    node = new_node(workers=1, command=lambda _, *words: [folder / "piko", *words])
+    node.expected_errors += ["not reloaded", "worker"]
+    before = set(node.children())
+    (folder / "hang").touch()
+    status, said = command(node, "reload", "--new-workers")
+    line = node.wait_log("^killing a worker that did not start in time", level="error", seconds=30)
+    assert "server.workers" in line["hint"]
+    assert status == 1 and f"worker {line['slow_worker']} of the new generation was not ready in time" in said, said
+    wait_until(lambda: set(node.children()) == before, 10 * SLOW, "the slow worker's end")
+    changed(node, "new workers")
 
 
 @pytest.mark.also_tls

@@ -221,8 +221,7 @@ def guide(cluster):
         for count in 5, 2:
             change_gracefully(cluster, f"scaling to {count}", f"--reuse-values --set replicaCount={count}", count=count)
         lose_pod_under_load(cluster, users)
-        # Asking for all totals also stores the other pod's latest counts. Otherwise the backup may lack its last minute.
-        total = next(row["requests"] for row in json.loads(run(f"{POD} server usage --output json")) if row["tenant"] == "acme")
+        total = counted()
         shell(f"{POD} server backup - > piko.backup").check_returncode()
         outside.delete_namespace(cluster)
         restore(cluster, users, total)
