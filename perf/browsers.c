@@ -1,7 +1,10 @@
-// The load of `perf/run production`: kept TLS connections, a browser's headers, and a random endpoint for each request.
+// The load of `perf/run production` and `deployed`: TLS connections, a browser's headers, and a random endpoint for each request.
 //
-//     browsers PORT http1|http2 CONNECTIONS ENDPOINTS SECONDS RATE [PREFIX DOMAIN]
+//     browsers PORT KIND CONNECTIONS ENDPOINTS SECONDS RATE [PREFIX DOMAIN]
 //
+// KIND is http1 or http2, with kept connections and responses of 4 KiB, or one of two variants of http1:
+//   connect   makes a new connection with a full handshake for each request
+//   mixed     gets 1 MiB for one request in 50. Only the small responses count in the latencies.
 // With a RATE above 0, the connections take turns to send that many requests per second. Each keeps to the endpoint of its SNI.
 // Each connection runs one request at a time, for e0.example, e1.example and so on. Every status, length and body is checked.
 // PREFIX and DOMAIN replace "e" and "example".
@@ -20,6 +23,7 @@
 
 #define PATH "/bytes/4096"
 enum { BODY_BYTES = 4096, INPUT_BYTES = 32768, HEADER_COUNT = 9, LATENCIES_MAX = 1 << 22, FRAME_HEAD = 9 };
+enum { LARGE_BYTES = 1 << 20, LARGE_EVERY = 50 };
 enum { DATA = 0, HEADERS = 1, RESET = 3, SETTINGS = 4, PING = 6, GOAWAY = 7, WINDOW_UPDATE = 8 };
 enum { END_STREAM = 1, ACK = 1, END_HEADERS = 4 };
 static const double WARMUP_SECONDS = 0.3;
@@ -39,20 +43,21 @@ static const char *const headers[HEADER_COUNT][2] = {
 struct client {
     SSL *tls;
     char host[64];
-    bool is_waiting;
+    bool is_waiting, has_head;
     double sent_at;
     uint32_t requests;
-    size_t held, body;
+    size_t held, body, wanted;
     uint8_t input[INPUT_BYTES];
 };
 
-static bool is_http2;
+static bool is_http2, reconnects, is_mixed;
+static SSL_CTX *context;
 static const char *prefix = "e", *domain = "example";
-static int endpoints, connections, rate;
+static int port, poller, endpoints, connections, rate;
 static struct client *clients;
 static char header_lines[1024];
 static float latencies[LATENCIES_MAX];
-static size_t measured, total;
+static size_t measured, timed, total;
 
 static void require(bool holds, const char *problem) {
     if (holds) return;
@@ -108,34 +113,41 @@ static void send_http2(struct client *client, const char *host) {
 
 static void send_request(struct client *client) {
     char *host = client->host, text[2048];
-    if (rate == 0) snprintf(host, sizeof client->host, "%s%ld.%s", prefix, random() % endpoints, domain);
+    if (rate == 0 && !reconnects) snprintf(host, sizeof client->host, "%s%ld.%s", prefix, random() % endpoints, domain);
     client->is_waiting = true;
-    client->sent_at = now();
+    if (!reconnects) client->sent_at = now();
+    client->has_head = false;
     client->body = 0;
+    client->wanted = is_mixed && random() % LARGE_EVERY == 0 ? LARGE_BYTES : BODY_BYTES;
     if (is_http2) {
         send_http2(client, host);
     } else {
-        send_bytes(client, text,
-                   (size_t)snprintf(text, sizeof text, "GET " PATH " HTTP/1.1\r\nHost: %s\r\n%s\r\n", host, header_lines));
+        int count =
+            snprintf(text, sizeof text, "GET /bytes/%zu HTTP/1.1\r\nHost: %s\r\n%s\r\n", client->wanted, host, header_lines);
+        send_bytes(client, text, (size_t)count);
     }
     client->requests += 1;
 }
 
 static void check_body(struct client *client, const uint8_t *bytes, size_t count) {
-    require(client->body + count <= BODY_BYTES && memcmp(bytes, pattern_at(client->body), count) == 0, "a body has wrong bytes");
+    require(client->body + count <= client->wanted && memcmp(bytes, pattern_at(client->body), count) == 0,
+            "a body has wrong bytes");
     client->body += count;
 }
 
 // Returns true once the response is complete.
 static bool take_http1(struct client *client) {
-    const uint8_t *end = memmem(client->input, client->held, "\r\n\r\n", 4);
-    if (end == NULL) return false;
-    require(memcmp(client->input, "HTTP/1.1 200 ", 13) == 0, "a status is not 200");
-    size_t count = client->held - (size_t)(end + 4 - client->input);
-    if (count < BODY_BYTES) return false;
-    check_body(client, end + 4, count);
+    size_t head = 0;
+    if (!client->has_head) {
+        const uint8_t *end = memmem(client->input, client->held, "\r\n\r\n", 4);
+        if (end == NULL) return false;
+        require(memcmp(client->input, "HTTP/1.1 200 ", 13) == 0, "a status is not 200");
+        head = (size_t)(end + 4 - client->input);
+        client->has_head = true;
+    }
+    check_body(client, client->input + head, client->held - head);
     client->held = 0;
-    return true;
+    return client->body == client->wanted;
 }
 
 // Returns true once the response is complete. The body proves the status, so response headers are not decoded.
@@ -160,7 +172,41 @@ static bool take_http2(struct client *client) {
     return is_complete;
 }
 
+static void shake_hands(struct client *client) {
+    int result = SSL_connect(client->tls);
+    require(result == 1 || SSL_get_error(client->tls, result) == SSL_ERROR_WANT_READ, "a handshake failed");
+    if (result == 1 && reconnects) send_request(client);
+}
+
+static void open_client(struct client *client) {
+    client->sent_at = now();
+    int descriptor = socket(AF_INET, SOCK_STREAM, 0), on = 1;
+    struct sockaddr_in address = {.sin_family = AF_INET, .sin_port = htons((uint16_t)port), .sin_addr = {htonl(INADDR_LOOPBACK)}};
+    setsockopt(descriptor, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
+    require(connect(descriptor, (struct sockaddr *)&address, sizeof address) == 0, "cannot connect");
+    client->tls = SSL_new(context);
+    SSL_set_fd(client->tls, descriptor);
+    snprintf(client->host, sizeof client->host, "%s%ld.%s", prefix, (client - clients) % endpoints, domain);
+    if (rate > 0 || reconnects) SSL_set_tlsext_host_name(client->tls, client->host);
+    if (reconnects) fcntl(descriptor, F_SETFL, O_NONBLOCK);
+    shake_hands(client);
+    if (is_http2) {
+        send_bytes(client, "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", 24);
+        send_frame(client, SETTINGS, 0, 0, "", 0);
+    }
+    fcntl(descriptor, F_SETFL, O_NONBLOCK);
+    epoll_ctl(poller, EPOLL_CTL_ADD, descriptor, &(struct epoll_event){.events = EPOLLIN, .data.ptr = client});
+}
+
+static void reconnect(struct client *client) {
+    SSL_shutdown(client->tls);
+    close(SSL_get_fd(client->tls));
+    SSL_free(client->tls);
+    open_client(client);
+}
+
 static void receive(struct client *client, bool is_measured) {
+    if (reconnects && !client->is_waiting) return shake_hands(client);
     do {
         int count = SSL_read(client->tls, client->input + client->held, (int)(INPUT_BYTES - client->held));
         if (count <= 0) {
@@ -170,32 +216,17 @@ static void receive(struct client *client, bool is_measured) {
         client->held += (size_t)count;
         if (!(is_http2 ? take_http2(client) : take_http1(client))) continue;
         total += 1;
-        if (is_measured) latencies[measured++ % LATENCIES_MAX] = (float)((now() - client->sent_at) * 1e6);
+        if (is_measured) measured += 1;
+        if (is_measured && client->wanted == BODY_BYTES)
+            latencies[timed++ % LATENCIES_MAX] = (float)((now() - client->sent_at) * 1e6);
         client->is_waiting = false;
+        if (reconnects) return reconnect(client);
         if (rate == 0) send_request(client);
     } while (SSL_has_pending(client->tls));
 }
 
-static void open_client(struct client *client, SSL_CTX *context, int port, int poller) {
-    int descriptor = socket(AF_INET, SOCK_STREAM, 0), on = 1;
-    struct sockaddr_in address = {.sin_family = AF_INET, .sin_port = htons((uint16_t)port), .sin_addr = {htonl(INADDR_LOOPBACK)}};
-    setsockopt(descriptor, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
-    require(connect(descriptor, (struct sockaddr *)&address, sizeof address) == 0, "cannot connect");
-    client->tls = SSL_new(context);
-    SSL_set_fd(client->tls, descriptor);
-    snprintf(client->host, sizeof client->host, "%s%ld.%s", prefix, (client - clients) % endpoints, domain);
-    if (rate > 0) SSL_set_tlsext_host_name(client->tls, client->host);
-    require(SSL_connect(client->tls) == 1, "a handshake failed");
-    if (is_http2) {
-        send_bytes(client, "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", 24);
-        send_frame(client, SETTINGS, 0, 0, "", 0);
-    }
-    fcntl(descriptor, F_SETFL, O_NONBLOCK);
-    epoll_ctl(poller, EPOLL_CTL_ADD, descriptor, &(struct epoll_event){.events = EPOLLIN, .data.ptr = client});
-}
-
 // Returns how long it ran.
-static double run(int poller, double seconds, bool is_measured) {
+static double run(double seconds, bool is_measured) {
     static int turn;
     double began = now(), due = began;
     while (now() < began + seconds) {
@@ -217,16 +248,19 @@ static int compare(const void *one, const void *other) {
 }
 
 int main(int count, char **words) {
-    require(count == 7 || count == 9, "usage: browsers PORT http1|http2 CONNECTIONS ENDPOINTS SECONDS RATE [PREFIX DOMAIN]");
+    require(count == 7 || count == 9, "usage: browsers PORT KIND CONNECTIONS ENDPOINTS SECONDS RATE [PREFIX DOMAIN]");
     if (count == 9) {
         prefix = words[7];
         domain = words[8];
     }
     is_http2 = strcmp(words[2], "http2") == 0;
+    reconnects = strcmp(words[2], "connect") == 0;
+    is_mixed = strcmp(words[2], "mixed") == 0;
+    port = atoi(words[1]);
     endpoints = atoi(words[4]);
     connections = atoi(words[3]);
     rate = atoi(words[6]);
-    int poller = epoll_create1(0);
+    poller = epoll_create1(0);
     clients = calloc((size_t)connections, sizeof *clients);
     require(endpoints > 0 && clients != NULL && pattern_make() == 0, "cannot start");
     srandom((unsigned)getpid());
@@ -234,20 +268,20 @@ int main(int count, char **words) {
     for (int index = 0; index < HEADER_COUNT; index += 1) {
         sprintf(header_lines + strlen(header_lines), "%s: %s\r\n", headers[index][0], headers[index][1]);
     }
-    SSL_CTX *context = SSL_CTX_new(TLS_client_method());
+    context = SSL_CTX_new(TLS_client_method());
     SSL_CTX_set_min_proto_version(context, TLS1_3_VERSION);
     SSL_CTX_set_ciphersuites(context, "TLS_AES_128_GCM_SHA256");
     SSL_CTX_set1_groups_list(context, "X25519:P-256");
     SSL_CTX_set_read_ahead(context, 1);
     SSL_CTX_set_alpn_protos(context, (const uint8_t *)(is_http2 ? "\x02h2" : "\x08http/1.1"), is_http2 ? 3 : 9);
-    for (int index = 0; index < connections; index += 1) open_client(&clients[index], context, atoi(words[1]), poller);
-    for (int index = 0; rate == 0 && index < connections; index += 1) send_request(&clients[index]);
+    for (int index = 0; index < connections; index += 1) open_client(&clients[index]);
+    for (int index = 0; rate == 0 && !reconnects && index < connections; index += 1) send_request(&clients[index]);
 
-    run(poller, WARMUP_SECONDS, false);
+    run(WARMUP_SECONDS, false);
     puts("begin");
-    double seconds = run(poller, atof(words[5]), true);
+    double seconds = run(atof(words[5]), true);
     puts("end");
-    size_t kept = measured < LATENCIES_MAX ? measured : LATENCIES_MAX;
+    size_t kept = timed < LATENCIES_MAX ? timed : LATENCIES_MAX;
     require(kept > 0, "no response came");
     qsort(latencies, kept, sizeof *latencies, compare);
     printf("{\"exchanges\": %zu, \"total\": %zu, \"seconds\": %f, \"p50\": %.0f, \"p99\": %.0f}\n", measured, total, seconds,

@@ -31,6 +31,12 @@ def spread(values):
     return {"median": statistics.median(values), "min": min(values), "max": max(values), "values": values}
 
 
+def against_fastest(systems, ratios, figure):
+    """Our ratio to the peer with the lowest median of that figure, or None without a peer."""
+    found = [ratio for ratio in ratios if ratio["figure"] == figure and not ratio["against"].startswith(("piko", "earlier"))]
+    return min(found, key=lambda ratio: systems[ratio["against"]][figure]["median"], default=None)
+
+
 class Report:
     def __init__(self, machine, command, say, is_check=False):
         self.machine, self.command, self.say, self.results = machine, command, say, []
@@ -58,6 +64,8 @@ class Report:
             load = file.read().split()[0]
         self.results.append({"scenario": scenario.name, "variant": variant, "at": time.strftime("%H:%M:%S"), "load_average": float(load),
                              "systems": systems, "ratios": ratios, "failures": failures})
+        if ranked := getattr(scenario, "ranked", None):
+            self.results[-1]["fastest_peer"] = against_fastest(systems, ratios, ranked)
         self.say(self.table(scenario, self.results[-1]))
 
     def table(self, scenario, result):
@@ -77,6 +85,8 @@ class Report:
                         rows.append([f"{ours} {HEADINGS[name][0]}", *(
                             f"{found[peer]['median']:.2f} ({found[peer]['min']:.2f}-{found[peer]['max']:.2f})" if peer in found else "" for peer in peers)])
             lines += aligned(rows)
+        if best := result.get("fastest_peer"):
+            lines.append(f"fastest peer: {best['against']}; Piko needs {best['median']:.2f} ({best['min']:.2f}-{best['max']:.2f}) of its CPU time")
         return "\n".join(lines) + "\n"
 
     def compare_builds(self) -> bool:

@@ -1,0 +1,152 @@
+"""A server with --domain, a joined node, invited users and default logs, and as many hops of each peer. Scenarios build on this.
+
+Clients always enter at 127.0.0.1. The agents connect to that node, or to the one at 127.0.0.2. "server" is the sum of both nodes.
+"""
+
+import json
+import os
+import shlex
+import subprocess
+import time
+from argparse import Namespace
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+
+from . import loads, peer_tls
+from .processes import Failure, Program, free_port
+from .production import BACKENDS, LOGS, Figures
+from .report import Report
+from .systems import Bench, System
+
+DOMAIN = "piko.localhost"
+ENDPOINTS = 8
+# These requests only open the connections between the hops.
+WARM_REQUESTS = 15_000
+# The role of each user's agent. Bob only sends the small requests beside Ada's downloads.
+AGENTS = {"ada": "agent", "bob": "neighbour"}
+PEER_LOGS = {"haproxy": LOGS["haproxy"][True], "nginx": "/dev/stderr combined buffer=64k flush=1s"}
+Load = Callable[[Bench, System], Figures]
+
+
+def hosts(user: str) -> list[str]:
+    return [f"{user}-{index}.{DOMAIN}" for index in range(ENDPOINTS)]
+
+
+def printed_words(bench: Bench, *words: object) -> list[str]:
+    done = subprocess.run([str(word) for word in (bench.binaries / "piko", "server", *words)], capture_output=True, text=True)
+    if done.returncode != 0:
+        raise Failure(f"piko server {words[0]}: {done.stderr}")
+    return shlex.split(next(line for line in done.stdout.splitlines() if "--token" in line))
+
+
+def with_both_nodes(shares: Figures) -> Figures:
+    return {"server": shares["server"] + shares.get("node", 0), "agent": shares["agent"]}
+
+
+class Deployment:
+    # haproxy-h2 speaks HTTP/2 between its hops.
+    peers = ["haproxy", "haproxy-h2", "nginx"]
+    columns = ["rate", "server_us", "agent_us", "cpu_us", "p50", "p99", "gb_s", "server_s_gb", "agent_s_gb", "cpu_s_gb"]
+    compared = ["cpu_us", "p99", "cpu_s_gb"]
+
+    def __init__(self, options: Namespace) -> None:
+        self.options = options
+        self.title = f"--domain, two nodes of {options.workers} workers, default logs"
+
+    def start_node(self, bench: Bench, folder: Path, *words: object) -> Program:
+        flags = ["--server.state-dir", folder, "--server.control-socket", folder.with_suffix(".sock"), "--grace-period", "1s"]
+        flags += ["--server.workers", self.options.workers, "--admin.bind-addr", f"127.0.0.1:{free_port()}"]
+        node: Program = bench.start("piko-server", [bench.binaries / "piko", "server", *words, *flags])
+        node.wait_for('"server ready"')
+        return node
+
+    def start_agent(self, bench: Bench, user: str, state: Path, url: str, **keys: object) -> Program:
+        words = printed_words(bench, "invite", user, "--server.state-dir", state)
+        tls = {"root_cas": str(peer_tls.make_certificate(bench.folder)), "server_name": DOMAIN}
+        config = {
+            "connect": {"url": url, "token": words[words.index("--token") + 1].partition("~")[0], "tls": tls},
+            "listeners": [{"endpoint_id": host.partition(".")[0], "addr": f"127.0.0.1:{bench.service_port}", **keys} for host in hosts(user)],
+        }
+        path = bench.folder / f"agent-{bench.started}.yaml"
+        path.write_text(json.dumps(config, indent=1))
+        agent: Program = bench.start("piko-agent", [bench.binaries / "piko", "agent", "start", "--config.path", path, "--grace-period", "1s"])
+        agent.wait_for(rf'(?s)("connected".*?){{{ENDPOINTS}}}')
+        return agent
+
+    def start_cluster(self, bench: Bench) -> tuple[dict[str, Program], Path, int]:
+        """The two nodes, the first one's state folder, and their port."""
+        certificate, port = peer_tls.make_certificate(bench.folder), free_port()
+        state = bench.folder / f"state-{bench.started}"
+        # The default gossip port may be taken. Once this key is gone again, invite-node chooses the address.
+        config = state.with_suffix(".yaml")
+        config.write_text(json.dumps({"cluster.gossip.bind_addr": "127.0.0.1:0"}))
+        flags = ["--domain", DOMAIN, "--proxy.bind-addr", f"127.0.0.1:{port}", "--proxy.tls.cert", certificate, "--proxy.tls.key", certificate]
+        roles = {"server": self.start_node(bench, state, "--config.path", config, *flags)}
+        config.write_text("{}")
+        control = ["--server.control-socket", state.with_suffix(".sock")]
+        join = printed_words(bench, "invite-node", "--address", f"127.0.0.1:{free_port()}", *control)[2:]
+        roles["node"] = self.start_node(bench, bench.folder / f"state-{bench.started}", *join, "--address", "127.0.0.2")
+        time.sleep(2)
+        return roles, state, port
+
+    def start_piko(self, bench: Bench, crosses: bool) -> System:
+        roles, state, port = self.start_cluster(bench)
+        for user, role in AGENTS.items():
+            roles[role] = self.start_agent(bench, user, state, f"https://127.0.0.{2 if crosses else 1}:{port}")
+        # Gossip brings the routes.
+        time.sleep(1)
+        return System("piko-default", port, roles, "https")
+
+    def start_peer(self, bench: Bench, name: str, crosses: bool) -> System:
+        program = name.partition("-")[0]
+        certificate = peer_tls.make_certificate(bench.folder)
+        roles: dict[str, Program] = {}
+
+        def hop(role: str, targets: dict[str, int], threads: int, tls: str) -> int:
+            backends = "".join(BACKENDS[program].format(host=host, port=targets[user], tls=tls) for user in targets for host in hosts(user))
+            values = {"accept_tls": peer_tls.accepting(program, certificate), "backends": backends, "log": PEER_LOGS[program]}
+            values.update(connect_tls=tls, scheme="https" if tls else "http")
+            roles[role], port = bench.peer_hop(f"{program}-production", role, 0, threads, **values)
+            return int(port)
+
+        targets = {user: hop(role, {user: bench.service_port}, 1, "") for user, role in AGENTS.items()}
+        tls = peer_tls.connecting(program, certificate) + (" alpn h2" if name == "haproxy-h2" else "")
+        for role in ("node", "server") if crosses else ("server",):
+            targets = dict.fromkeys(AGENTS, hop(role, targets, self.options.workers, tls))
+        return System(name, targets["ada"], roles, "https")
+
+    def browse(self, bench: Bench, system: System, kind: str = "http1", connections: int = 64, rate: int = 0, user: str = "ada") -> Figures:
+        command = [bench.tools / "browsers", system.port, kind, connections, ENDPOINTS, self.options.seconds, rate, f"{user}-", DOMAIN]
+        result, shares = loads.sampled(command, system)
+        return {**loads.figures(result, with_both_nodes(shares)), "requests": result["total"]}
+
+    def measure(self, bench: Bench, rounds: int, report: Report, systems: list[System], variant: str, load: Load) -> None:
+        def once(system: System) -> Figures:
+            figures = load(bench, system)
+            for program in system.roles.values():
+                os.truncate(program.log_path, 0)
+            return figures
+
+        values: dict[str, list[Figures]] = {system.name: [] for system in systems}
+        while len(values[systems[0].name]) < rounds or report.needs_more_rounds(values):
+            # Each system gets each place in the order.
+            first = len(values[systems[0].name]) % len(systems)
+            for system in systems[first:] + systems[:first]:
+                values[system.name].append(once(system))
+        report.add(self, variant, values, {})
+
+    def compare(self, bench: Bench, rounds: int, report: Report, variants: dict[str, Load], crosses: bool = False) -> None:
+        systems: list[System] = []
+        try:
+            systems += bench.both_builds(partial(self.start_piko, bench, crosses))
+            systems += [self.start_peer(bench, name, crosses) for name in self.peers if name.partition("-")[0] in self.options.peers]
+            for system in systems:
+                requests = 0.0
+                while requests < WARM_REQUESTS:
+                    requests += self.browse(bench, system)["requests"]
+            for name, load in variants.items():
+                self.measure(bench, rounds, report, systems, f"{name}, through another node" if crosses else name, load)
+        finally:
+            for system in reversed(systems):
+                system.end()
