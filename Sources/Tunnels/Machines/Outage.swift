@@ -12,6 +12,8 @@ struct Outage {
     /// A refused agent waits for this fraction of the time that it has been refused.
     private static let refusedDivisor = 10
     private static let refusedWaitMax = Duration.seconds(3_600)
+    /// A suspension is meant to end. With its jitter, this stays below ten minutes.
+    private static let suspendedWaitMax = Duration.seconds(540)
 
     private var began = Instant.never
     /// The sum of the waits after refusals. Time without an answer says nothing about the next answer.
@@ -22,7 +24,8 @@ struct Outage {
         if failure == .unreachable, refusedTime == .zero, now - began < Self.eagerTime { return backoff.next(atMost: Self.eagerWaitMax) }
         let usual = failure.isTransient ? backoff.next() : backoff.longest()
         guard failure.mayLast else { return usual }
-        let wait = max(usual, backoff.withJitter(min(refusedTime / Self.refusedDivisor, Self.refusedWaitMax)))
+        let waitMax = failure == .suspended ? Self.suspendedWaitMax : Self.refusedWaitMax
+        let wait = max(usual, backoff.withJitter(min(refusedTime / Self.refusedDivisor, waitMax)))
         refusedTime += wait
         return wait
     }
