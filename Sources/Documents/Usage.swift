@@ -9,11 +9,12 @@ package struct UsageFigures: Document, Equatable {
     package var bytesIn: UInt64 = 0
     package var bytesOut: UInt64 = 0
     package var tunnelSeconds: UInt64 = 0
+    package var noAgent: UInt64 = 0
 
     package init() {}
 
     package mutating func add(_ other: UsageFigures) {
-        for figure in [\Self.requests, \.errors, \.refused, \.connections, \.bytesIn, \.bytesOut, \.tunnelSeconds] {
+        for figure in [\Self.requests, \.errors, \.refused, \.connections, \.bytesIn, \.bytesOut, \.tunnelSeconds, \.noAgent] {
             self[keyPath: figure] &+= other[keyPath: figure]
         }
     }
@@ -26,6 +27,7 @@ package struct UsageFigures: Document, Equatable {
         fields.map("bytes_in", &bytesIn)
         fields.map("bytes_out", &bytesOut)
         fields.map("tunnel_seconds", &tunnelSeconds)
+        fields.map("no_agent", &noAgent, "Requests and connections that found no agent.")
     }
 }
 

@@ -3,6 +3,14 @@
 public import PikoJSON
 public import PikoMemory
 
+// A slot has no room for more columns, so tenants and endpoints each reuse one that only the other kind counts.
+extension TrafficColumn {
+    /// Of tenants: requests and connections that found no agent.
+    @inlinable public static var noAgent: TrafficColumn { .cutResponses }
+    /// Of endpoints: the part of `nanoseconds` that went to long bodies.
+    @inlinable public static var transferNanoseconds: TrafficColumn { .tunnelMilliseconds }
+}
+
 /// The totals of one tenant.
 public struct TenantUsage: Equatable, Sendable {
     public var tenant: String
@@ -30,6 +38,7 @@ public struct TenantUsage: Equatable, Sendable {
         ("requests_other", .otherStatus), ("requests_2xx", .status2xx), ("requests_3xx", .status3xx), ("requests_4xx", .status4xx),
         ("requests_5xx", .status5xx), ("request_nanoseconds", .nanoseconds), ("connections", .connections), ("bytes_in", .bytesIn),
         ("bytes_out", .bytesOut), ("tunnel_milliseconds", .tunnelMilliseconds), ("refused_by_quota", .refusedByQuota),
+        ("no_agent", .noAgent),
     ]
 
     /// All totals as a file holds them.

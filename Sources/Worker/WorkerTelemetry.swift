@@ -217,6 +217,7 @@ final class WorkerTelemetry {
     func requestFailed(_ cause: FailureCause, _ endpoint: Endpoint?, example: () -> FailureExample) {
         counters.failed(cause, .proxy)
         if cause == .clientLeft { return }
+        if cause == .noAgent || cause == .nodeUnreachable, let endpoint { usage?.add(endpoint, .noAgent) }
         let isKnown = endpoint.map(wasServed) ?? false
         if isKnown, cause.isOfEndpoint, let endpoint, let traffic = traffic?.endpoints {
             traffic.set(place(of: endpoint, traffic), .lastFailure, SystemClock.unixSeconds << 8 | UInt64(cause.rawValue))
@@ -270,7 +271,9 @@ final class WorkerTelemetry {
             endpoint.work &+= 1 &+ (summary.requestBodyBytes &+ summary.responseBodyBytes) >> 15
             tally.add(place, .status(summary.status))
             if summary.status < 500, summary.failure?.isOfEndpoint == true { tally.add(place, .cutResponses) }
-            tally.add(place, .nanoseconds, (loop.now - summary.started).clampedNanoseconds)
+            let nanoseconds = (loop.now - summary.started).clampedNanoseconds
+            tally.add(place, .nanoseconds, nanoseconds)
+            if nanoseconds > 250_000_000 { tally.add(place, .transferNanoseconds, transferTime(summary).clampedNanoseconds) }
             tally.add(place, .bytesIn, summary.requestBodyBytes)
             tally.add(place, .bytesOut, summary.responseBodyBytes)
         }
@@ -283,6 +286,12 @@ final class WorkerTelemetry {
         if summary.wasUpgraded {
             streamEnded(endpoint, received: summary.requestBodyBytes, sent: summary.responseBodyBytes, counted: counted)
         }
+    }
+
+    /// Downloads, uploads and event streams take long without the service being slow.
+    private func transferTime(_ summary: ExchangeSummary) -> Duration {
+        let isUpload = summary.requestBodyBytes > 65_536
+        return loop.now - (isUpload ? summary.started : summary.firstByte ?? summary.started)
     }
 
     /// A request that may stand for those that took as long. A few a second will do.

@@ -17,6 +17,11 @@ public struct UsageRequest: Equatable, Sendable {
             writer.count(version.runs)
             writer.number(version.weight)
         }
+        // Version 0.5.0 stops reading here.
+        for (name, version) in known where version.noAgent > 0 {
+            writer.number(name)
+            writer.number(version.noAgent)
+        }
         return writer.bytes
     }
 
@@ -26,6 +31,11 @@ public struct UsageRequest: Equatable, Sendable {
             for _ in 0..<(try reader.count(max: .max)) {
                 let name = try reader.number()
                 request.known[name] = UsageSheet.Version(runs: try reader.count(max: .max), weight: try reader.number())
+            }
+            while reader.offset < bytes.count {
+                let name = try reader.number()
+                let noAgent = try reader.number()
+                request.known[name]?.noAgent = noAgent
             }
             return request
         }
@@ -45,11 +55,19 @@ public struct UsagePage: Equatable, Sendable {
         writer.number(run)
         writer.number(next)
         writer.sheets(sheets)
+        let extra = ExtraRows(of: sheets)
+        if !extra.rows.isEmpty { writer.rows(extra.rows) }
         return writer.bytes
     }
 
     public static func read(_ bytes: [UInt8]) -> Self? {
-        RecordReader.read(bytes) { reader in Self(run: try reader.number(), next: try reader.number(), sheets: try reader.sheets()) }
+        RecordReader.read(bytes) { reader in
+            var page = Self(run: try reader.number(), next: try reader.number(), sheets: try reader.sheets())
+            guard reader.offset < bytes.count else { return page }
+            let extra = ExtraRows(among: try reader.rows())
+            page.sheets = page.sheets.map { extra.completing($0) }
+            return page
+        }
     }
 }
 
@@ -60,7 +78,11 @@ extension UsageAccount {
         var writer = RecordWriter(bytes: Self.header)
         writer.number(run)
         writer.rows(own)
-        writer.rows(entered)
+        var extra = ExtraRows(of: Array(ledger.sheets.values))
+        extra.add(own, as: "own")
+        extra.add(entered, as: "entered")
+        // Version 0.5.0 ignores the names in this list that are no tenant's.
+        writer.rows(entered.merging(extra.rows) { first, _ in first })
         writer.sheets(Array(ledger.sheets.values))
         writer.number(writer.hash)
         return writer.bytes
@@ -71,13 +93,38 @@ extension UsageAccount {
         guard bytes.starts(with: header) else { return nil }
         return RecordReader.read(bytes, at: header.count) { reader in
             var account = Self(run: try reader.number())
-            account.own = try reader.rows()
-            account.entered = try reader.rows()
-            for sheet in try reader.sheets() { account.ledger.merge(sheet) }
+            let own = try reader.rows()
+            let entered = try reader.rows()
+            let extra = ExtraRows(among: entered)
+            account.own = extra.completing(own, as: "own")
+            account.entered = extra.completing(entered.filter { extra.rows[$0.key] == nil }, as: "entered")
+            for sheet in try reader.sheets() { account.ledger.merge(extra.completing(sheet)) }
             guard try reader.number() == RecordWriter(bytes: bytes.dropLast(8)).hash else { throw MalformedRecords.invalid }
             return account
         }
     }
+}
+
+/// Carries each row's `noAgent` as the first number of another row, which is called `!LIST NAME`.
+private struct ExtraRows {
+    private(set) var rows: UsageRows = [:]
+
+    init(among all: UsageRows) { rows = all.filter { $0.key.hasPrefix("!") } }
+
+    init(of sheets: [UsageSheet]) { for sheet in sheets { add(sheet.rows, as: "\(sheet.name)") } }
+
+    mutating func add(_ whole: UsageRows, as list: String) {
+        for (name, row) in whole where row[.noAgent] > 0 { rows["!\(list) \(name)", default: UsageRow()][.requests] = row[.noAgent] }
+    }
+
+    func completing(_ stored: UsageRows, as list: String) -> UsageRows {
+        if rows.isEmpty { return stored }
+        var whole = stored
+        for name in stored.keys { whole[name]?[.noAgent] = rows["!\(list) \(name)"]?[.requests] ?? 0 }
+        return whole
+    }
+
+    func completing(_ sheet: UsageSheet) -> UsageSheet { UsageSheet(runs: sheet.runs, rows: completing(sheet.rows, as: "\(sheet.name)")) }
 }
 
 extension RecordWriter {
@@ -85,7 +132,7 @@ extension RecordWriter {
         count(rows.count)
         for (owner, row) in rows {
             text(owner)
-            for column in UsageRow.Column.allCases { number(row[column]) }
+            for column in UsageRow.Column.stored { number(row[column]) }
         }
     }
 
@@ -109,7 +156,7 @@ extension RecordReader {
         for _ in 0..<(try count(max: .max)) {
             let owner = try text(max: RecordLimits.nameBytesMax)
             var row = UsageRow()
-            for column in UsageRow.Column.allCases { row[column] = try number() }
+            for column in UsageRow.Column.stored { row[column] = try number() }
             rows[owner] = row
         }
         return rows

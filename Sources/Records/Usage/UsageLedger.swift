@@ -56,7 +56,7 @@ public struct UsageLedger: Equatable, Sendable {
         var page = UsagePage(run: run)
         var rows = 0
         for sheet in all.values.sorted(by: { $0.name < $1.name }) where sheet.name >= request.first {
-            if let known = request.known[sheet.name], sheet.version.runs <= known.runs, sheet.version.weight <= known.weight { continue }
+            if request.known[sheet.name]?.covers(sheet.version) == true { continue }
             if rows >= Self.pageRows {
                 page.next = sheet.name
                 break

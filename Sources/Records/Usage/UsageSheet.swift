@@ -4,7 +4,10 @@
 public struct UsageRow: Equatable, Sendable {
     /// The order is part of the format.
     public enum Column: Int, CaseIterable, Sendable {
-        case requests, errors, refused, connections, bytesIn, bytesOut, tunnelMilliseconds
+        case requests, errors, refused, connections, bytesIn, bytesOut, tunnelMilliseconds, noAgent
+
+        /// The columns of a stored row. Version 0.5.0 knows no others, so `noAgent` travels apart.
+        static let stored = allCases.filter { $0 != .noAgent }
     }
 
     private var values = SIMD8<UInt64>.zero
@@ -16,7 +19,7 @@ public struct UsageRow: Equatable, Sendable {
         set { values[column.rawValue] = newValue }
     }
 
-    var weight: UInt64 { values.wrappedSum() }
+    var weight: UInt64 { values.wrappedSum() &- self[.noAgent] }
 
     func adding(_ other: Self) -> Self { combined(with: other) { $0 + min($1, .max - $0) } }
     func maximum(_ other: Self) -> Self { combined(with: other) { max($0, $1) } }
@@ -38,6 +41,9 @@ public struct UsageSheet: Equatable, Sendable {
     struct Version: Equatable, Sendable {
         var runs: Int
         var weight: UInt64
+        var noAgent: UInt64 = 0
+
+        func covers(_ other: Version) -> Bool { other.runs <= runs && other.weight <= weight && other.noAgent <= noAgent }
     }
 
     /// Its lowest run.
@@ -51,7 +57,8 @@ public struct UsageSheet: Equatable, Sendable {
         name = runs.min() ?? 0
         self.runs = runs
         self.rows = rows
-        version = Version(runs: runs.count, weight: rows.values.reduce(0) { $0 &+ $1.weight })
+        let noAgent: UInt64 = rows.values.reduce(0) { $0 &+ $1[.noAgent] }
+        version = Version(runs: runs.count, weight: rows.values.reduce(0) { $0 &+ $1.weight }, noAgent: noAgent)
     }
 
     func joined(with other: Self, _ combine: (UsageRow, UsageRow) -> UsageRow) -> Self {

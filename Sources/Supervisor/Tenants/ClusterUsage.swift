@@ -115,5 +115,6 @@ extension UsageFigures {
         bytesIn = row[.bytesIn]
         bytesOut = row[.bytesOut]
         tunnelSeconds = row[.tunnelMilliseconds] / 1_000
+        noAgent = row[.noAgent]
     }
 }

@@ -145,5 +145,6 @@ extension UsageRow {
         self[.bytesIn] = usage[.bytesIn]
         self[.bytesOut] = usage[.bytesOut]
         self[.tunnelMilliseconds] = usage[.tunnelMilliseconds]
+        self[.noAgent] = usage[.noAgent]
     }
 }
