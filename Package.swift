@@ -207,8 +207,8 @@ let package = Package(
         tests(
             "SupervisorTests",
             [
-                "Authentication", "Base", "Config", "Control", "Documents", "Gossip", "HelperJobs", "JSON", "Memory", "NodeState", "Owners",
-                "Reactor", "Records", "ServerSettings", "Supervisor", "Telemetry", "TestKit",
+                "Authentication", "Base", "Config", "Control", "Documents", "Fleet", "Gossip", "HelperJobs", "JSON", "Memory", "NodeState",
+                "Owners", "Reactor", "Records", "ServerSettings", "Supervisor", "Telemetry", "TestKit",
             ]),
         tests(
             "WorkerTests",

@@ -12,6 +12,8 @@ public struct TokenIdentity: Equatable, Sendable {
     public var id: String
     /// The demands of a `TokenPolicy` that the token meets.
     package var terms = TokenTerms()
+    /// Its `iat`, in seconds since 1970; 0 if that is unknown.
+    package var issuedAt: UInt32 = 0
 
     /// Bytes of either text.
     public static let textBytesMax = 128
@@ -27,6 +29,7 @@ public struct TokenIdentity: Equatable, Sendable {
             key: key.mark, subject: claims.subject.map(TokenDigest.subject) ?? 0, id: claims.id.map(TokenDigest.id) ?? 0)
         subject = Self.text(claims.subject)
         id = Self.text(claims.id)
+        issuedAt = UInt32(clamping: claims.issuedAt ?? 0)
         terms = TokenTerms(issuer: claims.issuer, audiences: claims.audiences ?? [], namesEndpoints: claims.endpoints != nil)
     }
 

@@ -34,6 +34,9 @@ static const uint8_t endpoints_js[] = {
 static const uint8_t people_js[] = {
 #embed "page/people.js"
 };
+static const uint8_t events_js[] = {
+#embed "page/events.js"
+};
 static const uint8_t style_css[] = {
 #embed "page/style.css"
 };
@@ -55,6 +58,7 @@ static const struct {
     [CASSETS_DIALOG_JS] = {dialog_js, sizeof dialog_js},
     [CASSETS_ENDPOINTS_JS] = {endpoints_js, sizeof endpoints_js},
     [CASSETS_PEOPLE_JS] = {people_js, sizeof people_js},
+    [CASSETS_EVENTS_JS] = {events_js, sizeof events_js},
     [CASSETS_STYLE_CSS] = {style_css, sizeof style_css},
     [CASSETS_ICON_SVG] = {icon_svg, sizeof icon_svg},
 };

@@ -13,7 +13,7 @@ extension Commands {
             ExampleSpec("piko http 3000", "share port 3000"),
         ]
         spec.subcommands = [ServerCommands.server.listed(under: .operate)] + LoginCommands.all
-        spec.subcommands += [agent, kubernetes, NodeCommands.nodes].map { $0.listed(under: .operate) }
+        spec.subcommands += [agent, kubernetes, NodeCommands.nodes, EventsCommand.events].map { $0.listed(under: .operate) }
         spec.subcommands += [UserCommands.users, TenantCommands.tenants, FleetCommands.fleet].map { $0.listed(under: .access) }
         spec.subcommands += [RuleCommands.rules, RuleCommands.explain].map { $0.listed(under: .access) }
         spec.subcommands += [forward, token, bench, test, completion, manual].map { $0.listed(under: .rare) }

@@ -50,6 +50,8 @@ public enum ControlField: UInt8, CaseIterable, Sendable {
     case guards = 45
     /// In `users`, from a worker: the ID of a user whose client it has admitted.
     case userSeen = 47
+    /// In `unregister`: an `OutageCause`, a space and the agent's address.
+    case tunnelEnd = 48
 }
 
 /// The fields that a process has announced. Processes with protocol 6 or 7 announce none.

@@ -20,9 +20,11 @@ package struct Labels: FieldValue {
 }
 
 package enum DeviceState: String, FieldWord {
-    case online, offline, duplicate
+    case online, offline, duplicate, revoked
 
-    package init(isOnline: Bool, isDuplicate: Bool) { self = isDuplicate ? .duplicate : isOnline ? .online : .offline }
+    package init(isOnline: Bool, isDuplicate: Bool, isRevoked: Bool) {
+        self = isDuplicate ? .duplicate : isOnline ? .online : isRevoked ? .revoked : .offline
+    }
 }
 
 /// An entry of a node's inventory.
@@ -33,6 +35,7 @@ package struct DeviceView: Document {
     package var tenant: String?
     package var isEnrolled = false
     package var isOnline = false
+    package var isRevoked: Bool?
     package var lastSeen: UInt64 = 0
     package var version = ""
     package var host = ""
@@ -58,6 +61,7 @@ package struct DeviceView: Document {
         fields.optional("tenant", &tenant)
         fields.map("enrolled", &isEnrolled)
         fields.map("online", &isOnline)
+        fields.optional("revoked", &isRevoked)
         fields.map("last_seen", &lastSeen, "In seconds since 1970.")
         fields.map("version", &version)
         fields.map("host", &host)
@@ -74,13 +78,14 @@ package struct DeviceView: Document {
 
     /// TENANT/NAME, or NAME.
     package var key: String { tenant.map { "\($0)/\(name)" } ?? name }
-    package var state: DeviceState { DeviceState(isOnline: isOnline, isDuplicate: instances.count > 1) }
+    package var state: DeviceState { DeviceState(isOnline: isOnline, isDuplicate: instances.count > 1, isRevoked: isRevoked == true) }
 
     /// Prefers a node that has the device now, and then the latest news.
     package mutating func merge(_ other: DeviceView) {
         let before = self
         let isBetter = other.isOnline == isOnline ? other.lastSeen > lastSeen : other.isOnline
         if isBetter { self = other }
+        isRevoked = before.isRevoked ?? other.isRevoked
         guard before.isOnline, other.isOnline else { return }
         instances = Set(before.instances + other.instances).sorted()
         endpoints = Set(before.endpoints + other.endpoints).sorted()

@@ -109,6 +109,7 @@ package struct UserDocument: ChangeAnswer {
     package var online: [String] = []
     package var created: DateTime?
     package var expires: DateTime?
+    package var tokenExpires: DateTime?
     package var lastSeen: DateTime?
     package var revision = ""
     package var invite: InviteDocument?
@@ -123,6 +124,7 @@ package struct UserDocument: ChangeAnswer {
         fields.map("online", &online, "The endpoints that have an agent now.")
         fields.map("created", &created)
         fields.map("expires", &expires, "When the last invite expires.")
+        fields.map("token_expires", &tokenExpires, "When the token of a connected agent expires. A new invite does not extend it.")
         fields.map("last_seen", &lastSeen)
         fields.map("revision", &revision, "The ETag without its quotes.")
         fields.optional("invite", &invite)

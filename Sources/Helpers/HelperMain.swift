@@ -29,6 +29,9 @@ package enum HelperMain {
         case (KeySetJob.word, 2, let time?): return answering { try KeySetClient.fetch(KeySetJob(url: arguments[0]), within: time) }
         case (KeySetJob.word, 3, let time?) where arguments[1] == KeySetJob.publicMark:
             return answering { try KeySetClient.fetch(KeySetJob(url: arguments[0], isPublicOnly: true), within: time) }
+        case (WebhookJob.word, 1, let time?):
+            guard let job = WebhookJob(environment: ProgramEnvironment.variables) else { return nil }
+            return answering { try WebhookClient.post(job, within: time) }
         case (LoginJob.word, 1, let time?):
             guard let job = LoginJob(environment: ProgramEnvironment.variables) else { return nil }
             // The helper's own user may not be allowed to read the file.

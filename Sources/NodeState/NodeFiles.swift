@@ -6,4 +6,6 @@ package enum NodeFiles {
     package static let usage = "usage.json"
     /// Names the server's configuration file in the pods of a release that begins with a backup.
     package static let restoreVariable = "PIKO_RESTORE_CONFIG"
+    /// A folder.
+    package static let events = "events"
 }

@@ -123,6 +123,7 @@ public struct ServerConfig: Configuration {
     public var rules = RulesConfig()
     public var cluster = Cluster()
     public var fleet = FleetConfig()
+    public var events = EventsConfig()
     public var stream = StreamConfig()
     public var log = LogConfig()
     /// The time that requests and tunnels have to end after SIGTERM.
@@ -207,6 +208,7 @@ public struct ServerConfig: Configuration {
             Setting.group("acme", \.acme, ACMEConfig.settings),
             Setting.group("cluster", \.cluster, Cluster.settings),
             Setting.group("fleet", \.fleet, FleetConfig.settings),
+            Setting.group("events", \.events, EventsConfig.settings),
             Setting.group("stream", \.stream, StreamConfig.settings),
             Setting.group("log", \.log, LogConfig.settings),
             [
@@ -298,7 +300,8 @@ public struct ServerConfig: Configuration {
     public var workerSettings: [(String, String)] {
         var rest = withoutTenants
         (rest.proxy.routes, rest.rules, rest.acme) = ([], rules.withoutClientSecrets, acme.withoutBinding)
-        return rest.flattened.filter { key, _ in !key.hasPrefix("admin.tls.client.") && !key.hasPrefix("upstream.tls.client.") }
+        let unused = ["admin.tls.client.", "upstream.tls.client.", "events."]
+        return rest.flattened.filter { key, _ in !unused.contains { key.hasPrefix($0) } }
     }
 
     /// What each port, and each tenant at it, asks of tokens, with the path of its settings.
@@ -352,16 +355,8 @@ public struct ServerConfig: Configuration {
         for (path, entrance) in PortSettings.table(self).map({ ("\($0.kind)", $0.entrance) }) {
             try entrance.validate(path, hasTrusted: !trustedProxies.blocks.isEmpty)
         }
-        // It must fit into one message to a worker. Tenants and routes have their own messages.
-        let all = workerSettings
-        for (key, value) in all where value.utf8.count > 65_536 {
-            throw ConfigError("\(key): is longer than 65,536 bytes")
-        }
-        if all.count > 8_000 || all.reduce(0, { $0 + $1.0.utf8.count + $1.1.utf8.count + 6 }) > 120_000 {
-            throw ConfigError(
-                "the configuration is too large: the limit is 8,000 values and 120,000 bytes, including key files but not tenants or routes"
-            )
-        }
+        try events.validate()
+        try WorkerSettingsLimit.check(workerSettings)
         if upstream.direct.idleMax > upstream.direct.connectionsMax {
             throw ConfigError("upstream.direct.max_idle: is more than upstream.direct.max_connections")
         }

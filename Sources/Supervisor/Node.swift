@@ -54,12 +54,15 @@ final class Node {
     private lazy var leases = LeaseKeeper(
         parts, lifecycle: lifecycle, registry: registry, oldNodes: oldNodes, owners: ownerTable, counters: counters, cluster: currentCluster)
     private lazy var guardDemands = GuardDemands(parts.loop, registry: registry, cluster: currentCluster)
+    private lazy var events: EventFeature = .init(
+        parts, lifecycle: lifecycle, registry: registry, table: ownerTable, traffic: traffic?.endpoints, inquiries: inquiries,
+        helper: keySets.helper)
     private lazy var owners = OwnerService(
         parts, lifecycle: lifecycle, table: ownerTable, files: ownerFiles, presence: presence, leases: leases)
     private lazy var editor: SettingsEditor = .init(parts, lifecycle: lifecycle) { [unowned self] in reloader }
     private lazy var sharedSettings: SharedSettings = .init(parts, editor: editor) { [unowned self] in releaseTraffic() }
     private lazy var fleet = FleetFeature(
-        parts, lifecycle: lifecycle, registry: registry, oldNodes: oldNodes, counters: counters, cluster: currentCluster)
+        parts, lifecycle: lifecycle, registry: registry, oldNodes: oldNodes, table: ownerTable, counters: counters, cluster: currentCluster)
     private lazy var ledger = GiftLedger(parts, lifecycle: lifecycle, table: ownerTable, tenants: tenants, shared: sharedSettings)
     private lazy var formers = FormerTenants(
         parts, lifecycle: lifecycle, table: ownerTable, owners: owners, tenants: tenants, keys: keys, ledger: ledger,
@@ -97,7 +100,7 @@ final class Node {
         tenants, formers, absent, ledger, guards,
         NewerAccess(records: parts.records, guards: guards, owners: ownerTable, tenants: tenants),
         ExposedTenants(lifecycle: lifecycle, reporter: reporter) { [leases] in leases.facts.tlsEndpoints },
-        commands,
+        events, commands,
     ]
     private(set) lazy var tenants = TenantStore(
         parts, lifecycle: lifecycle, keySets: keySets, configurator: configurator, oldNodes: oldNodes, usage: usage)
@@ -117,7 +120,7 @@ final class Node {
         readiness: readiness,
         problems: ProblemWatch(
             parts, lifecycle: lifecycle, memory: memory, registry: registry, pool: pool, oldNodes: oldNodes, features: features),
-        features: features, cluster: currentCluster, userOfEndpoint: owners.userName(ofEndpoint:))
+        features: features, cluster: currentCluster, explainOutage: events.explain)
     private lazy var disconnects = DisconnectService(
         log: log, lifecycle: lifecycle, processes: processes, inquiries: inquiries, cluster: currentCluster)
     private(set) lazy var commands: APIRouter = APIRouter(parts, lifecycle: lifecycle) { [unowned self] in operationSources }
@@ -128,7 +131,7 @@ final class Node {
             records: parts.records, lifecycle: lifecycle, registry: registry, store: self.tenants, absent: absent, owners: owners,
             usage: usage, reporter: reporter)
         let sources: [any OperationSource] = [
-            UserOperations(store: owners),
+            UserOperations(store: owners, tokenEnd: events.tokenEnd),
             RuleOperations(
                 records: parts.records, lifecycle: lifecycle, registry: registry, guards: guards, shared: sharedSettings, owners: owners,
                 reporter: reporter),
@@ -409,7 +412,7 @@ final class Node {
         counters.set(.loopTurn, self.loop.turnTimes.counts)
         usage.update(tenants: setup.config.upstream.tenants.map(\.id))
         parts.state.refresh()
-        status.sample()
+        events.nodeProblems = status.sample()
         publisher?.schedule(after: Self.publishEvery)
     }
 }

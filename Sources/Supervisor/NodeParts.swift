@@ -29,6 +29,8 @@ final class NodeParts {
     let records: RecordStore
     /// The node's new address, until `node.yaml` has it.
     var unsavedMove: AddressMove?
+    /// Gets each line of the audit log.
+    var audited: (AuditEntry, Caller) -> Void = { _, _ in }
 
     init(
         loop: Loop, log: Logger, ports: ListenerTable, invocation: Invocation, own: HeldProgram, program: HeldProgram, room: WorkerRoom,
@@ -40,6 +42,8 @@ final class NodeParts {
         calls = NodeCalls(loop)
         records = RecordStore(in: state, calls: calls)
     }
+
+    var audit: AuditLog { AuditLog(log) { [unowned self] in audited($0, $1) } }
 
     /// Where the programs stand now that it was started from.
     var folder: String {

@@ -22,6 +22,9 @@ public struct Problem: Equatable, Sendable {
         case nodeUnreachable = "node_unreachable"
         case serviceStalled = "service_stalled"
         case agentStalled = "agent_stalled"
+        case tokenExpiring = "token_expiring"
+        case events
+        case webhook
     }
 
     public enum Severity: String, CaseIterable, Sendable {

@@ -4,6 +4,7 @@
 
 import { api, ask, askIfKnown, hosts, nodeLabel, session, takeKey } from "./client.js";
 import { drawEndpoint, endpointTables } from "./endpoints.js";
+import { eventTables } from "./events.js";
 import { WEIGHTS, endpointKey, findProblems, mergeFailures, mergeReports, mergeVerdicts, summarize, verdictsOfOlderNode } from "./health.js";
 import { deviceTable, portTable, routeTable } from "./lists.js";
 import { tenantTable, userTable } from "./people.js";
@@ -371,6 +372,7 @@ const tables = {
     { name: "Memory", isFigure: true, value: (row) => row.now?.memory_bytes, text: (row) => bytes(row.now?.memory_bytes) },
   ], { pageSize: 10 }),
   ...endpointTables,
+  ...eventTables,
   failures: new Table($("failures"), "Last failures of requests and agents", [
     { name: "Last", value: (row) => -row.ago, text: (row) => clock(row.ago), kind: () => "name", isRanked: true, title: (row) => `${age(row.ago)} ago` },
     { name: "Endpoint", value: (row) => row.key, text: (row) => row.key || "–", kind: () => "name", title: (row) => row.key },

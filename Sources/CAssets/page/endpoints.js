@@ -2,6 +2,7 @@
 
 import { api, ask, askIfKnown, nodeLabel } from "./client.js";
 import { confirmChange, words } from "./dialog.js";
+import { drawHistory } from "./events.js";
 import { WEIGHTS, endpointKey } from "./health.js";
 import { Table, age, bytes, latency, listed, number, percent, plural, rate, setFacts, setText } from "./tables.js";
 import { currentView, linkTo } from "./views.js";
@@ -224,6 +225,7 @@ export function drawEndpoint() {
     "Requests": `${rate(row.requests)} a second; ${number(row.total)} in all, with ${plural(row.totalErrors, "error")}`,
     "Traffic": `${bytes(row.bytesOut)}/s to clients, ${bytes(row.bytesIn)}/s from clients`,
   });
+  drawHistory(key);
   ways.set(explanation?.ways ?? []);
   addresses.set(known.addresses);
   tunnels.set(known.tunnels);

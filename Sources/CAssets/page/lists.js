@@ -27,7 +27,7 @@ function showDevice(device) {
   showDetails(key, {
     "Status": device.state, "Last seen": lastSeen(device), "Endpoints": listed(device.endpoints, 50), "Labels": labels(device), "Host": device.host,
     "Version": device.version, "Address": device.address, "Node": nodeLabel(device.node), "Config": device.config, "Token expires": day(device.token_expires),
-  }, [device.state === "offline" && ["Forget", forget], device.enrolled && ["Revoke", revoke, "bad"]]);
+  }, [["offline", "revoked"].includes(device.state) && ["Forget", forget], device.enrolled && device.state !== "revoked" && ["Revoke", revoke, "bad"]]);
 }
 
 export function deviceTable(section) {

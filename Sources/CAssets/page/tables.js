@@ -184,7 +184,7 @@ export class Table {
   drawPage(shown, total, hasNext, empty) {
     const [range, previous, next] = this.pager.children;
     const start = this.page * this.pageSize;
-    setText(range, `${number(start + 1)}–${number(start + shown.length)} of ${number(total)}`);
+    setText(range, `${number(start + 1)}–${number(start + shown.length)}${total === undefined ? "" : ` of ${number(total)}`}`);
     [previous.disabled, next.disabled, this.pager.hidden] = [!this.page, !hasNext, !shown.length || !this.page && !hasNext];
     if (!shown.length !== !this.shown.length) this.body.replaceChildren();
     this.shown = shown;
@@ -250,7 +250,7 @@ export class ApiTable extends Table {
     if (!error && !items.length && this.page) return this.turn(this.page - 1);
     if (next) this.cursors[this.page + 1] = next;
     this.drawPage(items, total, Boolean(next), error ? `Can't read the list: ${error.reason}.` : Object.keys(this.query).length ? "No matches." : this.empty);
-    setText(this.count, number(total) + (missing.length ? `; no answer from ${listed(missing.map(nodeLabel), 3)}` : ""));
+    setText(this.count, [total !== undefined && number(total), missing.length && `no answer from ${listed(missing.map(nodeLabel), 3)}`].filter(Boolean).join("; "));
   }
 }
 

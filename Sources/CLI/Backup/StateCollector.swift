@@ -53,7 +53,7 @@ struct StateCollector {
 
     /// Whether a path means nothing, or something wrong, on another machine.
     private static func isLocal(_ path: String) -> Bool {
-        ["lost+found", "acme/notes", DomainFiles.termsName, NodeFiles.member].contains(path)
+        ["lost+found", "acme/notes", DomainFiles.termsName, NodeFiles.member, NodeFiles.events].contains(path)
             || [".new", ".lock"].contains { path.hasSuffix($0) }
             || path.hasPrefix("acme/") && path.hasSuffix("/locks")
     }

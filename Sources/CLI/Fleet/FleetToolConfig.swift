@@ -65,8 +65,10 @@ struct FleetToolConfig: Configuration {
 
     static let listing: [Setting<FleetToolConfig>] = [
         Setting(
-            "status", \.state, placeholder: "online|offline|duplicate",
-            check: { ["", "online", "offline", "duplicate"].contains($0) ? nil : "is not online, offline or duplicate" },
+            "status", \.state, placeholder: "online|offline|duplicate|revoked",
+            check: {
+                ["", "online", "offline", "duplicate", "revoked"].contains($0) ? nil : "is not online, offline, duplicate or revoked"
+            },
             "Only devices with this status. duplicate means that two running devices have one identity."),
         Setting("expires_within", \.expiresWithin, check: Rule.notNegative, "Only agents that need a new token from you within this time."),
     ]

@@ -58,6 +58,7 @@ struct ManageCommand {
         }
         switch invocation.path.dropLast().last {
         case _ where command.verb == "explain": return try RuleCommands.explain(command)
+        case _ where command.verb == "events": return try EventsCommand.run(command)
         case "rules": return try RuleCommands.run(command)
         case "fleet": return try DeviceRevocation.run(command)
         case "users": return try UserCommands.run(command)
@@ -140,9 +141,13 @@ struct ManageCommand {
     /// Prints a whole collection. A table has only the columns.
     func printList(_ collection: String, columns: [String], ifEmpty hint: String) throws(CommandFailure) -> Int32 {
         let query = Self.listFlags.compactMap { flag in text(flag.name)?.string.map { (flag.name, $0) } }
-        var rows = try client.list(collection, query)
+        return print(rows: try client.list(collection, query), columns: columns, ifEmpty: query.isEmpty ? hint : "Nothing matches.")
+    }
+
+    func print(rows: [JSONValue], columns: [String], ifEmpty hint: String) -> Int32 {
+        var rows = rows
         if format == .table {
-            if rows.isEmpty { return finish(query.isEmpty ? hint + "\n" : "Nothing matches.\n") }
+            if rows.isEmpty { return finish(hint + "\n") }
             rows = rows.map { row in .object(columns.map { JSONMember($0, row[$0] ?? .null) }) }
         }
         return finish(StatusCommand.text(of: .array(format == .table || format == .csv ? rows.map(Self.flat) : rows), format))

@@ -59,7 +59,7 @@ enum UserCommands {
         switch command.verb {
         case "list":
             return try command.printList(
-                "users", columns: ["name", "state", "online", "reach", "last_seen", "expires", "note"],
+                "users", columns: ["name", "state", "online", "reach", "last_seen", "expires", "token_expires", "note"],
                 ifEmpty: "No users. Invite one with: piko users invite NAME")
         case "invite": return try invite(command, path)
         case "change":
@@ -108,7 +108,9 @@ enum UserCommands {
     static func suspend(_ command: ManageCommand, _ path: String) throws(CommandFailure) -> Int32 {
         let suspends = command.verb == "suspend"
         let answer = try command.client.call(.patch, path, JSONValue(fields: ["suspended": .bool(suspends)]))
-        return command.print(answer, saying: "\(suspends ? "Suspended" : "Resumed") \(command.name).")
+        if suspends { return command.print(answer, saying: "Suspended \(command.name).") }
+        let delay = "Its agents reconnect within ten minutes, or at once if they are restarted. Those before 0.6.0 may take an hour."
+        return command.print(answer, saying: "Resumed \(command.name).", hint: delay)
     }
 
     private static func invite(_ command: ManageCommand, _ path: String) throws(CommandFailure) -> Int32 {

@@ -31,11 +31,14 @@ package struct ClusterHealth {
             let name = failure.name.whole
             if !name.isEmpty { found[name, default: EndpointHealth(name: name)].ongoing.append(failure) }
         }
+        for failure in reports.flatMap(\.failures).filter(\.isOfAgent).sorted(by: { $0.last < $1.last }) {
+            found[failure.name.whole]?.lastRefusal = failure
+        }
         for (node, problem) in Self.distinctProblems(in: reports) {
             let name = problem.name.whole
             if name.isEmpty {
                 nodeProblems.append((problem.otherNode ?? node, problem))
-            } else if problem.kind == Problem.Kind.configuration.rawValue {
+            } else if [.configuration, .tokenExpiring].contains(Problem.Kind(rawValue: problem.kind)) {
                 found[name, default: EndpointHealth(name: name)].mistake = problem
             } else {
                 found[name, default: EndpointHealth(name: name)].stall = problem

@@ -59,7 +59,9 @@ package struct EndpointHealth {
     /// The failures of the last minute, the latest first.
     var ongoing: [FailureEntry] = []
     var stall: ProblemEntry?
-    /// A setting that does not fit the endpoint.
+    /// The latest refusal of an agent, however old. A refused agent asks less and less often.
+    var lastRefusal: FailureEntry?
+    /// A setting that does not fit the endpoint, or a token that is about to expire.
     var mistake: ProblemEntry?
     /// The tunnels whose agent can't reach its service.
     var impaired: [TunnelEntry] = []
@@ -67,6 +69,8 @@ package struct EndpointHealth {
     var similarName: String?
     private var isFailing = false
     private var isOfUser = false
+    private var isLockedOut = false
+    private var offlineCause: EndpointEntry.LastFailure?
     private var lastLoss: String?
     private var lostNode: String?
     private var lastFailure = EndpointEntry.LastFailure()
@@ -78,7 +82,12 @@ package struct EndpointHealth {
     /// Every public site gets these.
     private static let everyday: [FailureCause?] = [.clientLeft, .clientTimeout, .invalidRequest, .loginRequired]
     /// What strangers cause when they try names.
-    private static let probing: [FailureCause?] = everyday + [.noAgent, .tokenMissing, .misdirected]
+    private static let probing: [FailureCause?] = everyday + [.noAgent, .misdirected]
+    /// A guard has done its job: it has refused a stranger, or someone whom the operator has locked out.
+    private static let guarding: [FailureCause?] = [
+        .tokenMissing, .tokenMalformed, .tokenUnknownKey, .tokenSignature, .tokenRevoked, .unknownTenant, .tenantSuspended, .addressDenied,
+        .loginDenied, .loginFailed, .crossOrigin, .authRefused, .bodyLimit, .webhookSignature, .disconnected,
+    ]
 
     init(name: String) { self.name = name }
 
@@ -89,6 +98,8 @@ package struct EndpointHealth {
         if entry.agents > 0 { nodes.append(node) }
         if entry.state == .failing { isFailing = true }
         if entry.user != nil { isOfUser = true }
+        if entry.isLockedOut == true { isLockedOut = true }
+        offlineCause = offlineCause ?? entry.offlineCause
         if let since = entry.offlineSince { lastLoss = max(lastLoss ?? "", since) }
         if let failure = entry.lastFailure, failure.time > lastFailure.time { lastFailure = failure }
         lostNode = lostNode ?? entry.lostNode
@@ -129,7 +140,12 @@ package struct EndpointHealth {
     private var failedRequests: UInt64 { ongoing.filter { $0.knownCause?.isOfEndpoint == true }.reduce(0) { $0 &+ $1.count } }
 
     private func hasFailure(beyond harmless: [FailureCause?]) -> Bool {
-        ongoing.contains { $0.isOfAgent || !harmless.contains($0.knownCause) }
+        ongoing.contains { failure in
+            // The endpoint had an agent, so the refused one is probably no stranger.
+            if failure.isOfAgent, offlineSince != nil { return true }
+            if Self.guarding.contains(failure.knownCause) { return false }
+            return failure.isOfAgent || failure.knownCause != .tokenEndpoint && !harmless.contains(failure.knownCause)
+        }
     }
 
     private func severity(at now: UnixTime) -> Problem.Severity? {
@@ -144,6 +160,7 @@ package struct EndpointHealth {
     }
 
     private func offlineSeverity(at now: UnixTime) -> Problem.Severity? {
+        if isLockedOut { return nil }
         let since = UnixTime(seconds: offlineSince.flatMap(InternetTime.seconds) ?? 0)
         let isRecent = now - since < Self.missedFor
         if lostNode != nil, isRecent { return .critical }
@@ -167,6 +184,11 @@ package struct EndpointHealth {
             return (lastFailure.cause, lastFailure.text)
         case .offline, .unknown, .rejecting:
             // A rejected agent explains why there is none.
+            if let rejection, rejection.isOfAgent { return (rejection.cause, rejection.explanation) }
+            if let offlineSince {
+                if let lastRefusal, lastRefusal.last >= offlineSince { return (lastRefusal.cause, lastRefusal.explanation) }
+                if let offlineCause { return (offlineCause.cause, offlineCause.text) }
+            }
             if let rejection { return (rejection.cause, rejection.explanation) }
             if let lostNode {
                 return ("\(FailureCause.nodeUnreachable.name)", "its last agent was on node \(lostNode), which became unreachable")

@@ -68,6 +68,8 @@ package struct EndpointEntry: Document {
     package var lostNode: String?
     package var lastFailure: LastFailure?
     package var user: String?
+    package var offlineCause: LastFailure?
+    package var isLockedOut: Bool?
 
     package init() {}
 
@@ -85,6 +87,8 @@ package struct EndpointEntry: Document {
         fields.optional("lost_node", &lostNode, "The unreachable node that had its last agent.")
         fields.optional("last_failure", &lastFailure)
         fields.optional("user", &user, "The invited user who owns an offline endpoint.")
+        fields.optional("offline_cause", &offlineCause, "Why its last agent has gone.")
+        fields.optional("locked_out", &isLockedOut, "Whether it is offline because of a suspension or revocation.")
     }
 }
 
@@ -118,7 +122,7 @@ package struct FailureEntry: Document {
 
     /// Nil for a cause of a later version.
     var knownCause: FailureCause? { FailureCause(name: cause) }
-    var isOfAgent: Bool { port == "upstream" }
+    package var isOfAgent: Bool { port == "upstream" }
     package var explanation: String { isOfAgent ? "agent rejected: \(text)" : text }
 
     /// Adds up the entries of one kind, the latest first. Past failures stay apart from ongoing ones, so that `since` is right.

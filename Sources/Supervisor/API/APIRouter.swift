@@ -28,7 +28,7 @@ final class APIRouter: NodeFeature {
     private let lifecycle: Lifecycle
     private let keys: AdminKeys
     private let sources: () -> [any OperationSource]
-    private lazy var audit = AuditLog(parts.log)
+    private lazy var audit = parts.audit
     private lazy var table: OperationTable = OperationTable(
         operations: ownOperations + keys.operations + sources().flatMap(\.operations), clock: { .now }, audit: audit.note(_:by:))
     private lazy var openAPI: Report = Report(OpenAPI(table.operations).json)

@@ -14,6 +14,8 @@ struct AuditEntry: Equatable {
     var detail = ""
     /// The names of the fields that the change has set.
     var fields: [String] = []
+    /// Whether the change suspends or resumes its object. Only the event says so.
+    var suspends: Bool?
 
     /// The detail in pieces that the log does not cut.
     var pieces: [String] {
@@ -35,15 +37,20 @@ struct AuditEntry: Equatable {
 
 extension AuditEntry {
     /// For a request without secrets.
-    init(values: JSONValue) { self.init(detail: values.documentText, fields: values.allMembers.map(\.name)) }
+    init(values: JSONValue) {
+        let suspends = values["suspended"].map { $0 == .bool(true) }
+        self.init(detail: values.documentText, fields: values.allMembers.map(\.name), suspends: suspends)
+    }
 }
 
 /// Writes at every `log.level`.
 struct AuditLog {
     static let controlSocket = "control socket"
     private let log: Logger
+    private let keep: (AuditEntry, Caller) -> Void
 
-    init(_ main: Logger) {
+    init(_ main: Logger, keep: @escaping (AuditEntry, Caller) -> Void) {
+        self.keep = keep
         let settings = LogSettings(format: main.isForPeople ? .human : .json)
         log = Logger(settings: settings, clock: { SystemClock.unixNanoseconds }, sink: StandardErrorSink.shared)
         log.counters = main.counters
@@ -51,6 +58,7 @@ struct AuditLog {
 
     /// A log line has a limit, so a long detail goes on in further lines.
     func note(_ entry: AuditEntry, by caller: Caller) {
+        keep(entry, caller)
         for (index, piece) in entry.pieces.enumerated() {
             log.info(.admin, index == 0 ? "audit" : "audit continued") {
                 $0.field("action", entry.action)

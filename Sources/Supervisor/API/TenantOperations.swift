@@ -271,7 +271,7 @@ struct TenantOperations: OperationSource {
             if let refusal = records.refusal { throw Refusal(.conflict, refusal.description) }
             return reporter.compare(before, with: before.map.with(result)) { call.reply(answer(tenant, warnings).reporting($0, of: mode)) }
         }
-        let entry = AuditEntry(detail: changed.joined(separator: " "), fields: changed)
+        let entry = AuditEntry(detail: changed.joined(separator: " "), fields: changed, suspends: suspends)
         // A full disk must not refuse a suspension.
         let isUrgent = suspends == true && !isNew && (settings == nil || records.refusal == nil)
         records.write(plan.changes, isBestEffort: isUrgent) { outcome in

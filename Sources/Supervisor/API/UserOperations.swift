@@ -25,6 +25,8 @@ protocol UserStore {
 
 struct UserOperations: OperationSource {
     let store: any UserStore
+    /// When the first of the tokens that the user's agents are using expires.
+    var tokenEnd: (UserStatus) -> DateTime? = { _ in nil }
 
     private static let inviting = "user.invite"
     private static let revoking = "user.revoke"
@@ -79,6 +81,7 @@ struct UserOperations: OperationSource {
         document.online = status.online
         document.created = user.created == 0 ? nil : DateTime(unixSeconds: user.created)
         document.expires = user.expiry.map(DateTime.init(unixSeconds:))
+        document.tokenExpires = tokenEnd(status)
         document.lastSeen = status.lastSeen.map(DateTime.init(unixSeconds:))
         document.revision = user.revision
         return document
@@ -144,7 +147,7 @@ struct UserOperations: OperationSource {
         try issue(InviteOrder(for: call.name, lasting: call.input.lifetime.duration), call.input.change) { invite, warnings, outcome in
             var answer = invite.document
             // Whoever names a revision and grants nothing only renews the invite.
-            answer.receipt.warnings = call.isConditional && call.input.change == UserChange() ? nil : warnings
+            answer.receipt.warnings = call.isConditional && call.input.change == UserChange() ? oldTokenWarning(call.name) : warnings
             call.reply(answer, isNew: true, audit: invite.auditEntry(call.input.json), after: outcome)
         }
     }
@@ -164,8 +167,14 @@ struct UserOperations: OperationSource {
         change.adds = true
         let warnings = store.user(named: order.name).map {
             ["\($0.name) already exists, so this invite has that user's endpoints and grants; for another person, choose another name"]
+                + (oldTokenWarning($0.name) ?? [])
         }
         try store.invite(order, change) { done($0, warnings, $1) }
+    }
+
+    private func oldTokenWarning(_ name: String) -> [String]? {
+        guard let user = store.user(named: name), let end = tokenEnd(store.status(of: user)) else { return nil }
+        return ["the running shares of \(name) still end at \(end.text), unless \(name) logs in again with this invite"]
     }
 
     // MARK: `piko server invite`

@@ -8,8 +8,10 @@ import PikoReactor
 import PikoTelemetry
 
 enum EndpointReport {
-    /// `user` names an endpoint's invited user.
-    static func entries(_ registry: Registry, _ traffic: NamedTraffic?, now: Instant, user: (String) -> String?) -> [EndpointEntry] {
+    /// `explain` completes the entry of an offline endpoint.
+    static func entries(_ registry: Registry, _ traffic: NamedTraffic?, now: Instant, explain: (inout EndpointEntry) -> Void)
+        -> [EndpointEntry]
+    {
         let routes = registry.routes
         var endpoints: [ExactName: EndpointState] = [:]
         for entry in routes.endpoints { endpoints[entry.name, default: EndpointState()].agents = entry.value }
@@ -34,7 +36,7 @@ enum EndpointReport {
         let time = SystemClock.unixNanoseconds / 1_000_000_000
         var entries = sorted.map { name, state in
             var entry = state.entry(name: name.text, unixSeconds: time)
-            if entry.state == .offline { entry.user = user(name.text) }
+            if entry.state == .offline { explain(&entry) }
             return entry
         }
         if let others { entries.append(EndpointState(traffic: others).entry(name: "other", unixSeconds: time)) }

@@ -64,7 +64,7 @@ final class HealthOperations: OperationSource {
         var questions: [(StatusRoute, list: String)] = [(.failures, "failures"), (.problems, "problems"), (.impairedTunnels, "tunnels")]
         func askNext() {
             guard let (route, list) = questions.popLast() else {
-                reports.failures.removeAll { !$0.isOngoing }
+                reports.failures.removeAll { !$0.isOngoing && !$0.isOfAgent }
                 return done(reports)
             }
             askWorkers(route, list) { report in

@@ -23,7 +23,7 @@ final class StatusService: OperationSource {
     private let problems: ProblemWatch
     private let features: [any NodeFeature]
     private let cluster: () -> Cluster?
-    private let userOfEndpoint: (String) -> String?
+    private let explainOutage: (inout EndpointEntry) -> Void
     private var history = LoadHistory()
     private var online = OnlineSearch()
     private lazy var health = HealthOperations(
@@ -33,9 +33,9 @@ final class StatusService: OperationSource {
     init(
         _ parts: NodeParts, lifecycle: Lifecycle, identity: NodeIdentity, memory: NodeMemory, traffic: NamedTraffic?, registry: Registry,
         inquiries: Inquiries, readiness: Readiness, problems: ProblemWatch, features: [any NodeFeature], cluster: @escaping () -> Cluster?,
-        userOfEndpoint: @escaping (String) -> String?
+        explainOutage: @escaping (inout EndpointEntry) -> Void
     ) {
-        self.userOfEndpoint = userOfEndpoint
+        self.explainOutage = explainOutage
         self.parts = parts
         self.lifecycle = lifecycle
         self.identity = identity
@@ -92,7 +92,7 @@ final class StatusService: OperationSource {
         ]
     }
 
-    private var endpoints: [EndpointEntry] { EndpointReport.entries(registry, traffic, now: parts.loop.now, user: userOfEndpoint) }
+    private var endpoints: [EndpointEntry] { EndpointReport.entries(registry, traffic, now: parts.loop.now, explain: explainOutage) }
 
     /// A report with what the workers answer as its member `name`. `isShort`: they may have more than they tell.
     /// `own`: the supervisor's elements of the list.
@@ -132,9 +132,9 @@ final class StatusService: OperationSource {
     // MARK: The node
 
     /// Looks for problems, and adds a sample to the traffic history if one is due.
-    func sample() {
-        problems.check()
+    func sample() -> [Problem] {
         if history.isDue(parts.loop.now) { history.note(clientTotals, at: parts.loop.now, SystemClock.unixNanoseconds) }
+        return problems.check()
     }
 
     /// The node's totals with only the bytes of its own clients, so that sums over a cluster count each byte once.

@@ -93,7 +93,7 @@ struct ApplyOperations: OperationSource {
         let bundle = try SettingsBundle(values, files: before.files.merging(given.files) { $1 })
         try SharedKeys.checkSize(bundle)
         let config = try editor.check(bundle)
-        for key in part.under("proxy.ports").texts.keys where key.hasSuffix(".tenants") {
+        for key in part.under("proxy.ports").texts.keys.filter({ $0.hasSuffix(".tenants") }) + part.under("events").keys {
             do throws(Refusal) {
                 try NewerAccess.require(for: key, in: parts.records.roster)
             } catch {
@@ -152,7 +152,7 @@ struct ApplyOperations: OperationSource {
     }
 
     private func report(_ plan: Plan, _ outcome: WriteOutcome, _ turn: SettingsEditor.Turn) {
-        AuditLog(parts.log).note(action: "settings.apply", object: plan.answer.changed.joined(separator: " "))
+        parts.audit.note(action: "settings.apply", object: plan.answer.changed.joined(separator: " "))
         turn.end()
         let after = reporter.current
         ask(outcome.confirmed, SharedSettings.outcomeCall, []) { answers in

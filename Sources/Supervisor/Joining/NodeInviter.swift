@@ -169,7 +169,7 @@ final class NodeInviter: NodeFeature, OperationSource {
             guard invitations.add(token.secret, life: life, now: parts.loop.now) else {
                 throw ConfigError("\(Invitations.countMax) tokens are unused; use one, or wait until they expire")
             }
-            AuditLog(parts.log).note(action: "node.invite", object: config.server.domain, detail: "for \(life.settingText)")
+            parts.audit.note(action: "node.invite", object: config.server.domain, detail: "for \(life.settingText)")
             var invite = NodeInvite()
             invite.address = cluster()?.machine.local.address.text ?? ""
             invite.token = token.text
@@ -209,7 +209,7 @@ final class NodeInviter: NodeFeature, OperationSource {
         (files[StoredSettings.clusterKeyName], files[RecordsKey.fileName]) = (Array(clusterKey.utf8), Array(recordsKey.text.utf8))
         let settings = try shared.current()
         invitations.use(secret)
-        AuditLog(parts.log).note(action: "node.join", object: String(request.text("address").prefix(64)), author: "join token")
+        parts.audit.note(action: "node.join", object: String(request.text("address").prefix(64)), author: "join token")
         return JSONValue(fields: [
             "settings": settings.json, "keys": .object(files.map { JSONMember($0.key, JSONValue(base64: $0.value)) }),
             "peers": JSONValue(strings: Array(peers.prefix(Self.peersMax))),
@@ -253,7 +253,7 @@ final class NodeInviter: NodeFeature, OperationSource {
             }
             // Without new sockets, this can't fail.
             try? cluster()?.restart(config, nil)
-            AuditLog(parts.log).note(action: "keys.replace", object: config.server.domain)
+            parts.audit.note(action: "keys.replace", object: config.server.domain)
             // The other machine has seen the admin keys in use, and could make its own.
             let endings = parts.records.records(of: .adminKey).filter { !$0.isEnded }.map { RecordChange.end($0.key) }
             answer.tenants = parts.records.records(of: .tenant).count { !$0.isEnded }

@@ -83,8 +83,6 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
 
     func user(named name: String) -> User? { table.book.users(named: name).first }
 
-    func userName(ofEndpoint endpoint: String) -> String? { table.book.userName(ofEndpoint: endpoint) }
-
     func owner(ofHost host: String) -> OwnerName? { table.names.adding(leases.permitted).place(of: host).owner }
 
     func status(of user: User) -> UserStatus {

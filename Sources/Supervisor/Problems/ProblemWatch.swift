@@ -32,11 +32,11 @@ final class ProblemWatch {
     private static let mistakesMax = 100
     /// Other problems get a log line where they happen.
     private static let loggedKinds: Set<Problem.Kind> = [
-        .certificate, .stateFolder, .descriptorLimit, .workerStalled, .records, .oldWorkers,
+        .certificate, .stateFolder, .descriptorLimit, .workerStalled, .records, .oldWorkers, .events, .webhook,
     ]
     /// Only workers know the other kinds.
     private static let ownKinds = loggedKinds.union([
-        .workerFailed, .logDropped, .nodeLost, .oldNode, .configuration, .stateLost, .duplicateDevice,
+        .workerFailed, .logDropped, .nodeLost, .oldNode, .configuration, .stateLost, .duplicateDevice, .tokenExpiring, .events, .webhook,
     ])
 
     init(

@@ -22,6 +22,8 @@ final class Registry {
     private var reconnectWait = Duration.zero
     /// Told when the number of this node's listeners of an endpoint changed; 0: it has none any more.
     var localCountChanged: (_ endpoint: String, _ count: UInt32) -> Void = { _, _ in }
+    /// Told when an endpoint's agents may have changed, at any node.
+    var agentsChanged: (_ endpoint: String) -> Void = { _ in }
     /// Told when other nodes came, went, or have another address.
     var nodesChanged: ([RemoteNode]) -> Void = { _ in }
 
@@ -95,6 +97,8 @@ final class Registry {
     private func tellCount(_ endpoint: String, before: UInt32) {
         let count = routes.localCount(endpoint)
         if count != before { localCountChanged(endpoint, count) }
+        if count == 0 && before == 0 { return }
+        if count <= 1 { agentsChanged(endpoint) }
     }
 
     func publish() {
@@ -169,6 +173,7 @@ final class Registry {
 
     private func remoteChanged(_ endpoint: String, isLost: Bool, with node: String? = nil) {
         if isLost { routes.noteRemoteLoss(endpoint, now: loop.now, with: node) }
+        agentsChanged(endpoint)
         let version = routes.noteRemoteChange()
         // In a large cluster most endpoints are of no interest here; a worker that has not asked for one has nothing to forget.
         guard routes.remote.mustTell(endpoint) else { return }

@@ -9,7 +9,7 @@ import PikoMemory
 
 /// A file of the page.
 enum AdminPage: Int32, CaseIterable {
-    case index, app, lists, health, tables, client, views, dialog, endpoints, people, style, icon
+    case index, app, lists, health, tables, client, views, dialog, endpoints, people, events, style, icon
 
     /// Where the page is; what comes to `folder` without its slash is sent there.
     static let folder = "/ui/"
@@ -17,7 +17,7 @@ enum AdminPage: Int32, CaseIterable {
     private var name: String {
         switch self {
         case .index: ""
-        case .app, .lists, .health, .tables, .client, .views, .dialog, .endpoints, .people: "\(self).js"
+        case .app, .lists, .health, .tables, .client, .views, .dialog, .endpoints, .people, .events: "\(self).js"
         case .style: "style.css"
         case .icon: "icon.svg"
         }
@@ -35,6 +35,7 @@ enum AdminPage: Int32, CaseIterable {
         case .dialog: CASSETS_DIALOG_JS
         case .endpoints: CASSETS_ENDPOINTS_JS
         case .people: CASSETS_PEOPLE_JS
+        case .events: CASSETS_EVENTS_JS
         case .style: CASSETS_STYLE_CSS
         case .icon: CASSETS_ICON_SVG
         }
@@ -49,7 +50,7 @@ enum AdminPage: Int32, CaseIterable {
     var contentType: StaticString {
         switch self {
         case .index: "text/html; charset=utf-8"
-        case .app, .lists, .health, .tables, .client, .views, .dialog, .endpoints, .people: "text/javascript; charset=utf-8"
+        case .app, .lists, .health, .tables, .client, .views, .dialog, .endpoints, .people, .events: "text/javascript; charset=utf-8"
         case .style: "text/css; charset=utf-8"
         case .icon: "image/svg+xml"
         }

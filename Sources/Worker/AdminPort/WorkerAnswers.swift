@@ -72,6 +72,7 @@ final class WorkerAnswers {
             parts = connectionParts
         case "failures": parts = telemetry.failures.report(at: SystemClock.unixNanoseconds).map { failure in { failure } }
         case "problems": parts = problems.map { problem in { problem.json } }
+        case "troubles": parts = (problems.map(\.json) + deadServices).map { trouble in { trouble } }
         case "loop": parts = [{ [unowned self] in .object(loopMembers) }]
         default:
             // A newer supervisor asks for what this worker does not know.
@@ -84,6 +85,13 @@ final class WorkerAnswers {
         let waits = connections.all.compactMap { ($0 as? ProxyConnection).flatMap(StallWatch.Wait.init) }
         return nodes.problems(reporter: setup.nodeID) + telemetry.stalls.problems(waits, at: loop.now, unixSeconds: SystemClock.unixSeconds)
             + PortMismatch.problems(connections)
+    }
+
+    /// A short form of the impaired tunnels, for which the supervisor asks regularly.
+    private var deadServices: [JSONValue] {
+        tunnels.open.filter { service(of: $0) != "ok" && $0.session?.isGoingAway == false }.prefix(256).map { tunnel in
+            JSONValue(fields: ["endpoint": .string(tunnel.endpoint.name), "service": .string(service(of: tunnel))])
+        }
     }
 
     private func members(of tunnel: Tunnel) -> [JSONMember] {

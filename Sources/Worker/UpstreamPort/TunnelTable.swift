@@ -190,8 +190,23 @@ final class TunnelTable {
         unregister(tunnel)
     }
 
-    private func unregister(_ tunnel: Tunnel) {
-        supervisor.send(.unregister(tunnel: tunnel.id, endpoint: tunnel.endpoint.name))
+    private func outageCause(of tunnel: Tunnel, isOrderly: Bool) -> OutageCause {
+        switch tunnel.cause {
+        case .expired?: return .expired
+        case .revoked?: return .revoked
+        case .keyRemoved?: return .keyRemoved
+        case .disconnected?, .claimLost?: return .disconnected
+        case .silent?, .lost?: return .silent
+        case nil:
+            if tunnel.isSilent || tunnel.session?.failure == .keepAliveTimeout { return .silent }
+            if admission.isDraining || !admission.wantsTunnels { return .nodeStopped }
+            return isOrderly ? .stopped : .broken
+        }
+    }
+
+    private func unregister(_ tunnel: Tunnel, isOrderly: Bool = false) {
+        let fields = ControlFields(tunnelEnd: outageCause(of: tunnel, isOrderly: isOrderly), address: tunnel.origin.address)
+        supervisor.send(.unregister(tunnel: tunnel.id, endpoint: tunnel.endpoint.name), fields: fields)
     }
 
     /// The tunnel draws from no quota any more.
@@ -240,18 +255,18 @@ final class TunnelTable {
     private func freePlace(_ tunnel: Tunnel) { if let place = tunnel.place { agents.free(place) } }
 
     /// The tunnel takes no new streams.
-    func left(_ tunnel: Tunnel) {
+    func left(_ tunnel: Tunnel, isOrderly: Bool = false) {
         guard routes.remove(tunnel) else { return }
         observer?.tunnelLeft(tunnel)
         freePlace(tunnel)
-        unregister(tunnel)
+        unregister(tunnel, isOrderly: isOrderly)
         tunnel.endpoint.serveWaiting()
     }
 
     /// The agent said so.
     func wentAway(_ tunnel: Tunnel) {
         streams.retiredTunnels.add(tunnel)
-        left(tunnel)
+        left(tunnel, isOrderly: true)
         if let agent = tunnel.agent { data.agentLeft(tunnel.endpoint.name, agent, tellsSiblings: true) }
     }
 

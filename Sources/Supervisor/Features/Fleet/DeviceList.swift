@@ -10,9 +10,12 @@ enum DeviceList {
     private static let isOnline: UInt8 = 1
     private static let isMatch: UInt8 = 2
     private static let isDuplicate: UInt8 = 4
+    private static let isRevoked: UInt8 = 8
 
     /// A line for each device that matches or is online: a digit with those bits, the key, a tab, and one of its agent processes.
-    static func index(_ entries: [String: InventoryPage.Entry], tenant: String?, _ query: ListQuery) -> [UInt8] {
+    static func index(
+        _ entries: [String: InventoryPage.Entry], tenant: String?, _ query: ListQuery, revoked: InventoryPage.Check = { _, _ in false }
+    ) -> [UInt8] {
         var text: [UInt8] = []
         let prefix = tenant.map { $0 + "/" } ?? ""
         for (key, entry) in entries where key.hasPrefix(prefix) {
@@ -21,6 +24,7 @@ enum DeviceList {
                 bits |= isMatch
             }
             if bits == 0 { continue }
+            if revoked(key, entry) { bits |= isRevoked }
             text.append(0x30 | bits)
             text += key.utf8
             text.append(0x09)
@@ -62,17 +66,18 @@ enum DeviceList {
         }
         return devices.compactMap { key, device in
             guard device.bits & isMatch != 0 else { return nil }
-            let state = DeviceState(isOnline: device.bits & isOnline != 0, isDuplicate: device.bits & isDuplicate != 0)
+            let state = DeviceState(
+                isOnline: device.bits & isOnline != 0, isDuplicate: device.bits & isDuplicate != 0, isRevoked: device.bits & isRevoked != 0)
             if let wanted, wanted != state.rawValue { return nil }
             return key
         }
     }
 
     /// One node's view of a device.
-    static func facts(_ entry: InventoryPage.Entry) -> JSONValue {
+    static func facts(_ entry: InventoryPage.Entry, isRevoked: Bool = false) -> JSONValue {
         (JSONValue(document: entry.currentFacts) ?? .null).updating(fields: [
             "order": .null, "last_seen": .count(entry.seen), "online": .bool(!entry.tunnels.isEmpty),
-            "instances": JSONValue(strings: Array(entry.instances.keys.prefix(2))),
+            "instances": JSONValue(strings: Array(entry.instances.keys.prefix(2))), "revoked": isRevoked ? .bool(true) : nil,
         ])
     }
 }

@@ -36,11 +36,13 @@ struct DeviceOperations: OperationSource, AgentDirectory {
     init(_ parts: NodeParts, _ inventory: InventoryStore, cluster: @escaping () -> Cluster?) {
         index = ClusterQuestion("device-index", parts, cluster: cluster) { question in
             guard let query = try? ListQuery(["search": question.text("search")]) else { return [] }
-            return DeviceList.index(inventory.entries(onPage: Int(question.number("page"))), tenant: question["tenant"]?.string, query)
+            let entries = inventory.entries(onPage: Int(question.number("page")))
+            return DeviceList.index(entries, tenant: question["tenant"]?.string, query, revoked: inventory.owners.isRevoked)
         }
         facts = ClusterQuestion("device-facts", parts, cluster: cluster) { question in
             let keys = question["keys"]?.allStrings ?? []
-            return JSONValue.array(keys.map { inventory[$0].map(DeviceList.facts) ?? .null }).documentBytes
+            let views = keys.map { key in inventory[key].map { DeviceList.facts($0, isRevoked: inventory.owners.isRevoked(key, $0)) } }
+            return JSONValue.array(views.map { $0 ?? .null }).documentBytes
         }
         forgetting = ClusterQuestion("device-forget", parts, cluster: cluster) { question in
             guard inventory.isRunning else { return Array("it is being upgraded".utf8) }
@@ -143,7 +145,7 @@ struct DeviceOperations: OperationSource, AgentDirectory {
     }
 
     private func forgetEverywhere(_ key: String, _ device: DeviceDocument, _ call: Call<NoInput, DoneDocument>) {
-        guard device.state == .offline else { return call.refuse(Refusal(.conflict, "\(key) is online; stop or revoke it first")) }
+        guard !device.view.isOnline else { return call.refuse(Refusal(.conflict, "\(key) is online; stop or revoke it first")) }
         forgetting.ask(JSONValue(fields: ["key": .string(key)]), of: facts.liveNodes + facts.nodes(.unreachable)) { answers, failures in
             let problems = answers.filter { !$0.value.isEmpty }.mapValues { String(decoding: $0, as: UTF8.self) }
             let nodes = NodesDocument(

@@ -1,6 +1,8 @@
 // Ties each listed agent to its tenant's ID, so that a later tenant of that name inherits no device.
 
+import PikoControl
 import PikoJSON
+import PikoOwners
 import PikoRecords
 import PikoServerSettings
 
@@ -8,13 +10,15 @@ import PikoServerSettings
 final class DeviceOwners {
     private let lifecycle: Lifecycle
     private let records: RecordStore
+    private let table: OwnerTable
     /// By the tenant's name; nil for a file, whose ID can change.
     /// Thousands of agents may connect at once, so a report must not search all tenants.
     private var ids: [String: String?] = [:]
 
     static let fact = "tenant_id"
 
-    init(lifecycle: Lifecycle, records: RecordStore) {
+    init(lifecycle: Lifecycle, records: RecordStore, table: OwnerTable) {
+        self.table = table
         self.lifecycle = lifecycle
         self.records = records
     }
@@ -42,6 +46,17 @@ final class DeviceOwners {
         guard id.isEmpty || id.hasPrefix(RecordMap.fileIDPrefix) else { return records[RecordKey(.tenant, id)]?.isEnded == true }
         let current = records.map.fileID(ofTenant: facts.text("tenant"))
         return !current.isEmpty && id != current
+    }
+
+    /// Whether an offline device, or its enrolment token, is revoked.
+    func isRevoked(_ key: String, _ entry: InventoryPage.Entry) -> Bool {
+        guard entry.tunnels.isEmpty, let enrolment = entry.enrolment else { return false }
+        func isRevoked(for tenant: String) -> Bool {
+            table.book.isRevoked(Revocation(.subject, NameSearch.ownName(key), tenant: tenant))
+                || table.book.isRevoked(Revocation(.id, enrolment, tenant: tenant))
+        }
+        let tenant = NameSearch.tenant(key)
+        return isRevoked(for: "") || !tenant.isEmpty && isRevoked(for: tenant)
     }
 
     /// The names of the ended tenants among these records.

@@ -18,6 +18,7 @@ final class FleetFeature: NodeFeature, OperationSource {
     private let devices: DeviceOperations
     private let enrolment: EnrolmentOperation
     private let log: Logger
+    private let auditLog: AuditLog
     private let processes: ProcessTable
     private let inventory: InventoryStore
     private let duplicates: DuplicateWatch
@@ -32,13 +33,15 @@ final class FleetFeature: NodeFeature, OperationSource {
     private static let instancesPerOrderMax = 4
 
     init(
-        _ parts: NodeParts, lifecycle: Lifecycle, registry: Registry, oldNodes: OldNodes, counters: Counters,
+        _ parts: NodeParts, lifecycle: Lifecycle, registry: Registry, oldNodes: OldNodes, table: OwnerTable, counters: Counters,
         cluster: @escaping () -> Cluster?
     ) {
         log = parts.log
+        auditLog = parts.audit
         enrolment = EnrolmentOperation(lifecycle: lifecycle)
         processes = registry.processes
-        inventory = InventoryStore(parts, owners: DeviceOwners(lifecycle: lifecycle, records: parts.records), counters: counters)
+        let owners = DeviceOwners(lifecycle: lifecycle, records: parts.records, table: table)
+        inventory = InventoryStore(parts, owners: owners, counters: counters)
         devices = DeviceOperations(parts, inventory, cluster: cluster)
         duplicates = DuplicateWatch(parts, inventory, registry: registry, oldNodes: oldNodes, counters: counters, cluster: cluster)
         records = parts.records
@@ -153,7 +156,7 @@ final class FleetFeature: NodeFeature, OperationSource {
         case .forget: object = reached.map { NameSearch.ownName($0) }.joined(separator: " ")
         }
         let devices = reached.joined(separator: " ")
-        AuditLog(log).note(action: "device.\(order.action.name)", object: object, author: order.author ?? "", detail: devices)
+        auditLog.note(action: "device.\(order.action.name)", object: object, author: order.author ?? "", detail: devices)
     }
 
     /// Sends the order through one tunnel of each agent that runs as this device.

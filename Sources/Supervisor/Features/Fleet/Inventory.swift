@@ -50,6 +50,8 @@ struct InventoryPage {
         }
     }
 
+    typealias Check = (_ key: String, Entry) -> Bool
+
     /// A number of entries and the size of their facts.
     struct Size {
         var entries = 0
@@ -147,13 +149,14 @@ struct InventoryPage {
     }
 
     /// Appends the entries as JSON objects, each followed by a comma. `order`: only those that have reported this order.
-    func appendReport(to text: inout [UInt8], order: String? = nil) {
-        for entry in entries.values where order == nil || entry.order == order {
+    func appendReport(to text: inout [UInt8], order: String? = nil, revoked: Check = { _, _ in false }) {
+        for (key, entry) in entries where order == nil || entry.order == order {
             text += entry.currentFacts
             text.removeLast()
             text += ",\"last_seen\":\(entry.seen),\"online\":".utf8
             if entry.tunnels.isEmpty {
                 text += "false".utf8
+                if revoked(key, entry) { text += ",\"revoked\":true".utf8 }
             } else {
                 text += "true,\"instances\":".utf8
                 text += JSONValue(strings: Array(entry.instances.keys.prefix(4))).documentBytes

@@ -118,7 +118,7 @@ final class InventoryStore {
         }
         var report = Report(status: 200)
         report.body = Array("{\"pages\":\(wanted.isEmpty ? pages.count : 0),\"devices\":[".utf8)
-        for number in wanted { pages[number].appendReport(to: &report.body, order: order) }
+        for number in wanted { pages[number].appendReport(to: &report.body, order: order, revoked: owners.isRevoked) }
         if report.body.last == UInt8(ascii: ",") { report.body.removeLast() }
         report.body += "]}".utf8
         return report.body.count > Report.bodyBytesMax ? .tooLong : report

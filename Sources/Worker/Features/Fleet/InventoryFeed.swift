@@ -83,6 +83,7 @@ final class InventoryFeed {
             "labels": isNew && !isEnrolled ? .object([]) : nil,
             // A device renews its own token, and each renewal would have to be stored.
             "expires": isEnrolled ? nil : tunnel.expiry.map { JSONValue(unsigned: $0) } ?? .null,
+            "issued": isEnrolled || token.issuedAt == 0 ? nil : JSONValue(unsigned: UInt64(token.issuedAt)),
         ])
         return .open(tunnel: tunnel.id, endpoint: tunnel.endpoint.ownName, facts: facts.updating(agent.report))
     }

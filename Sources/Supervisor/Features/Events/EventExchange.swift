@@ -1,0 +1,184 @@
+// Connects the nodes' books, and chooses the recorder: the live node with the lowest ID.
+//
+// The others send it what only they see, and it sends them its events and conditions. A new recorder first pulls every node's book.
+// A cluster without traffic or problems makes no calls.
+
+import PikoBase
+import PikoHelperJobs
+import PikoJSON
+import PikoReactor
+import PikoRecords
+import PikoText
+
+/// Sends lines of news. Each starts with a byte for its kind, and nodes skip the kinds that they don't know.
+final class EventExchange {
+    enum News: UInt8 {
+        case condition = 0x63
+        case event = 0x65
+        case agentEnd = 0x67
+        case problem = 0x70
+        case sample = 0x73
+        /// The receiver has missed news, and should pull the sender's book.
+        case gap = 0x21
+    }
+
+    private struct Peer {
+        var backlog: ArraySlice<[UInt8]> = []
+        var isSending = false
+        var isPulling = false
+        var needsPull = false
+        var hasGap = false
+    }
+
+    /// Gets each line with its newline.
+    var received: (News, _ line: ArraySlice<UInt8>, _ node: String) -> Void = { _, _, _ in }
+    /// Whether this node is posting a message. The next recorder must hear how that has ended.
+    var isPosting: () -> Bool = { false }
+    private(set) var recorder = ""
+    private(set) var dropped: UInt64 = 0
+    private let parts: NodeParts
+    private let book: ConditionBook
+    private var peers: [String: Peer] = [:]
+    private var chosenAt = Instant(nanoseconds: 0)
+    private var hasSettled = false
+
+    private static let newsCall = "events-news"
+    private static let bookCall = "events-book"
+    private static let linesPerCall = 500
+    private static let backlogMax = 8_000
+    /// The previous recorder gets this long to notice.
+    private static let handoverTime = Duration.seconds(2)
+    private static let pullTimeMax = Duration.seconds(20)
+
+    init(_ parts: NodeParts, book: ConditionBook) {
+        self.parts = parts
+        self.book = book
+    }
+
+    func start() {
+        parts.calls.serve(Self.newsCall) { [unowned self] request, node, reply in
+            take(request, from: node)
+            reply([])
+        }
+        parts.calls.serve(Self.bookCall) { [unowned self] request, _, reply in reply(page(JSONValue(document: request) ?? .null)) }
+    }
+
+    var isChosen: Bool { recorder == parts.records.nodeID }
+    var hasAllBooks: Bool { parts.records.progress != .catchingUp && !peers.values.contains { $0.needsPull || $0.isPulling } }
+    var isBusy: Bool { peers.values.contains { $0.isSending || !$0.backlog.isEmpty } }
+
+    /// Whether this node is chosen, and knows what the previous recorder knew.
+    var isRecorder: Bool {
+        guard isChosen, !hasSettled else { return isChosen }
+        let waited = parts.loop.now - chosenAt
+        let isAlone = parts.records.roster.others.isEmpty
+        hasSettled = waited >= (!hasAllBooks ? Self.pullTimeMax : isAlone ? .zero : Self.handoverTime)
+        return hasSettled
+    }
+
+    /// The live nodes that keep events, also those that no call reaches.
+    var capableNodes: [String] { parts.records.roster.live.filter { !$0.member.lacks(NewerAccess.versionMark) }.map(\.id) }
+
+    /// `anew`: this node has stood still, so the others may have gone on without it.
+    func choose(anew: Bool = false) {
+        let current = Set(capableNodes).intersection(parts.records.peers)
+        let first = min(current.min() ?? parts.records.nodeID, parts.records.nodeID)
+        let hasChanged = exchange(&recorder, with: first) != first || anew
+        let joined = current.subtracting(peers.keys)
+        peers = peers.filter { current.contains($0.key) }
+        for node in joined { peers[node] = Peer() }
+        guard hasChanged || !joined.isEmpty else { return }
+        chosenAt = parts.loop.now
+        hasSettled = false
+        for node in hasChanged ? current : joined where isChosen || node == recorder {
+            peers[node]?.needsPull = true
+            peers[node]?.hasGap = book.count > 0
+        }
+        retry()
+    }
+
+    // MARK: Sending
+
+    static func line(_ kind: News, _ json: JSONValue) -> [UInt8] { [kind.rawValue] + json.documentBytes + [CheckedLine.newline] }
+
+    func tellAll(_ line: @autoclosure () -> [UInt8]) {
+        if peers.isEmpty { return }
+        let line = line()
+        for node in Array(peers.keys) { queue(line, for: node) }
+    }
+
+    func tellRecorder(_ line: [UInt8]) {
+        if isChosen { take(line, from: recorder) } else { queue(line, for: recorder) }
+    }
+
+    private func queue(_ line: [UInt8], for node: String) {
+        if peers[node]?.backlog.count ?? 0 < Self.backlogMax {
+            peers[node]?.backlog.append(line)
+        } else {
+            peers[node]?.hasGap = true
+            dropped += 1
+        }
+    }
+
+    func flush() { for node in Array(peers.keys) { send(to: node) } }
+
+    /// Repairs what failed calls have left behind. Call it every few seconds.
+    func retry() {
+        for (node, peer) in peers {
+            if peer.needsPull, !peer.isPulling { pull(from: node) }
+            guard peer.hasGap, peer.backlog.isEmpty else { continue }
+            peers[node]?.hasGap = false
+            queue(Self.line(.gap, .null), for: node)
+        }
+        flush()
+    }
+
+    private func send(to node: String) {
+        guard let peer = peers[node], !peer.isSending, !peer.backlog.isEmpty else { return }
+        let lines = peer.backlog.prefix(Self.linesPerCall)
+        peers[node]?.backlog = lines.count == peer.backlog.count ? [] : peer.backlog.dropFirst(lines.count)
+        peers[node]?.isSending = true
+        parts.calls.callPatiently(node, Self.newsCall, lines.reduce(into: []) { $0 += $1 }) { [unowned self] result in
+            peers[node]?.isSending = false
+            if case .failure = result { peers[node]?.hasGap = true } else { send(to: node) }
+        }
+    }
+
+    // MARK: Receiving
+
+    private func take(_ bytes: [UInt8], from node: String) {
+        for line in CheckedLine.ranges(in: bytes) where !line.isEmpty && line.upperBound < bytes.count {
+            guard let kind = News(rawValue: bytes[line.lowerBound]) else { continue }
+            if kind == .gap { peers[node]?.needsPull = true } else { received(kind, bytes[(line.lowerBound + 1)...line.upperBound], node) }
+        }
+    }
+
+    /// The first byte of an answer is the number of pages. An empty answer means "ask again".
+    private func page(_ request: JSONValue) -> [UInt8] {
+        if isPosting() { return [] }
+        let count = UInt8(clamping: request.number("pages") > 0 ? Int(request.number("pages")) : book.count / 1_000 + 1)
+        let number = UInt64(request.number("page"))
+        var answer = [count]
+        for table in book.tables.values {
+            for (key, condition) in table where FNV.hash64(key.subject.utf8) % UInt64(count) == number {
+                answer += Self.line(.condition, condition.json(key))
+            }
+        }
+        return answer
+    }
+
+    private func pull(from node: String, page: UInt8 = 0, of count: UInt8 = 0) {
+        if page == 0 { peers[node]?.needsPull = false }
+        peers[node]?.isPulling = true
+        let request = JSONValue(fields: ["page": .count(page), "pages": .count(count)])
+        parts.calls.callPatiently(node, Self.bookCall, request.documentBytes) { [unowned self] result in
+            peers[node]?.isPulling = false
+            guard let answer = try? result.get(), let count = answer.first else {
+                peers[node]?.needsPull = true
+                return
+            }
+            take(Array(answer.dropFirst()), from: node)
+            if page + 1 < count { pull(from: node, page: page + 1, of: count) }
+        }
+    }
+}

@@ -1,0 +1,358 @@
+// Events as a feature of the node: feeds the watches, and carries their results to the store, the other nodes and the webhook.
+//
+//     routes, counters, problems ─► watches ─► ConditionBook ─► EventStore, EventExchange, Outbox
+
+import PikoBase
+import PikoControl
+import PikoDocuments
+import PikoFleet
+import PikoHelperJobs
+import PikoJSON
+import PikoMemory
+import PikoOwners
+import PikoReactor
+import PikoServerSettings
+import PikoTelemetry
+
+/// A tick reviews everything every few seconds. Steps do the work that changes cause, a batch at a time.
+final class EventFeature: NodeFeature, OperationSource {
+    /// The supervisor's current problems.
+    var nodeProblems: [Problem] = []
+    private let parts: NodeParts
+    private let lifecycle: Lifecycle
+    private let registry: Registry
+    private let book: ConditionBook
+    private let facts: NodeEndpointDirectory
+    private let store: EventStore
+    private let peers: EventExchange
+    private let reporter: EventReporter
+    private let outages: OutageWatch
+    private let services: ServiceWatch
+    private let history: ProblemHistory
+    private let tokens: TokenWatch
+    private let outbox: Outbox
+    private let sender: WebhookSender
+    private var watched = WatchedTime()
+    /// They wait until this node has all books, because a change to an outdated one would win over the current one.
+    private var samples: [(endpoint: String, sample: TrafficSample)] = []
+    /// An upgrade waits until then for the last news to leave.
+    private var lastNewsDeadline: Instant?
+    private var isRunning = false
+    private var wasRecorder = false
+    private var needsScan = false
+    private var lastTick = Instant(nanoseconds: 0)
+    private var saved = (version: 0, time: Instant(nanoseconds: 0))
+    /// Ends the node's wait for its last news.
+    private var farewell: (() -> Void)?
+    private lazy var ticker: CallbackTimer = CallbackTimer(parts.loop) { [unowned self] in tick() }
+    private lazy var stepper: CallbackTimer = CallbackTimer(parts.loop) { [unowned self] in step() }
+
+    private static let tickEvery = Duration.seconds(5)
+    private static let stepEvery = Duration.milliseconds(100)
+    /// Longer than an agent's longest wait for a server that was away.
+    private static let startPatience = Duration.seconds(20)
+    /// After a crash, up to this much time counts as unwatched.
+    private static let saveEvery = Duration.seconds(600)
+    private static let sharedPerStep = 400
+    private static let samplesMax = 4_096
+
+    init(
+        _ parts: NodeParts, lifecycle: Lifecycle, registry: Registry, table: OwnerTable, traffic: TrafficRegion?, inquiries: Inquiries,
+        helper: @escaping () -> HelperProcess.Program
+    ) {
+        self.parts = parts
+        self.lifecycle = lifecycle
+        self.registry = registry
+        book = ConditionBook()
+        facts = NodeEndpointDirectory(lifecycle: lifecycle, registry: registry, table: table)
+        store = EventStore(in: parts.state)
+        peers = EventExchange(parts, book: book)
+        reporter = EventReporter(parts, registry: registry, traffic: traffic, inquiries: inquiries, peers: peers)
+        outages = OutageWatch(book, facts: facts)
+        services = ServiceWatch(book, facts: facts)
+        history = ProblemHistory(book, facts: facts)
+        tokens = TokenWatch(book, facts: facts)
+        outbox = Outbox(book)
+        sender = WebhookSender(parts.loop, outbox: outbox) {
+            // After `upgrade --binary`, the node's first folder may hold a version without this helper.
+            var program = helper()
+            if let own = ProgramEnvironment.siblingPath("piko"), FileStamp(of: own) != nil { program.path = own }
+            return program
+        }
+
+        peers.received = { [unowned self] in take($0, $1, from: $2) }
+        peers.isPosting = { [sender] in sender.isSending }
+        sender.delivered = { [unowned self] in step() }
+        registry.agentsChanged = { [unowned self] endpoint in
+            outages.check(endpoint)
+            stepSoon()
+        }
+        parts.audited = { [unowned self] entry, caller in
+            let event = EventDocument(entry, by: caller, node: registry.nodeID, at: .now, number: Random.number())
+            keep(EventLines.line(event, share: EventShare.audit))
+            stepSoon()
+        }
+    }
+
+    // MARK: The node's events
+
+    func start() {
+        isRunning = true
+        store.start(book, &watched)
+        saved = (book.version, parts.loop.now)
+        lastTick = parts.loop.now
+        outages.patientUntil = UnixTime.now + Self.startPatience
+        noteWatching()
+        configurationChanged()
+        peers.start()
+        recordsStateChanged()
+        parts.calls.cluster()?.farewells.append { [unowned self] done in
+            farewell = done
+            sender.isPaused = true
+            reporter.reportTraffic()
+            step()
+        }
+        ticker.schedule(after: Self.tickEvery)
+    }
+
+    func stop() {
+        guard isRunning else { return }
+        isRunning = false
+        ticker.cancel()
+        stepper.cancel()
+        sender.stop()
+        publish()
+        save()
+        store.stop()
+    }
+
+    func configurationChanged() {
+        facts.configurationChanged()
+        sender.configure(lifecycle.setup.config.events)
+    }
+
+    func recordsStateChanged() {
+        guard isRunning else { return }
+        peers.choose()
+        outages.isCutOff = parts.records.roster.live.isEmpty && parts.records.roster.ids(.unreachable).count >= 2
+        needsScan = true
+        stepSoon()
+    }
+
+    func receive(_ request: FeatureRequest, from process: WorkerProcess) {
+        guard case .inventory(let updates) = request else { return }
+        tokens.apply(updates, from: process.worker, at: .now)
+        stepSoon()
+    }
+
+    func workerEnded(_ worker: UInt32) { tokens.apply([.reset], from: worker, at: .now) }
+
+    func tunnelUnregistered(_ tunnel: UInt64, endpoint: String, at process: WorkerProcess) {
+        guard let (cause, address) = process.link.receivedFields.tunnelEnd else { return }
+        guard registry.routes.lookup(endpoint).entries.allSatisfy({ $0.tunnels == 0 }) else { return }
+        let host = VisibleText.escaping(String(address[..<(address.lastIndex(of: ":") ?? address.endIndex)]))
+        // The recorder may lack the tenant's file.
+        let end = AgentEnd(cause: facts.lockout(of: endpoint) ?? cause, place: host, time: .now)
+        outages.note(end, of: endpoint)
+        peers.tellAll(EventExchange.line(.agentEnd, JSONValue(strings: [endpoint, end.cause.rawValue, host])))
+        stepSoon()
+    }
+
+    func pause(_ scope: PauseScope) {
+        sender.isPaused = scope != .nothing
+        if scope != .everything { lastNewsDeadline = nil }
+        guard scope == .everything, lastNewsDeadline == nil else { return }
+        lastNewsDeadline = parts.loop.now + .milliseconds(500)
+        reporter.reportTraffic()
+        step()
+    }
+
+    var unfinishedWork: UnfinishedWork? {
+        if let lastNewsDeadline, parts.loop.now < lastNewsDeadline, peers.isBusy { return .brief }
+        return sender.isSending ? .brief : nil
+    }
+
+    // MARK: Reports
+
+    var operations: [Operation] {
+        let source = EventOperations(parts, store: store, book: book, sender: sender) { [unowned self] in
+            noteWatching()
+            return watched
+        }
+        return source.operations
+    }
+
+    var problems: [Problem] { store.problems + sender.problems + tokens.problems(at: .now, user: facts.user(of:)) }
+
+    func render(into metrics: inout MetricsWriter) {
+        store.render(into: &metrics)
+        sender.render(into: &metrics)
+        let skipped = book.dropped + outages.dropped + services.dropped + peers.dropped
+        metrics.counter("piko_events_skipped_total", "States and samples of endpoints that were forgotten for lack of memory.", skipped)
+    }
+
+    /// Adds to the status of an offline endpoint whose it is, and why its agent has gone.
+    func explain(_ entry: inout EndpointEntry) {
+        let endpoint = entry.name.whole
+        entry.user = facts.user(of: endpoint)
+        var known = outages.ends[endpoint].map { (cause: $0.cause, text: $0.text) }
+        if let outage = book[Condition.Key(.outage, endpoint)], outage.isOpen {
+            known = (OutageCause(rawValue: outage.cause) ?? .unknown, outage.text)
+        }
+        let lockout = facts.lockout(of: endpoint)
+        if let lockout { known = (lockout, AgentEnd(cause: lockout, time: .now).text) }
+        guard let known, [.silent, .expired, .revoked, .keyRemoved, .suspended].contains(known.cause) else { return }
+        if known.cause.isLockout { entry.isLockedOut = true }
+        // Status keeps its own words for causes.
+        let word = known.cause == .suspended ? .tenantSuspended : FailureCause(name: known.cause.rawValue) ?? .noAgent
+        entry.offlineCause = EndpointEntry.LastFailure()
+        entry.offlineCause?.cause = "\(word.name)"
+        entry.offlineCause?.text = known.text
+        let since = entry.offlineSince ?? ""
+        entry.offlineCause?.time = since
+    }
+
+    func tokenEnd(of status: UserStatus) -> DateTime? {
+        tokens.end(of: status.user.name, at: status.online, after: .now).map { DateTime($0) }
+    }
+
+    // MARK: Work
+
+    private func take(_ kind: EventExchange.News, _ line: ArraySlice<UInt8>, from node: String) {
+        guard isRunning else { return }
+        if kind == .event { return store.append(line) }
+        guard let json = try? JSONValue.parse(line.span) else { return }
+        let now = UnixTime.now
+        switch kind {
+        case .condition:
+            guard let (key, condition) = Condition.read(json) else { return }
+            book.merge(key, condition)
+            if key.topic == .outage, peers.isChosen { outages.check(key.subject) }
+        case .agentEnd:
+            let words = json.allStrings
+            guard words.count >= 3 else { return }
+            outages.note(AgentEnd(cause: OutageCause(rawValue: words[1]) ?? .unknown, place: words[2], time: now), of: words[0])
+        case .sample where peers.isChosen:
+            if samples.count < Self.samplesMax { samples.append((json.text("endpoint"), TrafficSample(json: json))) }
+            countSamples()
+        case .problem where peers.isRecorder: history.note(ProblemEntry(json), from: node, at: now)
+        default: break
+        }
+        stepSoon()
+    }
+
+    private func countSamples() {
+        guard peers.isRecorder || peers.hasAllBooks else { return }
+        for (endpoint, sample) in exchange(&samples, with: []) {
+            let isOfOutage = outages.count(failures: sample.failures, of: endpoint, at: .now)
+            if !isOfOutage || sample.cause == nil { services.add(sample, of: endpoint) }
+        }
+    }
+
+    private func tick() {
+        ticker.schedule(after: Self.tickEvery)
+        noticeStandstill()
+        lastTick = parts.loop.now
+        noteWatching()
+        peers.retry()
+        reporter.reportTraffic()
+        reporter.reportProblems(nodeProblems)
+
+        let now = UnixTime.now
+        reporter.keepCounting(book.all(.outage), at: now)
+        outages.review(at: now, isRecorder: wasRecorder && peers.isRecorder)
+        if wasRecorder, peers.isRecorder {
+            services.review(at: now)
+            history.review(at: now, absentNodes: absentNodes)
+            // Nodes without a cluster key each record for themselves. Only the first of them speaks for all.
+            let own = registry.nodeID
+            let isFirst = peers.capableNodes.allSatisfy { own < $0 }
+            if lifecycle.setup.config.events.isEnabled { outbox.review(at: now) { isFirst || $0 == own } } else { outbox.discard(at: now) }
+        }
+        step()
+    }
+
+    /// The nodes that are unreachable, or may be restarting.
+    private var absentNodes: Set<String> {
+        let absent = parts.records.roster.others.filter { node in
+            guard node.state == .stopped, let stopped = node.member.stopped else { return !node.state.isLive }
+            return UnixTime.now - UnixTime(seconds: Int64(clamping: stopped)) < .seconds(600)
+        }
+        return Set(absent.map(\.id))
+    }
+
+    private func noticeStandstill() {
+        guard parts.loop.now - lastTick > Self.tickEvery * 2 else { return }
+        lastTick = parts.loop.now
+        peers.choose(anew: true)
+    }
+
+    private func stepSoon() {
+        if isRunning, !stepper.isScheduled { stepper.schedule(after: Self.stepEvery) }
+    }
+
+    private func step() {
+        guard isRunning else { return }
+        noticeStandstill()
+        let isRecorder = peers.isRecorder
+        if exchange(&wasRecorder, with: isRecorder) != isRecorder {
+            history.reset()
+            if isRecorder { needsScan = true }
+        }
+        if !peers.isChosen {
+            sender.reset()
+            samples = []
+        }
+        if peers.isChosen, exchange(&needsScan, with: false) { scan() }
+        countSamples()
+        outages.step(at: .now, isRecorder: isRecorder)
+        if outages.needsCounts, reporter.isRested {
+            outages.needsCounts = false
+            reporter.reportTraffic()
+        }
+        publish()
+        peers.flush()
+
+        // Large books are saved less often.
+        let pause = book.version == saved.version ? Self.saveEvery : .milliseconds(book.count * 3)
+        if parts.loop.now - saved.time >= pause { save() }
+        if isRecorder, book.unshared.isEmpty { sender.sendNext() }
+        if !peers.isBusy, !sender.isSending { farewell.take()?() }
+        let hasWork = outages.isBusy || outages.needsCounts || !book.unshared.isEmpty || farewell != nil
+        if hasWork || peers.isChosen && !isRecorder { stepSoon() }
+    }
+
+    /// Compares the whole book with the routes. A node's loss changes no route, and a restart forgets them all.
+    private func scan() {
+        for key in book.all(.outage).keys { outages.check(key.subject) }
+        for (endpoint, _) in registry.routes.localCounts { outages.check(endpoint) }
+        for endpoint in registry.routes.remote.endpoints { outages.check(endpoint) }
+    }
+
+    private func keep(_ line: [UInt8]) {
+        store.append(line)
+        peers.tellAll([EventExchange.News.event.rawValue] + line)
+    }
+
+    private func publish() {
+        for line in exchange(&book.newEvents, with: []) { keep(line) }
+        for _ in 0..<Self.sharedPerStep {
+            guard let key = book.unshared.popFirst() else { break }
+            if let condition = book[key] { peers.tellAll(EventExchange.line(.condition, condition.json(key))) }
+        }
+        if book.unshared.isEmpty { book.unshared = [] }
+    }
+
+    private func noteWatching() {
+        let now = UnixTime.now
+        watched.add([now...now])
+    }
+
+    private func save() {
+        saved = (book.version, parts.loop.now)
+        guard book.version > 0 else { return }
+        book.expire(at: .now)
+        noteWatching()
+        store.save(ConditionFile(tables: book.tables, watched: watched))
+    }
+}

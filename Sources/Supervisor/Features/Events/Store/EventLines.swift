@@ -1,0 +1,103 @@
+// The stored form of events. Pure.
+//
+// A line has an ID, a share, a subject, the event as JSON, and a checksum, with tabs between them. A search reads only the first three.
+
+import PikoBase
+import PikoDocuments
+import PikoJSON
+import PikoMemory
+import PikoText
+
+/// Lines that end with a tab and the FNV hash of what comes before it.
+enum CheckedLine {
+    static let tab: UInt8 = 0x09
+    static let newline: UInt8 = 0x0A
+
+    static func seal(_ body: [UInt8]) -> [UInt8] { body + Array("\t\(String(FNV.hash64(body.span), radix: 16))\n".utf8) }
+
+    /// Each range leaves out its newline.
+    static func ranges(in bytes: [UInt8]) -> [Range<Int>] {
+        var ranges: [Range<Int>] = []
+        var start = 0
+        while start < bytes.count {
+            let end = firstIndex(of: newline, in: bytes.span, range: start..<bytes.count)
+            ranges.append(start..<end)
+            start = end + 1
+        }
+        return ranges
+    }
+
+    /// The part before the checksum. Nil if the line is damaged or unfinished.
+    static func body(of line: Range<Int>, in bytes: [UInt8]) -> Range<Int>? {
+        guard line.upperBound < bytes.count, let end = bytes[line].lastIndex(of: tab) else { return nil }
+        var stated: UInt64 = 0
+        for index in (end + 1)..<line.upperBound { stated = stated << 4 | UInt64(Hex.value(bytes[index]) ?? 0) }
+        let body = line.lowerBound..<end
+        return FNV.hash64(bytes.span.extracting(body)) == stated ? body : nil
+    }
+}
+
+/// The contents of one file, or the events in memory.
+struct EventLines: Sendable {
+    struct Line {
+        let whole: Range<Int>
+        let id: Range<Int>
+        let share: Range<Int>
+        let subject: Range<Int>
+    }
+
+    var bytes: [UInt8] = []
+
+    static func line(_ event: EventDocument, share: String) -> [UInt8] {
+        let head = "\(event.id)\t\(VisibleText.escaping(share))\t\(VisibleText.escaping(event.subject))\t"
+        return CheckedLine.seal(Array(head.utf8) + event.json.documentBytes)
+    }
+
+    var lines: [Line] {
+        CheckedLine.ranges(in: bytes).map { whole in
+            let id = field(from: whole.lowerBound, of: whole)
+            let share = field(from: id.upperBound + 1, of: whole)
+            return Line(whole: whole, id: id, share: share, subject: field(from: share.upperBound + 1, of: whole))
+        }
+    }
+
+    private func field(from start: Int, of line: Range<Int>) -> Range<Int> {
+        let start = min(start, line.upperBound)
+        return start..<firstIndex(of: CheckedLine.tab, in: bytes.span, range: start..<line.upperBound)
+    }
+
+    func text(_ field: Range<Int>) -> String { String(decoding: bytes[field], as: UTF8.self) }
+
+    func has(_ text: [UInt8], at field: Range<Int>) -> Bool { field.count == text.count && bytes[field].elementsEqual(text) }
+
+    func isWhole(_ line: Line) -> Bool { CheckedLine.body(of: line.whole, in: bytes) != nil }
+
+    func event(_ line: Line) -> EventDocument? {
+        let json = field(from: line.subject.upperBound + 1, of: line.whole)
+        return isWhole(line) ? JSONValue(document: Array(bytes[json])).map { EventDocument($0) } : nil
+    }
+
+    /// The line with its newline.
+    func stored(_ line: Line) -> ArraySlice<UInt8> { bytes[line.whole.lowerBound..<min(line.whole.upperBound + 1, bytes.count)] }
+
+    func filter(_ isKept: (Line) -> Bool) -> EventLines {
+        var kept = EventLines()
+        kept.bytes.reserveCapacity(bytes.count)
+        for line in lines where isKept(line) { kept.bytes += stored(line) }
+        return kept
+    }
+
+    func addSizes(to sizes: inout [String: Int]) {
+        for line in lines { sizes[text(line.share), default: 0] += line.whole.count + 1 }
+    }
+
+    /// Leaves out each share's first lines, until its excess is used up.
+    func dropping(_ excess: inout [String: Int]) -> EventLines {
+        filter { line in
+            let share = text(line.share)
+            guard let left = excess[share], left > 0 else { return true }
+            excess[share] = left - line.whole.count - 1
+            return false
+        }
+    }
+}

@@ -1,0 +1,196 @@
+// Decides when an endpoint is offline, why, and when it is back. Does no I/O.
+//
+// Every node follows the changes, so that it knows their times if it becomes the recorder. Only the recorder writes them down.
+
+import PikoBase
+import PikoControl
+import PikoHelperJobs
+
+/// How the last tunnel of an endpoint at some node has ended.
+struct AgentEnd: Equatable {
+    var cause: OutageCause
+    /// The agent's address, or the lost node.
+    var place = ""
+    var time: UnixTime
+
+    var text: String {
+        switch cause {
+        case .stopped: "the agent at \(place) stopped in order"
+        case .silent: "the link to \(place) went silent"
+        case .broken: "the connection to \(place) closed without notice"
+        case .expired: "the agent's token has expired"
+        case .revoked: "its access was revoked"
+        case .keyRemoved: "the key of the agent's token was removed"
+        case .suspended: "its owner was suspended"
+        case .disconnected: "the server disconnected the agent at \(place)"
+        case .nodeStopped: "its node stopped or drained, and the agent at \(place) did not reach another"
+        case .nodeLost: "its last agent was on node \(place), which became unreachable"
+        case .unknown: "no node has an agent of it"
+        }
+    }
+}
+
+extension OutageCause {
+    /// The operator wanted it, so it is no outage.
+    var isLockout: Bool { self == .revoked || self == .suspended }
+}
+
+final class OutageWatch {
+    /// A difference between the routes and the book.
+    private struct Change {
+        let isLoss: Bool
+        let since: UnixTime
+        var due: UnixTime
+        var failedRequests: UInt64 = 0
+    }
+
+    private let book: ConditionBook
+    private let facts: any EndpointDirectory
+    private var unchecked: ArraySlice<String> = []
+    private var changes: [ExactName: Change] = [:]
+    private(set) var ends: [ExactName: AgentEnd] = [:]
+    private(set) var dropped: UInt64 = 0
+    /// After a node's start, its agents get until then to come back.
+    var patientUntil = UnixTime.zero
+    /// Set when an endpoint is back. Its event waits for the nodes' last counts.
+    var needsCounts = false
+    /// Whether this node has lost all of several others. Their endpoints are then probably fine.
+    var isCutOff = false
+    /// When this node noticed that an offline endpoint's suspension is over.
+    private var resumed: [Condition.Key: UnixTime] = [:]
+
+    /// An agent that moves to another worker or node is back sooner.
+    static let grace = Duration.milliseconds(2_500)
+    static let alertAfter = Duration.seconds(60)
+    private static let countTime = Duration.milliseconds(1_500)
+    private static let memory = Duration.seconds(120)
+    /// Longer than a suspended agent waits.
+    private static let resumeTime = Duration.seconds(660)
+    private static let batchMax = 200
+    private static let uncheckedMax = 131_072
+    private static let changesMax = 24_000
+
+    init(_ book: ConditionBook, facts: any EndpointDirectory) {
+        self.book = book
+        self.facts = facts
+    }
+
+    var isBusy: Bool { !unchecked.isEmpty || !changes.isEmpty }
+
+    /// The endpoint has or had an agent. Names that only clients ask for must never come here.
+    func check(_ endpoint: String) {
+        if unchecked.count < Self.uncheckedMax { unchecked.append(endpoint) } else { dropped += 1 }
+    }
+
+    func note(_ end: AgentEnd, of endpoint: String) {
+        if ends.count < Self.changesMax { ends[endpoint] = end } else { dropped += 1 }
+    }
+
+    /// Returns false if the endpoint has no outage that explains them.
+    func count(failures: UInt64, of endpoint: String, at now: UnixTime) -> Bool {
+        if book.isOpen(.outage, endpoint) {
+            book.update(Condition.Key(.outage, endpoint), at: now) { $0.failedRequests &+= failures }
+            return true
+        }
+        guard changes[endpoint]?.isLoss == true else { return false }
+        changes[endpoint]?.failedRequests &+= failures
+        return true
+    }
+
+    /// Does a bounded amount of work.
+    func step(at now: UnixTime, isRecorder: Bool) {
+        for _ in 0..<5 * Self.batchMax {
+            guard let endpoint = unchecked.popFirst() else { break }
+            compare(endpoint, at: now)
+        }
+        if unchecked.isEmpty { unchecked = [] }
+
+        var due: [String] = []
+        for (name, change) in changes where change.due <= now && due.count < Self.batchMax { due.append(name.text) }
+        for endpoint in due {
+            compare(endpoint, at: now)
+            guard let change = changes[endpoint], change.due <= now else { continue }
+            if isRecorder { record(change, of: endpoint, at: now) }
+            if isRecorder || now - change.since > Self.memory { changes[endpoint] = nil } else { changes[endpoint]?.due = now + Self.grace }
+        }
+        if changes.isEmpty { changes = [:] }
+    }
+
+    private func compare(_ endpoint: String, at now: UnixTime) {
+        let presence = facts.presence(of: endpoint)
+        let isLoss = presence != .present
+        let known = book[Condition.Key(.outage, endpoint)]
+        // A crowded book may have dropped the endpoint, which is then not new.
+        if known?.isOpen == isLoss || known == nil && !isLoss && book.isCrowded(for: facts.share(of: endpoint)) {
+            changes[endpoint] = nil
+            return
+        }
+        guard changes[endpoint]?.isLoss != isLoss else { return }
+        guard changes[endpoint] != nil || changes.count < Self.changesMax else {
+            dropped += 1
+            return
+        }
+        if case .stranded(let node) = presence { note(AgentEnd(cause: .nodeLost, place: node, time: now), of: endpoint) }
+        var due = now
+        if isLoss {
+            due = max(now + Self.grace, ends[endpoint] == nil ? patientUntil : now)
+        } else if known != nil {
+            due = now + Self.countTime
+            needsCounts = true
+        }
+        changes[endpoint] = Change(isLoss: isLoss, since: now, due: due)
+    }
+
+    private func record(_ change: Change, of endpoint: String, at now: UnixTime) {
+        let key = Condition.Key(.outage, endpoint)
+        var state = Condition(share: facts.share(of: endpoint), since: change.since, isOpen: change.isLoss)
+        guard change.isLoss else {
+            state.text = "an agent has connected"
+            return book[key] == nil ? book.begin(key, state, at: now) : book.close(key, since: change.since, at: now)
+        }
+        var end = AgentEnd(cause: .unknown, time: now)
+        if let last = ends.removeValue(forKey: ExactName(endpoint)), change.since - last.time < .seconds(30) { end = last }
+        if isCutOff, end.cause == .nodeLost || end.cause == .unknown { return }
+        end.cause = facts.lockout(of: endpoint) ?? end.cause
+        // A revoked owner has already lost the name.
+        if end.cause == .revoked, let known = book[key] { state.share = known.share }
+        state.cause = end.cause.rawValue
+        state.text = end.text
+        state.failedRequests = change.failedRequests
+        book.begin(key, state, at: now)
+    }
+
+    /// If no agent returns after a suspension, an outage begins.
+    private func reviewSuspensions(at now: UnixTime) {
+        let earlier = exchange(&resumed, with: [:])
+        let suspended = OutageCause.suspended.rawValue
+        for (key, outage) in book.all(.outage) where outage.isOpen && outage.cause == suspended && facts.lockout(of: key.subject) == nil {
+            resumed[key] = earlier[key] ?? now
+        }
+        for (key, since) in resumed where now - since >= Self.resumeTime {
+            book.update(key, at: now) { outage in
+                outage.cause = OutageCause.unknown.rawValue
+                outage.text = "no agent has returned after the suspension"
+            }
+            if facts.isWatchedByWebhook(key.subject) { book.raise(key, at: now) }
+        }
+    }
+
+    /// Call it every few seconds.
+    func review(at now: UnixTime, isRecorder: Bool) {
+        ends = ends.filter { now - $0.value.time < Self.memory }
+        guard isRecorder else { return }
+        reviewSuspensions(at: now)
+        let lasting = book.all(.outage).compactMap { key, outage -> Condition.Key? in
+            guard outage.isOpen, outage.alert == .quiet, (Self.alertAfter ..< .hours(1)).contains(now - outage.since) else { return nil }
+            return OutageCause(rawValue: outage.cause)?.isLockout == true ? nil : key
+        }
+        for key in lasting where facts.presence(of: key.subject) != .present {
+            if let lockout = facts.lockout(of: key.subject) {
+                book.update(key, at: now) { $0.cause = lockout.rawValue }
+            } else if facts.isWatchedByWebhook(key.subject) {
+                book.raise(key, at: now)
+            }
+        }
+    }
+}

@@ -1,0 +1,145 @@
+// Decides when an endpoint that has an agent is failing or slow, from the samples of all nodes. Does no I/O.
+
+import PikoBase
+import PikoHelperJobs
+
+/// Only the recorder feeds it.
+final class ServiceWatch {
+    private struct Round {
+        var time: UnixTime
+        var sample: TrafficSample
+
+        /// A busy service always has a few errors.
+        var isBad: Bool { sample.cause != nil && sample.failures >= sample.requests / 10 && (sample.failures > 0 || sample.requests == 0) }
+    }
+
+    private struct Track {
+        /// The last minute's rounds with traffic.
+        var rounds: [Round] = []
+        /// In milliseconds.
+        var usual: Double?
+        var lastUse: UnixTime
+        var lastBad: UnixTime
+    }
+
+    private let book: ConditionBook
+    private let facts: any EndpointDirectory
+    private var arrived: [ExactName: TrafficSample] = [:]
+    private var tracks: [ExactName: Track] = [:]
+    private(set) var dropped: UInt64 = 0
+
+    private static let window = Duration.seconds(60)
+    /// A service has recovered if it has answered, and has not failed for this long.
+    private static let calmTime = Duration.seconds(14)
+    /// Without any request, nobody knows. The trouble then counts as over after this time.
+    private static let idleTime = Duration.seconds(900)
+    private static let requestsMin: UInt64 = 3
+    private static let tracksMax = 3_000
+
+    init(_ book: ConditionBook, facts: any EndpointDirectory) {
+        self.book = book
+        self.facts = facts
+    }
+
+    func add(_ sample: TrafficSample, of endpoint: String) {
+        // These belong to an outage or to a node's problem, or the agent was only moving.
+        if sample.cause == .noAgent || sample.cause == .nodeUnreachable { return }
+        if arrived.count < Self.tracksMax { arrived[endpoint, default: TrafficSample()].add(sample) } else { dropped += 1 }
+    }
+
+    /// Ends a round. Call it every few seconds.
+    func review(at now: UnixTime) {
+        let samples = exchange(&arrived, with: [:])
+        let troubled = (book.openKeys(.failing) + book.openKeys(.slow)).map { ExactName($0.subject) }
+        let keptTime = tracks.count < Self.tracksMax ? Duration.days(1) : Self.idleTime * 2
+        tracks = tracks.filter { now - $0.value.lastUse < keptTime }
+        for name in Set(troubled).union(samples.keys) {
+            guard tracks[name] != nil || tracks.count < Self.tracksMax else {
+                dropped += 1
+                continue
+            }
+            var track = tracks[name] ?? Track(lastUse: now, lastBad: now)
+            while let oldest = track.rounds.first, now - oldest.time >= Self.window {
+                track.rounds.removeFirst()
+                if !book.isOpen(.slow, name.text) { Self.learn(oldest.sample, &track) }
+            }
+            if let sample = samples[name] {
+                let round = Round(time: now, sample: sample)
+                track.rounds.append(round)
+                track.lastUse = now
+                if round.isBad { track.lastBad = now }
+                if track.usual == nil, !book.isOpen(.slow, name.text) { Self.learn(sample, &track) }
+            }
+            tracks[name] = track
+            judgeFailures(of: name.text, track, added: samples[name]?.failures ?? 0, at: now)
+            judgeSpeed(of: name.text, track, at: now)
+        }
+    }
+
+    private static func learn(_ sample: TrafficSample, _ track: inout Track) {
+        guard sample.failures == 0, sample.requests > 0 else { return }
+        let mean = Double(sample.milliseconds) / Double(sample.requests)
+        track.usual = track.usual.map { $0 + (mean - $0) / 100 } ?? mean
+    }
+
+    private static func sum(_ rounds: [Round]) -> TrafficSample { rounds.reduce(into: TrafficSample()) { $0.add($1.sample) } }
+
+    private func judgeFailures(of endpoint: String, _ track: Track, added: UInt64, at now: UnixTime) {
+        let key = Condition.Key(.failing, endpoint)
+        guard let state = book[key], state.isOpen else { return noticeFailures(key, track, at: now) }
+        book.update(key, at: now) { $0.failedRequests &+= added }
+        let outage = book[Condition.Key(.outage, endpoint)]
+        if let outage, outage.isOpen {
+            // A receiver that has heard of it must not hear that all is well.
+            if state.alert == .quiet { book.close(key, since: outage.since - .milliseconds(1), at: now, note: "then it went offline") }
+        } else if now - track.lastBad >= Self.calmTime, let good = track.rounds.first(where: { $0.time > track.lastBad }) {
+            book.close(key, since: good.time, at: now)
+        } else if now - track.lastUse >= Self.idleTime {
+            book.close(key, since: track.lastUse, at: now, note: "no request has come since")
+        } else if let last = track.rounds.last, last.isBad, last.time - state.since >= OutageWatch.alertAfter {
+            // Any visitor may find a page that answers with 500, so that alone sends no message.
+            let minute = Self.sum(track.rounds)
+            let isDown = minute.failures >= minute.requests / 2 && last.sample.cause != .serviceError
+            if isDown, facts.isWatchedByWebhook(endpoint) { book.raise(key, at: now) }
+        }
+    }
+
+    private func noticeFailures(_ key: Condition.Key, _ track: Track, at now: UnixTime) {
+        let lastEnd = max(book[key]?.since ?? UnixTime.zero, book[Condition.Key(.outage, key.subject)]?.since ?? UnixTime.zero)
+        let bad = track.rounds.filter { $0.isBad && $0.time > lastEnd }
+        let total = Self.sum(bad)
+        guard let first = bad.first, let cause = total.cause, facts.presence(of: key.subject) == .present else { return }
+        guard total.failures >= Self.requestsMin || bad.count >= Self.requestsMin else { return }
+        let count = total.failures > 0 ? "; " + ConditionBook.phrase(failed: total.failures) : ""
+        var state = Condition(share: facts.share(of: key.subject), cause: "\(cause.name)", text: "\(cause.text)\(count)", since: first.time)
+        state.failedRequests = total.failures
+        book.begin(key, state, at: now)
+    }
+
+    private func judgeSpeed(of endpoint: String, _ track: Track, at now: UnixTime) {
+        let key = Condition.Key(.slow, endpoint)
+        let isOpen = book.isOpen(.slow, endpoint)
+        let lastEnd = isOpen ? UnixTime.zero : book[key]?.since ?? UnixTime.zero
+        let rounds = track.rounds.filter { !$0.isBad && $0.time > lastEnd }
+        let minute = Self.sum(rounds)
+        let mean = Double(minute.milliseconds) / Double(max(minute.requests, 1))
+        let bound = max(1_000, 4 * (track.usual ?? 0))
+        if isOpen {
+            if let outage = book[Condition.Key(.outage, endpoint)], outage.isOpen {
+                book.close(key, since: outage.since - .milliseconds(1), at: now, note: "then it went offline")
+            } else if minute.requests > 0, mean < bound * 0.8 {
+                book.close(key, since: now, at: now, note: "\(Self.text(milliseconds: mean)) to the first byte")
+            } else if now - track.lastUse >= Self.idleTime {
+                book.close(key, since: track.lastUse, at: now, note: "no request has come since")
+            }
+        } else if let usual = track.usual, minute.requests >= Self.requestsMin, mean > bound {
+            let text = "\(Self.text(milliseconds: mean)) to the first byte, usually \(Self.text(milliseconds: usual))"
+            book.begin(key, Condition(share: facts.share(of: endpoint), cause: "slow", text: text, since: now), at: now)
+        }
+    }
+
+    private static func text(milliseconds: Double) -> String {
+        let whole = Int(min(milliseconds, 1e12).rounded(.up))
+        return whole < 1_000 ? "\(max(whole, 1)) ms" : "\(whole / 1_000).\(whole % 1_000 / 100) s"
+    }
+}
