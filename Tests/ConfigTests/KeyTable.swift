@@ -76,6 +76,7 @@ struct KeyReference {
         ("Certificates", ["acme."]),
         ("Cluster", ["cluster."]),
         ("Fleets", ["fleet."]),
+        ("Events", ["events."]),
     ]
 
     private let tables: [String: KeyTable]
