@@ -36,8 +36,8 @@ def test_bytes_of_a_tenant_a_second(new_node, agent, endpoint, host, way):  # no
     async def echo(stream):
         while data := await stream.read():
             await stream.write(data)
-    # One request after the other must be able to exceed the rate, also on a slow build.
-    rate = int(RATE / SLOW) if way == "small" else RATE
+    # One request after the other must be able to exceed the rate, also on a busy machine.
+    rate = 100_000 if way == "small" else RATE
     node = new_node(workers=2, config=limited(rate))
     size = 10_000 if way == "small" else 3 * RATE
     for tenant in ("acme", "beta"):
