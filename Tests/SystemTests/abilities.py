@@ -156,6 +156,7 @@ PACKAGES = {
     "curl": "curl",
     "faketime": "faketime",
     "h2load": "nghttp2-client",
+    "haproxy": "haproxy",
     "ip": "iproute2",
     "kill": "procps",
     "nghttp": "nghttp2-client",

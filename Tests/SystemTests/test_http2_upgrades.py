@@ -5,6 +5,7 @@ import os
 import shutil
 import socket
 
+import abilities
 import pytest
 from clusters import endpoints
 from peer import agent as agents
@@ -184,7 +185,7 @@ def test_a_websocket_outlives_its_workers_generation(new_node, real_agent, demo,
     wait_for_generations(node, 1)
 
 
-@pytest.mark.skipif(HAPROXY is None, reason="haproxy is not installed (script/soak installs it)")
+@abilities.PROGRAMS["haproxy"].needed
 @pytest.mark.parametrize("words", ["proto h2", "ssl verify none alpn h2 ws h2"], ids=["plain", "tls"])
 def test_behind_haproxy(new_node, real_agent, real_forward, demo, certificates, endpoint, host, tmp_path, words):  # noqa: F811
     node = new_node(arguments=port_tls(certificates, "proxy") if "ssl" in words else [])

@@ -15,6 +15,7 @@ SWIFT = r"""#!/bin/bash
 echo "$*" >>swift-calls
 case "$*:$BROKEN" in
     *--build-tests*:*debug* | *release*:*release*) echo 'a.swift:1: error: it does not compile'; exit 1 ;;
+    *--show-bin-path*) echo .build/debug; exit 0 ;;
     build*) exit 0 ;;
     *:*crash*) exit 1 ;;
 esac
@@ -77,7 +78,10 @@ def run(tree, *words, broken="", status=0, **variables):
 def test_the_failures_are_counted_and_repeated_without_a_build(tree):
     said = run(tree, "script/test", broken="a system unit check-monitoring lint", status=1)
     assert "9 passed, 3 failed, 3 skipped\n" in said and "needs ipv6: " in said and "needs a thing" in said, said
+    assert "0 passed, 1 failed" in run(tree, "script/test", "test_sample.py::test_one[a system]", broken="a system", status=1)
+    assert "No test matches" in run(tree, "script/test", "-k", "mistyped", status=1)
     (tree / "swift-calls").unlink()
+    assert "quik is no test file" in run(tree, "script/test", "quik", status=2)
     assert "3 passed, 0 failed, 1 skipped\n" in run(tree, "script/test", "--failed")
     assert (tree / "swift-calls").read_text() == "test --skip-build --no-parallel --scratch-path .build/tests --filter=bad\n"
     assert "Nothing failed" in run(tree, "script/test", "--failed")

@@ -3,7 +3,7 @@
 
 check_script=$(realpath "$0")
 usage() { sed -n '2,/^set /s/^# \?//p' "$check_script"; }
-if [ "${1:-}" = --help ]; then usage; exit 0; fi
+if [[ ${1:-} == --help || ${1:-} == -h ]]; then usage; exit 0; fi
 [ -z "${PIKO_BIN:-}" ] || PIKO_BIN=$(realpath "$PIKO_BIN")
 cd "$(dirname "${BASH_SOURCE[0]}")/../.." || exit
 

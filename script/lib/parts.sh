@@ -11,6 +11,8 @@ end_parts() {
     rm -rf "$logs"
 }
 trap end_parts EXIT
+# After Ctrl-C, the part in front may still print its failures.
+trap 'exit 130' INT
 
 record() { printf '%s\t%s\t%s\n' "$1" "${2:-}" "${3:-}" >>"$PIKO_RESULTS"; }
 
@@ -56,7 +58,7 @@ report() { step "${1//_/ } ended: $(counts "$logs/$1.results")"; }
 # run PART: shows its output as it comes.
 run() {
     step "${1//_/ }"
-    execute "$1" | tee "$logs/$1.log"
+    execute "$1" | tee --ignore-interrupts "$logs/$1.log"
     report "$1"
 }
 
