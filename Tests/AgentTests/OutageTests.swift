@@ -25,11 +25,16 @@ import Testing
     }
 
     @Test func aMonthOfRefusalsTakesFewAttempts() {
-        for failure: Failure in [.suspended, .refused(status: 401), .refused(status: 403), .refused(status: 429)] {
+        for failure: Failure in [.refused(status: 401), .refused(status: 403), .refused(status: 429)] {
             let month = waits(failure, for: .seconds(31 * 86_400))
             #expect((700...800).contains(month.count))
             #expect(month.allSatisfy { $0.wait <= max(.seconds(17), $0.age / 9) })
         }
+    }
+
+    @Test func aSuspendedAgentWaitsAtMostTenMinutes() {
+        let day = waits(.suspended, for: .seconds(86_400))
+        #expect(day.count < 250 && day.allSatisfy { $0.wait < .seconds(600) })
     }
 
     @Test func aLinkOrServerThatReturnsIsFoundSoon() {

@@ -18,7 +18,7 @@ import Testing
         let sum = TenantFigures.sum(answers.flatMap { $0.array ?? [] }.map { TenantFigures($0) }).json
         #expect(
             StatusCSV.write(sum)
-                == "tenant,requests,errors,refused,connections,bytes_in,bytes_out,tunnel_seconds\r\na,1,0,0,0,0,0,0\r\nb,5,1,0,0,12,0,60\r\n"
+                == "tenant,requests,errors,refused,connections,bytes_in,bytes_out,tunnel_seconds,no_agent\r\na,1,0,0,0,0,0,0,0\r\nb,5,1,0,0,12,0,60,0\r\n"
         )
     }
 

@@ -99,6 +99,20 @@ private struct History {
 }
 
 @Suite struct UsageLedgerTests {
+    @Test func requestsWithoutAnAgentAreStoredAndSpread() throws {
+        var account = UsageAccount(run: 1)
+        var ledger = UsageLedger()
+        var totals = rows(["a": 2])
+        for count: UInt64 in [0, 3, 4] {
+            totals["a"]?[.noAgent] = count
+            account.count(totals) { $0 + "/" }
+            try pull(into: &ledger, from: account)
+            #expect(ledger.total(of: "a/") == totals["a"])
+            #expect(UsageAccount.read(account.bytes) == account)
+            #expect(account.answer(try #require(UsageRequest.read(ledger.request().bytes))).sheets.isEmpty)
+        }
+    }
+
     @Test(arguments: [(nodes: 3, seeds: 20), (nodes: 100, seeds: 1)])
     func everyRequestThatReachedASurvivorCountsOnce(nodes: Int, seeds: Int) throws {
         for seed in 1...seeds {

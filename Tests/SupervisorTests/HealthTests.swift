@@ -24,7 +24,12 @@ import Testing
         ("a", lately + #","user":"a""#, #""cause":"no_agent","count":9"#, "offline warning"),
         ("a", lately + #","user":"a","lost_node":"b""#, "", "offline critical"),
         ("www", "", #""cause":"no_agent","count":9"#, "unknown"),
-        ("www", "", #""cause":"token_missing","port":"upstream""#, "unknown warning"),
+        ("www", "", #""cause":"token_missing","port":"upstream""#, "unknown"),
+        ("www", "", #""cause":"token_expired","port":"upstream""#, "unknown warning"),
+        ("a", #""agents":1"#, #""cause":"address_denied""#, "rejecting"),
+        ("a", #""agents":1"#, #""cause":"token_signature""#, "rejecting"),
+        ("a", longAgo, #""cause":"token_signature","port":"upstream""#, "offline warning"),
+        ("a", lately + #","locked_out":true"#, #""cause":"no_agent","count":9"#, "offline"),
         ("chekout", "", #""cause":"no_agent""#, "unknown warning"),
         ("checkout", "", #""cause":"request_limit""#, "rejecting warning"),
     ]
@@ -53,6 +58,13 @@ import Testing
         let cause = #"{"failures":[{"endpoint":"a","ongoing":true,"last":"1","cause":"token_expired","port":"\#(port)"}]}"#
         let noise = #"{"failures":[{"endpoint":"a","ongoing":true,"last":"2","cause":"\#(later)"}]}"#
         #expect(try verdict(agents: agents, cause, noise).cause == "token_expired")
+    }
+
+    @Test(arguments: [("3", "token_signature"), ("1", "no_agent")])
+    func anOfflineEndpointKeepsItsLastRefusal(time: String, cause: String) throws {
+        let offline = #"{"endpoints":[{"endpoint":"a","offline_since":"2"}]}"#
+        let refusal = #"{"failures":[{"endpoint":"a","last":"\#(time)","cause":"token_signature","port":"upstream"}]}"#
+        #expect(try verdict(agents: 0, offline, refusal).cause == cause)
     }
 
     @Test func aWrongSettingIsNoStall() throws {

@@ -67,6 +67,8 @@ def stored(api):
 
 
 def success(path):
+    if path == "events/test":
+        return (409,)
     return (404,) if path.startswith(("claims/", "devices/", "nodes/")) else (200, 201)
 
 

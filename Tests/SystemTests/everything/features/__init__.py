@@ -4,6 +4,7 @@ from .agent_guards import AgentGuards
 from .api import StoredTenant
 from .certificates import Certificates
 from .claims import Claims
+from .events import Events
 from .fleet import Devices
 from .login import ForwardAuth, Login
 from .ports import Ports
@@ -19,4 +20,4 @@ from .usage import Usage
 
 FEATURES = [Certificates, Tenants, Protocols, Routes, Tokens, Usage, Rules, Login, ForwardAuth, AgentGuards, Ports, Claims, Devices, Records]
 # A run that starts with 0.3.0 leaves these out.
-NEW_FEATURES = [StoredTenant, UDP, SecretLink]
+NEW_FEATURES = [StoredTenant, UDP, SecretLink, Events]
