@@ -91,6 +91,7 @@ COMPANIONS = [
     (r"(?:.*\.)?login\.", LOGIN),
     (r"acme\.", ACME),
     (r"acme\.eab\.", {"acme.eab.key_id": "a", "acme.eab.hmac_key": "YWJj"}),
+    (r"events\.", {"events.url": f"http://{SERVICE}/events", "events.secret": "whsec_" + SECRET[:32]}),
     (r"fleet\.", {"fleet.key": [SECRET]}),
     (r"cluster\.(?:join|ready_timeout)", {"cluster.join": ["127.0.0.1:8003"], "cluster.abort_if_join_fails": False}),
     (r"server\.domain", {"proxy.tls.cert": File("cert"), "proxy.tls.key": File("key")}),

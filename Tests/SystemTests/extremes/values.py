@@ -20,6 +20,7 @@ HOSTS = ["localhost", "A_-.b.TEST", "xn--bcher-kva.test", "*.a.test"]
 
 # More values for the first pattern that matches "PATH PLACEHOLDER".
 SHAPED = [
+    (r"^events\.secret ", ["whsec_" + "A" * 32, "+/" * 42]),
     (r"server\.user", ["0:0", "4294967294:4294967294", "4294967295", "4294967296", "-1"]),
     (r"\.rsa_public_key ", [public_key("rsa"), public_key("rsa").replace("\n", "\r\n")]),
     (r"\.ecdsa_public_key ", [public_key("ecdsa"), "a,b=名前\n" + public_key("ecdsa")]),
