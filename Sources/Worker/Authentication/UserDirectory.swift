@@ -14,8 +14,8 @@ final class UserDirectory {
     private var closedToFleets: Set<String> = []
     /// Only of the users that have limits, by name.
     private var visitorQuotas: [String: OwnerQuotas] = [:]
-    /// Changes with them, which outdates what endpoints have cached.
-    private var quotasVersion = 0
+    /// Changes with the users, which outdates what endpoints have cached.
+    private var version = 0
     private let subjects: TokenSubject
 
     init(_ places: HostPlaces, subjectKey: [UInt8]) {
@@ -26,15 +26,24 @@ final class UserDirectory {
     /// Nil, at almost no cost, unless the endpoint's user has limits.
     func quotas(of endpoint: Endpoint?) -> OwnerQuotas? {
         guard !visitorQuotas.isEmpty, let endpoint else { return nil }
-        if endpoint.userQuotas.version != quotasVersion {
-            endpoint.userQuotas = (quotasVersion, OwnerName.firstWord(of: endpoint.name).flatMap { visitorQuotas[$0] })
-        }
-        return endpoint.userQuotas.quotas
+        refresh(endpoint)
+        return endpoint.user.quotas
+    }
+
+    func mark(of endpoint: Endpoint) -> OwnerMark? {
+        refresh(endpoint)
+        return endpoint.user.mark
+    }
+
+    private func refresh(_ endpoint: Endpoint) {
+        guard endpoint.user.version != version else { return }
+        let name = OwnerName.firstWord(of: endpoint.name) ?? ""
+        endpoint.user = (version, visitorQuotas[name], holders[name].map { OwnerMark(user: $0) })
     }
 
     /// Returns the invites whose permissions may have changed.
     func apply(_ update: UserUpdate) -> [UInt64] {
-        quotasVersion += 1
+        version += 1
         for user in table.users(touchedBy: update) where holders[user.name] == user.id {
             holders[user.name] = nil
             visitorQuotas[user.name] = nil

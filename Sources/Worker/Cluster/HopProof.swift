@@ -25,7 +25,8 @@ struct HopProof {
 
     /// The field lines for a request to another node. `endpoint` is the whole name, the tenant's before it.
     func fields(
-        _ head: borrowing Head, _ bytes: Span<UInt8>, endpoint: [UInt8], tenant: [UInt8], routed: RoutedRequest? = nil, now: UInt64
+        _ head: borrowing Head, _ bytes: Span<UInt8>, endpoint: [UInt8], tenant: [UInt8], owner: OwnerMark? = nil,
+        routed: RoutedRequest? = nil, now: UInt64
     ) -> [UInt8] {
         guard let key = keys.first else { return Self.bareFields + Self.tenantField(tenant) }
         var line = ByteBuffer()
@@ -36,6 +37,7 @@ struct HopProof {
             node: node.span, time: now, method: bytes.extracting(head.methodRange), target: target.span, endpoint: endpoint.span,
             tenant: tenant.span, into: &signed)
         NodeProof.writeField(node: node.span, time: now, code: key.code(for: signed.span).span, into: &line)
+        owner?.writeField(into: &line)
         return [UInt8](copying: line.span) + Self.tenantField(tenant)
     }
 

@@ -43,6 +43,9 @@ struct EndpointResolver {
         tenant = tenants.named(String(decoding: endpoint.tenant, as: UTF8.self))
     }
 
+    /// Nil unless a tenant or a user has the endpoint.
+    func owner(_ port: ProxyPort) -> OwnerMark? { tenant?.mark ?? endpoint.flatMap { port.authentications.users.mark(of: $0) } }
+
     /// Tells a sibling or node the endpoint's real name. Empty if the request has it.
     var nameField: [UInt8] {
         guard isRenamed, routed != nil || asked?.isHost == true, let endpoint else { return [] }

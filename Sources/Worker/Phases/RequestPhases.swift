@@ -258,6 +258,9 @@ struct RequestPhases {
             origin.node = NodeMark.sender(head, bytes)
             // That node has removed the client's token, so only that node can admit the request.
             if origin.hop == .stale, tokens(port).isEnabled { return .unroutable(.backToNode) }
+            if origin.hop != .none, let meant = OwnerMark(head, bytes), let owner = target.owner(port), meant != owner {
+                return .unroutable(.backToNode)
+            }
             if !origin.isOurs {
                 target = EndpointResolver()
                 try readName(head, bytes, isOurs: false, port)

@@ -184,7 +184,8 @@ final class ProxyConnection: HTTPConnection, TrackedConnection, EndpointClient, 
         let endpoint = request.target.endpoint
         let proof = withHeadBytes {
             port.hopProof.fields(
-                head, $0, endpoint: endpoint?.bytes ?? [], tenant: endpoint?.tenant ?? [], routed: routed, now: SystemClock.unixSeconds)
+                head, $0, endpoint: endpoint?.bytes ?? [], tenant: endpoint?.tenant ?? [], owner: request.target.owner(port),
+                routed: routed, now: SystemClock.unixSeconds)
         }
         proceed(with: upstream, as: .node(proof + targetFields + Visit.prepareForNode(self, after: proof)))
     }

@@ -59,7 +59,7 @@ final class Endpoint {
     var policy: EndpointPolicy?
     var visitorKey: String?
     /// Cached by `UserDirectory`.
-    var userQuotas: (version: Int, quotas: OwnerQuotas?) = (0, nil)
+    var user: (version: Int, quotas: OwnerQuotas?, mark: OwnerMark?) = (0, nil, nil)
     private var turn = 0
     fileprivate var isAsked = false
     /// Whether the table has it; one that was forgotten is of no use to whoever still holds it.

@@ -131,7 +131,8 @@ final class RawConnection: ChannelDelegate, EndpointClient, RouterClient {
         var head = Head()
         _ = try? parser.parse(bare.span, into: &head)
         let proof = port.hopProof.fields(
-            head, bare.span, endpoint: endpoint.bytes, tenant: endpoint.tenant, now: SystemClock.unixSeconds)
+            head, bare.span, endpoint: endpoint.bytes, tenant: endpoint.tenant, owner: request.target.owner(port),
+            now: SystemClock.unixSeconds)
         let address = Array("X-Forwarded-For: ".utf8) + clientAddress.hostText + [0x0D, 0x0A]
         let visit = request.visit?.proof?.nodeField(host: [], after: proof, port.hopProof) ?? []
         hop(upstream, RawHop.request(endpoint.ownBytes, fields: proof + address + visit + zeroCopyField))
