@@ -271,3 +271,9 @@ def test_a_rollback_to_version_0_5_0_loses_no_limit(world):
     assert "does not limit the visitors of user ada" in site.command(node, *rollback).text
     told(world, "users", "change", "ada", "--max-streams", 0)
     succeeds(*rollback, *node.control)
+
+
+def test_the_operators_domain_as_a_public_url_passes_no_tls_to_the_tenant():
+    tenant = "add", {"kind": Kind.TENANT, "name": "acme", "is_public": True}
+    url = "give_hosts", {"who": 0, "host": "any.piko.localhost", "key": "url", "method": "PATCH"}
+    histories.play(ways.OneNode, [tenant, url])

@@ -100,7 +100,10 @@ package struct WaysIn {
         if address.kind == .inference, endpoint.sharesName { return true }
         let overriding = owners.routes(for: address.host) + owners.claimed[address.host]
         if !overriding.isEmpty { return !overriding.contains { $0.isWhole && $0.endpoint == endpoint.name } }
-        return owners.server.key(of: address.host) == "login.host" || !owners.permits(endpoint.name, at: owners.place(of: address.host))
+        let place = owners.place(of: address.host)
+        // In TLS, only the host can name the tenant.
+        if address.scheme == .tls, let tenant = endpoint.tenant, place.tenant != tenant.name { return true }
+        return owners.server.key(of: address.host) == "login.host" || !owners.permits(endpoint.name, at: place)
     }
 
     private var closureOfOwner: WayIn.Closure? {

@@ -39,6 +39,11 @@ def forecast(said: Any, door: Door) -> str | None:
     return door.endpoint
 
 
+def with_wildcard(door: Door) -> Door:
+    """A wildcard route may have taken over a host that explain listed before."""
+    return Door(door.endpoint, re.sub(r"//[^.]+", "//*", door.address), door.source)
+
+
 def is_way_of(probe: Probe, way: Any) -> bool:
     url = urlsplit(way["address"])
     if probe.is_port:
@@ -120,6 +125,7 @@ class Ways(machine.Steps):
             met = stranger.knock(door, expected is not None)
             if met == door.endpoint:
                 entered.add(door)
+                expected = expected or forecast(self.said[door.endpoint], with_wildcard(door))
             # Another endpoint may have an address that is closed for this one.
             if met != expected and (expected or met == door.endpoint):
                 yield Violation(0, "explain NAME disagrees with a stranger", f"{door} meets {met}: {self.said[door.endpoint]['ways']}")
