@@ -196,6 +196,7 @@ func refusal<Value: Configuration>(
             log: {level: debug, subsystems: [proxy, upstream]}
             stream: {max_window_size: 1048576}
             fleet: {key_file: [fleet.key], key: [the secret of a fleet which is long enough], token_ttl: 9m}
+            events: {url: "https://hooks.test/piko", secret: whsec_AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA, users: true}
             grace_period: 5s
             shutdown_delay: 6s
             reload: {drain_timeout: 8s, max_generations: 5}
@@ -338,6 +339,9 @@ func refusal<Value: Configuration>(
         (expected.upstream.auth.extraSecrets, expected.upstream.auth.extraSecretFiles) = (["u"], ["v"])
         (expected.fleet.keyFiles, expected.fleet.keys) = (["fleet.key"], ["the secret of a fleet which is long enough"])
         expected.fleet.tokenLife = .seconds(540)
+        expected.events.url = "https://hooks.test/piko"
+        expected.events.secret = "whsec_AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA"
+        expected.events.includesUsers = true
         #expect(config == expected)
         // Every key differs from its default, so that none can be forgotten in the text form.
         let defaults = Dictionary(grouping: ServerConfig().flattened, by: \.0).mapValues { $0.map(\.1) }
