@@ -76,7 +76,6 @@ final class HTTPService: TunnelService, ChecksVisitors {
 
     override var saysUnreached: Bool { true }
     override var carriesGRPC: Bool { true }
-    override var knowsSharedRequests: Bool { true }
 
     init(
         endpoint: String, loop: Loop, dialer: Dialer, tls: TLSTarget? = nil, settings: HTTPServiceSettings, metrics: EndpointMetrics,
@@ -281,10 +280,9 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
         capture = service.watch?.requestBegan(on: self)
         capture?.visitor = visitor
         service.metrics.requestStarted()
-        let isShared = head.contains(.xPikoExpect) && withHeadBytes { Direct.names(head, $0, .xPikoExpect, Direct.shared) }
-        if isShared { owner.sharedExchangeBegan() } else { owner.exchangeBegan() }
+        owner.exchangeBegan()
         // A server holds a long body back until the service is reached.
-        comesFromOurs = head.contains(.xPikoExpect) && !isShared
+        comesFromOurs = head.contains(.xPikoExpect)
         if !isReplay, let check = listener.settings.visitors, let error = withHeadBytes({ check.refusal(head, $0, listener.visitorKeys) }) {
             return respondError(error)
         }

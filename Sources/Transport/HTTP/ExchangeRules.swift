@@ -9,15 +9,6 @@ public enum ExchangeRules {
     /// The edits apply when the request is next sent on. Its head stays as it came, so it can still move to another worker.
     public static func edit(_ connection: HTTPConnection, _ edits: FieldEdits?) { connection.exchange.edits = edits }
 
-    /// Tells the agent that the request shares the session by choice. Call it after `edit`.
-    public static func markShared(_ connection: HTTPConnection) {
-        var edits = connection.exchange.edits ?? FieldEdits()
-        edits.added = edits.added.isEmpty ? sharedField : edits.added + sharedField
-        connection.exchange.edits = edits
-    }
-
-    private static let sharedField = Array("x-piko-expect: \(Direct.shared)\r\n".utf8)
-
     /// Answers `x-piko-expect`, although the sender counts as a client in every other respect.
     public static func continueUnprovenNode(_ connection: HTTPConnection) { connection.exchange.mayComeFromNode = true }
 

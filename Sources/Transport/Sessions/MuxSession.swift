@@ -139,9 +139,6 @@ public final class MuxSession: ChannelDelegate {
     /// The state of the TCP connection below; nil if it can't tell.
     public var sendState: SendState? { carrier.sendState }
 
-    /// The fastest answer to a ping; nil before the first.
-    public var roundTrip: Duration? { yamux.roundTrip }
-
     /// Asks for one `sessionCarriedMore`, after this many more bytes in both directions together.
     public func reportTraffic(after bytes: UInt64) { trafficMark = bytesSent &+ bytesReceived &+ bytes }
 

@@ -108,9 +108,6 @@ final class DataPool {
         if !isSurplus { send(.missed) }
     }
 
-    /// A request shared the session. It keeps the listener busy, but needs no further connection.
-    func bypassed() { demand.noteRequest(now: loop.now) }
-
     /// A stream, of whatever way, carries bytes until its end.
     func consumed() {
         demand.noteStream(now: loop.now)

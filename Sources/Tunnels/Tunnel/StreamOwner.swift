@@ -21,8 +21,6 @@ package protocol StreamOwner: AnyObject {
     /// An HTTP exchange began or ended on a stream, or a raw stream began.
     func exchangeBegan()
     func exchangeEnded()
-    /// In place of `exchangeBegan`, if the server chose the session although it had a data connection.
-    func sharedExchangeBegan()
     /// The stream carries bytes until its end: it is a TCP listener's, or was upgraded.
     func becameRaw()
     /// The stream has left TLS, and goes on over this socket.
@@ -32,7 +30,6 @@ package protocol StreamOwner: AnyObject {
 }
 
 extension StreamOwner {
-    package func sharedExchangeBegan() { exchangeBegan() }
     package func leftTLS(for socket: Stream) {}
     package func carried(bodyBytes: UInt64) {}
 }

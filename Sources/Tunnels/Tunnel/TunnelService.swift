@@ -45,8 +45,6 @@ open class TunnelService {
     var isZeroCopy: Bool { false }
     /// Whether it speaks HTTP/2 with gRPC services.
     open var carriesGRPC: Bool { false }
-    /// Whether it can tell a request that shares the session from one that has missed a data connection.
-    open var knowsSharedRequests: Bool { false }
 
     /// How many other tunnels served the endpoint when this service's latest tunnel connected.
     package final var otherTunnels = 0

@@ -185,15 +185,11 @@ final class TunnelSession: MuxSessionDelegate, StreamOwner {
         connections[ObjectIdentifier(connection)] = nil
     }
 
-    func exchangeBegan() { noteExchange(isShared: false) }
-
-    func sharedExchangeBegan() { noteExchange(isShared: true) }
-
-    private func noteExchange(isShared: Bool) {
+    func exchangeBegan() {
         noteUse()
         guard !isRetired, let pool = listener.pool else { return }
         if lossWatch.exchangeBegan(now: loop.now, state: { mux?.sendState }) { pool.sessionLostPackets() }
-        if isShared { pool.bypassed() } else { listener.sessionWasUsed() }
+        listener.sessionWasUsed()
     }
 
     func exchangeEnded() { lossWatch.exchangeEnded() }

@@ -15,8 +15,6 @@ public enum Direct {
     public static let health: StaticString = "health/1"
     /// Likewise: its service is not healthy when the session begins.
     public static let unhealthy: StaticString = "unhealthy/1"
-    /// Likewise: small requests may share the session. In `x-piko-expect`: this one does, and has not missed a data connection.
-    public static let shared: StaticString = "shared/1"
     /// In `x-piko-transport`, of a data connection: a stream that the session serves badly has just missed one.
     public static let needed: StaticString = "needed/1"
     /// In `x-piko-transport`, of a 101: streams may leave TLS.

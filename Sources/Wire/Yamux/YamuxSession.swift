@@ -114,7 +114,7 @@ public struct YamuxSession: ~Copyable {
     /// The window with which the peer accepted our latest stream.
     public private(set) var peerWindowBytes = YamuxLimits.initialWindowBytes
     /// The shortest time in which the peer has answered; nil: it is not known yet.
-    public private(set) var roundTrip: Duration?
+    private var roundTrip: Duration?
     /// What the windows of this session have taken of `limits.growth`.
     private var claimed = 0
 

@@ -25,8 +25,6 @@ enum RequestWay {
     case sibling(UInt32)
     /// Another node.
     case node(String)
-
-    var isSession: Bool { if case .session = self { true } else { false } }
 }
 
 /// What the gateway knows of a request or connection.

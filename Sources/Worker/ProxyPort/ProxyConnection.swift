@@ -161,17 +161,8 @@ final class ProxyConnection: HTTPConnection, TrackedConnection, EndpointClient, 
         }
     }
 
-    var looksBrief: Bool {
-        if isLongLived { return false }
-        return withHeadBytes { bytes in
-            if head.contains(.authorization), ConnectionLogin.isAttempted(head, bytes) { return false }
-            return head.value(named: "range", in: bytes) == nil
-        }
-    }
-
     func send(toAgent upstream: HTTPUpstream, mayDecline: Bool) {
         Visit.prepareForAgent(self)
-        if router.route.isShared { ExchangeRules.markShared(self) }
         proceed(with: upstream, as: request.origin.isNode ? .serviceAfterNode : .service, mayBeDeclined: mayDecline)
     }
 
@@ -262,11 +253,9 @@ final class ProxyConnection: HTTPConnection, TrackedConnection, EndpointClient, 
     override func willRespond(status: Int, head: borrowing Head, bytes: Span<UInt8>) {
         if summary.cause == .serviceDisconnected {
             router.dropped()
-        } else if let firstByte = summary.firstByte {
+        } else if summary.firstByte != nil {
             // Our own answers have no first byte.
             router.answered(dedicated: dedicated)
-            let length = self.head.method == .head || status == 304 ? nil : head.contentLength
-            router.route.sharing?.responseBegan(length: length, after: firstByte - summary.started, at: context.loop.now)
             if ConnectionLogin.isContinued(head, bytes) { http2?.stream.requireHTTP1() }
             if let place = router.route.servedBy?.place { responseEdits.fields = AffinityCookie.field(for: self, agent: place) }
         }
@@ -297,9 +286,6 @@ final class ProxyConnection: HTTPConnection, TrackedConnection, EndpointClient, 
     override func exchangeFinished() {
         if summary.wasCut, let cause = summary.failure { http2?.stream.endCall(GRPCFailure(cause)) }
         ExchangeReport.noteWait(self)
-        router.route.sharing?.responseEnded(
-            bytes: summary.responseBodyBytes, wasInSession: router.route.way.isSession, at: context.loop.now)
-        if summary.outcome != .completed { router.route.sharing?.exchangeWasCut(at: context.loop.now) }
         router.finish()
         request.giveBack(port)
         if summary.wasUpgraded { port.connections.relayClosed() }

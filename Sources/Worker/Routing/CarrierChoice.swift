@@ -42,40 +42,6 @@ struct CarrierChoice {
     let origin: Origin
     let client: PeerAddress
 
-    /// Sharing stops at this many busy streams. That bounds a burst of downloads, which look like any request until they are answered.
-    private static let sharedStreamsMax = 128
-
-    /// The tunnel of the agent whose turn it is, if this worker has it and requests may share it.
-    func sharableTunnel(of chosen: ChosenAgent?) -> Tunnel? {
-        guard !needs.becomesStream, let pool = endpoint.data else { return nil }
-        // Agents whose sessions are at other nodes take their turns in the pool.
-        guard chosen != nil || endpoint.tunnels.count == 1 && pool.agentCount == 1 else { return nil }
-        let tunnel = endpoint.tunnels.first { chosen == nil || $0.place == chosen?.place }
-        guard let tunnel, tunnel.offersSharing else { return nil }
-        if tunnel.sharing == nil { tunnel.sharing = SessionSharing() }
-        return tunnel
-    }
-
-    /// A stream in place of an idle data connection, if that saves work.
-    func share(_ tunnel: Tunnel, looksBrief: @autoclosure () -> Bool) -> Carrier? {
-        guard needs.isRepeatable, !needs.hasBody, !needs.isRetry, !origin.isRelayed else { return nil }
-        guard let sharing = tunnel.sharing, let session = tunnel.session, let place = tunnel.place else { return nil }
-        let pays = sharing.admits(at: port.context.loop.now) { Self.sample(of: session, isNear: sharing.isNear) }
-        guard pays, !tunnel.isSilent, !tunnel.isFull, looksBrief() else { return nil }
-        guard session.streamCount - tunnel.pool.count < Self.sharedStreamsMax else { return nil }
-        // A real miss must reach the agent, so that it keeps a connection ready for the next transfer.
-        guard endpoint.data?.hasIdle(of: place.agent) == true else { return nil }
-        return stream(of: tunnel)
-    }
-
-    private static func sample(of session: MuxSession, isNear: Bool) -> SessionSharing.Sample {
-        let state = session.sendState
-        // The session's only ping may have met a busy agent. If TCP finds the path short, measure again.
-        if !isNear, let state, state.roundTrip < SessionSharing.longRoundTrip { session.ask() }
-        let bytes = session.bytesSent &+ session.bytesReceived
-        return SessionSharing.Sample(bytes: bytes, losses: state?.losses ?? 0, roundTrip: session.roundTrip)
-    }
-
     /// Tries the chosen agent first. Nil if no agent takes a stream now. `refusers`: the agents that have turned the request down.
     func take(preferring chosen: ChosenAgent?, refusers: [AgentPlace]) -> Carrier? {
         // A relayed request uses the session, which tells the agent to open more data connections. A retry avoids kept connections.
@@ -128,24 +94,19 @@ struct CarrierChoice {
         let first = endpoint.nextTurn()
         for step in tunnels.indices {
             let tunnel = tunnels[(first &+ step) % tunnels.count]
-            guard let carrier = stream(of: tunnel) else { continue }
+            let mayDecline = (!needs.isTCP || tunnel.hasPreambles) && mayDecline(tunnel.place)
+            // The peer may just have closed an idle stream, so only a repeatable request gets one (RFC 9112 section 9.3.1).
+            let kind: Carrier.Kind? =
+                needs.isTCP
+                ? tunnel.open(for: client, asks: mayDecline).map { .stream($0) }
+                : tunnel.upstream(fresh: !needs.isRepeatable || needs.isRetry, for: client).map { .exchange($0) }
+            guard let kind else { continue }
             if needs.isTCP ? endpoint.isDirect : tunnel.agent != nil { port.telemetry.dataShortage() }
-            return carrier
+            let agent = ServingAgent(
+                place: tunnel.place, number: tunnel.place?.agent ?? tunnel.number, token: tunnel.token.marks, traits: tunnel.traits)
+            return Carrier(kind: kind, way: .session(tunnel.id), agent: agent, mayDecline: mayDecline)
         }
         return nil
-    }
-
-    private func stream(of tunnel: Tunnel) -> Carrier? {
-        let mayDecline = (!needs.isTCP || tunnel.hasPreambles) && mayDecline(tunnel.place)
-        // The peer may just have closed an idle stream, so only a repeatable request gets one (RFC 9112 section 9.3.1).
-        let kind: Carrier.Kind? =
-            needs.isTCP
-            ? tunnel.open(for: client, asks: mayDecline).map { .stream($0) }
-            : tunnel.upstream(fresh: !needs.isRepeatable || needs.isRetry, for: client).map { .exchange($0) }
-        guard let kind else { return nil }
-        let agent = ServingAgent(
-            place: tunnel.place, number: tunnel.place?.agent ?? tunnel.number, token: tunnel.token.marks, traits: tunnel.traits)
-        return Carrier(kind: kind, way: .session(tunnel.id), agent: agent, mayDecline: mayDecline)
     }
 
     private func mayDecline(_ agent: AgentPlace?) -> Bool {

@@ -17,10 +17,6 @@ struct Route {
     var servedBy: ServingAgent?
     /// The stream or data connection to that agent.
     var agentChannel: Channel?
-    /// Learns the size of that agent's response.
-    var sharing: SessionSharing?
-    /// Whether it uses the session although a data connection was idle.
-    var isShared = false
     /// Agents that failed to serve it.
     var tried: [AgentPlace] = []
     /// The client's status if no agent reaches its service.

@@ -185,14 +185,10 @@ final class Router {
         if endpoint.route == nil, !hasServed && origin.moves == 0 || !port.nodes.isEmpty { port.ask(endpoint, for: nil) }
         hasServed = true
         relays.closePairs()
-        let sharable = choice.sharableTunnel(of: route.chosen)
-        let shared = sharable.flatMap { choice.share($0, looksBrief: client.looksBrief) }
-        guard let carrier = shared ?? choice.take(preferring: route.chosen, refusers: route.machine.wasUnreached ? route.tried : []) else {
+        guard let carrier = choice.take(preferring: route.chosen, refusers: route.machine.wasUnreached ? route.tried : []) else {
             return advance(.noStream(mayOpen: choice.mayOpenLater))
         }
         beginService(by: carrier.agent, carrier.way)
-        if carrier.agent.place == sharable?.place { route.sharing = sharable?.sharing }
-        route.isShared = shared != nil
         switch carrier.kind {
         case .exchange(let upstream):
             port.telemetry.upstreamRequest()
@@ -241,8 +237,6 @@ final class Router {
 
     private func endService() {
         route.agentChannel = nil
-        route.sharing = nil
-        route.isShared = false
         if let opening = route.opening.take() { opening.cancel() }
         if let place = route.servedBy.take()?.place { port.agents.end(place) }
     }

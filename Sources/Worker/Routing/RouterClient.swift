@@ -29,8 +29,6 @@ protocol RouterClient: AnyObject {
     var needs: RouteNeeds { get }
     /// Whether the request shows that it may become a long stream.
     var isLongLived: Bool { get }
-    /// Whether nothing in the request points to a stream, a download or a login that keeps its connection.
-    var looksBrief: Bool { get }
     var clientAddress: PeerAddress { get }
     /// The address of the connection's other end, as text.
     var clientHost: [UInt8] { get }

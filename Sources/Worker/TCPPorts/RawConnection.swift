@@ -92,7 +92,6 @@ final class RawConnection: ChannelDelegate, EndpointClient, RouterClient {
     var clientHost: [UInt8] { clientAddress.hostText }
     var isSecure: Bool { client.channel is TLSChannel }
     var isLongLived: Bool { true }
-    var looksBrief: Bool { false }
     var keptBytes: Int { client.early.count }
 
     var needs: RouteNeeds {

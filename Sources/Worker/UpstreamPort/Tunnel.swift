@@ -61,10 +61,6 @@ final class Tunnel: MuxSessionDelegate {
     let agent: [UInt8]?
     /// Whether every stream begins with who its client is: the agent asked for that.
     let hasPreambles: Bool
-    /// Whether its agent lets small requests share the session.
-    var offersSharing = false
-    /// Made when the tunnel first has data connections, so that idle tunnels don't pay for it.
-    var sharing: SessionSharing?
     /// Idle HTTP connections over streams of the session.
     let pool: UpstreamPool
     /// Streams that are dedicated to a client. Idle ones give way when the session is full or must end.

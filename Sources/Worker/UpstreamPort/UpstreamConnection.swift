@@ -212,8 +212,6 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
         answer.append("\r\n")
         let heedsHealth = withHeadBytes { bytes in Direct.names(head, bytes, .xPikoTransport, Direct.health) }
         let path = withHeadBytes { bytes in HeadDigest.check(head, bytes) }
-        // Without TLS, there are no records to share, and a data connection can splice.
-        tunnel.offersSharing = isSecure && withHeadBytes { Direct.names(head, $0, .xPikoTransport, Direct.shared) }
         let isZeroCopy = tunnel.agent != nil && offersZeroCopy
         let elements: [(Bool, StaticString)] = [
             (tunnel.agent != nil, Direct.transport), (tunnel.hasPreambles, Direct.preambles), (heedsHealth, Direct.health),
