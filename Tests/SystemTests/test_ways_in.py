@@ -273,7 +273,7 @@ def test_a_rollback_to_version_0_5_0_loses_no_limit(world):
     succeeds(*rollback, *node.control)
 
 
-def test_the_operators_domain_as_a_public_url_passes_no_tls_to_the_tenant():
+def test_the_operators_domain_as_a_public_url_is_no_way_to_the_tenant():
     tenant = "add", {"kind": Kind.TENANT, "name": "acme", "is_public": True}
     url = "give_hosts", {"who": 0, "host": "any.piko.localhost", "key": "url", "method": "PATCH"}
-    histories.play(ways.OneNode, [tenant, url])
+    histories.play(ways.OneNode, [tenant, url, ("infer_tenants", {"infers": True})])

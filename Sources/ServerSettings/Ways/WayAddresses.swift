@@ -58,7 +58,10 @@ struct WayAddresses {
     private var namedHosts: [WayAddress] {
         guard OwnerName.tenantName(ofEndpoint: endpoint.name) != nil else { return addresses(.name, of: [owners.server.usual.name]) }
         guard let tenant = endpoint.tenant else { return [] }
-        return addresses(.name, of: [PublicHost(url: tenant.publicURL).name] + tenant.domains.map { "*." + $0 })
+        let announced = PublicHost(url: tenant.publicURL).name
+        // The operator's hosts lead to a tenant only by a header or by inference.
+        let isOperators = owners.server.hasDomain && announced == owners.server.usual.name
+        return addresses(.name, of: (isOperators ? [] : [announced]) + tenant.domains.map { "*." + $0 })
     }
 
     private var inferredHosts: [WayAddress] {
