@@ -13,8 +13,8 @@
 #define HOST_BYTES_MAX 255
 /* Hosts for which a client keeps a session. */
 #define KEPT_SESSIONS_MAX 16
-/* Tickets that a client of TLS 1.3 gets with a handshake: browsers use each for one connection. */
-#define TICKETS_EACH 2
+/* Tickets that a client of TLS 1.3 gets with a handshake. Each costs a twentieth of a full one, and whoever resumes gets the next. */
+#define TICKETS_EACH 1
 
 struct pair {
     X509 *certificate;

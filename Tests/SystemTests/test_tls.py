@@ -415,3 +415,13 @@ def test_keys_are_not_in_logs_nor_in_command_lines(new_node, certificates):
     assert secret not in node.log
     for pid in node.processes():
         assert secret not in command_of(pid)
+
+
+def test_one_ticket_resumes_parallel_connections(new_node, certificates):
+    node = new_node(workers=2, arguments=port_tls(certificates, "admin"))
+    context = client_context(certificates)
+    with SecureConnection(node.admin, context) as first:
+        assert first.request(target="/health", host="admin").status == 200
+        ticket = first.socket.session
+        with SecureConnection(node.admin, context, session=ticket) as second, SecureConnection(node.admin, context, session=ticket) as third:
+            assert second.socket.session_reused and third.socket.session_reused
