@@ -365,7 +365,8 @@ public struct PeerAddress: Equatable, Sendable {
     }
 
     public static func == (left: PeerAddress, right: PeerAddress) -> Bool {
-        for index in 0..<encodedBytes where left.bytes[index] != right.bytes[index] { return false }
+        // Addresses differ at the end, and IPv4 addresses begin with ten zeros.
+        for index in (0..<encodedBytes).reversed() where left.bytes[index] != right.bytes[index] { return false }
         return true
     }
 }
