@@ -117,6 +117,8 @@ public enum Hints {
         // Revoking an invite by SSH key removes its token.
         Row(words: ["/var/lib/piko-ssh/", "No such file"], hint: "your invite is revoked; ask the operator for a new one"),
         Row(words: ["status 401", "the token is revoked"], hint: "ask the operator for a new token"),
+        Row(words: ["status 401", "enrolment token is revoked"], hint: "the operator has revoked this device, or stopped its enrolment"),
+        Row(words: ["status 403", "this prefix"], hint: "ask the operator for another enrolment token"),
         Row(words: ["status 401", "expired token"], hint: "get a new token; connect.token_file is read again for each connection"),
         Row(words: ["status 401", "endpoint not permitted"], hint: "the token's claim piko.endpoints does not name this endpoint"),
         Row(words: ["status 401", "unknown tenant"], hint: "the server has no such tenant: check connect.tenant_id against its upstream.tenants"),

@@ -40,3 +40,29 @@ def test_a_joined_node_signs_for_the_operator_and_for_tenants(joined, program, s
         device = program("agent", "http", "{device}", service().port, *flags)
         assert device.wait_log("^connected")["endpoint-id"].startswith(f"{prefix}-")
     assert len(second.server.logged("^audit$", action="fleet.key")) == 2
+
+
+def test_no_token_is_signed_that_the_server_would_refuse(joined, program, service, tmp_path):
+    first, second = joined(2).nodes
+    key = tmp_path / "fleet.key"
+    key.write_text(SECRET)
+    assert first.apply({"fleet": {"key_file": [str(key)]}}).returncode == 0
+    succeeds("fleet", "stop-enrolment", "leaked", *first.control)
+    succeeds("users", "invite", "ada", *first.control)
+
+    for flag, value, hint in (
+        ("--jti", "leaked", "the operator has revoked this device, or stopped its enrolment"),
+        ("--prefix", "ada-lab", "ask the operator for another enrolment token"),
+    ):
+        done = piko("fleet", "key", flag, value, *second.control)
+        assert (done.returncode, done.stdout) == (1, ""), done
+        assert f"choose another {flag}" in done.stderr and "--key-file" not in done.stderr
+
+        file = tmp_path / f"{value}.token"
+        file.write_text(succeeds("fleet", "key", flag, value, "--key-file", key))
+        flags = [*first.agent_flags(), "--enrol.token-file", file, "--state-dir", tmp_path / value]
+        device = program("agent", "http", "{device}", service().port, *flags)
+        device.wait_log(None, hint=hint)
+
+    succeeds("tenants", "put", "acme", "--note", "meters", *second.control)
+    assert succeeds("fleet", "key", "--prefix", "ada", "--tenant-id", "acme", *second.control).count(".") == 2

@@ -62,6 +62,7 @@ enum FleetCommand {
             do throws(CommandFailure) {
                 return TokenDocument(try ControlCommand.answer("fleet-key", server, request.json.allMembers)).token + "\n"
             } catch {
+                guard ControlCommand.info(server) == nil else { throw error }
                 throw CommandFailure("\(error.message)\nWith --key-file, this command needs no server.")
             }
         }

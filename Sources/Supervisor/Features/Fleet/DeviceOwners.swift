@@ -51,12 +51,22 @@ final class DeviceOwners {
     /// Whether an offline device, or its enrolment token, is revoked.
     func isRevoked(_ key: String, _ entry: InventoryPage.Entry) -> Bool {
         guard entry.tunnels.isEmpty, let enrolment = entry.enrolment else { return false }
+        return isRevoked(subject: NameSearch.ownName(key), enrolment: enrolment, tenant: NameSearch.tenant(key))
+    }
+
+    /// Whether the subject or the enrolment token's ID is revoked, for the tenant or for everyone.
+    func isRevoked(subject: String, enrolment: String, tenant: String) -> Bool {
         func isRevoked(for tenant: String) -> Bool {
-            table.book.isRevoked(Revocation(.subject, NameSearch.ownName(key), tenant: tenant))
+            table.book.isRevoked(Revocation(.subject, subject, tenant: tenant))
                 || table.book.isRevoked(Revocation(.id, enrolment, tenant: tenant))
         }
-        let tenant = NameSearch.tenant(key)
         return isRevoked(for: "") || !tenant.isEmpty && isRevoked(for: tenant)
+    }
+
+    /// Whether a user's name keeps devices with this prefix from enrolling.
+    func belongsToUser(prefix: String) -> Bool {
+        let word = String(prefix.prefix { $0 != "-" })
+        return !table.book.users(named: word).isEmpty && !table.book.fleets.contains(word)
     }
 
     /// The names of the ended tenants among these records.

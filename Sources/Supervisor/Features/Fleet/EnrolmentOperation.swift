@@ -7,6 +7,7 @@ import PikoServerSettings
 /// Answers the command `fleet-key`.
 struct EnrolmentOperation: OperationSource {
     let lifecycle: Lifecycle
+    let owners: DeviceOwners
 
     var operations: [Operation] { [Operation(command: "fleet-key", audit: "fleet.key", run: sign)] }
 
@@ -15,12 +16,24 @@ struct EnrolmentOperation: OperationSource {
         guard let keys = FleetKeys(secrets: lifecycle.setup.config.fleet.keys, tenant: try scope(ofTenant: request.tenant)) else {
             throw Refusal(.conflict, "this server has no fleet key; set fleet.key_file (docs/guides/fleet.md)")
         }
+        try checkThatDevicesCanEnrol(request)
         var answer = TokenDocument()
         answer.token = keys.enrolmentToken(prefix: request.prefix, id: request.id, expiry: request.expiry)
         answer.role = .enrolment
         var entry = AuditEntry(values: request.json)
         entry.object = request.prefix
         call.reply(answer, audit: entry)
+    }
+
+    /// The token goes into an image, so a refusal at the device would come too late.
+    private func checkThatDevicesCanEnrol(_ request: EnrolmentRequest) throws(Refusal) {
+        let subject = FleetKeys.enrolmentSubjectPrefix + request.id
+        if owners.isRevoked(subject: subject, enrolment: request.id, tenant: request.tenant ?? "") {
+            throw Refusal(.conflict, "the ID \(request.id) is revoked, so no device could enrol; choose another --jti")
+        }
+        if request.tenant == nil, owners.belongsToUser(prefix: request.prefix) {
+            throw Refusal(.conflict, "an invited user owns the prefix \(request.prefix); choose another --prefix")
+        }
     }
 
     private func scope(ofTenant name: String?) throws(Refusal) -> String {

@@ -38,9 +38,9 @@ final class FleetFeature: NodeFeature, OperationSource {
     ) {
         log = parts.log
         auditLog = parts.audit
-        enrolment = EnrolmentOperation(lifecycle: lifecycle)
         processes = registry.processes
         let owners = DeviceOwners(lifecycle: lifecycle, records: parts.records, table: table)
+        enrolment = EnrolmentOperation(lifecycle: lifecycle, owners: owners)
         inventory = InventoryStore(parts, owners: owners, counters: counters)
         devices = DeviceOperations(parts, inventory, cluster: cluster)
         duplicates = DuplicateWatch(parts, inventory, registry: registry, oldNodes: oldNodes, counters: counters, cluster: cluster)
