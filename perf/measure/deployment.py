@@ -6,11 +6,14 @@ Clients always enter at 127.0.0.1. The agents connect to that node, or to the on
 import json
 import os
 import shlex
+import ssl
 import subprocess
 import time
 from argparse import Namespace
 from collections.abc import Callable
+from contextlib import closing
 from functools import partial
+from http.client import HTTPSConnection
 from pathlib import Path
 
 from . import loads, peer_tls
@@ -38,6 +41,19 @@ def printed_words(bench: Bench, *words: object) -> list[str]:
     if done.returncode != 0:
         raise Failure(f"piko server {words[0]}: {done.stderr}")
     return shlex.split(next(line for line in done.stdout.splitlines() if "--token" in line))
+
+
+def wait_for_route(bench: Bench, port: int, host: str) -> None:
+    """Gossip brings the route to the first node."""
+    context = ssl.create_default_context(cafile=peer_tls.make_certificate(bench.folder))
+    deadline = time.monotonic() + 20
+    while time.monotonic() < deadline:
+        with closing(HTTPSConnection("127.0.0.1", port, timeout=20, context=context)) as connection:
+            connection.request("GET", "/bytes/4096", headers={"Host": host})
+            if connection.getresponse().status == 200:
+                return
+        time.sleep(0.05)
+    raise Failure(f"the first node has no route to {host}")
 
 
 def with_both_nodes(shares: Figures) -> Figures:
@@ -87,15 +103,14 @@ class Deployment:
         control = ["--server.control-socket", state.with_suffix(".sock")]
         join = printed_words(bench, "invite-node", "--address", f"127.0.0.1:{free_port()}", *control)[2:]
         roles["node"] = self.start_node(bench, bench.folder / f"state-{bench.started}", *join, "--address", "127.0.0.2")
-        time.sleep(2)
         return roles, state, port
 
     def start_piko(self, bench: Bench, crosses: bool) -> System:
         roles, state, port = self.start_cluster(bench)
         for user, role in AGENTS.items():
             roles[role] = self.start_agent(bench, user, state, f"https://127.0.0.{2 if crosses else 1}:{port}")
-        # Gossip brings the routes.
-        time.sleep(1)
+            for host in hosts(user):
+                wait_for_route(bench, port, host)
         return System("piko-default", port, roles, "https")
 
     def start_peer(self, bench: Bench, name: str, crosses: bool) -> System:
