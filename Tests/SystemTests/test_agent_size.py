@@ -20,7 +20,4 @@ def test_it_has_neither_the_servers_settings_nor_regular_expressions():
 @pytest.mark.skipif(platform.machine() != "x86_64", reason="the limit is for x86-64")
 def test_its_stripped_size(tmp_path):
     subprocess.run(["strip", "-o", tmp_path / "agent", Path(RELEASE, "piko-agent")], check=True)
-    sections = subprocess.check_output(["readelf", "--sections", "--wide", Path(RELEASE, "piko-agent")], text=True)
-    # A build with debug information has larger unwind tables, which strip keeps.
-    limit = 10_900_000 if ".debug_info" in sections else 10_500_000
-    assert (tmp_path / "agent").stat().st_size <= limit
+    assert (tmp_path / "agent").stat().st_size <= 10_500_000
