@@ -49,10 +49,16 @@ def test_no_token_is_signed_that_the_server_would_refuse(joined, program, servic
     assert first.apply({"fleet": {"key_file": [str(key)]}}).returncode == 0
     succeeds("fleet", "stop-enrolment", "leaked", *first.control)
     succeeds("users", "invite", "ada", *first.control)
+    succeeds("users", "invite", "bob", "--reach", "ada*", *first.control)
+    succeeds("users", "invite", "eve", *first.control)
+    assert first.apply({"proxy": {"routes": ["shop.example.com=eve-shop"]}}).returncode == 0
+    succeeds("users", "revoke", "eve", *first.control)
 
     for flag, value, hint in (
         ("--jti", "leaked", "the operator has revoked this device, or stopped its enrolment"),
         ("--prefix", "ada-lab", "ask the operator for another enrolment token"),
+        ("--prefix", "adam", "ask the operator for another enrolment token"),
+        ("--prefix", "eve", "ask the operator for another enrolment token"),
     ):
         done = piko("fleet", "key", flag, value, *second.control)
         assert (done.returncode, done.stdout) == (1, ""), done
@@ -66,3 +72,6 @@ def test_no_token_is_signed_that_the_server_would_refuse(joined, program, servic
 
     succeeds("tenants", "put", "acme", "--note", "meters", *second.control)
     assert succeeds("fleet", "key", "--prefix", "ada", "--tenant-id", "acme", *second.control).count(".") == 2
+
+    succeeds("users", "change", "bob", "--reach", "ada", *second.control)
+    assert succeeds("fleet", "key", "--prefix", "adam", *second.control).count(".") == 2

@@ -46,6 +46,9 @@ public struct UserAccess: Equatable, Sendable {
         EndpointPermission(names: ([name, name + "-*"] + reach).map { Array($0.utf8) })?.withoutTenants
     }
 
+    /// Whether new devices with this first word would take the user's endpoints.
+    public func barsDevices(under word: String) -> Bool { name == word && !hasFleet }
+
     /// Whether the operator has taken the host or port away, whatever a token says.
     public func hasLost(_ name: ClaimName) -> Bool { (name.isPort ? replacesPorts : replacesHosts) && !scope.permits(name) }
 }

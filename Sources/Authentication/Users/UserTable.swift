@@ -66,7 +66,7 @@ public struct UserTable: Sendable {
     /// Whether a new device of this name would take a user's endpoints.
     public func covers(device: String) -> Bool {
         let word = String(device.prefix { $0 != "-" })
-        return users.values.contains { $0.access.name == word && !$0.access.hasFleet }
+        return users.values.contains { $0.access.barsDevices(under: word) }
     }
 
     /// Gives a verified token the permissions of its user. `needsRecord`: an `InviteKey` has signed it.

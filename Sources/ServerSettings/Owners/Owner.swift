@@ -29,6 +29,11 @@ public enum OwnerName: Hashable, Comparable, Sendable {
         return stem.isEmpty || stem == pattern || stem.contains("-") ? nil : firstWord(of: String(stem))
     }
 
+    /// Whether the set has the word itself, or a prefix of it followed by "*".
+    public static func isCovered(_ word: String, by words: Set<String>) -> Bool {
+        words.contains(word) || word.indices.contains { words.contains("\(word[...$0])*") }
+    }
+
     public var tenant: String? { if case .tenant(let name) = self { name } else { nil } }
     public var user: String? { if case .user(let name) = self { name } else { nil } }
 

@@ -39,7 +39,7 @@ final class OwnerTable: NodeFeature {
     private let started = StateFolder.now
     /// Each user's update as the workers have it.
     private var lines: [UInt64: String] = [:]
-    private var closedToFleets: Set<String> = []
+    private(set) var closedToFleets: Set<String> = []
     private var conflicts: [UInt64: Problem] = [:]
     /// Nil after a change. The search covers all tenants.
     private var contestedHosts: [String]?

@@ -67,7 +67,7 @@ final class UserDirectory {
     /// Whether the device would start a fleet that gets a user's routes, header values or visitors.
     func wouldInherit(device: String) -> Bool {
         guard let word = OwnerName.firstWord(of: device), !places.map.recorded.contains(.fleet(word)) else { return false }
-        return closedToFleets.contains(word) || word.indices.contains { closedToFleets.contains("\(word[...$0])*") }
+        return OwnerName.isCovered(word, by: closedToFleets)
     }
 
     func access(of token: TokenMarks) -> UserAccess? { table.access(of: token) }

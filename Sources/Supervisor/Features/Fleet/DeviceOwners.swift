@@ -1,5 +1,6 @@
 // Ties each listed agent to its tenant's ID, so that a later tenant of that name inherits no device.
 
+import PikoAuthentication
 import PikoControl
 import PikoJSON
 import PikoOwners
@@ -65,8 +66,14 @@ final class DeviceOwners {
 
     /// Whether a user's name keeps devices with this prefix from enrolling.
     func belongsToUser(prefix: String) -> Bool {
-        let word = String(prefix.prefix { $0 != "-" })
-        return !table.book.users(named: word).isEmpty && !table.book.fleets.contains(word)
+        guard let word = OwnerName.firstWord(of: prefix) else { return false }
+        return table.book.users(named: word).contains { table.book.access(of: $0).barsDevices(under: word) }
+    }
+
+    /// Whether devices with this prefix would start a fleet that gets a user's routes, header values or visitors.
+    func wouldInherit(prefix: String) -> Bool {
+        guard let word = OwnerName.firstWord(of: prefix), !table.book.fleets.contains(word) else { return false }
+        return OwnerName.isCovered(word, by: table.closedToFleets)
     }
 
     /// The names of the ended tenants among these records.

@@ -34,6 +34,10 @@ struct EnrolmentOperation: OperationSource {
         if request.tenant == nil, owners.belongsToUser(prefix: request.prefix) {
             throw Refusal(.conflict, "an invited user owns the prefix \(request.prefix); choose another --prefix")
         }
+        if request.tenant == nil, owners.wouldInherit(prefix: request.prefix) {
+            let reason = "a route, header rule or reach for a user covers the prefix \(request.prefix)"
+            throw Refusal(.conflict, "\(reason); remove it, or choose another --prefix")
+        }
     }
 
     private func scope(ofTenant name: String?) throws(Refusal) -> String {
