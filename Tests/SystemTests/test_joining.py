@@ -342,3 +342,44 @@ def test_a_deleted_key_does_not_come_back_from_the_cluster_key(new_site):  # noq
     site.start()
     site.server.expected_errors.append("stored state was lost")
     assert all(path.read_bytes() != old for path, old in keys.items())
+
+
+@pytest.mark.parametrize("is_shared", [True, False])
+@pytest.mark.parametrize("setting", ["keys", "key_files"])
+def test_a_new_login_key_ends_logins_on_all_nodes(joined, share, provider, tmp_path, setting, is_shared):  # noqa: F811
+    """The steps after a theft in docs/owners.md."""
+    (tmp_path / "old.key").write_text(KEY)
+    (tmp_path / "new.key").write_text(succeeds("token", "key"))
+    login = {"host": f"login.{DOMAIN}", "providers": [entry(provider)]}
+    old = {"login": {**login, setting: [KEY if setting == "keys" else f"{tmp_path}/old.key"]}}
+    cluster = joined(2, config={} if is_shared else old)
+    first, second = cluster.nodes
+    if is_shared:
+        applies(first, old)
+    share(first, first.invite("ada"), "ada")
+    second.wait_status("ada")
+    applies(first, {"endpoints": [{"match": "ada", "login": STAFF}]})
+    host = f"ada.{DOMAIN}"
+
+    def log_in():
+        return logged_in(provider, *map(browser_target, cluster.nodes), url=f"https://{host}/").cookies(host)
+
+    def statuses(cookies):
+        return {node.get(host, headers=cookies).status for node in cluster.nodes}
+
+    stolen = log_in()
+    assert statuses(stolen) == {200}
+    done = second.apply({"login": {"key_files": [f"{tmp_path}/new.key"], "keys": None}})
+    assert done.returncode == (0 if is_shared else 1), done
+    if not is_shared:
+        assert f"login.{setting}" in done.stdout + done.stderr
+        cluster.config.write_text(json.dumps({**yaml.safe_load(cluster.config.read_text()), "login": login}))
+        succeeds("server", "reload", *first.control)
+    assert statuses(stolen) == {401}
+    fresh = log_in()
+
+    (tmp_path / "new.key").unlink()
+    assert second.server.stop() == 0
+    second.start()
+    wait_until(lambda: statuses(fresh) == {200}, DEADLINE, second.server.tail, 0.1)
+    assert statuses(stolen) == {401}
