@@ -84,7 +84,7 @@ def reload_nodes(site):
 
 
 def apply_setting(site):
-    site.apply({"proxy": {"timeout": "3m"}})
+    site.apply({"proxy": {"timeout": f"{3 * programs.SLOW:.0f}m"}})
 
 
 def change_rules(site):

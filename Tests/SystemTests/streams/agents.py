@@ -11,6 +11,9 @@ from programs import BIN, ROOT, Program
 from streams.ends import DEADLINE
 from support.joined import DOMAIN
 
+# On a slow machine, one event can keep an upload quiet for longer than a listener's default timeout.
+PATIENCE = {"timeout": f"{2 * programs.SLOW:.0f}m"} if programs.SLOW > 1 else {}
+
 
 class Make(enum.Enum):
     USER = "user"
@@ -46,7 +49,7 @@ class Agent:
         self.listeners = {"web": {"protocol": "http"}, "tcp": {"protocol": "tcp"}}
         if path is Path.DATA_CONNECTION:
             self.listeners["zero"] = {"protocol": "tcp", "zero_copy": True}
-        self.configure()
+        self.configure(**PATIENCE)
         self.program = self._start()
         self.pid = self.program.pid
 
@@ -96,7 +99,7 @@ class Agent:
     def reload(self):
         """Changes every listener, so that each gets a new tunnel."""
         mark = self.program.mark()
-        self.configure(timeout="3m")
+        self.configure(timeout=f"{3 * programs.SLOW:.0f}m")
         self.send_signal(signal.SIGHUP)
         self.wait_connected(mark)
 
