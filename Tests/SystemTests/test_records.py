@@ -49,6 +49,15 @@ def ready(node):
     return status(node, "records")
 
 
+def wait_one_digest(node, name):
+    """A node announces its digest a moment after its records have changed."""
+
+    def digests():
+        return [entry for entry in status(node, f"gossip/nodes/{name}")["Entries"] if "//records" in entry["key"]]
+
+    assert len(wait_until(digests, 10 * SLOW, node.tail)) == 1
+
+
 def agree(nodes, count, timeout=10):
     def found():
         return {(state["records"], state["digest"]) for state in (status(node, "records") for node in nodes)}
@@ -260,7 +269,7 @@ def test_records_survive_upgrades_and_a_rollback(start):
     agree([a, b], 2)
     assert command(b, "upgrade", "--binary", BIN / "piko")[0] == 0
     agree([a, b], 2)
-    assert [entry["key"].count("//records") for entry in status(b, "gossip/nodes/b")["Entries"]].count(1) == 1
+    wait_one_digest(b, "b")
 
 
 @pytest.mark.soak
@@ -276,7 +285,7 @@ def test_a_node_of_0_3_0_gets_the_records_when_it_upgrades(start):
     assert "old_node" not in problems(b) and not any(row["upstreams"] for row in status(b, "cluster/nodes"))
     assert command(b, "upgrade", "--binary", BIN / "piko")[0] == 0
     agree([a, b], 2)
-    assert [entry["key"].count("//records") for entry in status(b, "gossip/nodes/b")["Entries"]].count(1) == 1
+    wait_one_digest(b, "b")
 
 
 def idle_bytes(node):
