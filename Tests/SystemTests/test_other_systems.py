@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 import abilities
-from peer.http1 import request
-from programs import ROOT, SLOW
+from peer.http1 import request, wait_until
+from programs import ROOT, SLOW, metric
 from support.tokens import SECRET, token
 
 
@@ -25,6 +25,8 @@ def test_a_preloaded_library_and_a_clock_step(new_node, real_agent, service, end
     with hours.open("r+") as file:
         file.write("2")
     node.wait_log("token expired; the tunnel is closed", timeout=30)
+    # Each worker has its own timer for its data connections.
+    wait_until(lambda: metric(node, "piko_direct_connections") == 0, 5, node.tail)
     assert request(node.proxy, host=host).status == 502
 
 
