@@ -1,4 +1,5 @@
-// Tokens that are made here are valid for the verifier. Those with key pairs are tested with the commands (test_token_commands.py).
+// Tokens that are made here are valid for the verifier. Those with key pairs are tested with the commands
+// (test_access_token_commands.py).
 
 import PikoBase
 import PikoCrypto

@@ -1,4 +1,4 @@
-// An application that uses only the library's public interface, for Tests/SystemTests/test_library.py and perf/sdk.
+// An application that uses only the library's public interface, for Tests/SystemTests/test_client_swift_library.py and perf/sdk.
 //
 //     PikoLibraryDriver COMMAND endpoint=NAME urls=URL,URL [SETTING=VALUE ...]
 //

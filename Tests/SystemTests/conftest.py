@@ -34,19 +34,20 @@ TRANSPORTS = os.environ.get("PIKO_TRANSPORTS", "mux,direct").split(",")
 numbers = itertools.count(1)
 # The files in which the backend matters: they move bytes, ends and descriptors through the loop.
 ON_BOTH_BACKENDS = {
-    "test_agent", "test_allocations", "test_backends", "test_burst", "test_byte_owners", "test_confinement", "test_departure", "test_direct",
-    "test_direct_edges", "test_direct_faults", "test_exhaustion", "test_large", "test_library", "test_medium_bodies", "test_proxy_http",
-    "test_reload", "test_reload_edges", "test_slow_peers", "test_stale_connections", "test_tcp_forward", "test_tls_records",
-    "test_stream_ends", "test_streams", "test_unix_sockets", "test_upgrade",
+    "test_agent", "test_agent_unix_sockets", "test_allocations", "test_backends", "test_client_swift_library", "test_confinement",
+    "test_direct", "test_direct_edges", "test_direct_faults", "test_exhaustion", "test_http_client_aborts", "test_http_isolation",
+    "test_http_medium_bodies", "test_large", "test_proxy_http", "test_reload", "test_reload_edges", "test_slow_peers", "test_tcp_forward",
+    "test_tls_records", "test_tunnel_burst", "test_tunnel_stale_connections", "test_tunnel_stream_ends", "test_tunnel_streams",
+    "test_upgrade",
 }
 # The files whose subject is not how streams travel. They run with `direct` alone, which has a session beside its data connections.
 ON_ONE_TRANSPORT = {
-    "test_access", "test_admin", "test_agent_choice", "test_agent_reload", "test_agent_service_manager", "test_agent_upgrade", "test_auth",
-    "test_bench", "test_cluster_membership", "test_cluster_rolling", "test_cluster_routing", "test_congestion_control", "test_connect_proxy",
-    "test_edge", "test_ending_access", "test_everything", "test_failure_causes", "test_first_steps", "test_forward_hints", "test_grpc",
-    "test_host_header", "test_http2", "test_max_forwards", "test_orphans", "test_rates", "test_saved_files", "test_security_rows",
-    "test_service_manager", "test_status", "test_tenants", "test_tls", "test_tls_entrance", "test_tls_upgrades", "test_usage",
-    "test_udp",
+    "test_access", "test_access_rate_limits", "test_access_revocation", "test_admin", "test_agent_reload", "test_agent_service_manager",
+    "test_agent_upgrade", "test_auth", "test_bench", "test_client_forward_hints", "test_cluster_membership", "test_cluster_rolling",
+    "test_cluster_routing", "test_config_first_steps", "test_config_saved_files", "test_connect_proxy", "test_edge",
+    "test_events_failure_causes", "test_everything", "test_http_grpc", "test_http_h2", "test_http_host_header", "test_http_max_forwards",
+    "test_orphans", "test_owners_usage", "test_routing_load_balancing", "test_security_rows", "test_service_manager", "test_status",
+    "test_tenants", "test_tls", "test_tls_entrance", "test_tunnel_congestion_control", "test_udp_ports", "test_upgrade_tls",
 }
 
 
@@ -60,7 +61,7 @@ def everyday_variant(item):
     """The parameters of the variant that stands for this test in the everyday run. script/soak runs all variants."""
     values = dict(parameters(item))
     name = item.path.stem
-    if name == "test_byte_owners":
+    if name == "test_http_isolation":
         return values
     is_repeat = values.get("security") == "tls" and item.get_closest_marker("also_tls")
     if values.get("backend") == "epoll" and "io_uring" in BACKENDS and "PIKO_BACKENDS" not in os.environ:

@@ -48,7 +48,7 @@ def tree(tmp_path):
     files = {name: (ROOT / name).read_text() for name in real}
     files |= {f"script/{name}": STAND_IN for name in ("setup", "lint", "demo", "check-monitoring", "test-docs")}
     files |= {f".build/{build}/piko": STAND_IN for build in ("debug", "release", "tests/debug")}
-    files |= {f"Tests/SystemTests/test_{name}.py": "" for name in ("admission", "byte_owners", "connection_login", "proxy_http")}
+    files |= {f"Tests/SystemTests/test_{name}.py": "" for name in ("access_admission", "http_isolation", "http_ntlm", "proxy_http")}
     files |= {
         "bin/swift": SWIFT,
         "bin/promtool": STAND_IN,

@@ -1,4 +1,4 @@
-"""The Python client against a cluster. test_streams.py has its long streams, and `script/check python` installs it."""
+"""The Python client against a cluster. test_tunnel_streams.py has its long streams, and `script/check python` installs it."""
 
 import base64
 import contextlib

@@ -1,6 +1,6 @@
 """Bytes that were sent before a clean close reach a slow reader, and nothing else looks like a clean close.
 
-test_streams.py has the events that cut many streams at once.
+test_tunnel_streams.py has the events that cut many streams at once.
 """
 
 # ruff: noqa: F811
