@@ -98,7 +98,8 @@ final class Node {
         BackupSource(parts, lifecycle: lifecycle, sheets: sheets),
         // The ledger needs the ID that `formers` gives a new file.
         tenants, formers, absent, ledger, guards,
-        NewerAccess(records: parts.records, guards: guards, owners: ownerTable, tenants: tenants),
+        NewerAccess(guards: guards, owners: ownerTable, tenants: tenants),
+        CapabilityWatch(records: parts.records) { [unowned self] in features.flatMap { $0.capabilityUses } },
         ExposedTenants(lifecycle: lifecycle, reporter: reporter) { [leases] in leases.facts.tlsEndpoints },
         events, commands,
     ]

@@ -44,9 +44,6 @@ public enum GossipNote: Equatable, Sendable {
     case device(DeviceNote)
     case demand(GuardDemand)
 
-    /// A node appends this to its version if it knows routes and claims. A rollback rewrites the version and so removes it.
-    public static let versionMark = "+claims"
-
     /// Also true for notes of later versions, which `init` can't read.
     public static func isNote(_ text: String) -> Bool { text.utf8.starts(with: "//".utf8) }
 

@@ -218,7 +218,7 @@ struct TenantOperations: OperationSource {
         let file = inFile(tenant.name)
         if let file { try TenantAdoption.check(config, against: file, in: records.map) }
         if isNew, file != nil || hadFile(config) {
-            try NewerAccess.require(for: "name", in: records.roster)
+            try records.roster.require(.access, for: "name")
             tenant.adoptedFileID = records.map.fileID(ofTenant: tenant.name)
             config = try tenant.config()
         }

@@ -80,7 +80,7 @@ struct RuleOperations: OperationSource {
     private func write<Input>(_ request: RuleRequest, replaces: Bool, _ call: Call<Input, RuleDocument>, _ mode: ChangeMode) throws {
         let key = Self.key(request.match)
         let former = GuardTable.rules(in: records[key])
-        let hasOlderNodes = !NewerAccess.olderNodes(in: records.roster).isEmpty
+        let hasOlderNodes = !records.roster.nodes(without: .access).isEmpty
         let draft = RuleDraft(request: request, former: former, replaces: replaces, config: config, hasOlderNodes: hasOlderNodes)
         let added = try draft.rule()
         let before = baseline(of: EndpointPattern(added.rule.match))
@@ -124,8 +124,8 @@ struct RuleOperations: OperationSource {
         if let node = records.standing.formerVersions.first {
             throw Refusal(.conflict, "node \(node) runs a version that would ignore the rule; upgrade it, or use piko server apply")
         }
-        if added.options.contains(.withoutTenant) { try NewerAccess.require(for: "without_tenant", in: records.roster) }
-        if added.options.contains(.namesProvider) { try NewerAccess.require(for: "provider", in: records.roster) }
+        if added.options.contains(.withoutTenant) { try records.roster.require(.access, for: "without_tenant") }
+        if added.options.contains(.namesProvider) { try records.roster.require(.access, for: "provider") }
         guard !isNew || records.map.count(of: .rule) < Self.countMax else {
             throw Refusal(.conflict, "there are \(Self.countMax) rules already; merge some with *")
         }

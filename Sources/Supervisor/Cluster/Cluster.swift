@@ -71,8 +71,7 @@ final class Cluster {
     private(set) var packetsTooLong: UInt64 = 0
     private(set) var packetsNotSent: UInt64 = 0
 
-    static let version =
-        BuildInfo.version + NewerAccess.versionMark + MemberRecord.versionMark + RecordDigests.versionMark + GossipNote.versionMark
+    static let version = Release.markedVersion
     private static let leaveMax = Duration.seconds(1)
 
     /// A member that begins: `sockets` are its port.
@@ -559,7 +558,7 @@ final class Cluster {
     /// Where another node takes calls; nil while its name is being looked up.
     func callAddress(of id: String) throws(CallFailure) -> SocketAddress? {
         guard let other = known[id], other.status != .left else { throw .unknownNode }
-        if RecordDigests.lacksRecords(other) { throw .tooOld }
+        if !other.supports(.records) { throw .tooOld }
         return book.address(other.address.text)
     }
 

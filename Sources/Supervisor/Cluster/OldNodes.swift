@@ -29,7 +29,7 @@ final class OldNodes {
         if hasRules, !self.hasRules { harmfulSince = [:] }
         self.hasRules = hasRules
         // A member's version is empty for a moment after it appears.
-        let old = members.filter { $0.status != .left && !$0.version.isEmpty && !$0.version.hasSuffix(GossipNote.versionMark) }
+        let old = members.filter { $0.status != .left && !$0.supports(.claims) }
         names = old.map(\.id).sorted()
         harmfulSince = harmfulSince.filter { isHarmful && names.contains($0.key) }
         for member in old where isHarmful && harmfulSince[member.id] == nil {

@@ -1,22 +1,15 @@
-// What gossip says about records: which nodes have them, and each node's digest. Both are entries, so idle gossip does not grow.
+// What gossip says about records: each node's digest. It is an entry, so idle gossip does not grow.
 
 import PikoGossip
 
 /// Reads and publishes the note `//records DIGEST`. A node without records publishes none.
 final class RecordDigests {
-    /// It is part of the version, because a rollback rewrites the version but keeps notes.
-    static let versionMark = "+records"
     private static let prefix = "//records "
 
     var changed: () -> Void = {}
     private var digests: [String: UInt64] = [:]
     /// Nil until the notes of an earlier program have been looked up.
     private var published: [String]?
-
-    /// A member's version is empty for a moment after it appears.
-    static func lacksRecords(_ member: GossipNode) -> Bool {
-        !member.version.isEmpty && !member.version.split(separator: "+").contains(versionMark.dropFirst())
-    }
 
     func digest(of node: String) -> UInt64? { digests[node] }
 

@@ -93,13 +93,7 @@ struct ApplyOperations: OperationSource {
         let bundle = try SettingsBundle(values, files: before.files.merging(given.files) { $1 })
         try SharedKeys.checkSize(bundle)
         let config = try editor.check(bundle)
-        for key in part.under("proxy.ports").texts.keys.filter({ $0.hasSuffix(".tenants") }) + part.under("events").keys {
-            do throws(Refusal) {
-                try NewerAccess.require(for: key, in: parts.records.roster)
-            } catch {
-                throw ConfigError(error.message)
-            }
-        }
+        try shared.requireSupport(for: part)
 
         let named = part.keys.map(SettingsBundle.field) + request.removed
         let patch = records.document.patch(to: bundle.fields) { SettingValues.isKey($0, in: named) }

@@ -2,6 +2,7 @@
 
 import PikoBase
 import PikoConfig
+import PikoDocuments
 import PikoJSON
 import PikoNodeState
 import PikoOwners
@@ -76,6 +77,23 @@ final class SharedSettings: NodeFeature {
         parts.ports.holdsTraffic && failure != nil ? complaint : nil
     }
 
+    var capabilityUses: [CapabilityUse] {
+        Capability.needed(by: recorded?.bundle.values ?? SettingValues()).map { key, capability in
+            let isInList = SettingsBundle.field(of: key) != key
+            let remedy = isInList ? "remove it with piko server apply" : "remove it: echo '\(key): null' | piko server apply -"
+            return CapabilityUse(capability: capability, fault: "can't read shared settings with \(key)", remedy: remedy, key: key)
+        }
+    }
+
+    /// Throws if a member could not read one of these settings. It would then follow none of them.
+    func requireSupport(for values: SettingValues) throws(ConfigError) {
+        do throws(Refusal) {
+            for (key, capability) in Capability.needed(by: values) { try parts.records.roster.require(capability, for: key) }
+        } catch {
+            throw ConfigError(error.message)
+        }
+    }
+
     /// The cluster's settings. A node that has just joined has only its copy.
     func current() throws(ConfigError) -> SettingsBundle { try records().bundle }
 
@@ -94,7 +112,8 @@ final class SharedSettings: NodeFeature {
 
     /// The records that make these the cluster's settings.
     func changes(to bundle: SettingsBundle) throws(ConfigError) -> [RecordChange] {
-        try changes(for: try records().document.patch(to: bundle.fields) { _ in false })
+        try requireSupport(for: bundle.values)
+        return try changes(for: try records().document.patch(to: bundle.fields) { _ in false })
     }
 
     /// `addsRule`: the same write adds a rule of `piko rules`. `former` counts if there are no records yet.

@@ -7,9 +7,6 @@ import PikoRecords
 
 /// The record's name is the node's ID.
 struct MemberRecord: Equatable {
-    /// Part of the version of a node that writes its own record and shares its usage.
-    static let versionMark = "+members"
-
     let id: String
     var host = ""
     var gossipAddress = ""
@@ -31,12 +28,6 @@ struct MemberRecord: Equatable {
 
     /// How messages name the machine.
     var machine: String { VisibleText.escaping(host.isEmpty ? gossipAddress : "\(host) at \(gossipAddress)") }
-
-    /// Whether it runs version 0.4.0 or older.
-    var isFormerVersion: Bool { lacks(Self.versionMark) }
-
-    /// A node's version is empty for a moment after it appears.
-    func lacks(_ versionMark: String) -> Bool { !version.isEmpty && !version.split(separator: "+").contains(versionMark.dropFirst()) }
 
     /// Whether this node is the other one with a new disk: a reinstalled machine, or a replaced pod whose name begins its ID.
     /// `idPrefix` is empty unless this node's ID is generated.

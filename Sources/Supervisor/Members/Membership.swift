@@ -159,7 +159,7 @@ final class Membership: NodeFeature {
         reported = reported.filter { roster[$0.key] != nil }
         return roster.others.compactMap { entry in
             let stored = store.members[entry.id]
-            guard entry.member.isFormerVersion, stored != nil || lifecycle.setup.config.hasStoredClusterKey else { return nil }
+            guard !entry.member.supports(.members), stored != nil || lifecycle.setup.config.hasStoredClusterKey else { return nil }
             var record = entry.member
             if entry.state == .stopped { record.stopped = stored?.stopped ?? StateFolder.now }
             let isNews = entry.state.isLive ? record != stored : stored != nil && entry.state == .stopped && stored?.stopped == nil

@@ -52,5 +52,5 @@ struct Roster: Equatable {
     func label(_ id: String) -> String { self[id].map { "\(id) (\($0.member.machine))" } ?? id }
 
     /// Whether this node does the chores that one node should do for all. In a partition, each side has such a node.
-    func isFirst(_ own: String) -> Bool { live.allSatisfy { $0.member.isFormerVersion || own < $0.id } }
+    func isFirst(_ own: String) -> Bool { live.allSatisfy { !$0.member.supports(.members) || own < $0.id } }
 }

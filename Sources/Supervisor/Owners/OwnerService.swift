@@ -237,7 +237,7 @@ final class OwnerService: NodeFeature, UserStore, RevocationStore {
     }
 
     private func checkGrants(_ change: UserChange, of user: User) throws(Refusal) {
-        for limit in change.newLimits(for: user) { try NewerAccess.require(for: limit.rawValue, in: parts.records.roster) }
+        for limit in change.newLimits(for: user) { try parts.records.roster.require(.access, for: limit.rawValue) }
         let wanted = Owner.exactNames(in: ClaimScope(hosts: change.hosts ?? [], ports: change.ports ?? []))
         for name in Set(wanted).subtracting(Owner.exactNames(in: user.scope)).sorted() {
             let claims = [name, name.number.map(ClaimName.udpPort) ?? name].compactMap { leases.store.book[$0]?.endpoint.text }

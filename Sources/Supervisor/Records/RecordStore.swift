@@ -29,7 +29,7 @@ final class RecordStore: ReplicaHost {
         var roster = Roster()
 
         /// The nodes that were last known to run version 0.4.0 or older, whether or not they are live.
-        var formerVersions: [String] { roster.others.filter(\.member.isFormerVersion).map(\.id) }
+        var formerVersions: [String] { roster.nodes(without: .members) }
         var members: [String] { peers + olderNodes + unreachable + unshared }
     }
 
@@ -98,7 +98,7 @@ final class RecordStore: ReplicaHost {
     var roster: Roster { standing.roster }
     func isRemoved(_ node: String) -> Bool { members[node] == nil && map[RecordKey(.node, node)] != nil }
     /// The peers that know the calls of this version.
-    var currentPeers: [String] { peers.isEmpty ? [] : roster.live.filter { !$0.member.isFormerVersion }.map(\.id) }
+    var currentPeers: [String] { peers.isEmpty ? [] : roster.live.filter { $0.member.supports(.members) }.map(\.id) }
 
     var nodeID: String { calls.cluster()?.id ?? "" }
     var progress: Progress { standing.progress }

@@ -104,7 +104,7 @@ final class RecordsFeature: NodeFeature, OperationSource {
         let known = cluster()?.known ?? [:]
         standing.roster = Roster(own: store.nodeID, records: hasClusterKey ? store.members : [:], gossip: known, isRemoved: store.isRemoved)
         for member in standing.roster.others where member.state != .stopped {
-            if known[member.id].map(RecordDigests.lacksRecords) == true {
+            if known[member.id]?.supports(.records) == false {
                 standing.olderNodes.append(member.id)
             } else if member.state == .unreachable {
                 standing.unreachable.append(member.id)

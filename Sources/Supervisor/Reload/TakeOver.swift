@@ -69,12 +69,7 @@ struct TakeOver {
         var status: Int32 = 0
         do {
             try Rehearsal.run(try invocation(), try state())
-            JSONValue.object([
-                JSONMember("ok", .bool(true)), JSONMember("version", .string(BuildInfo.version)), JSONMember("clusters", .bool(true)),
-                JSONMember("quotas", .bool(true)), JSONMember("ports", .bool(true)), JSONMember("stored_settings", .bool(true)), JSONMember("records", .bool(true)),
-                JSONMember("guards", .bool(true)), JSONMember("access", .bool(true)),
-                JSONMember("agents", .bool(true)), JSONMember("usage", .bool(true)), JSONMember("udp", .bool(true)),
-            ]).write(into: &report)
+            TrialReport.own.json.write(into: &report)
         } catch {
             JSONValue.object([JSONMember("error", .string("\(error)"))]).write(into: &report)
             status = 1

@@ -57,9 +57,9 @@ final class Upgrader {
             let (supervisor, worker) = (try Self.program("\(folder)/piko-supervisor"), try Self.program("\(folder)/piko-worker"))
             let task = UpgradeTask(parts, supervisor: supervisor, worker: worker) { [unowned self] result in
                 switch result {
-                case .failure(let error): upgradeFailed(error.description, reply)
-                // Version 0.5.0 was the first to report this.
-                case .success(let report) where report["guards"] != .bool(true):
+                case .failure(let error):
+                    upgradeFailed(CapabilityWatch.explaining(error.description, uses: features.flatMap { $0.capabilityUses }), reply)
+                case .success(let report) where !TrialReport(json: report).supports(.guards):
                     let version = report["version"]?.string ?? "?"
                     upgradeFailed("version \(version) is too old; a node can go back only to 0.5.0 (docs/upgrading.md)", reply)
                 case .success(let report):

@@ -34,10 +34,10 @@ struct ClusterUsage: OperationSource {
 
     /// The live nodes' own totals lack the share of a node that has gone, and a clone's totals repeat those of its original.
     private var refusalOfOwnTotals: Refusal? {
-        guard sheets.book?.account.ledger.names.isEmpty == false, let old = roster.live.first(where: \.member.isFormerVersion) else {
+        guard sheets.book?.account.ledger.names.isEmpty == false, let old = roster.live.first(where: { !$0.member.supports(.members) }) else {
             return nil
         }
-        let hasStopped = roster.others.contains { $0.state == .stopped && !$0.member.isFormerVersion }
+        let hasStopped = roster.others.contains { $0.state == .stopped && $0.member.supports(.members) }
         let hasRemoved = parts.records.map.all.contains { $0.key.kind == .node && $0.value == nil }
         guard hasStopped || hasRemoved || liveNodes.contains(where: { $0.contains(CloneCheck.mark) }) else { return nil }
         let reason = "its version can't share totals, so stopped, removed and cloned nodes would be miscounted; upgrade it"
@@ -93,7 +93,7 @@ struct ClusterUsage: OperationSource {
             let lines = ledger.owners.map { TenantFigures(tenant: book.owners.name($0), UsageFigures(row: ledger.total(of: $0))) }
             var list = UsageList()
             list.tenants = TenantFigures.sum(lines)
-            list.uncountedNodes = roster.others.filter(\.member.isFormerVersion).map(\.id)
+            list.uncountedNodes = roster.nodes(without: .members)
             reply(Reply(list.json))
         }
     }

@@ -77,7 +77,7 @@ final class EventExchange {
     }
 
     /// The live nodes that keep events, also those that no call reaches.
-    var capableNodes: [String] { parts.records.roster.live.filter { !$0.member.lacks(NewerAccess.versionMark) }.map(\.id) }
+    var capableNodes: [String] { parts.records.roster.live.filter { $0.member.supports(.events) }.map(\.id) }
 
     /// `anew`: this node has stood still, so the others may have gone on without it.
     func choose(anew: Bool = false) {

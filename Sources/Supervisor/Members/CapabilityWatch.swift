@@ -1,0 +1,54 @@
+// Keeps older versions away from stored settings and records that they would get wrong.
+
+import PikoJSON
+import PikoTelemetry
+
+/// Something stored that needs a capability.
+struct CapabilityUse {
+    let capability: Capability
+    /// What an older version does with it. Follows "the other version".
+    let fault: String
+    /// How to do without it. Follows "first".
+    let remedy: String
+    /// The shared setting, if it is one.
+    var key: String?
+}
+
+/// Names an older node that comes later, and refuses a rollback.
+final class CapabilityWatch: NodeFeature {
+    private let records: RecordStore
+    private let uses: () -> [CapabilityUse]
+    private var since: UInt64?
+
+    init(records: RecordStore, uses: @escaping () -> [CapabilityUse]) {
+        self.records = records
+        self.uses = uses
+    }
+
+    var problems: [Problem] {
+        let older = records.roster.others.map(\.member).filter { !Capability.allCases.allSatisfy($0.supports) }
+        let uses = older.isEmpty ? [] : uses()
+        let start = since ?? StateFolder.now
+        let problems: [Problem] = older.compactMap { member in
+            let faults = uses.filter { !member.supports($0.capability) }.map(\.fault)
+            if faults.isEmpty { return nil }
+            let text = "its version \(faults.joined(separator: ", and ")); upgrade it"
+            return Problem(.oldNode, .warning, of: .node(member.id), since: start, text)
+        }
+        since = problems.isEmpty ? nil : start
+        return problems
+    }
+
+    func objection(toProgram report: JSONValue) -> String? {
+        let program = TrialReport(json: report)
+        guard let use = uses().first(where: { !program.supports($0.capability) }) else { return nil }
+        return "the other version \(use.fault); first \(use.remedy)"
+    }
+
+    /// An older program fails its trial run at a setting that it does not know, so it gives no report. This adds the remedy.
+    static func explaining(_ failure: String, uses: [CapabilityUse]) -> String {
+        let words = failure.split { $0 == " " || $0 == "\"" }.map(String.init)
+        guard words.contains("unknown"), let use = uses.first(where: { $0.key.map(words.contains) == true }) else { return failure }
+        return "\(failure); to go back, first \(use.remedy)"
+    }
+}

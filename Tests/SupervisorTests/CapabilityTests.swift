@@ -1,0 +1,41 @@
+// What nodes and programs of each release say that they can do.
+
+import PikoBase
+import PikoJSON
+import Testing
+
+@testable import PikoSupervisor
+
+@Suite struct CapabilityTests {
+    @Test func releasedMarksKeepTheirPlaces() {
+        #expect(Release.markedVersion == BuildInfo.version + "+hosting+access+members+records+claims")
+    }
+
+    @Test func aNodeSupportsWhatItsReleaseHad() {
+        let table: [(version: String, expected: [Capability])] = [
+            ("0.2.0", []),
+            ("0.3.0+claims", [.claims]),
+            ("0.4.0+records+claims", [.claims, .records]),
+            ("0.5.0+members+records+claims", [.claims, .records, .members, .guards]),
+            ("0.6.0+access+members+records+claims", [.claims, .records, .members, .guards, .access, .events]),
+            (Release.markedVersion, Capability.allCases),
+            ("", Capability.allCases),
+        ]
+        for (version, expected) in table {
+            #expect(Capability.allCases.filter(MemberRecord(id: "a", version: version).supports) == expected, "\(version)")
+        }
+    }
+
+    @Test(arguments: ["ok", "clusters", "quotas", "ports", "stored_settings", "records", "guards", "access", "agents", "usage", "udp"])
+    func theTrialReportKeepsAReleasedFlag(flag: String) {
+        #expect(TrialReport.own.json[flag] == .bool(true))
+    }
+
+    @Test func newerSharedKeysNeedACapability() {
+        let table: [(key: String, expected: Capability?)] = [
+            ("admin.host", .adminHost), ("events.ignore", .eventOptions), ("events.url", .events), ("proxy.ports.2.tenants", .access),
+            ("proxy.ports.2.route", nil), ("upstream.tenants", nil),
+        ]
+        for (key, expected) in table { #expect(Capability(sharedKey: key) == expected, "\(key)") }
+    }
+}
