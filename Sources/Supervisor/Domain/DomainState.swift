@@ -1,11 +1,13 @@
 // Creates the state folder and the keys of a server with a domain, before its configuration reads them.
 
 import PikoAuthentication
+import PikoBase
 import PikoConfig
 import PikoCrypto
 import PikoNodeState
 import PikoReactor
 import PikoServerSettings
+import PikoTelemetry
 
 /// The files of `DomainFiles`.
 enum DomainState {
@@ -22,6 +24,14 @@ enum DomainState {
         var stored = try read(invocation)
         if let unsavedMove, unsavedMove.isMissing(from: stored.node) { stored.node = unsavedMove.settings }
         return try load(stored, formerFolder: formerFolder)
+    }
+
+    static func warnOfMissingVolume(_ config: ServerConfig, _ log: Logger) {
+        let folder = config.server.stateFolder
+        guard !config.server.domain.isEmpty, Container.wouldLose(folder) else { return }
+        log.warn(.server, "the state folder is on no volume") {
+            $0.field("hint", "users, keys and certificates end with this container; mount a volume at \(folder)")
+        }
     }
 
     private static func read(_ invocation: Invocation) throws(ConfigError) -> StoredSettings {
@@ -78,7 +88,9 @@ enum DomainState {
                 }
             }
         } catch {
-            throw ConfigError("server.state_dir: cannot create the server's keys: \(error); name a writable folder with --server.state-dir")
+            let volume = "mount a volume at \(folder) that user \(ProgramEnvironment.userIdentifier) can write"
+            let advice = Container.isInside ? volume : "name a writable folder with --server.state-dir"
+            throw ConfigError("server.state_dir: cannot create the server's keys: \(error); \(advice)")
         }
     }
 
