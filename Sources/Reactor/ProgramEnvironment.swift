@@ -123,7 +123,20 @@ public struct FileStamp: Equatable, Sendable {
 public enum FileContents {
     /// All bytes of a file or pipe. Throws EFBIG when there are more than `bytesMax`.
     public static func read(_ path: String, bytesMax: Int) throws(SystemError) -> [UInt8] {
-        let file = try open(path)
+        try read(try open(path), named: path, bytesMax: bytesMax)
+    }
+
+    /// Takes the place of a file's name in messages.
+    public static let inputName = "standard input"
+
+    /// The same for standard input. Opening /dev/stdin fails for a socket, and for another user's file or pipe.
+    public static func readInput(bytesMax: Int) throws(SystemError) -> [UInt8] {
+        let copy = dup(0)
+        if copy < 0 { throw SystemError(code: errno, call: "read \(inputName)") }
+        return try read(OwnedDescriptor(copy), named: inputName, bytesMax: bytesMax)
+    }
+
+    private static func read(_ file: borrowing OwnedDescriptor, named path: String, bytesMax: Int) throws(SystemError) -> [UInt8] {
         var contents: [UInt8] = []
         while true {
             var failure: Int32 = 0

@@ -1,6 +1,5 @@
 // `piko server restore`.
 
-import Glibc
 import PikoBase
 import PikoConfig
 import PikoHelpers
@@ -14,7 +13,6 @@ import PikoText
 
 /// Makes a new node from a backup.
 enum RestoreCommand {
-    private static let standardInput = "standard input"
     private static let address = ClusterCommands.address
     private static let withoutSSH = FlagSpec(name: "without-ssh", placeholder: "BOOL", isTruth: true, help: "Leave out the ssh users.")
     private static let wait = FlagSpec(
@@ -42,7 +40,7 @@ enum RestoreCommand {
             pod.wait()
             return ""
         }
-        let path = invocation.arguments[0] == "-" ? standardInput : invocation.arguments[0]
+        let path = invocation.arguments[0] == "-" ? FileContents.inputName : invocation.arguments[0]
         let archive = try read(path)
         let sshFiles = flag(withoutSSH.name)?.lowercased() == "true" ? [:] : archive.files(in: "ssh")
         if let pod {
@@ -106,7 +104,9 @@ enum RestoreCommand {
 
     private static func read(_ path: String) throws(CommandFailure) -> BackupArchive {
         do {
-            let bytes = path == standardInput ? readInput() : try FileContents.read(path, bytesMax: BackupArchive.bytesMax)
+            let isInput = path == FileContents.inputName
+            let limit = BackupArchive.bytesMax
+            let bytes = try isInput ? FileContents.readInput(bytesMax: limit) : FileContents.read(path, bytesMax: limit)
             let archive = try BackupArchive(reading: bytes)
             // Without settings, the node would start with open ports.
             guard archive.files["state/\(StoredSettings.nodeName)"] != nil else { throw BackupArchive.Failure.damaged }
@@ -114,13 +114,6 @@ enum RestoreCommand {
         } catch {
             throw CommandFailure("piko: " + ((error as? BackupArchive.Failure).map { "\(path) \($0.rawValue)" } ?? "\(error)"))
         }
-    }
-
-    /// Opening /dev/stdin fails for a socket, and for another user's file or pipe.
-    private static func readInput() -> [UInt8] {
-        var bytes: [UInt8] = []
-        while bytes.count < BackupArchive.bytesMax, let byte = UInt8(exactly: getchar()) { bytes.append(byte) }
-        return bytes
     }
 
     private static func checkRecords(_ bytes: [UInt8]?, of path: String) throws(CommandFailure) {

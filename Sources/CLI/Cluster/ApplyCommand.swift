@@ -17,7 +17,8 @@ enum ApplyCommand {
             changes unless every reachable node accepts the result. The exit status is 1 if a node does not use it. At a terminal, it \
             asks before an endpoint loses a guard.
             """,
-        command: .serverApply, arguments: [ArgumentSpec(name: "FILE", help: "Settings, written as in a server's configuration file.")],
+        command: .serverApply,
+        arguments: [ArgumentSpec(name: "FILE", help: "Settings, written as in a server's configuration file, or - for standard input.")],
         flags: [
             FlagSpec(
                 name: "dry-run", placeholder: "BOOL", isTruth: true, help: "Only check the file, and say who would gain or lose access."),
@@ -26,6 +27,7 @@ enum ApplyCommand {
         examples: [
             ExampleSpec("piko server apply shared.yaml", "Run it on any node:"),
             ExampleSpec("piko server apply --dry-run shared.yaml", "See what it would do:"),
+            ExampleSpec("piko server apply - < shared.yaml", "Read standard input, as in a container:"),
         ])
 
     /// Returns the exit status.
@@ -84,14 +86,21 @@ enum ApplyCommand {
         }
     }
 
-    private static func readPatch(_ invocation: Invocation) throws(ConfigError) -> ApplyRequest {
-        let (path, environment) = (invocation.arguments[0], ProgramEnvironment.variables)
-        let file: ConfigFile
+    private static func readFile(_ path: String) throws(ConfigError) -> ConfigFile {
+        let input: [UInt8]
         do throws(SystemError) {
-            file = ConfigFile(name: path, bytes: try FileContents.read(path, bytesMax: ConfigFile.bytesMax))
+            if path != "-" { return ConfigFile(name: path, bytes: try FileContents.read(path, bytesMax: ConfigFile.bytesMax)) }
+            input = try FileContents.readInput(bytesMax: ConfigFile.bytesMax)
         } catch {
             throw ConfigError("\(error)")
         }
+        if input.isEmpty { throw ConfigError("\(FileContents.inputName): is empty; docker exec and kubectl exec pass it on only with -i") }
+        return ConfigFile(name: FileContents.inputName, bytes: input)
+    }
+
+    private static func readPatch(_ invocation: Invocation) throws(ConfigError) -> ApplyRequest {
+        let environment = ProgramEnvironment.variables
+        let file = try readFile(invocation.arguments[0])
         var bare = invocation
         bare.flags.removeAll { ["server.control-socket", "dry-run", "yes"].contains($0.name) }
         let expanded = invocation.expandsEnvironment ? try EnvironmentExpansion.expand(file.normalised, environment: environment) : file
@@ -100,7 +109,7 @@ enum ApplyCommand {
         let bundle = try SettingsBundle(values.filter(SharedKeys.contains), read: FileContents.read)
         let localNulls = nulls.filter { !SharedKeys.overlaps($0) }
         if bundle.values.texts.isEmpty, nulls == localNulls {
-            throw ConfigError("\(path): has no setting that nodes share; docs/running-a-cluster.md lists them")
+            throw ConfigError("\(file.name): has no setting that nodes share; docs/running-a-cluster.md lists them")
         }
         try SharedKeys.checkSize(bundle)
         var request = ApplyRequest()
