@@ -191,12 +191,18 @@ final class AgentProgram {
         hangupTimer?.schedule(after: .zero)
     }
 
-    /// Agents of one endpoint share its requests. That is intended in a fleet, but a surprise on a laptop.
-    private func warnOfOtherAgents() {
+    /// Runs at the first connection. A fleet may intend these things, but they are a surprise on a laptop.
+    private func warnOfSurprises() {
         guard !hasConnected, listeners.connectedCount > 0 else { return }
         hasConnected = true
-        guard source.invocation.isShort, inheritance == nil, let watch = listeners.watches.first, watch.anyService?.otherTunnels ?? 0 > 0
-        else { return }
+        guard source.invocation.isShort, inheritance == nil, let watch = listeners.watches.first else { return }
+        if AddresslessName.applies(to: watch, config) {
+            context.logger.warn(.main, "this name cannot be part of a host name, so it gets no public address") {
+                $0.field("endpoint-id", watch.endpoint)
+                $0.field("hint", AddresslessName.advice)
+            }
+        }
+        guard watch.anyService?.otherTunnels ?? 0 > 0 else { return }
         context.logger.warn(.main, "another agent already serves this endpoint") {
             $0.field("endpoint-id", watch.endpoint)
             $0.field("hint", "each gets a share of the requests; stop one of them, or choose another name")
@@ -227,7 +233,7 @@ final class AgentProgram {
     private func listenersChanged() {
         guard machine.isServing else { return }
         proveIfConnected()
-        warnOfOtherAgents()
+        warnOfSurprises()
         observers.reporter?.changed()
         if isAnnounced {
             if statusTimer?.isScheduled == false { statusTimer?.schedule(after: Self.statusInterval) }
