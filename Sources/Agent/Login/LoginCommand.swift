@@ -19,9 +19,15 @@ enum LoginCommand {
 
     static func logOut(_ invocation: Invocation, environment: [String: String]) throws(ProgramError) -> String {
         let profile = try Profile(invocation.profile, environment: environment)
-        if FileAccess.isMissing(profile.folder) { return "There is no login named \(profile.name).\n" }
+        let warning = variableWarning(profile, environment).map { $0 + "\n" } ?? ""
+        if FileAccess.isMissing(profile.folder) { return "There is no login named \(profile.name).\n" + warning }
         try profile.remove()
-        return "Removed the login \(profile.name).\n"
+        return "Removed the login \(profile.name).\n" + warning
+    }
+
+    private static func variableWarning(_ profile: Profile, _ environment: [String: String]) -> String? {
+        guard Login.variable(replacing: profile.name, environment) != nil else { return nil }
+        return "Warning: commands use the login in \(LoginVariable.name) until you unset that variable."
     }
 
     static func logIn(_ invocation: Invocation, environment: [String: String]) throws(ProgramError) -> String {
@@ -59,6 +65,7 @@ enum LoginCommand {
         if invite != nil, token.client.isEmpty {
             lines.append("Warning: the token has no part for piko forward. If your invite has a \"~\", log in again with all of it.")
         }
+        if let warning = variableWarning(profile, environment) { lines.append(warning) }
         if !names.isEmpty { lines.append("Your endpoints: \(names.prefix(5).joined(separator: ", "))\(names.count > 5 ? ", ..." : "")") }
         lines.append("Share a service: piko http 3000" + (profile.name == "default" ? "" : " --profile \(profile.name)"))
         return lines.map { TerminalText.safe($0) + "\n" }.joined()

@@ -9,21 +9,21 @@ internal import PikoTransport
 internal import PikoTunnels
 internal import PikoWire
 
-/// Asks the server of a stored login.
+/// Asks the server of a login.
 struct LoginStatus {
-    private let profile: Profile
-    private let server: Profile.Server
+    private let profile: Login
     private let environment: [String: String]
 
     /// The text to print, and the exit status.
     static func run(_ invocation: Invocation, environment: [String: String]) throws(ProgramError) -> (String, Int32) {
-        let profile = try Profile(invocation.profile, environment: environment)
-        guard let server = try profile.read() else {
-            throw ProgramError("you are not logged in; run \(profile.loginCommand), or piko server status if you operate the server")
+        guard let profile = try Login.find(invocation.profile, environment: environment) else {
+            let command = Login.command(for: invocation.profile)
+            throw ProgramError("you are not logged in; run \(command), or piko server status if you operate the server")
         }
-        let status = LoginStatus(profile: profile, server: server, environment: environment)
+        let server = profile.server
+        let status = LoginStatus(profile: profile, environment: environment)
         let share = try status.rights(.agentToken, at: server.url)
-        let canReach = !server.forwardURL.isEmpty && profile.existing(.clientToken, server) != nil && share["error"] == nil
+        let canReach = !server.forwardURL.isEmpty && profile.files[.clientToken] != nil && share["error"] == nil
         let reach = canReach ? try status.rights(.clientToken, at: server.forwardURL) : nil
         let answer = JSONValue(fields: ["profile": .string(profile.name), "server": .string(server.url), "share": share, "reach": reach])
         let text = (try? invocation.diagnosisOutput()) == "json" ? answer.documentText + "\n" : LoginStatusText.make(answer)
@@ -36,11 +36,11 @@ struct LoginStatus {
         var bytes: [UInt8] = []
         do {
             login.url = try ServerURL(settingText: address)
-            if let path = profile.existing(file, server) { bytes = try FileContents.readFile(path, bytesMax: 32_800) }
+            if let path = profile.files[file] { bytes = try FileContents.readFile(path, bytesMax: 32_800) }
         } catch {
-            throw ProgramError("cannot read the login in \(profile.folder); run \(profile.loginCommand) again")
+            throw ProgramError("cannot read the login: \(error); run \(Login.command(for: profile.name)) again")
         }
-        login.authorityFile = profile.existing(.authorities, server) ?? ""
+        login.authorityFile = profile.files[.authorities] ?? ""
         let token = String(decoding: bytes.filter { $0 > 0x20 }, as: UTF8.self)
         let claims = try? TokenClaims.unproven(of: bytes.span)
         do throws(ProgramError) {

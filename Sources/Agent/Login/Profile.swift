@@ -28,19 +28,20 @@ struct Profile {
         case authorities = "ca.pem"
     }
 
+    static let defaultName = "default"
+
     let name: String
     let folder: String
 
     init(_ chosen: String?, environment: [String: String]) throws(ProgramError) {
-        name = chosen ?? "default"
+        name = chosen ?? Self.defaultName
         guard TenantRule.id(name) == nil, !name.hasPrefix(".") else {
             throw ProgramError("--profile: is not a valid name; use letters, digits, \"-\" and \"_\"", status: 2)
         }
-        let places = [environment["XDG_CONFIG_HOME"], environment["HOME"].map { $0 + "/.config" }]
-        guard let base = places.compactMap(\.self).first(where: { $0.hasPrefix("/") }) else {
+        guard let base = UserFolder.config.path(environment) else {
             throw ProgramError("logins are stored in your home folder, which is unknown; set HOME or XDG_CONFIG_HOME")
         }
-        folder = "\(base)/piko/profiles/\(name)"
+        folder = "\(base)/profiles/\(name)"
     }
 
     /// The profile that a token file belongs to, or nil.
@@ -48,9 +49,6 @@ struct Profile {
         let parts = path.split(separator: "/").dropLast().suffix(3)
         return parts.starts(with: ["piko", "profiles"]) && parts.count == 3 ? parts.last.map(String.init) : nil
     }
-
-    /// The command that creates this profile.
-    var loginCommand: String { "piko login URL" + (name == "default" ? "" : " --profile \(name)") }
 
     private var record: String { folder + "/login.json" }
 
@@ -69,7 +67,7 @@ struct Profile {
             throw ProgramError("cannot read the login: \(error)")
         }
         guard let json = try? JSONValue.parse(bytes.span), let url = json["url"]?.string else {
-            throw ProgramError("\(record) is damaged; run \(loginCommand) again")
+            throw ProgramError("\(record) is damaged; run \(Login.command(for: name)) again")
         }
         return Server(url: url, forwardURL: json["forward_url"]?.string ?? "")
     }
@@ -84,7 +82,7 @@ struct Profile {
             for (file, bytes) in kept { try FileContents.replace(path(file, server), with: bytes) }
             try FileContents.replace(record, with: [UInt8](copying: json.span) + [0x0a])
         } catch {
-            throw ProgramError("cannot store the login: \(error); set XDG_CONFIG_HOME to a writable folder")
+            throw ProgramError("cannot store the login: \(error); \(UserFolder.config.advice)")
         }
         removeFiles(except: kept.keys.map { path($0, server) } + [record])
     }
@@ -106,6 +104,7 @@ struct Profile {
         let credentials = ["connect.token", "connect.token-file", "enrol.token-file"]
         guard invocation.path.contains("diagnose"), invocation.configPath == nil else { return false }
         guard !invocation.flags.contains(where: { credentials.contains($0.name) }) else { return false }
+        if LoginVariable.text(in: environment) != nil { return true }
         return (try? Profile(nil, environment: environment)).map { !FileAccess.isMissing($0.record) } ?? false
     }
 
@@ -117,20 +116,24 @@ struct Profile {
             guard invocation.profile != nil else { return invocation }
             throw ProgramError("--profile: can't be combined with --connect.url, because a stored token goes only to its server", status: 2)
         }
-        let profile = try Profile(invocation.profile, environment: environment)
-        guard let server = try profile.read() else {
-            throw ProgramError("you are not logged in; run \(profile.loginCommand), with the URL and token from piko users invite")
+        let loginCommand = Login.command(for: invocation.profile)
+        guard let login = try Login.find(invocation.profile, environment: environment) else {
+            let other = invocation.profile ?? defaultName == defaultName ? ", or set \(LoginVariable.name)" : ""
+            throw ProgramError("you are not logged in; run \(loginCommand), with the URL and token from piko users invite\(other)")
         }
+        let server = login.server
         let isClient = [.forwardStart, .forwardTCP, .forwardCheck].contains(invocation.command)
         if isClient, server.forwardURL.isEmpty {
-            throw ProgramError("the login has no address for piko forward; run \(profile.loginCommand) --forward-url URL")
+            let isStored = Login.variable(replacing: login.name, environment) == nil
+            let advice = isStored ? "run \(loginCommand) --forward-url URL" : "add forward_url=URL to \(LoginVariable.name)"
+            throw ProgramError("the login has no address for piko forward; \(advice)")
         }
         // Flags win over a configuration file, so the file can't name another server.
         var flags = isClient ? ["connect.url": server.forwardURL] : ["connect.url": server.url, "connect.urls": ""]
         if !given.contains("connect.token") {
-            flags["connect.token-file"] = profile.existing(isClient ? .clientToken : .agentToken, server)
+            flags["connect.token-file"] = login.files[isClient ? .clientToken : .agentToken]
         }
-        flags["connect.tls.root-cas"] = profile.existing(.authorities, server)
+        flags["connect.tls.root-cas"] = login.files[.authorities]
         var result = invocation
         result.flags += flags.filter { !given.contains($0.key) }.map { FlagValue(name: $0.key, value: $0.value) }
         return result

@@ -46,24 +46,14 @@ enum GeneratedName {
         return prefix + (prefix.utf8.count + name.utf8.count > 63 ? String(name.drop { $0 != "-" }.dropFirst()) : name)
     }
 
-    /// Where this user's programs keep their state.
-    static func stateHome(_ environment: [String: String]) -> String? {
-        let places: [String?] = [environment["XDG_STATE_HOME"], environment["HOME"].map { $0 + "/.local/state" }]
-        return places.compactMap(\.self).first { $0.hasPrefix("/") }
-    }
-
     /// Reads this user's seed, or creates it.
     static func seed(environment: [String: String]) throws(ProgramError) -> [UInt8] {
-        let advice: String = "pass a name (piko agent http NAME ADDR), or set XDG_STATE_HOME to a writable folder"
-        guard let state: String = stateHome(environment) else {
+        let advice: String = "pass a name (piko agent http NAME ADDR), or \(UserFolder.state.advice)"
+        guard let folder: String = UserFolder.state.path(environment) else {
             throw ProgramError("cannot generate an endpoint name without a home folder; \(advice)")
         }
         do throws(SystemError) {
-            var folder: String = ""
-            for part: Substring in "\(state)/piko".split(separator: "/") {
-                folder += "/\(part)"
-                if !FileContents.isDirectory(folder) { try FileContents.makePrivateDirectory(folder) }
-            }
+            try FileAccess.makeFolders(folder)
             // Agents that start together must agree on one seed.
             let lock: OwnedDescriptor = try FileContents.open(folder)
             defer { flock(lock.raw, LOCK_UN) }

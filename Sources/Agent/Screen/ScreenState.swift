@@ -107,7 +107,7 @@ struct ScreenState {
         if let host = listener.uncertifiedHosts.first?.host { return Fact("Address", "not ready (\(host))", .warning) }
         guard listener.isConnected(), let server: ServerURL = connect.servers.first else { return Fact("Endpoint", listener.endpoint) }
         let udp = listener.isUDP ? " --udp" : ""
-        if !listener.isHTTP, let profile: String = Profile.name(ofTokenFile: connect.token.file) {
+        if !listener.isHTTP, let profile: String = Login.name(ofTokenFile: connect.token.file) {
             if let address: String = listener.passThroughAddress { return Fact("Address", address, .strong) }
             return Fact(
                 "Try", "piko connect \(listener.endpoint) 9000\(udp)" + (profile == "default" ? "" : " --profile \(profile)"), .strong)

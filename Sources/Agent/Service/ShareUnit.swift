@@ -11,7 +11,7 @@ struct ShareUnit {
 
     /// The variables that change where the agent finds its login and its server.
     private static let keptVariables = [
-        "XDG_CONFIG_HOME", "XDG_STATE_HOME", "SSL_CERT_FILE", "SSL_CERT_DIR",
+        LoginVariable.name, "XDG_CONFIG_HOME", "XDG_STATE_HOME", "SSL_CERT_FILE", "SSL_CERT_DIR",
         "HTTPS_PROXY", "https_proxy", "HTTP_PROXY", "http_proxy", "NO_PROXY", "no_proxy",
     ]
 

@@ -23,7 +23,7 @@ final class SecretLinks {
     init(_ context: ProgramContext, environment: [String: String]) {
         self.context = context
         let ofService = environment["STATE_DIRECTORY"]?.split(separator: ":").first.map(String.init)
-        folder = (ofService ?? GeneratedName.stateHome(environment).map { $0 + "/piko" }).map { $0 + "/links" }
+        folder = (ofService ?? UserFolder.state.path(environment)).map { $0 + "/links" }
     }
 
     /// Nil if the listener has no secret link. If several listeners serve its endpoint, the shortest lifetime counts.
@@ -85,7 +85,7 @@ final class SecretLinks {
     private func warn(_ reason: String) {
         context.logger.warn(.main, "cannot save the secret link, so it ends with this agent") {
             $0.field("err", reason)
-            $0.field("hint", "set XDG_STATE_HOME to a writable folder")
+            $0.field("hint", UserFolder.state.advice)
         }
     }
 }

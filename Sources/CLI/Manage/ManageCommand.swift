@@ -15,7 +15,7 @@ struct ManageCommand {
     let client: APIClient
     private var chosenFormat: OutputFormat?
 
-    private static let output = FlagSpec(
+    static let output = FlagSpec(
         name: "output", placeholder: "table|json|yaml|csv", help: "By default, a terminal gets a table and a pipe gets JSON.")
     static let note = FlagSpec(name: "note", placeholder: "TEXT", help: "A remark for other operators.")
     static let dryRun = FlagSpec(name: "dry-run", placeholder: "BOOL", isTruth: true, help: "Only say who would gain or lose access.")
@@ -39,7 +39,8 @@ struct ManageCommand {
 
     static func spec(
         _ name: String, _ summary: String, _ details: String, arguments: [ArgumentSpec] = [], flags: [FlagSpec] = [],
-        needsFlag: Bool = false, otherFlags: [FlagSpec] = [], isLocal: Bool = false, _ examples: ExampleSpec...
+        needsFlag: Bool = false, otherFlags: [FlagSpec] = [], isLocal: Bool = false, output: FlagSpec = output,
+        _ examples: ExampleSpec...
     ) -> CommandSpec {
         CommandSpec(
             name: name, summary: summary, details: details, command: .manage, arguments: arguments,
@@ -51,7 +52,7 @@ struct ManageCommand {
     /// Returns the exit status.
     static func run(_ invocation: Invocation) throws(CommandFailure) -> Int32 {
         var command = ManageCommand(invocation: invocation, client: try APIClient(invocation))
-        command.chosenFormat = try command.value("output")
+        if !command.wantsLoginVariable { command.chosenFormat = try command.value("output") }
         if invocation.arguments.first?.isEmpty == true {
             let words = invocation.path.dropFirst().joined(separator: " ")
             throw CommandFailure("piko: the argument after \"\(words)\" is empty; if it is a shell variable, check that it is set")
@@ -72,6 +73,11 @@ struct ManageCommand {
 
     var verb: String { invocation.path.last ?? "" }
     var name: String { invocation.arguments.first ?? "" }
+
+    /// Whether this is `piko users invite` or `reset` with `--output env`.
+    var wantsLoginVariable: Bool {
+        invocation.path.contains("users") && ["invite", "reset"].contains(verb) && text("output")?.string == InviteLine.format
+    }
 
     func path(in collection: String) -> String { collection + "/" + PercentText.encode(name) }
 

@@ -27,8 +27,9 @@ enum UserCommands {
                 "invite", "Invite a user, or renew an invite.",
                 "Prints a piko login command. Earlier invites and grants stay. For a user with only ssh, see piko server invite.",
                 arguments: user,
-                flags: [ManageCommand.expires("invite", "8760h")] + settings, ExampleSpec("piko users invite ada", "Invite ada for a year:")
-            ),
+                flags: [ManageCommand.expires("invite", "8760h")] + settings, output: InviteLine.flag,
+                ExampleSpec("piko users invite ada", "Invite ada for a year:"),
+                ExampleSpec("piko users invite home --expires 0 --output env > agent.env", "Make a login for a container:")),
             ManageCommand.spec(
                 "change", "Change what a user may reach, claim and use.",
                 "Each flag replaces that whole list, and '' empties it. The user needs no new token. What is no longer permitted closes.",
@@ -46,7 +47,7 @@ enum UserCommands {
             ManageCommand.spec(
                 "reset", "Replace all of a user's credentials.",
                 "Ends its invites, closes its connections, and prints a new piko login command. Its grants, claims and guards stay.",
-                arguments: user, flags: [ManageCommand.expires("invite", "8760h")],
+                arguments: user, flags: [ManageCommand.expires("invite", "8760h")], output: InviteLine.flag,
                 ExampleSpec("piko users reset ada", "After her laptop was stolen:")),
             ManageCommand.spec(
                 "revoke", "End a user's access for good.",
@@ -85,8 +86,7 @@ enum UserCommands {
 
     private static func reset(_ command: ManageCommand, _ path: String) throws(CommandFailure) -> Int32 {
         let answer = try command.client.call(.post, path + "/reset", command.lifetime().json)
-        let explanation = "All earlier invites of \(command.name) have ended. Send \(command.name) this command privately:"
-        let status = command.print(secret: InviteDocument(answer).command, of: answer, explanation)
+        let status = try printInvite(answer, command, saying: "All earlier invites of \(command.name) have ended.")
         if try leavesSSHKey(command) { Output.complain("\(command.name) had an SSH key, which no longer shares anything.\n") }
         return status
     }
@@ -119,9 +119,16 @@ enum UserCommands {
         try command.client.keepGrants(of: path, in: &request.change)
         request.lifetime = try command.lifetime()
         let answer = try command.client.call(.post, path + "/invites", request.json)
+        let validity = ManageCommand.validity(InviteDocument(answer).expires)
+        return try printInvite(answer, command, saying: "Invited \(command.name) \(validity).")
+    }
+
+    private static func printInvite(_ answer: JSONValue, _ command: ManageCommand, saying news: String) throws(CommandFailure) -> Int32 {
         let invite = InviteDocument(answer)
-        return command.print(
-            secret: invite.command, of: answer,
-            "Invited \(command.name) \(ManageCommand.validity(invite.expires)). Send \(command.name) this command privately:")
+        if command.wantsLoginVariable {
+            let line = try InviteLine.make(invite, isLocal: command.client.isLocal)
+            return command.print(secret: line, of: answer, "\(news) The line holds the token, so keep it private.")
+        }
+        return command.print(secret: invite.command, of: answer, "\(news) Send \(command.name) this command privately:")
     }
 }

@@ -22,7 +22,7 @@ package enum LoginCommands {
         name: "login", summary: "Store a server and a token on this machine.",
         details: """
             Checks that the server accepts the token, and stores both under $XDG_CONFIG_HOME/piko, where only you can read them. The \
-            token is sent to no other server.
+            token is sent to no other server. In a container or a CI job, set PIKO_LOGIN instead; see piko users invite --help.
             """,
         command: .login, arguments: [ArgumentSpec(name: "URL", help: "The server, as piko users invite prints it.")],
         flags: LoginConfig.keys.map(FlagSpec.init) + [ownProfile],
