@@ -59,7 +59,7 @@ public enum RequestPath {
     }
 
     /// Two dots are harmless only before a letter or a digit, as in "[...slug].js". Anything else ends the name for some service.
-    private static func mayClimb(_ name: String) -> Bool {
+    static func mayClimb(_ name: String) -> Bool {
         var dots = 0
         for scalar in name.unicodeScalars {
             switch scalar {

@@ -9,6 +9,7 @@ internal import PikoConfig
 internal import PikoMemory
 internal import PikoReactor
 internal import PikoTelemetry
+internal import PikoText
 internal import PikoTransport
 internal import PikoTunnels
 internal import PikoWire
@@ -299,6 +300,7 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
             respondError(status: 405, "method not allowed")
             return
         }
+        if mayLeavePrefix { return respondError(HTTPError(status: 400, reason: "ambiguous path")) }
         let isGuarded = link != nil || service.settings.gate != nil || listener.settings.visitors?.isRestrictive == true
         if isGuarded { PrivateResponse.mark(&responseEdits) }
         guard let webhooks = listener.settings.webhooks else { return serve() }
@@ -307,6 +309,15 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
         webhooks.check(self) { [unowned self] in
             capture?.isVerified = true
             serve()
+        }
+    }
+
+    private var mayLeavePrefix: Bool {
+        if listener.settings.pathPrefix.isEmpty { return false }
+        return withHeadBytes { bytes in
+            let target = head.originTarget
+            let end = firstIndex(of: UInt8(ascii: "?"), in: bytes, range: target)
+            return PathClimb.isPossible(in: bytes.extracting(target.lowerBound..<end))
         }
     }
 

@@ -1,0 +1,35 @@
+"""Visitors stay below the path of the service's URL."""
+
+import pytest
+
+from peer import agent as agents
+from peer.http1 import request
+
+CLIMBING = [
+    "/..", "/../x", "/..?a", "/a/../../x", "/%2e%2E/x", "/..%2fx", "/a%2f..%2f..%2fx", "/a%5c..%5cx", "/..;a/x", "/..%00a/x", "/..%20/x",
+    "/%20../x", "/.../x", "/%252e%252e/x", "/a%252f..%252fx", "/%u002e%U002e/x", "/%c0%ae%c0%ae/x", "/.%09./x", "/.%ff./x",
+    "/%ef%bc%8e%ef%bc%8e/x", "/a%ef%bc%8f../x", "/.%e2%80%8b./x", "/%e3%85%a4../x", "/%25252525252e./x",
+]
+HARMLESS = [
+    "/", "/wiki/Wait...", "/wiki/%E7%AD%89...", "/v1..v2", "/1../x", "//", "/a//b", "/./a", "/.well-known/a", "/%5B...slug%5D.js", "/..a",
+    "/a%2Fb%20c", "/a%5Cb", "/100%25", "/a%2520b", "/caf%e9", "/%25u", "/a;b", "/a?back=/../x",
+]
+
+
+def test_only_paths_that_could_climb_out_are_refused(node, real_agent, service, endpoint, host):
+    recorder = agents.Recorder()
+    real_agent(node.upstream, "http", endpoint, f"http://127.0.0.1:{service(recorder).port}/public/")
+    for path in [*CLIMBING, f"http://{host}/../x"]:
+        assert request(node.proxy, target=path, host=host).status == 400, path
+    for path in HARMLESS:
+        assert request(node.proxy, target=path, host=host).status == 200, path
+    assert [seen.target for seen in recorder.requests] == ["/public" + path for path in HARMLESS]
+
+
+@pytest.mark.parametrize("prefix", ["", "/"])
+def test_a_whole_service_gets_every_path(node, real_agent, service, endpoint, host, prefix):
+    recorder = agents.Recorder()
+    real_agent(node.upstream, "http", endpoint, f"http://127.0.0.1:{service(recorder).port}{prefix}")
+    for path in CLIMBING:
+        request(node.proxy, target=path, host=host)
+    assert [seen.target for seen in recorder.requests] == CLIMBING
