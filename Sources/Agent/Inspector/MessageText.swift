@@ -1,13 +1,10 @@
 // An HTTP head as editable text. Bytes map to characters as in Latin-1, so every head survives a round trip unchanged.
 
+internal import PikoTelemetry
+
 /// One header line.
 struct HeaderLine: Equatable {
     static let mask: String = "***"
-    private static let secretEndings: [String] = [
-        "authorization", "cookie", "-key", "_key", "apikey", "token", "secret", "password", "credential", "auth", "jwt", "assertion",
-        "session", "session-id",
-    ]
-    private static let publicNames: [String] = ["idempotency-key", "sec-websocket-key"]
 
     var name: String
     var value: String
@@ -25,9 +22,10 @@ struct HeaderLine: Equatable {
 
     var key: String { name.lowercased() }
 
-    /// The line with a credential replaced by the mask.
+    /// The line with a credential replaced by the mask. Signatures stay, because people debug them here.
     var masked: HeaderLine {
-        Self.secretEndings.contains(where: key.hasSuffix) && !Self.publicNames.contains(key) ? HeaderLine(name, Self.mask) : self
+        let bytes = Array(name.utf8)
+        return HeaderContent(name: bytes.span) == .credential ? HeaderLine(name, Self.mask) : self
     }
 
     static func parse(lines bytes: ArraySlice<UInt8>) -> [HeaderLine] { bytes.split(whereSeparator: isLineEnd).compactMap(HeaderLine.init) }

@@ -124,8 +124,8 @@ public struct AccessLogConfig: Equatable, Sendable {
             Setting(
                 "show_secrets", \.showsSecrets,
                 """
-                Log Authorization, Cookie, Set-Cookie and X-Piko-Authorization in clear text instead of ***. Use only briefly, while \
-                debugging.
+                Log headers with credentials in clear text instead of ***, and keep the queries of URLs in headers. Use only briefly, \
+                while debugging.
                 """),
         ]
         + Setting.group("request_headers", \.requestHeaders, HeaderFilter.settings)
