@@ -63,7 +63,7 @@ public struct RevocationText {
         guard bytes.count <= RevocationFile.bytesMax,
             (try? RevocationFile.parse(ConfigFile(name: path, bytes: bytes))) == own + ended + copied
         else { throw ConfigError("\(path): can't be extended; start each entry at the left margin with \"- \", and remove expired ones") }
-        return bytes
+        return RevocationFile.withoutEmptyList(bytes)
     }
 
     private static func line(_ entry: Revocation) -> String {

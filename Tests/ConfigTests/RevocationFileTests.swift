@@ -37,7 +37,7 @@ import Testing
     }
 
     @Test(arguments: [
-        ("jti: a\n", "list:1: is not a list"), ("- a\n", "list:1: names neither"), ("[]\n- jti: a\n", "list:2"),
+        ("jti: a\n", "list:1: is not a list"), ("- a\n", "list:1: names neither"), ("[]\n- a\n", "list:2"),
         ("- jti: a\n- jti: [b]\n", "list:2: jti: has no value"),
         ("- jti: a\n- {jti: a, sub: b}\n", "list:2: names both"), ("- {jti: a, tenant: \"\"}\n", "tenant: has no value"),
         ("- {jti: ~}\n", "jti: has no value"),

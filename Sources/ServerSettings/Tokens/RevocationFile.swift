@@ -64,10 +64,22 @@ public enum RevocationFile {
     public static func parse(_ file: ConfigFile) throws(ConfigError) -> [Revocation]? {
         if file.isBlank { return nil }
         let mark = Array(obsoleteMark.utf8)
-        let lines = file.normalised.bytes.split(separator: 0x0a, omittingEmptySubsequences: false)
+        let lines = withoutEmptyList(file.normalised.bytes).split(separator: 0x0a, omittingEmptySubsequences: false)
         let kept: [ArraySlice<UInt8>] = lines.map { $0.suffix(mark.count) == mark[...] ? [] : $0 }
         let rest = ConfigFile(name: file.name, bytes: Array(kept.joined(separator: [0x0a])))
         return rest.isBlank ? [] : try entries(rest)
+    }
+
+    /// A new file holds `[]`, and people add their entries below it. This removes the brackets if entries follow, which makes the file
+    /// valid YAML, also for version 0.6.0. Lines keep their numbers.
+    public static func withoutEmptyList(_ bytes: [UInt8]) -> [UInt8] {
+        func content(_ line: ArraySlice<UInt8>) -> String {
+            String(decoding: line.prefix { $0 != UInt8(ascii: "#") }.filter { $0 > 0x20 }, as: UTF8.self)
+        }
+        var lines = bytes.split(separator: 0x0a).lazy.filter { !["", "---"].contains(content($0)) }.makeIterator()
+        guard let first = lines.next(), content(first) == "[]", lines.next() != nil else { return bytes }
+        let end = first.firstIndex(of: UInt8(ascii: "#")) ?? first.endIndex
+        return Array(bytes[..<first.startIndex] + bytes[end...])
     }
 
     private static func entries(_ file: ConfigFile) throws(ConfigError) -> [Revocation] {

@@ -181,5 +181,5 @@ final class OwnerFileWatch: NodeFeature {
     }
 
     /// A server without the list has not asked for one.
-    var problems: [Problem] { config.server.revokedTokensFile.isEmpty ? [] : [copyProblem].compactMap(\.self) }
+    var problems: [Problem] { config.server.revokedTokensFile.isEmpty ? [] : [table.revocations.problem, copyProblem].compactMap(\.self) }
 }

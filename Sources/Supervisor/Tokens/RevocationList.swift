@@ -23,6 +23,8 @@ struct RevocationList {
     fileprivate var isUntold = true
     /// What was wrong with the file when it was read last; nil: nothing.
     private(set) var problem: String?
+    /// In seconds since 1970.
+    fileprivate var problemSince: UInt64 = 0
 
     /// How often the file is looked at.
     static let refreshEvery = Duration.seconds(1)
@@ -105,7 +107,7 @@ struct RevocationList {
             guard let entries = try RevocationFile.parseAgain(ConfigFile(name: path, bytes: bytes)) else {
                 throw RevocationFile.blank(path)
             }
-            copy = SavedText.utf8(bytes)
+            copy = RevocationFile.withoutEmptyList(SavedText.utf8(bytes))
             if problem != nil { log.info(.server, "the list of revoked tokens can be read again") }
             problem = nil
             guard entries != self.entries else { return false }
@@ -117,6 +119,7 @@ struct RevocationList {
                     $0.field("err", error.message)
                 }
             }
+            if problem == nil { problemSince = StateFolder.now }
             problem = error.message
             return false
         }
@@ -162,6 +165,15 @@ final class RevocationWatcher {
     }
 
     func stop() { timer?.cancel() }
+
+    /// Set while the file is invalid, unless the start has listed the same mistake.
+    var problem: Problem? {
+        guard let reason = list.problem else { return nil }
+        let mistake = "\(RevocationFile.key): \(reason)"
+        if lifecycle.setup.config.tolerated.contains(where: { $0.message.hasPrefix(mistake) }) { return nil }
+        let text = "\(mistake) (new entries revoke nothing until you fix the file)"
+        return Problem(.configuration, .critical, since: list.problemSince, text)
+    }
 
     /// Takes the list that a reload has just read.
     func take(_ config: ServerConfig) { list.take(config) }

@@ -1,0 +1,40 @@
+"""An operator edits the revocation list of a new server."""
+# ruff: noqa: F811
+
+import pytest
+
+from peer.http1 import wait_until
+from support.domain import DEADLINE, Laptop, new_site, succeeds  # noqa: F401
+
+
+def write(site, text):
+    (site.state / "new").write_text(text)
+    (site.state / "new").rename(site.state / "revoked.yaml")
+
+
+@pytest.mark.parametrize("start", [None, "# leavers\r\n[ ]  # none yet\r\n"])
+def test_entries_may_follow_the_empty_list(new_site, program, tmp_path, start):
+    site, laptop = new_site(), Laptop(tmp_path, program)
+    path = site.state / "revoked.yaml"
+    token = site.invite("kim")
+    site.invite("joe")
+    assert laptop.log_in(site, token).returncode == 0
+    write(site, (start or path.read_text()) + "- sub: kim\n")
+    wait_until(lambda: "revoked" in laptop.log_in(site, token).stderr, DEADLINE)
+
+    succeeds("server", "invite", "joe", "--revoke", "--server.state-dir", site.state)
+    wait_until(lambda: "[" not in path.read_text(), DEADLINE, "a rewritten list")
+    assert "- sub: kim\n" in path.read_text()
+
+
+def test_an_invalid_list_is_a_problem_until_it_is_fixed(new_site):
+    site = new_site()
+
+    def problems():
+        return succeeds("server", "status", "problems", *site.control)
+
+    for text, reason in ("[]\n- kim\n", "revoked.yaml:2"), ("", "is empty"):
+        write(site, text)
+        wait_until(lambda reason=reason: reason in problems(), DEADLINE)
+    write(site, "[]\n")
+    wait_until(lambda: "revoked.yaml" not in problems(), DEADLINE)
