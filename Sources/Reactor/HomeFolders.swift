@@ -8,7 +8,7 @@ public enum HomeFolders {
     public static func first(in folder: String, environment: [String: String]) -> String? {
         guard let wanted = identity(of: folder) else { return nil }
         let users = [geteuid(), environment["SUDO_UID"].flatMap { uid_t($0) }].compactMap(\.self)
-        let homes = [environment["HOME"], environment["SUDO_HOME"]] + users.map(home) + ["/home", "/root", "/"]
+        let homes = [environment["HOME"], environment["SUDO_HOME"]] + users.map(home(of:)) + ["/home", "/root", "/"]
         return homes.compactMap(\.self).first { home in
             // Identities are compared, because a bind mount gives a folder a second real path.
             guard let parts = ProgramEnvironment.realPath(home)?.utf8.split(separator: UInt8(ascii: "/")) else { return false }
@@ -16,6 +16,12 @@ public enum HomeFolders {
                 identity(of: "/" + parts.prefix(depth).map { String(decoding: $0, as: UTF8.self) }.joined(separator: "/")) == wanted
             }
         }
+    }
+
+    /// The home folder of the user with this name or number.
+    public static func home(ofUser name: String) -> String? {
+        let entry = unsafe getpwnam(name)
+        return (unsafe entry?.pointee.pw_uid ?? uid_t(name)).flatMap(home(of:))
     }
 
     private static func home(of user: uid_t) -> String? {

@@ -77,7 +77,7 @@ def test_a_rule_names_the_tenants_that_it_closes_and_can_leave_them_out(world):
         return [name for name in ("ada-web", "acme/ada-web") if meets(world, ways.HEADER, name) == name]
 
     said = told(world, "rules", "add", "ada-w*", "--require-token", "--dry-run")
-    assert "Now need a token:\n  user ada      ada-web\n  tenant acme   acme/ada-web\nAdd --without-tenant" in said
+    assert "Now need a token:\n  user ada      ada-web\n  tenant acme   acme/ada-web\nTo leave tenants out" in said
     assert "Now need a token" in told(world, "tenants", "put", "acme", "--public=false", "--dry-run")
     assert "tenant acme" in world.site.apply(world.node, {"endpoints": [{"match": "web", "token": "required"}]}, "--dry-run").text
     for words in "acme/web --require-token --without-tenant", "ada-web --allow-domain a.test --provider none", "ada-web --allow-ip 1.2":
@@ -86,7 +86,10 @@ def test_a_rule_names_the_tenants_that_it_closes_and_can_leave_them_out(world):
 
     told(world, "rules", "add", "ada-w*", "--require-token")
     wait_until(lambda: not served(), PATIENCE)
-    assert "open to anyone:\n  tenant acme" in told(world, "rules", "add", "ada-w*", "--require-token", "--without-tenant")
+    refused = piko("rules", "add", "ada-w*", "--require-token", "--without-tenant", *world.node.control)
+    assert refused.returncode == 1 and "piko rules set" in refused.stderr and not served()
+    assert "open to anyone:\n  tenant acme" in told(world, "rules", "set", "ada-w*", "--require-token", "--without-tenant")
+    assert "acme" not in told(world, "rules", "add", "ada-w*", "--allow-ip", OFFICE, "--without-tenant")
     assert "acme" not in told(world, "rules", "set", "ada-w*", "--allow-ip", OFFICE)
     wait_until(lambda: served() == ["acme/ada-web"], PATIENCE)
 
@@ -97,7 +100,7 @@ def test_likely_mistakes_are_named(world):
     told(world, "rules", "add", "wiki", "--allow-domain", "a.test", "--provider", "work")
     for words, text in [
         ("rules set wiki --allow-domain b.test", "give --provider work"),
-        ("rules add wiki --require-token --without-tenant", "tenants' endpoints lose this rule"),
+        ("rules set wiki --require-token --without-tenant", "tenants' endpoints lose this rule"),
         ("rules set ada-w* --allow-ip 10.1.0.0/16", "Now admit fewer"),
         ("rules set ada-w* --allow-ip 11.0.0.0/8", "Now admit nobody"),
         (f"explain {world.node.address[1]}", "is the proxy port"),

@@ -24,11 +24,7 @@ struct AgentLaunch {
             throw ProgramError("--spa needs a folder with an index.html, such as ./dist; \(service) is not a folder")
         }
         guard given.arguments.count == 1 else { return }
-        let seed = try GeneratedName.seed(environment: environment)
-        service = GeneratedName.spelling(of: service, seed: seed)
-        // One port gets a different name for each protocol.
-        if given.command == .agentTCP { service = "\(given.path.last ?? "") \(service)" }
-        let name = GeneratedName.name(seed: seed, service: service)
+        let name = GeneratedName.name(seed: try GeneratedName.seed(environment: environment), service: service, sharedBy: given)
         invocation.arguments.insert(name, at: 0)
         invocation.arguments[0] = try GeneratedName.name(name, within: permittedEndpoints(environment))
     }

@@ -2,6 +2,7 @@
 
 internal import Glibc
 internal import PikoAuthentication
+internal import PikoConfig
 internal import PikoCrypto
 internal import PikoReactor
 internal import PikoText
@@ -11,6 +12,7 @@ enum GeneratedName {
     private static let words: [Substring] = "ash birch cedar elm fern fir hazel iris ivy lily maple moss oak pine reed sage".split(
         separator: " ")
     private static let alphabet: [Character] = Array("abcdefghijkmnpqrstuvwxyz23456789")
+    static let seedFile = "name-seed"
     private static let seedBytes: Int = 32
     /// Starts every seed that was made after 0.3.0. Older seeds keep one name for each spelling, because users have published those.
     static let seedMark = Array("piko-v2:".utf8)
@@ -31,6 +33,12 @@ enum GeneratedName {
     static func name(seed: [UInt8], service: String) -> String {
         let code: [UInt8] = MessageAuthentication(key: seed).code(for: service.utf8Span.span)
         return "\(words[Int(code[0]) % words.count])-\(letters(code[1...13]))"
+    }
+
+    /// One port gets a different name for each protocol.
+    static func name(seed: [UInt8], service: String, sharedBy command: Invocation) -> String {
+        let spelled = spelling(of: service, seed: seed)
+        return name(seed: seed, service: command.command == .agentTCP ? "\(command.path.last ?? "") \(spelled)" : spelled)
     }
 
     /// Adapts a generated name to the endpoints that a token permits, by putting one of the token's prefixes in front.
@@ -58,7 +66,7 @@ enum GeneratedName {
             let lock: OwnedDescriptor = try FileContents.open(folder)
             defer { flock(lock.raw, LOCK_UN) }
             flock(lock.raw, LOCK_EX)
-            let path: String = folder + "/name-seed"
+            let path: String = "\(folder)/\(seedFile)"
             if let seed: [UInt8] = try? FileContents.readFile(path, bytesMax: 2 * seedBytes), seed.count == seedBytes { return seed }
             if FileStamp(of: path) != nil {
                 FileContents.move(path, to: path + ".damaged")

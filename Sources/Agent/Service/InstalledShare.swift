@@ -56,6 +56,7 @@ struct InstalledShare {
     /// Writes both files or none.
     func create(unit text: String, environment: String) throws(ProgramError) {
         try FileAccess.locking(Self.folder) { () throws(ProgramError) in
+            try Self.refuseOtherGuards(than: StoredUnit(unit: text, environment: environment))
             guard FileAccess.isMissing(unitFile) else {
                 throw ProgramError("\(name) is already installed; first run sudo piko service remove \(name), or choose another --name")
             }
@@ -68,6 +69,20 @@ struct InstalledShare {
                 throw ProgramError("cannot install \(name): \(error)")
             }
         }
+    }
+
+    private static func refuseOtherGuards(than unit: StoredUnit) throws(ProgramError) {
+        guard let offer = ShareOffer(unit), let twin = all.first(where: { $0.offer?.conflicts(with: offer) == true }) else { return }
+        throw ProgramError(
+            """
+            \(twin.name) is already installed, and serves the same endpoint with other guards, so visitors could get in through \
+            either share; first run sudo piko service remove \(twin.name)
+            """)
+    }
+
+    private var offer: ShareOffer? {
+        func text(_ file: String) -> String { String(decoding: (try? FileContents.readFile(file, bytesMax: 1 << 20)) ?? [], as: UTF8.self) }
+        return ShareOffer(StoredUnit(unit: text(unitFile), environment: text(environmentFile)))
     }
 
     func start() throws(ProgramError) {

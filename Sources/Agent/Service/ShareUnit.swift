@@ -8,6 +8,8 @@ struct ShareUnit {
     static let heading = "# Written by piko service install."
     /// Holds the secret flags, percent-encoded and with commas between them.
     static let secretsVariable = "PIKO_SECRET_FLAGS"
+    /// The command that adds them.
+    static let wrapper = ["service", "run"]
 
     /// The variables that change where the agent finds its login and its server.
     private static let keptVariables = [
@@ -75,7 +77,7 @@ struct ShareUnit {
             throw ProgramError("a service cannot run in the current folder; change to another one")
         }
         // A version without `service run` then refuses to start. It must not share the service without its password.
-        let wrapper = secrets.isEmpty ? [] : ["service", "run"]
+        let wrapper = secrets.isEmpty ? [] : Self.wrapper
         let words: [String] = wrapper + command.path.dropFirst() + command.words
         // The colon keeps systemd from expanding variables.
         let start = ([":" + program] + words).map(Self.word).joined(separator: " ")

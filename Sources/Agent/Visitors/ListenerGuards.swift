@@ -3,7 +3,7 @@
 internal import PikoConfig
 
 /// Whom each guard admits. Nil: the listener lacks that guard.
-struct ListenerGuards {
+struct ListenerGuards: Equatable {
     private let admitted: [Set<String>?]
 
     init(_ listener: ListenerConfig) {

@@ -79,7 +79,8 @@ enum RuleCommands {
     private static func hintOnTenants(_ answer: JSONValue) -> String? {
         let rule = RuleDocument(answer)
         guard rule.isWithoutTenant != true, !rule.match.contains("/"), let changes = rule.receipt.report?.changes else { return nil }
-        return changes.flatMap(\.owners).contains { $0.owner.kind == .tenant } ? "Add --without-tenant to leave tenants out." : nil
+        guard changes.flatMap(\.owners).contains(where: { $0.owner.kind == .tenant }) else { return nil }
+        return "To leave tenants out, use piko rules set with --without-tenant."
     }
 
     static func explain(_ command: ManageCommand) throws(CommandFailure) -> Int32 {

@@ -21,6 +21,7 @@ struct RuleDraft {
     private static let bytesMax = 32_768
 
     private var kept: [EndpointRule] { replaces ? [] : former.map(\.rule) }
+    private var coveredTenants: Bool { former.contains { !$0.options.contains(.withoutTenant) } }
 
     func rule() throws(Refusal) -> AddedRule {
         var added = AddedRule(try guards())
@@ -29,6 +30,10 @@ struct RuleDraft {
         let wasWithoutTenant = !former.isEmpty && former.allSatisfy { $0.options.contains(.withoutTenant) }
         if request.settings.isWithoutTenant ?? wasWithoutTenant {
             if request.match.contains("/") { throw Refusal(field: "without_tenant", "the pattern names a tenant; remove one of the two") }
+            if !replaces, coveredTenants {
+                let advice = "to take it off them, use piko rules set; to guard only your own further, use another pattern"
+                throw Refusal(.conflict, field: "without_tenant", "this pattern's rule also guards tenants' endpoints; \(advice)")
+            }
             added.options.insert(.withoutTenant)
         }
         if let problem = added.rule.problem ?? RulesConfig.problem(ofAdded: added.rule, config) { throw Refusal(field: "match", problem) }
@@ -39,7 +44,7 @@ struct RuleDraft {
     /// The report of the change shows neither of these for offline endpoints.
     func warnings(about added: AddedRule) -> [String] {
         var found: [String] = []
-        if added.options.contains(.withoutTenant), former.contains(where: { !$0.options.contains(.withoutTenant) }) {
+        if added.options.contains(.withoutTenant), coveredTenants {
             found.append("tenants' endpoints lose this rule, including offline ones; to cover them, give --without-tenant=false")
         }
         let named = former.first { $0.options.contains(.namesProvider) }?.rule.login.provider
