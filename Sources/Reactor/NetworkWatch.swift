@@ -28,6 +28,24 @@ public final class NetworkWatch {
 }
 
 extension SocketAddress {
+    /// This machine's addresses on links that are up and have a carrier. Empty if the kernel does not say.
+    package static var onRunningLinks: [IPAddress] {
+        var list: UnsafeMutablePointer<ifaddrs>? = nil
+        guard unsafe getifaddrs(&list) == 0 else { return [] }
+        defer { unsafe freeifaddrs(list) }
+        var found: [IPAddress] = []
+        var next = unsafe list
+        while let entry = unsafe next?.pointee {
+            unsafe next = entry.ifa_next
+            guard unsafe entry.ifa_flags & UInt32(IFF_RUNNING) != 0, let address = unsafe entry.ifa_addr else { continue }
+            let isIPv6 = unsafe Int32(address.pointee.sa_family) == AF_INET6
+            var storage = sockaddr_storage()
+            unsafe memcpy(&storage, address, isIPv6 ? MemoryLayout<sockaddr_in6>.size : MemoryLayout<sockaddr_in>.size)
+            if let ip = SocketAddress(storage: storage)?.ip { found.append(ip) }
+        }
+        return found
+    }
+
     /// The address that a connection to the peer would come from now; nil: there is no way to it.
     public static func source(towards peer: SocketAddress) -> IPAddress? {
         var storage = sockaddr_storage()

@@ -162,6 +162,8 @@ final class ListenerSet {
     }
 
     var watches: [ListenerWatch] { entries.map(\.watch) }
+    var servingGroups: [TunnelGroup] { entries.map { $0.group } }
+    var leavingGroups: [TunnelGroup] { leaving.values.map { $0.entry.group } }
     var count: Int { entries.count }
     var connectedCount: Int { tally.connected }
     /// Whether each is connected or has failed to connect.
@@ -196,7 +198,7 @@ final class ListenerSet {
     func start() {
         registry.memory = context.tunnels.memory
         do throws(SystemError) {
-            network = try NetworkWatch(context.loop) { [unowned self] in TunnelGroup.networkChanged(entries.map(\.group)) }
+            network = try NetworkWatch(context.loop) { [unowned self] in TunnelGroup.networkChanged(servingGroups + leavingGroups) }
         } catch {
             context.logger.debug(.main, "cannot watch for changes of this machine's addresses") { $0.field("err", error.description) }
         }

@@ -81,8 +81,8 @@ package final class ChannelDial {
 
     /// Whether a change of the machine's network makes it worth starting over.
     func isHindered(_ source: (SocketAddress) -> IPAddress?) -> Bool {
-        guard let dial else { return NetworkWay(local: socket?.local, peer: socket?.peer)?.isGone(source) ?? false }
-        return SystemClock.now - started >= Self.stallTime || dial.ways.contains { $0.isGone(source) }
+        guard let dial else { return NetworkWay(local: socket?.local, peer: socket?.peer)?.isOutdated(source) ?? false }
+        return SystemClock.now - started >= Self.stallTime || dial.ways.contains { $0.isOutdated(source) }
     }
 
     /// What is left of the time, and `most` at most.

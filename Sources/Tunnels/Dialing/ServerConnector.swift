@@ -97,6 +97,7 @@ package final class ServerConnector {
     private let resolver: Resolver
     fileprivate let dialer: Dialer
     let tuning = PathTuning()
+    let machine: MachineAddresses
     /// The address that got the latest `post`.
     var postedTo: SocketAddress?
     /// To the proxy that was used last.
@@ -130,6 +131,7 @@ package final class ServerConnector {
         self.token = token
         self.url = url
         self.timeout = timeout
+        machine = MachineAddresses(loop)
         dialer = Dialer(loop: loop, resolver: resolver, host: url.host, port: url.port)
         dialer.tuning = tuning
     }
@@ -320,7 +322,7 @@ package final class ConnectAttempt {
     }
 
     /// Whether a change of the machine's network makes it worth starting over.
-    func isHindered(_ source: (SocketAddress) -> IPAddress?) -> Bool { dial?.isHindered(source) ?? way?.isGone(source) ?? false }
+    func isHindered(_ source: (SocketAddress) -> IPAddress?) -> Bool { dial?.isHindered(source) ?? way?.isOutdated(source) ?? false }
 
     private func run(after time: Duration, _ body: @escaping () -> Void) {
         timer = CallbackTimer(connector.loop, body)

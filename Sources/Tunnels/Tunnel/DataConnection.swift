@@ -62,10 +62,12 @@ final class DataConnection: ChannelDelegate, StreamOwner {
     /// Whether it carries a stream, or still delivers the end of a response.
     var isBusy: Bool { !countsAsIdle || awaitsPeer }
 
-    /// Whether the machine has another address now, and two checks in a row found no answer. The old address may well go on working.
+    var hasLostAddress: Bool { server.machine.isGone(way) }
+
+    /// Whether its address is gone, and two checks in a row found no answer.
     func checkStranded() -> Bool {
         let isUnanswered = activity?.unansweredTime ?? .zero > .zero
-        let seemsStranded = isUnanswered && way?.isGone(SocketAddress.source(towards:)) == true
+        let seemsStranded = isUnanswered && hasLostAddress
         return exchange(&seemedStranded, with: seemsStranded) && seemsStranded
     }
 

@@ -49,7 +49,8 @@ final class LeftoverWatch {
     /// A data connection at another node has got a stream.
     func wake() { if !timer.isScheduled { timer.schedule(after: interval) } }
 
-    func sessionBegan() {
+    /// Finds out soon which connections have survived a reconnect or a change of the network.
+    func probe() {
         for connection in connections { connection.isProbed = true }
         reviewQuickly()
     }
@@ -79,8 +80,9 @@ final class LeftoverWatch {
 
     // MARK: Lost sessions
 
-    /// Cuts the data connections whose address the machine has lost.
+    /// Cuts the retired sessions and the data connections whose address the machine has lost.
     private func cutStranded() {
+        for session in listener.retired where session.hasLostAddress { session.close() }
         for connection in listener.pool?.allConnections ?? [] {
             connection.isProbed = false
             guard let index = ended.firstIndex(where: { $0.name.session == connection.session }) else { continue }

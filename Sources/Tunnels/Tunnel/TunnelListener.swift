@@ -83,9 +83,9 @@ package final class TunnelListener {
     var claims: TunnelClaims?
     /// The server of the current session.
     private var sessionServer = ""
-    /// Between which addresses the current session runs, and whether that way is gone.
+    /// Between which addresses the current session runs, and whether the machine prefers another address by now.
     private var way: NetworkWay?
-    private var hasLostWay = false
+    private var isWayOutdated = false
     /// The last attempt's connection, if it ended with the server's refusal.
     private var refusedWay: NetworkWay?
     /// Whether another session is to replace the current one only because its server does not answer.
@@ -246,7 +246,7 @@ package final class TunnelListener {
 
     /// A session is over. `failure`: what it says of that itself.
     func sessionEnded(_ session: TunnelSession, error: ChannelError?, failure: YamuxError?) {
-        leftovers.sessionEnded(session, isBroken: error != nil || session.isSilent)
+        leftovers.sessionEnded(session, isBroken: error != nil || session.isSilent || session.wasUsed && session.hasLostAddress)
         if session === absent { absent = nil }
         if session === current {
             current = nil
@@ -276,9 +276,10 @@ package final class TunnelListener {
     /// The machine's addresses or routes have changed. `source`: the address from which a connection to a peer would come now. Nothing happens as long
     /// as that is the session's own: its connection lives on.
     func networkChanged(_ source: (SocketAddress) -> IPAddress?) {
+        if hasStrandedStreams { leftovers.probe() }
         if current == nil { return tryAgainSoon(source) }
-        guard let way, !hasLostWay, let now = source(way.peer), now != way.local.ip else { return }
-        hasLostWay = true
+        guard let way, !isWayOutdated, let now = source(way.peer), now != way.local.ip else { return }
+        isWayOutdated = true
         logger.info(.client, "this machine's address has changed; reconnecting") {
             $0.field("endpoint-id", endpoint)
             $0.field("from", way.local.host)
@@ -288,13 +289,19 @@ package final class TunnelListener {
         if machine.isSettled { send(.peerWentAway) } else { tryAgainSoon(source) }
     }
 
+    private var hasStrandedStreams: Bool {
+        retired.contains { $0.hasLostAddress } || pool?.allConnections.contains { $0.hasLostAddress } == true
+    }
+
+    func isGone(_ way: NetworkWay?) -> Bool { connector.machine.isGone(way) }
+
     /// Restarts an attempt that the change affects, and shortens a wait that it may have made needless. Most changes concern other routes.
     private func tryAgainSoon(_ source: (SocketAddress) -> IPAddress?) {
         if let attempt, !machine.isFinished {
             guard attempt.isHindered(source) else { return }
             cancelConnect()
             send(.failed(.unreachable))
-        } else if let refusedWay, !refusedWay.isGone(source) {
+        } else if let refusedWay, !refusedWay.isOutdated(source) {
             return
         }
         if timer?.isScheduled ?? false { timer?.wait(.milliseconds(Int64(Random.number() % 200))) }
@@ -321,7 +328,7 @@ package final class TunnelListener {
         }
         nodeTag = connection.upgraded.nodeTag
         if way != nil, current == nil || isDoubted { recovered() }
-        if !sessionServer.isEmpty { leftovers.sessionBegan() }
+        if !sessionServer.isEmpty { leftovers.probe() }
         previous = current
         current = TunnelSession(
             carrier, connection, keepAlive: keepAlive, windowBytes: windowBytes, listener: self, loop: loop)
@@ -346,7 +353,7 @@ package final class TunnelListener {
         way = current?.way
         absent = nil
         if exchange(&isLockedOut, with: false) { lockout?.ended() }
-        hasLostWay = false
+        isWayOutdated = false
         isDoubted = false
         silence?.end()
         hasMovedOn = false
@@ -473,10 +480,8 @@ package final class TunnelListener {
         target.triesAllAddresses = !machine.outage.isLongRefusal
         if isDoubted { connector.tuning.suspectSmallMTU() }
         refusedWay = nil
-        // News of another address takes a moment, and the server's silence may have been noticed first.
-        if isDoubted, let way, way.isGone(SocketAddress.source(towards:)) { hasLostWay = true }
         // The session before was lost: the server is to use its data connections no more.
-        let isLost = hasLostWay || current == nil && absent == nil
+        let isLost = current == nil && absent == nil || isGone(way)
         if isLost, let credential = pool?.credential { target.fields.append("x-piko-credential: \(credential)") }
         if attempts < serverCount, serverCount > 1 { target.timeMax = Self.firstTimeMax }
         attempts += 1

@@ -40,6 +40,7 @@ final class TunnelSession: MuxSessionDelegate, StreamOwner {
     private let hasSmallSegments: Bool
     /// Between which addresses it runs.
     let way: NetworkWay?
+    var hasLostAddress: Bool { listener.isGone(way) }
     private var nextSearch = Instant(nanoseconds: 0)
     private var isHeard = false
     private var isTimeOver = false
@@ -248,7 +249,7 @@ final class TunnelSession: MuxSessionDelegate, StreamOwner {
     }
 
     override func sessionOutlastsAbsence(_ session: MuxSession) -> Bool {
-        guard session.streamCount > 0, way?.isGone(SocketAddress.source(towards:)) != true else { return false }
+        guard session.streamCount > 0, !hasLostAddress else { return false }
         return listener.keepsAbsent(self)
     }
 
