@@ -10,7 +10,7 @@ public enum StreamFate: Equatable, Sendable {
     /// What the cluster knows about the stream's path.
     public enum Situation: Equatable, Sendable {
         /// No tunnel of the agent has answered for this long. `otherAgentAnswersFor` is nil unless a different agent answers now.
-        /// A new process of the agent is a different agent, but a new tunnel of the same process is not.
+        /// A restarted agent is a different agent, but one that has reconnected, reloaded or upgraded is not.
         case agentSilent(for: Duration, otherAgentAnswersFor: Duration?)
         /// The agent says that it has reset the connection that carries the stream, or has seen it break.
         case connectionLost

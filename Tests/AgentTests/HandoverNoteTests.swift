@@ -28,7 +28,7 @@ import Testing
 
     static let messages: [(HandoverMessage, String)] = [
         (.started(version: "0.1.0"), "started 0.1.0"), (.ready, "ready"), (.failed("no such port: 1"), "failed no such port: 1"),
-        (.takeOver, "take-over"), (.giveUp, "give-up"),
+        (.takeOver, "take-over"), (.giveUp, "give-up"), (.call(listener: 7, "{ }"), "call 7 { }"), (.nodeGone(9), "node-gone 9"),
     ]
 
     @Test(arguments: messages) func message(message: HandoverMessage, text: String) {

@@ -5,6 +5,8 @@
 struct HandoverNote: Equatable {
     /// In the environment of the new process; it removes it.
     static let variable = "PIKO_AGENT_HANDOVER"
+    /// Holds `ListenerSet.seed`. It stands beside the note, because 0.6.0 refuses a note with more fields.
+    static let seedVariable = "PIKO_AGENT_LISTENER_SEED"
     /// The descriptor of the socket between the two. Listening sockets for metrics follow it.
     static let socketDescriptor: Int32 = 3
     /// More listening sockets are a mistake.
@@ -50,6 +52,10 @@ enum HandoverMessage: Equatable {
     case takeOver
     /// It is not wanted any more: finish what runs, and end.
     case giveUp
+    /// From the old process, after the handover: make this call to the server.
+    case call(listener: UInt64, String)
+    /// From the new process: the cluster has given up this node.
+    case nodeGone(UInt64)
 
     /// A reason that is longer is cut.
     static let reasonCharactersMax = 1_000
@@ -61,6 +67,8 @@ enum HandoverMessage: Equatable {
         case .failed(let reason): "failed \(reason.prefix(Self.reasonCharactersMax))"
         case .takeOver: "take-over"
         case .giveUp: "give-up"
+        case .call(let listener, let call): "call \(listener) \(call)"
+        case .nodeGone(let node): "node-gone \(node)"
         }
     }
 
@@ -72,6 +80,13 @@ enum HandoverMessage: Equatable {
         case "failed": self = .failed(words.count > 1 ? words[1] : "")
         case "take-over": self = .takeOver
         case "give-up": self = .giveUp
+        case "call":
+            let parts = text.split(separator: " ", maxSplits: 2).map(String.init)
+            guard parts.count == 3, let listener = UInt64(parts[1]) else { return nil }
+            self = .call(listener: listener, parts[2])
+        case "node-gone":
+            guard words.count == 2, let node = UInt64(words[1]) else { return nil }
+            self = .nodeGone(node)
         default: return nil
         }
     }

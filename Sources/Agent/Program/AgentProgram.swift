@@ -102,7 +102,7 @@ final class AgentProgram {
         context.announce(credentials.routes)
         fleet = try FleetAgent(context, config)
         (self.config, self.credentials) = fleet.served(config, credentials)
-        listeners = ListenerSet(context, registry, self.config, self.credentials)
+        listeners = ListenerSet(context, registry, self.config, self.credentials, seed: inheritance?.seed)
         observers = Observers(context, listeners, screen)
         program = self
         try begin()
@@ -247,7 +247,7 @@ final class AgentProgram {
 
     /// The process before leaves: from now on this one speaks for the service.
     private func takeOver() {
-        predecessor = nil
+        listeners.succession.predecessor = predecessor.take()
         isAnnounced = true
         services = ServiceManager(context.loop, serviceSettings)
         guard machine.isServing else {
@@ -465,11 +465,12 @@ final class AgentProgram {
         let note = HandoverNote(
             connectedCount: listeners.connectedCount, metricsCount: metrics.descriptors.count,
             metricsAddress: metrics.settings.bindAddress.settingText)
+        let seed = "\(HandoverNote.seedVariable)=\(listeners.seed)"
         context.logger.info(.main, "upgrading") { $0.field("path", start.path) }
         services.status("upgrading")
         do {
             let successor = try Successor(
-                start, note, variables: serviceSettings.variables, metrics: metrics.descriptors, loop: context.loop,
+                start, note, variables: serviceSettings.variables + [seed], metrics: metrics.descriptors, loop: context.loop,
                 logger: context.logger,
                 limits: .init(readyMax: config.connect.timeout + Self.upgradeReserve, graceMax: config.gracePeriod + .seconds(2))
             ) { [unowned self] result in
@@ -505,14 +506,14 @@ final class AgentProgram {
         observers.close()
         successor.takeOver()
         if reloads { successor.reload() }
-        overlap = CallbackTimer(context.loop) { [unowned self] in self.drain(self.config.drainTimeout) }
+        overlap = CallbackTimer(context.loop) { [unowned self] in self.drain(self.config.drainTimeout, replacedBy: successor) }
         overlap?.schedule(after: ListenerSet.overlap)
     }
 
     // MARK: The end
 
     /// Takes nothing new; what runs may go on for `time`, or, when that is zero, for as long as it takes.
-    private func drain(_ time: Duration) {
+    private func drain(_ time: Duration, replacedBy successor: Successor? = nil) {
         context.logger.info(.main, "draining") {
             if time > .zero { $0.field("grace_period", time) }
         }
@@ -523,7 +524,8 @@ final class AgentProgram {
             drainDeadline = context.loop.now + time
             limit?.schedule(at: drainDeadline)
         }
-        listeners.stop()
+        if let successor { listeners.succession.successor = successor }
+        listeners.stop(isReplaced: successor != nil)
     }
 
     private func end(_ code: Int32, cutting: Bool) {

@@ -152,12 +152,20 @@ final class ListenerSet {
     /// Called when nothing is left after `stop`.
     var finished: () -> Void = {}
 
-    init(_ context: ProgramContext, _ registry: MetricsRegistry, _ config: AgentConfig, _ credentials: AgentCredentials) {
+    /// The secret behind the listeners' IDs. An upgrade keeps it, and a restart doesn't.
+    let seed: String
+    private(set) lazy var succession = Succession(self)
+
+    init(
+        _ context: ProgramContext, _ registry: MetricsRegistry, _ config: AgentConfig, _ credentials: AgentCredentials, seed: String? = nil
+    ) {
+        self.seed = seed ?? String(Random.number())
         self.context = context
         self.registry = registry
         self.config = config
         servers = context.tunnels.connectors(config.connect, credentials)
         entries = zip(config.listeners, credentials.services).map { makeEntry($0, $1) }
+        identify(entries)
         for entry in entries { count(entry) }
     }
 
@@ -236,6 +244,7 @@ final class ListenerSet {
         config = next
         let old = entries
         var fresh: [Entry] = []
+        var added: [Entry] = []
         var replaced: [(Entry, by: Entry)] = []
         entries = zip(plan.sources, zip(next.listeners, credentials.services)).map { source, listener in
             let (config, secure) = listener
@@ -250,13 +259,16 @@ final class ListenerSet {
                 return old[index]
             case .replaces(let index):
                 entry = makeEntry(config, secure, keeping: (old[index].service as? UDPService)?.shared(with: config))
+                entry.group.id = old[index].group.id
                 replaced.append((old[index], by: entry))
             case .added:
                 entry = makeEntry(config, secure)
+                added.append(entry)
             }
             fresh.append(entry)
             return entry
         }
+        identify(added)
         for entry in fresh { count(entry) }
         for (entry, _) in replaced { discount(entry) }
         for index in plan.removed { discount(old[index]) }
@@ -276,7 +288,8 @@ final class ListenerSet {
     }
 
     /// Takes nothing new and ends when what runs is done; `finished` is called then.
-    func stop() {
+    func stop(isReplaced: Bool = false) {
+        succession.isShuttingDown = !isReplaced
         if isStopping { return }
         isStopping = true
         for entry in entries { _ = addLeaving(entry, isHeld: false) }
@@ -318,6 +331,7 @@ final class ListenerSet {
         for tunnel in entry.group.tunnels {
             tunnel.recovered = { [unowned self] in askServers() }
             tunnel.lockout = lockout
+            tunnel.succession = succession
         }
         entry.service.isReported = !listener.health.isEnabled
         // A replay can keep the service alive after its listener has ended.
@@ -329,6 +343,11 @@ final class ListenerSet {
             $0.field("addr", listener.address.settingText)
         }
         return entry
+    }
+
+    private func identify(_ added: [Entry]) {
+        var taken = Set(entries.map { $0.group.id })
+        for entry in added { entry.group.id = Succession.id(of: entry.endpoint, seed: seed, taken: &taken) }
     }
 
     private func noteReachability(of entry: Entry) {

@@ -8,16 +8,19 @@ internal import PikoReactor
 /// What was found at the start of a process that another one started to take its place.
 struct Inheritance {
     let note: HandoverNote
+    /// Nil if the old process is of 0.6.0 or older.
+    let seed: String?
 
     /// What the environment says; the variable is gone from it afterwards. nil: nobody's place is to be taken.
     static func take() -> Inheritance? {
         let text = ProgramEnvironment.variables[HandoverNote.variable]
-        ProgramEnvironment.remove([HandoverNote.variable])
+        let seed = ProgramEnvironment.variables[HandoverNote.seedVariable]
+        ProgramEnvironment.remove([HandoverNote.variable, HandoverNote.seedVariable])
         // The descriptors must be what the note says: it may have been inherited by accident.
         guard let text, let note = HandoverNote(text), DescriptorKind(of: HandoverNote.socketDescriptor) == .messageSocket,
             note.metricsDescriptors.allSatisfy({ DescriptorKind(of: $0) == .listeningSocket })
         else { return nil }
-        return Inheritance(note: note)
+        return Inheritance(note: note, seed: seed)
     }
 
     /// Before there is a loop: this process can't run.
@@ -30,7 +33,8 @@ struct Inheritance {
 /// The other end.
 final class Predecessor: MessageDelegate {
     private var socket: MessageSocket?
-    private let left: () -> Void
+    weak var succession: Succession?
+    private var left: (() -> Void)?
     private let refused: () -> Void
 
     /// `left`: the place is free, because the old process said so, or because it is gone. `refused`: it keeps its place.
@@ -46,27 +50,24 @@ final class Predecessor: MessageDelegate {
     /// This process serves.
     func ready() { send(.ready) }
 
-    private func send(_ message: HandoverMessage) {
+    func send(_ message: HandoverMessage) {
         // An old process that is gone is heard of below.
         _ = try? socket?.send(Array(message.text.utf8).span)
     }
 
     override func message(_ socket: MessageSocket, bytes: Span<UInt8>, descriptors: inout DescriptorList) {
         switch HandoverMessage(String(decoding: [UInt8](copying: bytes), as: UTF8.self)) {
-        case .takeOver: end(left)
-        case .giveUp: end(refused)
-        case .started, .ready, .failed, nil: break
+        case .takeOver: left.take()?()
+        case .giveUp:
+            self.socket.take()?.close()
+            refused()
+        case .call(let listener, let call): succession?.pass(call: Array(call.utf8), to: listener)
+        case .started, .ready, .failed, .nodeGone, nil: break
         }
     }
 
     override func messageSocketEnded(_ socket: MessageSocket, error: SystemError?) {
         self.socket = nil
-        left()
-    }
-
-    private func end(_ told: () -> Void) {
-        socket?.close()
-        socket = nil
-        told()
+        left.take()?()
     }
 }

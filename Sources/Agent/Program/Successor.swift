@@ -56,6 +56,7 @@ final class Successor: MessageDelegate {
     private var socket: MessageSocket?
     private var child: ChildProcess?
     private var timer: CallbackTimer?
+    weak var succession: Succession?
     /// Called when the process has ended.
     var ended: (ExitStatus) -> Void = { _ in }
 
@@ -111,7 +112,7 @@ final class Successor: MessageDelegate {
         timer?.schedule(after: limits.graceMax)
     }
 
-    private func send(_ message: HandoverMessage) {
+    func send(_ message: HandoverMessage) {
         // One that is gone needs no message.
         _ = try? socket?.send(Array(message.text.utf8).span)
     }
@@ -155,7 +156,9 @@ final class Successor: MessageDelegate {
             decided(.success(()))
         case .failed(let reason):
             fail(reason)
-        case .takeOver, .giveUp, nil:
+        case .nodeGone(let node):
+            succession?.announce(goneNode: node)
+        case .takeOver, .giveUp, .call, nil:
             break
         }
     }

@@ -29,6 +29,8 @@ final class LeftoverWatch {
     private let loop: Loop
     private let interval: Duration
     private var ended: [Ended] = []
+    /// The `lost` calls that the server has yet to answer.
+    private var losses: [[UInt8]] = []
     private var quickReviews = 0
     /// A stopping listener ends with its last connection, which a review may cut.
     private lazy var timer = CallbackTimer(loop) { [unowned self] in withExtendedLifetime(listener) { review() } }
@@ -46,7 +48,7 @@ final class LeftoverWatch {
 
     private var connections: [DataConnection] { listener.pool?.busyConnections ?? [] }
 
-    /// A data connection at another node has got a stream.
+    /// A data connection at another node has got a stream, or the listener drains.
     func wake() { if !timer.isScheduled { timer.schedule(after: interval) } }
 
     /// Finds out soon which connections have survived a reconnect or a change of the network.
@@ -69,13 +71,27 @@ final class LeftoverWatch {
 
     private func review() {
         cutStranded()
-        guard let current = listener.current, let line = current.calls, let home = current.name?.node else { return }
-        reportLoss(on: line)
-        let doubted = doubtedNodes.subtracting([home])
-        if !doubted.isEmpty { ask(about: doubted, on: line) }
-        if ended.isEmpty, doubted.isEmpty, listener.retired.isEmpty { return }
+        if listener.isStopping {
+            passLosses()
+        } else {
+            guard let line = listener.current?.calls else { return }
+            reportLoss(on: line)
+        }
+        let hasAsked = ask(about: doubtedNodes.map { String($0) })
+        if ended.isEmpty, losses.isEmpty, !hasAsked, listener.retired.isEmpty { return }
         quickReviews = max(0, quickReviews - 1)
         timer.schedule(after: quickReviews > 0 ? Self.quickInterval : interval)
+    }
+
+    /// Makes a call for a listener that this one has replaced. A question is repeated by its sender, but a loss is told only once.
+    func adopt(call: [UInt8]) {
+        guard let fields = JSONValue(document: call) else { return }
+        if fields.text("call") == "lost" {
+            add(loss: call)
+            reviewQuickly()
+        } else {
+            _ = ask(about: fields["nodes"]?.allStrings ?? [])
+        }
     }
 
     // MARK: Lost sessions
@@ -93,21 +109,40 @@ final class LeftoverWatch {
         }
     }
 
+    /// Turns the broken sessions of which nothing is left into calls.
+    private func collectLosses() {
+        let inUse = Set(connections.compactMap(\.session))
+        for lost in ended where lost.isBroken && !inUse.contains(lost.name.session) {
+            let nodes = [lost.name.node] + (listener.pool?.recentNodes ?? [])
+            let call = JSONValue(fields: [
+                "call": .string("lost"),
+                "session": .string(String(lost.name.session)),
+                "moved": .bool(lost.hasMoved),
+                "nodes": JSONValue(strings: nodes.map { String($0) }),
+            ])
+            add(loss: call.documentBytes)
+        }
+        ended.removeAll { !inUse.contains($0.name.session) }
+    }
+
+    private func add(loss: [UInt8]) {
+        if losses.count == Self.endedMax { losses.remove(at: 0) }
+        losses.append(loss)
+    }
+
     /// Reports one session, so that the calls stay within the server's limit.
     private func reportLoss(on line: SessionLine) {
-        let inUse = Set(connections.compactMap(\.session))
-        ended.removeAll { !$0.isBroken && !inUse.contains($0.name.session) }
-        guard let lost = ended.first(where: { !inUse.contains($0.name.session) }) else { return }
-        let nodes = [lost.name.node] + (listener.pool?.recentNodes ?? [])
-        let call = JSONValue(fields: [
-            "call": .string("lost"),
-            "session": .string(String(lost.name.session)),
-            "moved": .bool(lost.hasMoved),
-            "nodes": JSONValue(strings: nodes.map { String($0) }),
-        ])
-        line.call(call.documentBytes) { [weak self] answer in
-            if answer != nil { self?.ended.removeAll { $0.name.session == lost.name.session } }
+        collectLosses()
+        guard let call = losses.first else { return }
+        line.call(call) { [weak self] answer in
+            if answer != nil, self?.losses.first == call { self?.losses.remove(at: 0) }
         }
+    }
+
+    /// Leaves the reports to the listener's successor.
+    func passLosses() {
+        collectLosses()
+        for call in exchange(&losses, with: []) { listener.succession?.pass(call: call, to: listener.id) }
     }
 
     // MARK: Lost nodes
@@ -119,20 +154,29 @@ final class LeftoverWatch {
         return Set(used).subtracting(answering)
     }
 
-    private func ask(about nodes: Set<UInt64>, on line: SessionLine) {
-        let call = JSONValue(fields: ["call": .string("nodes"), "nodes": JSONValue(strings: nodes.map { String($0) })])
-        line.call(call.documentBytes) { [weak self] bytes in
+    /// Returns whether any of the nodes is in doubt.
+    private func ask(about nodes: [String]) -> Bool {
+        let home = listener.current?.name.map { String($0.node) }
+        let others = nodes.filter { $0 != home }
+        if others.isEmpty { return false }
+        let call = JSONValue(fields: ["call": .string("nodes"), "nodes": JSONValue(strings: others)]).documentBytes
+        if listener.isStopping { listener.succession?.pass(call: call, to: listener.id) }
+        listener.current?.calls?.call(call) { [weak self] bytes in
             guard let self, let answer = bytes.flatMap({ JSONValue(document: $0) }) else { return }
             let listener = listener
-            let gone = answer["gone"]?.allStrings ?? []
-            for node in nodes.intersection(doubtedNodes) {
-                let fate = StreamFate(gone.contains(String(node)) ? .nodeGivenUp : .nodeUnreachable(hasBegun: true))
-                if fate == .cut { cutStreams(at: node, of: listener) }
+            for name in answer["gone"]?.allStrings ?? [] {
+                guard let node = UInt64(name) else { continue }
+                cutStreams(at: node)
+                listener.succession?.announce(goneNode: node)
             }
         }
+        return true
     }
 
-    private func cutStreams(at node: UInt64, of listener: TunnelListener) {
+    /// The cluster has given up that node.
+    func cutStreams(at node: UInt64) {
+        guard doubtedNodes.contains(node), StreamFate(.nodeGivenUp) == .cut else { return }
+        let listener = listener
         listener.logger.warn(.client, "the cluster has given up a node; its streams are cut") { $0.field("endpoint-id", listener.endpoint) }
         for connection in listener.pool?.busyConnections ?? [] where connection.node == node { connection.abort() }
         for session in listener.retired where session.name?.node == node { session.close() }

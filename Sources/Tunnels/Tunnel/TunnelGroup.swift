@@ -42,6 +42,21 @@ package final class TunnelGroup {
     /// Whether clients can reach the service now.
     package var isConnected: Bool { tunnels.contains(where: \.isConnected) }
 
+    /// Tells the server that two tunnels belong to one listener. Set it before `start`.
+    package var id: UInt64 {
+        get { tunnels[0].id }
+        set { for tunnel in tunnels { tunnel.id = newValue } }
+    }
+
+    /// Makes a call for a listener that this one has replaced.
+    package func adopt(call: [UInt8]) {
+        let tunnel = tunnels.first { $0.current?.isSilent == false } ?? tunnels[0]
+        tunnel.leftovers.adopt(call: call)
+    }
+
+    /// The cluster has given up that node.
+    package func cutStreams(at node: UInt64) { for tunnel in tunnels { tunnel.leftovers.cutStreams(at: node) } }
+
     /// Sends the events of all tunnels to `report`.
     package func observe(_ report: @escaping (TunnelEvent) -> Void) { for tunnel in tunnels { tunnel.report = report } }
 

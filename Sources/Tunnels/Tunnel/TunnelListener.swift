@@ -45,7 +45,9 @@ package final class TunnelListener {
     private(set) var retired: [TunnelSession] = []
     /// The last session, while it is retired for its server's silence and no other has followed.
     private var absent: TunnelSession?
-    private var isStopping = false
+    private(set) var isStopping = false
+    /// Nil in the library, whose listeners have no successors.
+    package weak var succession: (any ListenerSuccession)?
     private var timer: RetryTimer?
     package var lockout: Lockout?
     /// Whether the last attempt met a suspension or revocation, and another will follow.
@@ -91,7 +93,7 @@ package final class TunnelListener {
     /// Whether another session is to replace the current one only because its server does not answer.
     private var isDoubted = false
     private var silence: SilenceWatch?
-    private lazy var leftovers = LeftoverWatch(self, loop: loop, keepAlive: keepAlive)
+    private(set) lazy var leftovers = LeftoverWatch(self, loop: loop, keepAlive: keepAlive)
     /// Whether the current session's server has been left for another, which the next attempt goes to.
     private var hasMovedOn = false
     /// Servers that have refused since one took a session.
@@ -140,6 +142,7 @@ package final class TunnelListener {
     package func stop() {
         isStopping = true
         isLockedOut = false
+        leftovers.wake()
         pool?.stop()
         send(.stop)
     }
@@ -234,7 +237,7 @@ package final class TunnelListener {
 
     /// The server's time to answer is over, so the session counts as lost. Returns whether its open streams may wait.
     func keepsAbsent(_ session: TunnelSession) -> Bool {
-        guard session === current else { return !isStopping }
+        guard session === current else { return !isStopping || succession?.isShuttingDown == false }
         absent = session
         current = nil
         retire(session, closingOldest: machine.countRetired())
@@ -520,6 +523,7 @@ package final class TunnelListener {
     private func tellIfFinished() {
         guard machine.isFinished, pool?.isEmpty ?? true, !hasToldFinished else { return }
         hasToldFinished = true
+        leftovers.passLosses()
         finished()
     }
 
