@@ -85,6 +85,8 @@ public final class MuxSession: ChannelDelegate {
     public internal(set) var bytesSent: UInt64 = 0
     /// When the peer last sent anything.
     public private(set) var heardAt = Instant(nanoseconds: 0)
+    /// Whether the peer has announced fewer pings than the default, as on a metered link.
+    package var wantsFewPings: Bool { yamux.peerPings ?? .zero > YamuxLimits().keepAliveInterval }
     private var trafficMark = UInt64.max
     /// Bounds the memory of streams that cannot go on. Set it once.
     public var stalls: StallBudget? { didSet { stalls?.add(self) } }

@@ -110,7 +110,7 @@ public struct YamuxSession: ~Copyable {
     private var isSilent = false
     private var absences: UInt16 = 0
     /// How often the peer says that it pings.
-    private var peerPings: Duration?
+    package private(set) var peerPings: Duration?
     /// The window with which the peer accepted our latest stream.
     public private(set) var peerWindowBytes = YamuxLimits.initialWindowBytes
     /// The shortest time in which the peer has answered; nil: it is not known yet.

@@ -49,7 +49,7 @@ final class SilentAgents {
 
     /// Pings a quiet agent whose visitors could go elsewhere. Otherwise its silence would be noticed only with its next regular ping.
     func pingIfReplaceable(_ tunnel: Tunnel) {
-        guard let session = tunnel.session, now - session.heardAt >= Self.quietMax else { return }
+        guard let session = tunnel.session, now - session.heardAt >= Self.quietMax, !session.wantsFewPings else { return }
         let load = tunnel.place.flatMap(port.agents.load)
         guard load?.running ?? 0 > 0 || !tunnel.isUnused, tunnel.origin.isOurs, !tunnel.isSilent else { return }
         let endpoint = port.routes.endpoint(named: tunnel.endpoint.name)
