@@ -65,6 +65,21 @@ public final class TLSContext {
     let portName: String
     /// A client's `server_name` setting. Empty: the host that it connects to.
     public var configuredName = ""
+    /// Whether a connection has failed since the files were last checked. Under TLS 1.3, a client learns only after its handshake
+    /// that its certificate was refused, so every failure counts.
+    package var hasFailed = false
+    /// Reads a client's files again. It returns nil if they are unchanged or unusable.
+    package var reread: () -> TLSContext? = { nil }
+    private var renewed: TLSContext?
+
+    /// The context for a client's next connection.
+    package func latest() -> TLSContext {
+        let current = renewed ?? self
+        if current.hasFailed || hasFailed { renewed = reread() ?? renewed }
+        current.hasFailed = false
+        hasFailed = false
+        return renewed ?? self
+    }
 
     /// The name that a client sends (SNI) and expects in the certificate when it connects to `host`.
     public func serverName(for host: String) -> String { configuredName.isEmpty ? host : configuredName }

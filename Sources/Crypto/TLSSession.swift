@@ -24,7 +24,7 @@ public enum TLSProgress: Equatable, Sendable {
 public final class TLSSession {
     let core: OpaquePointer
     /// Outlives the session.
-    private let context: TLSContext
+    package let context: TLSContext
     private var sink: ((Span<UInt8>) -> Void)?
 
     /// A session that writes to a connected socket until `leaveSocket`. `name`: the server's host name or address, for clients: the

@@ -22,8 +22,8 @@ package struct AgentCredentials {
         for index in routes.indices { routes[index].logins = logins }
         if servers.contains(where: \.isSecure) { server = try Self.context("connect.tls", config.connect.tls) }
         for (index, listener) in config.listeners.enumerated() {
-            let service = listener.address.isSecure ? try Self.context("listeners.\(index).tls", listener.tls) : nil
-            if listener.tls.skipsVerification { service?.acceptLegacyServers() }
+            let (setting, tls) = ("listeners.\(index).tls", listener.tls)
+            let service = listener.address.isSecure ? try Self.context(setting, tls, acceptsLegacy: tls.skipsVerification) : nil
             services.append(service)
         }
     }
@@ -33,7 +33,24 @@ package struct AgentCredentials {
         if config.connect.url.isSecure { server = try Self.context("connect.tls", config.connect.tls) }
     }
 
-    private static func context(_ setting: String, _ tls: ClientTLS) throws(ConfigError) -> TLSContext {
+    /// A context that follows its files after a failed connection.
+    private static func context(_ setting: String, _ tls: ClientTLS, acceptsLegacy: Bool = false) throws(ConfigError) -> TLSContext {
+        let systemRoots = SystemAuthorities.paths + [ProgramEnvironment.variables["SSL_CERT_FILE"] ?? ""]
+        let paths = [tls.certificate, tls.key] + (tls.rootAuthorities.isEmpty ? systemRoots : [tls.rootAuthorities])
+        var known = paths.map(FileStamp.init(of:))
+        let context = try read(setting, tls, acceptsLegacy: acceptsLegacy)
+        context.reread = {
+            let stamps = paths.map(FileStamp.init(of:))
+            // Reading a pipe again would block.
+            guard stamps != known, paths.allSatisfy(FileContents.isFileOrNothing) else { return nil }
+            guard let renewed = try? read(setting, tls, acceptsLegacy: acceptsLegacy) else { return nil }
+            known = stamps
+            return renewed
+        }
+        return context
+    }
+
+    private static func read(_ setting: String, _ tls: ClientTLS, acceptsLegacy: Bool) throws(ConfigError) -> TLSContext {
         let files = TLSClientFiles(
             setting: setting, pair: tls.certificate.isEmpty ? nil : TLSFilePair(certificate: tls.certificate, key: tls.key),
             rootAuthorities: tls.rootAuthorities, trustsEveryone: tls.skipsVerification)
@@ -42,6 +59,7 @@ package struct AgentCredentials {
             do throws(TLSError) {
                 let context = try material.context()
                 context.configuredName = tls.serverName
+                if acceptsLegacy { context.acceptLegacyServers() }
                 return context
             } catch {
                 throw TLSFileError(description: "\(setting): \(error.description)")

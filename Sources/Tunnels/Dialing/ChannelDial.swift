@@ -142,7 +142,7 @@ package final class ChannelDial {
         }
         let began = loop.now
         start = TLSStart(
-            tls.engine, over: stream, context: tls.context, name: tls.name, limit: timeLeft(Self.handshakeMax)
+            tls.engine, over: stream, context: tls.context.latest(), name: tls.name, limit: timeLeft(Self.handshakeMax)
         ) { [self] channel, failure in
             start = nil
             // Certificates are a connection's first large packets.

@@ -3,6 +3,7 @@
 
 internal import PikoBase
 package import PikoConfig
+internal import PikoCrypto
 package import PikoReactor
 package import PikoTransport
 internal import PikoWire
@@ -464,6 +465,8 @@ package final class ConnectAttempt {
             finish(.success(connection))
         case .failure(let failure):
             if !target.isProbe { connector.sendsEarlyData = false }
+            // A proxy such as nginx refuses a client certificate with an HTTP status.
+            connector.tls?.context.hasFailed = true
             // Another address of the name may lead to a node that takes the session.
             if target.isPaced, let peer { connector.dialer.demote(peer) }
             if failure.status == 401, target.showsToken, let keeper = connector.keeper, keeper.enrols {
