@@ -209,6 +209,14 @@ final class AgentProgram {
         }
     }
 
+    /// Unlike `piko http`, `agent start` uses a login only when it is asked to.
+    private func suggestLogin() {
+        guard source.invocation.command == .agentStart, source.invocation.profile == nil else { return }
+        guard config.connect.token == TokenConfig(), !fleet.enrols else { return }
+        guard (try? Login.find(nil, environment: ProgramEnvironment.variables)) != nil else { return }
+        context.logger.warn(.main, "the agent does not use your login") { $0.field("hint", "add --profile default") }
+    }
+
     /// Runs until a signal; the exit status.
     func run() -> Int32 {
         if source.invocation.endsAtHangup { endAtHangup() }
@@ -242,6 +250,7 @@ final class AgentProgram {
         let needed = min(inheritance?.note.connectedCount ?? 0, listeners.count)
         guard listeners.isSettled, listeners.connectedCount >= needed else { return }
         isAnnounced = true
+        if listeners.connectedCount == 0 { suggestLogin() }
         if let predecessor { predecessor.ready() } else { services.ready(status: status) }
     }
 

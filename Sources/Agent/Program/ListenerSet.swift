@@ -525,7 +525,7 @@ extension HTTPServiceSettings {
             bytesMax: listener.httpClient.responseHeadBytesMax, fieldsMax: listener.httpClient.responseHeadersMax)
         let rewrites = listener.hostHeader.lowercased() == ListenerConfig.hostOfService
         hostHeader = rewrites ? listener.address.hostField : listener.hostHeader
-        origin = rewrites ? OriginRewrite(host: hostHeader, isSecure: listener.address.isSecure) : nil
+        origin = rewrites ? OriginRewrite(host: hostHeader, isSecure: listener.address.isSecure, pathPrefix: pathPrefix) : nil
         // Development servers accept only these names.
         suggestsRewrite = hostHeader.isEmpty && ["localhost", "127.0.0.1", "::1"].contains(listener.address.host)
         // A Unix socket has no name that a service could expect.

@@ -7,9 +7,11 @@ import PikoMemory
 public struct OriginRewrite: Sendable {
     private let origin: String
     private let forwarding: String
+    private let pathPrefix: String
 
     /// `host`: what the service gets as Host. `isSecure`: the service uses TLS.
-    public init(host: String, isSecure: Bool) {
+    public init(host: String, isSecure: Bool, pathPrefix: String = "") {
+        self.pathPrefix = pathPrefix
         let scheme = isSecure ? "https" : "http"
         origin = "\(scheme)://\(host)"
         forwarding = "X-Forwarded-Host: \(host)\r\nX-Forwarded-Proto: \(scheme)\r\n"
@@ -32,15 +34,27 @@ public struct OriginRewrite: Sendable {
             edits.added += "Referer: \(origin)".utf8
             edits.added += [UInt8](copying: bytes.extracting(path)) + [0x0d, 0x0a]
         }
-        if replaced.isEmpty { return nil }
-        edits.dropped = head.fields.filter { replaced.contains($0.known) }.map { $0.name.lowerBound }
-        return edits
+        for field in head.fields {
+            if replaced.contains(field.known) { edits.dropped.append(field.name.lowerBound) }
+            // WebDAV servers refuse to copy or move a file to another host (RFC 4918 section 9.8.5).
+            guard equalsIgnoringCase(bytes, field.name, "destination"), let path = Self.ownPath(at: field.value, head, bytes) else {
+                continue
+            }
+            edits.dropped.append(field.name.lowerBound)
+            edits.added += "Destination: \(origin)\(pathPrefix)".utf8
+            edits.added += [UInt8](copying: bytes.extracting(path)) + [0x0d, 0x0a]
+        }
+        return edits.dropped.isEmpty ? nil : edits
     }
 
     /// What follows the origin in the field's URL. Nil unless that is the origin which the client asked for.
     private static func ownPath(in field: KnownHeader, _ head: Head, _ bytes: Span<UInt8>) -> Range<Int>? {
-        guard head.count(of: field) == 1, let range = head.firstValue(of: field), let host = head.hostRange,
-            let url = AbsoluteURL(bytes.extracting(range)), let isSecure = url.isSecure,
+        guard head.count(of: field) == 1, let range = head.firstValue(of: field) else { return nil }
+        return ownPath(at: range, head, bytes)
+    }
+
+    private static func ownPath(at range: Range<Int>, _ head: Head, _ bytes: Span<UInt8>) -> Range<Int>? {
+        guard let host = head.hostRange, let url = AbsoluteURL(bytes.extracting(range)), let isSecure = url.isSecure,
             url.names(bytes.extracting(host), in: bytes.extracting(range))
         else { return nil }
         // A page without TLS must not pass for the site with TLS. The reverse is normal behind a balancer that ends TLS.
