@@ -39,7 +39,7 @@ package enum OrderCause: String, Sendable {
 
     package var text: String {
         switch self {
-        case .dns: "the DNS record is missing or does not lead to the server; the domain's owner must correct it"
+        case .dns: "the DNS record is missing or does not lead to the server, or a CDN blocks the CA; the domain's owner must correct it"
         case .port: "the CA cannot connect to port 80 or 443; the operator must open the port, or the DNS record has a wrong address"
         case .caa: "a CAA record of the domain forbids the server's CA; the domain's owner must allow it"
         case .rateLimit: "a rate limit on new certificates is reached; wait, or use a name that you have used before"

@@ -105,7 +105,7 @@ struct ACMEProblem: Error, Equatable {
         case (.dns, _): (.dns, "point an NS record for _acme-challenge.\(host) at this server, and open port 53 for UDP and TCP")
         case (_, "dns"): (.dns, "add an A or AAAA record for \(host) with this server's address")
         case (_, "connection"): (.port, "open port \(port) to the internet, and \(records)")
-        default: (.dns, "\(records), and that port \(port) leads to Piko")
+        default: (.dns, "\(records), and that port \(port) leads to Piko; a CDN must pass /.well-known/acme-challenge/ to port 80")
         }
     }
 }

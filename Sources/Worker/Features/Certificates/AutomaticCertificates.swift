@@ -88,6 +88,10 @@ final class AutomaticCertificates {
         let candidates = [name, Wildcard.oneLabel(covering: name)].compactMap { key in entries[key].map { (key: key, entry: $0) } }
         if let valid = candidates.first(where: { $0.entry.notAfter > now }) { return .certificate(valid.key) }
         if mayWait, candidates.contains(where: { $0.entry.orderingUntil > now }) { return .ordering }
+        // A CDN may redirect the CA to HTTPS, and take any certificate from its origin. The challenge needs that handshake.
+        if name != mainName, hasHTTPChallenge(for: name), case .certificate(let main) = choice(for: mainName, mayWait: false) {
+            return .certificate(main)
+        }
         return candidates.first { $0.entry.pem != nil }.map { .certificate($0.key) } ?? .nothing
     }
 
@@ -114,6 +118,8 @@ final class AutomaticCertificates {
         for name in prepared { entries[name]?.contexts = [:] }
         prepared = []
     }
+
+    private func hasHTTPChallenge(for host: String) -> Bool { httpAnswers.keys.contains { $0.hasPrefix("\(host)/") } }
 
     func httpAnswer(host: String, token: String) -> [UInt8]? { httpAnswers["\(host)/\(token)"] }
 
