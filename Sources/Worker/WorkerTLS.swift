@@ -36,8 +36,8 @@ final class WorkerTLS {
     private var tickets: [SecretBytes] = []
     private var clientAuthorities: [ListenerKind: [UInt8]] = [:]
     private var demands = ClientAuthorities()
-    /// The names of each port's own certificates, which come before automatic ones.
-    private var fileNames: [ListenerKind: Set<String>] = [:]
+    /// The names of each port's own certificates, with their latest end in Unix seconds. They come before automatic ones.
+    private var fileNames: [ListenerKind: [String: Int64]] = [:]
 
     /// Whose certificates a bundle's entries are. Only `tcp` has numbers.
     private struct Owner: Hashable {
@@ -95,9 +95,13 @@ final class WorkerTLS {
     /// Whether the port's context depends on the name in the ClientHello.
     func isAutomatic(_ port: ListenerKind) -> Bool { settings[port.place].isAutomatic }
 
-    /// Whether one of the port's certificate files covers the name.
+    /// Whether one of the port's certificate files serves the name. An expired file yields to a valid automatic certificate.
     func hasFile(for name: String, at port: ListenerKind) -> Bool {
-        fileNames[port].map { $0.contains(name) || $0.contains(Wildcard.oneLabel(covering: name)) } ?? false
+        guard let ends = fileNames[port] else { return false }
+        let now = Int64(SystemClock.unixSeconds)
+        if ends[name] ?? 0 > now { return true }
+        guard let end = ends[Wildcard.oneLabel(covering: name)] ?? ends[name] else { return false }
+        return end > now || automatic.status(of: name).notAfter <= now
     }
 
     /// How a client of such a port begins. Nil: its certificate is being ordered.
@@ -171,7 +175,10 @@ final class WorkerTLS {
         (self.tickets, clientAuthorities, fileNames) = (tickets, [:], [:])
         for (port, material) in ports where port.kind != .tcp {
             clientAuthorities[port.kind] = material.clientAuthorities
-            fileNames[port.kind] = Set(material.certificates.flatMap(\.hostNames))
+            for pair in material.certificates {
+                let end = CertificateFacts.read(pair.certificate).first?.notAfter ?? 0
+                fileNames[port.kind, default: [:]].merge(pair.hostNames.map { ($0, end) }, uniquingKeysWith: max)
+            }
         }
         automatic.forgetContexts()
         nodeMaterial = nodes
