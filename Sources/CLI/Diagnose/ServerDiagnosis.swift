@@ -5,6 +5,7 @@ internal import PikoConfig
 internal import PikoCrypto
 internal import PikoHelperJobs
 internal import PikoHelpers
+internal import PikoNodeState
 internal import PikoReactor
 internal import PikoServerSettings
 internal import PikoTelemetry
@@ -205,7 +206,8 @@ struct ServerDiagnosis {
                     report.add(setting, isUsed ? .fail : .warn, "\(file): \(names) lacks the usage clientAuth", hint: CertificateFacts.clientAdvice)
                     continue
                 }
-                report.add(setting, verdict, "\(file): \(names), \(text)", hint: hint)
+                let needsApply = verdict != .ok && certificate.notBefore <= now && SharedCopy.exists(at: file)
+                report.add(setting, verdict, "\(file): \(names), \(text)", hint: needsApply ? SharedCopy.renewalAdvice : hint)
             }
         }
     }

@@ -3,6 +3,7 @@
 import PikoBase
 import PikoConfig
 import PikoCrypto
+import PikoNodeState
 import PikoServerSettings
 import PikoTelemetry
 
@@ -13,6 +14,7 @@ struct CertificateDates: Equatable {
     /// In seconds since 1970.
     var notBefore: Int64
     var notAfter: Int64
+    var isSharedCopy = false
 
     /// Two weeks before the end, or the last quarter of a short life: those certificates are renewed automatically, and later.
     var renewBy: Int64 { notAfter - min(14 * 86_400, max(0, notAfter - notBefore) / 4) }
@@ -21,10 +23,13 @@ struct CertificateDates: Equatable {
         func make(_ severity: Problem.Severity, since: Int64, _ text: String) -> Problem {
             Problem(.certificate, severity, since: UInt64(clamping: since), "the certificate \(file) (\(setting)) \(text)")
         }
-        if now >= notAfter { return make(.critical, since: notAfter, "has expired; replace the file, and the server will reload it") }
+        let sharedAdvice = isSharedCopy ? SharedCopy.renewalAdvice : nil
+        if now >= notAfter {
+            return make(.critical, since: notAfter, "has expired; \(sharedAdvice ?? "replace the file, and the server will reload it")")
+        }
         if now < notBefore { return make(.critical, since: now, "is not valid yet; check this machine's clock") }
         guard now >= renewBy else { return nil }
-        return make(.warning, since: renewBy, "expires in \(Diagnosis.span(UInt64(notAfter - now))); renew it")
+        return make(.warning, since: renewBy, "expires in \(Diagnosis.span(UInt64(notAfter - now))); \(sharedAdvice ?? "renew it")")
     }
 }
 
@@ -41,7 +46,10 @@ struct CertificateFile: Equatable {
         // A long bundle is read only in part.
         if isOfAuthorities, all.count == CertificateFacts.countMax { return nil }
         let decisive = isOfAuthorities ? all.max { $0.notAfter < $1.notAfter } : all.min { $0.notAfter < $1.notAfter }
-        return decisive.map { CertificateDates(setting: setting, file: path, notBefore: $0.notBefore, notAfter: $0.notAfter) }
+        return decisive.map {
+            CertificateDates(
+                setting: setting, file: path, notBefore: $0.notBefore, notAfter: $0.notAfter, isSharedCopy: SharedCopy.exists(at: path))
+        }
     }
 
     /// The files in use, without the system's authorities.
