@@ -79,6 +79,10 @@ public enum FailureCause: UInt8, CaseIterable, Sendable {
     case rulesUnproven = 47
     case webhookSignature = 48
 
+    // Requests that circle.
+
+    case loopDetected = 49
+
     /// How many causes there is room for in shared memory.
     public static let countMax = 99
 
@@ -134,6 +138,7 @@ public enum FailureCause: UInt8, CaseIterable, Sendable {
         case .bodyLimit: "body_limit"
         case .rulesUnproven: "rules_unproven"
         case .webhookSignature: "webhook_signature"
+        case .loopDetected: "loop_detected"
         }
     }
 
@@ -188,6 +193,7 @@ public enum FailureCause: UInt8, CaseIterable, Sendable {
         case .bodyLimit: "the request body is too large"
         case .rulesUnproven: "the request came by a node or stream that did not check the endpoint's rules"
         case .webhookSignature: "the webhook's signature is missing, wrong or outdated"
+        case .loopDetected: "a service keeps sending the request back to Piko"
         case .noGRPC: "no agent of this endpoint can carry gRPC; upgrade or restart the agent, and use an http listener"
         }
     }

@@ -101,10 +101,9 @@ extension HTTPConnection {
         rewrite.framing = exchange.framing
         rewrite.targetPrefix = settings.targetPrefix
         rewrite.host = settings.hostHeader.isEmpty && head.hostRange?.isEmpty ?? true ? settings.missingHost : settings.hostHeader
+        rewrite.countsAsPass = settings.countsForwards && !exchange.passage.isSibling && exchange.passage != .serviceAfterNode
         HeadWriter.writeRequest(head, input.span.extracting(0..<head.length), rewrite: rewrite, into: &context.scratch)
-        if settings.countsForwards, !exchange.passage.isSibling, exchange.passage != .serviceAfterNode {
-            MaxForwards.countDown(head, in: &context.scratch)
-        }
+        if rewrite.countsAsPass { MaxForwards.countDown(head, in: &context.scratch) }
         context.flushRequestHead(to: upstream.channel, showing: exchange.tap)
     }
 

@@ -37,6 +37,8 @@ public struct RequestRewrite: Sendable {
     public var forwarding = Forwarding.append
     /// Whether a sibling or node sent the request, and so has judged its X-Forwarded-Prefix.
     public var comesFromOurs = false
+    /// Whether this hop counts for CDN-Loop and Max-Forwards. A whole cluster counts once.
+    public var countsAsPass = false
     /// Whether the client came over TLS.
     public var isSecure = false
     /// Whether to say `x-piko-forward: true`.
@@ -108,6 +110,7 @@ public enum HeadWriter {
             if isHostKept, let host = head.hostRange { output.append(bytes.extracting(host)) }
             output.append("\r\n")
         }
+        let marksPass = rewrite.countsAsPass && head.contains(.xForwardedFor)
         copyFields(head, bytes, without: rewrite.edits?.dropped ?? [], into: &output) { field in
             switch field.known {
             case .other: !field.isConnectionNamed
@@ -117,6 +120,7 @@ public enum HeadWriter {
             case .xForwardedFor, .xForwardedProto, .xForwardedHost, .forwarded, .xRealIP:
                 rewrite.client.isEmpty || rewrite.forwarding.keeps(field.known)
             case .xForwardedPrefix: stripped == 0 && (rewrite.comesFromOurs || rewrite.forwarding != .replace)
+            case .cdnLoop: !marksPass && !field.isConnectionNamed
             case .xPikoAuthorization: rewrite.keepsAuthorization
             case .xPikoEndpoint: rewrite.keepsEndpoint && rewrite.routed == nil
             case .xPikoReplay: rewrite.keepsReplay
@@ -127,6 +131,7 @@ public enum HeadWriter {
             }
         }
         if !rewrite.client.isEmpty { ForwardedFields.write(head, bytes, rewrite, into: &output) }
+        if marksPass { CDNLoop.addPass(head, bytes, without: rewrite.edits?.dropped ?? [], into: &output) }
         if stripped > 0 {
             StrippedPrefix.writeField(bytes.extracting(head.originTarget.prefix(stripped)), beside: rewrite.edits, into: &output)
         }

@@ -24,7 +24,7 @@ public struct GRPCFailure: Equatable, Sendable {
         case .requestLimit, .streamLimit, .byteLimit, .bodyLimit: status = .resourceExhausted
         case .tenantSuspended, .addressDenied, .tokenEndpoint, .loginDenied, .crossOrigin: status = .permissionDenied
         case .loginRequired, .webhookSignature: status = .unauthenticated
-        case .invalidRequest: status = .internalError
+        case .invalidRequest, .loopDetected: status = .internalError
         default: status = cause.isPublic ? .unavailable : .unauthenticated
         }
         message = cause.isPublic || cause == .tokenEndpoint ? "\(cause.text)" : "the token is missing or not valid"

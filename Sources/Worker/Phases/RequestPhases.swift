@@ -229,6 +229,7 @@ struct RequestPhases {
             return try keepPace(client)
         case .localAnswer:
             if let line = StrippedPrefix.slashRedirect(target.routed, head, bytes) { return .answer(OwnAnswer(status: 302, fields: line)) }
+            if origin.needsAdmission { try CDNLoop.check(head, bytes) }
             guard origin.needsAdmission, MaxForwards.isSpent(head, bytes) else { break }
             let status = MaxForwards.status(for: head.method)
             return .respond(status: status, error: status == 200 ? nil : "Max-Forwards: 0 ends this request here")
