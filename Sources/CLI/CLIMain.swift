@@ -93,9 +93,7 @@ enum CLIMain {
             case .serverCertificates: text = try CertificatesCommand.run(invocation)
             case .serverRelease:
                 text = try ControlCommand.run("release", invocation, invocation.released.map { JSONMember($0.member, .string($0.value)) })
-            case .serverDisconnect:
-                text = try ControlCommand.run(
-                    "disconnect", invocation, invocation.disconnected.map { JSONMember($0.member, .string($0.value)) })
+            case .serverDisconnect: text = try ControlCommand.run("disconnect", invocation, invocation.disconnected)
             }
             return Output.print(text) ? 0 : 1
         } catch {

@@ -1,6 +1,7 @@
 // `piko server disconnect`: its flags, and what of a request to the server each of them is.
 
 import PikoConfig
+import PikoJSON
 
 /// Whom the command disconnects.
 enum DisconnectFlags {
@@ -21,6 +22,12 @@ enum DisconnectFlags {
         ),
         (FlagSpec(name: "sub", placeholder: "SUBJECT", help: "Disconnect agents and clients whose token has this sub claim."), "sub"),
         (FlagSpec(name: "jti", placeholder: "ID", help: "Disconnect agents and clients whose token has this jti claim."), "jti"),
+        (
+            FlagSpec(
+                name: "authenticated", placeholder: "BOOL", isTruth: true,
+                help: "Disconnect every agent and client that came with a token or a login. Use it after you have replaced stolen keys."),
+            "authenticated"
+        ),
     ]
 
     static let command = CommandSpec(
@@ -39,7 +46,11 @@ enum DisconnectFlags {
 
 extension Invocation {
     /// Whom `piko server disconnect` is about: members of the request to the server, and their values.
-    var disconnected: [(member: String, value: String)] {
-        DisconnectFlags.all.compactMap { flag, member in flags.last { $0.name == flag.name }.map { (member, $0.value) } }
+    var disconnected: [JSONMember] {
+        DisconnectFlags.all.compactMap { flag, member in
+            guard let text = flags.last(where: { $0.name == flag.name })?.value else { return nil }
+            if flag.isTruth, let truth = try? Bool(settingText: text) { return JSONMember(member, .bool(truth)) }
+            return JSONMember(member, .string(text))
+        }
     }
 }

@@ -34,8 +34,9 @@ enum HealthCommands {
             rows.append(ProblemRow(severity: .critical, subject: "node \(node)", kind: Problem.Kind.nodeUnreachable.rawValue, text: text))
         }
         rows += health.nodeProblems.map { node, problem in
-            let text = problem.text + hosts.suffix(node)
-            return ProblemRow(severity: problem.severity, subject: "node \(node)", kind: problem.kind, since: problem.since, text: text)
+            let text = problem.text + (problem.tokenTenant == nil ? hosts.suffix(node) : "")
+            let subject = problem.tokenTenant.map { "tenant \($0)" } ?? "node \(node)"
+            return ProblemRow(severity: problem.severity, subject: subject, kind: problem.kind, since: problem.since, text: text)
         }
         for verdict in health.endpoints.map({ $0.verdict(at: now) }) {
             guard let severity = verdict.severity else { continue }

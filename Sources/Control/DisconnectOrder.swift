@@ -15,11 +15,13 @@ public struct DisconnectOrder: Equatable, Sendable {
     public var id: UInt64 = 0
     /// The agent's number, as people see it; empty: any.
     public var agent = ""
+    /// Only what came with a token or a login. Versions before 0.7.0 ignore such an order.
+    public var needsCredential = false
 
     public init(number: UInt64) { self.number = number }
 
     /// Whether it is about everybody.
-    public var isForAll: Bool { tenant.isEmpty && endpoint == 0 && subject == 0 && id == 0 && agent.isEmpty }
+    public var isForAll: Bool { tenant.isEmpty && endpoint == 0 && subject == 0 && id == 0 && agent.isEmpty && !needsCredential }
 
     /// At most 200 bytes.
     public var text: String {
@@ -29,6 +31,7 @@ public struct DisconnectOrder: Equatable, Sendable {
             parts.append("\(name)=\(String(mark, radix: 16))")
         }
         if !agent.isEmpty { parts.append("agent=\(agent)") }
+        if needsCredential { parts.append("auth=1") }
         return parts.joined(separator: ";")
     }
 
@@ -43,6 +46,7 @@ public struct DisconnectOrder: Equatable, Sendable {
             switch pair[0] {
             case "tenant": tenant = String(pair[1])
             case "agent": agent = String(pair[1])
+            case "auth" where pair[1] == "1": needsCredential = true
             case "endpoint", "sub", "jti":
                 guard let mark = UInt64(pair[1], radix: 16), mark != 0 else { return nil }
                 if pair[0] == "endpoint" { endpoint = mark } else if pair[0] == "sub" { subject = mark } else { id = mark }

@@ -123,6 +123,7 @@ package struct TokenDocument: Document {
     package var role = TokenRequest.Role.agent
     package var expires: DateTime?
     package var connectURL: String?
+    package var isUnlisted: Bool?
 
     package init() {}
 
@@ -133,6 +134,7 @@ package struct TokenDocument: Document {
         fields.map("role", &role)
         fields.map("expires", &expires)
         fields.optional("connect_url", &connectURL, "The agents' --connect.url. Only a server with a domain knows it.")
+        fields.optional("unlisted", &isUnlisted, "True if the tenant's list of tokens is full. The token works anyway.")
     }
 }
 
@@ -161,7 +163,10 @@ package struct RevocationDocument: ChangeAnswer {
     package var subject: String?
     package var tenant: String?
     package var isReadOnly = false
+    package var ended: [ListedToken]?
     package var receipt = Receipt()
+
+    package static let endedMax = 100
 
     package init() {}
 
@@ -170,6 +175,7 @@ package struct RevocationDocument: ChangeAnswer {
         fields.map("sub", &subject)
         fields.map("tenant", &tenant)
         fields.map("read_only", &isReadOnly, "It lasts while a node's file lists it.")
+        fields.optional("ended", &ended, "Up to \(Self.endedMax) listed tokens that this request has ended.")
         receipt.map(&fields)
     }
 }

@@ -47,6 +47,7 @@ package struct DisconnectRequest: RequestDocument {
     package var agent: String?
     package var subject: String?
     package var tokenID: String?
+    package var isAuthenticated: Bool?
 
     package init() {}
 
@@ -61,6 +62,7 @@ package struct DisconnectRequest: RequestDocument {
         condition("agent_id", &agent)
         condition("sub", &subject)
         condition("jti", &tokenID)
+        fields.optional("authenticated", &isAuthenticated)
     }
 }
 
@@ -94,6 +96,9 @@ package struct NewKeysAnswer: Document {
     package var nodes: [String] = []
     package var secrets: [String] = []
     package var tenants = 0
+    package var tenantNames: [String] = []
+    package var hasFileTenants = false
+    package var hasFleet = false
 
     package init() {}
 
@@ -101,5 +106,8 @@ package struct NewKeysAnswer: Document {
         fields.map("nodes", &nodes, "The nodes that are now locked out.")
         fields.map("secrets", &secrets, "The secret settings that those nodes know.")
         fields.map("tenants", &tenants, "The number of tenants whose secrets they know.")
+        fields.map("tenant_names", &tenantNames, "The first of those tenants.")
+        fields.map("file_tenants", &hasFileTenants)
+        fields.map("fleet", &hasFleet)
     }
 }

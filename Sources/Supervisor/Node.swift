@@ -61,8 +61,11 @@ final class Node {
         parts, lifecycle: lifecycle, table: ownerTable, files: ownerFiles, presence: presence, leases: leases)
     private lazy var editor: SettingsEditor = .init(parts, lifecycle: lifecycle) { [unowned self] in reloader }
     private lazy var sharedSettings: SharedSettings = .init(parts, editor: editor) { [unowned self] in releaseTraffic() }
+    private lazy var tokens: TokenList = .init(records: parts.records, lifecycle: lifecycle, tenants: tenants, table: ownerTable)
+    private lazy var keyChange: TenantKeyChange = .init(parts, lifecycle: lifecycle, store: tenants, disconnects: disconnects)
     private lazy var fleet = FleetFeature(
-        parts, lifecycle: lifecycle, registry: registry, oldNodes: oldNodes, table: ownerTable, counters: counters, cluster: currentCluster)
+        parts, lifecycle: lifecycle, registry: registry, oldNodes: oldNodes, table: ownerTable, counters: counters, tokens: tokens,
+        cluster: currentCluster)
     private lazy var ledger = GiftLedger(parts, lifecycle: lifecycle, table: ownerTable, tenants: tenants, shared: sharedSettings)
     private lazy var formers = FormerTenants(
         parts, lifecycle: lifecycle, table: ownerTable, owners: owners, tenants: tenants, keys: keys, ledger: ledger,
@@ -90,7 +93,9 @@ final class Node {
         fleet,
         CertificateFeature(parts, lifecycle: lifecycle, registry: registry, leases: leases, counters: counters, memory: memory),
         sharedSettings, adminRelay,
-        NodeInviter(parts, lifecycle: lifecycle, editor: editor, shared: sharedSettings, ledger: ledger, cluster: currentCluster),
+        NodeInviter(
+            parts, lifecycle: lifecycle, editor: editor, shared: sharedSettings, ledger: ledger, disconnects: disconnects,
+            cluster: currentCluster),
         PortLender(parts, lifecycle: lifecycle, registry: registry, counters: counters) { [leases] in
             leases.store.book[.udpPort($0)]?.endpoint.text
         },
@@ -101,7 +106,7 @@ final class Node {
         NewerAccess(guards: guards, owners: ownerTable, tenants: tenants),
         CapabilityWatch(records: parts.records) { [unowned self] in features.flatMap { $0.capabilityUses } },
         ExposedTenants(lifecycle: lifecycle, reporter: reporter) { [leases] in leases.facts.tlsEndpoints },
-        events, commands,
+        tokens, keyChange, events, commands,
     ]
     private(set) lazy var tenants = TenantStore(
         parts, lifecycle: lifecycle, keySets: keySets, configurator: configurator, oldNodes: oldNodes, usage: usage)
@@ -123,16 +128,16 @@ final class Node {
             parts, lifecycle: lifecycle, memory: memory, registry: registry, pool: pool, oldNodes: oldNodes, features: features),
         features: features, cluster: currentCluster, explainOutage: events.explain)
     private lazy var disconnects = DisconnectService(
-        log: log, lifecycle: lifecycle, processes: processes, inquiries: inquiries, cluster: currentCluster)
+        parts, lifecycle: lifecycle, processes: processes, inquiries: inquiries, cluster: currentCluster)
     private(set) lazy var commands: APIRouter = APIRouter(parts, lifecycle: lifecycle) { [unowned self] in operationSources }
 
     private var operationSources: [any OperationSource] {
         let usage = ClusterUsage(parts, sheets)
         let tenants = TenantOperations(
             records: parts.records, lifecycle: lifecycle, registry: registry, store: self.tenants, absent: absent, owners: owners,
-            usage: usage, reporter: reporter)
+            usage: usage, reporter: reporter, tokens: tokens, keyChange: keyChange)
         let sources: [any OperationSource] = [
-            UserOperations(store: owners, tokenEnd: events.tokenEnd),
+            UserOperations(store: owners, tokenEnd: events.tokenEnd, heldTokens: tokens.warnings),
             RuleOperations(
                 records: parts.records, lifecycle: lifecycle, registry: registry, guards: guards, shared: sharedSettings, owners: owners,
                 reporter: reporter),
@@ -140,7 +145,7 @@ final class Node {
             ApplyOperations(
                 parts: parts, editor: editor, shared: sharedSettings, ledger: ledger, tenants: self.tenants, reporter: reporter),
             tenants,
-            RevocationOperations(store: owners, hasTenant: tenants.exists, agents: fleet.agents),
+            RevocationOperations(store: owners, hasTenant: tenants.exists, agents: fleet.agents, tokens: tokens),
             NodeOperations(
                 lifecycle: lifecycle, readiness: readiness, reloader: reloader, upgrader: upgrader, disconnects: disconnects,
                 selfChecker: SelfChecker(parts)),
@@ -260,6 +265,7 @@ final class Node {
         pool.watch()
         revocations.start()
         parts.records.changed = { [features] keys in for feature in features { feature.recordsChanged(keys) } }
+        events.shareWarnings(with: tokens)
         for feature in features { feature.start() }
         portUpdater.chooseCongestionControl()
         keyTimer?.schedule(after: TokenKeyring.refreshEvery)
@@ -413,7 +419,7 @@ final class Node {
         counters.set(.loopTurn, self.loop.turnTimes.counts)
         usage.update(tenants: setup.config.upstream.tenants.map(\.id))
         parts.state.refresh()
-        events.nodeProblems = status.sample()
+        events.nodeProblems = status.sample().filter(\.makesEvent)
         publisher?.schedule(after: Self.publishEvery)
     }
 }

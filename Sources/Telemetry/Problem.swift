@@ -37,6 +37,7 @@ public struct Problem: Equatable, Sendable {
         case node(String)
         /// `ENDPOINT` or `TENANT/ENDPOINT`.
         case endpoint(String)
+        case token(tenant: String, id: String)
     }
 
     public var kind: Kind
@@ -46,6 +47,8 @@ public struct Problem: Equatable, Sendable {
     public var text: String
     /// In seconds since 1970.
     public var since: UInt64
+    /// If false, it is only listed.
+    public var makesEvent = true
 
     public init(_ kind: Kind, _ severity: Severity, of subject: Subject = .thisNode, since: UInt64, _ text: String) {
         self.kind = kind
@@ -60,6 +63,8 @@ public struct Problem: Equatable, Sendable {
         switch subject {
         case .thisNode: break
         case .node(let name): members.append(JSONMember("other_node", .string(name)))
+        // Older readers would take a member "tenant" for a part of an endpoint's name.
+        case .token(let tenant, let id): members += [JSONMember("token_tenant", .string(tenant)), JSONMember("jti", .string(id))]
         case .endpoint(let name):
             let parts = name.split(separator: "/", maxSplits: 1)
             members.append(JSONMember("endpoint", .string(String(parts.last ?? ""))))

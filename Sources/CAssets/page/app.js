@@ -256,7 +256,7 @@ const PROBLEMS_MAX = 6;          // that are shown until the reader asks for all
 
 /** The view that says more about a problem. */
 function problemLink({ noun, names, subject, text, isListed }) {
-  if (noun !== "endpoint") return noun && linkTo(noun === "host" ? "certificates" : "nodes");
+  if (noun !== "endpoint") return noun && linkTo({ host: "certificates", tenant: "tenants" }[noun] ?? "nodes");
   if (!isListed) return linkTo("failures");
   return names.size > 1 ? linkTo("endpoints", { search: text }) : linkTo("endpoint", { name: subject });
 }

@@ -22,11 +22,11 @@ function open(title, ...content) {
   dialog.querySelector("input, select, textarea, button").focus();
 }
 
-/** `actions`: [text, function, class] each, or a false value. Only admins see them. */
-export function showDetails(title, facts, actions) {
+/** `actions`: [text, function, class] each, or a false value. Only admins see them. `more`: elements below the facts. */
+export function showDetails(title, facts, actions, ...more) {
   const list = element("dl", { className: "facts" });
   setFacts(list, facts);
-  open(title, list, buttons("Close", ...actions.filter((one) => one && session.mayChange).map((one) => button(...one))));
+  open(title, list, ...more, buttons("Close", ...actions.filter((one) => one && session.mayChange).map((one) => button(...one))));
 }
 
 function showSecret({ title, text, value }, warning) {

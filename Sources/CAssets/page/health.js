@@ -36,8 +36,8 @@ function aboutCertificate(text) {
 export function mergeReports(lists) {
   const all = lists.flatMap(({ node, now, problems }) => problems.map((one) => ({
     kind: one.problem, mark: MARKS[one.severity], text: one.text, isOfEndpoint: Boolean(one.endpoint), isOwn: !one.endpoint && !one.other_node,
-    subject: one.endpoint ? endpointKey(one) : one.other_node ?? node, since: Math.max(0, (Date.parse(now) - Date.parse(one.since)) / 1000),
-    noun: "node", ...aboutCertificate(one.text),
+    subject: one.endpoint ? endpointKey(one) : one.token_tenant ?? one.other_node ?? node, since: Math.max(0, (Date.parse(now) - Date.parse(one.since)) / 1000),
+    noun: one.token_tenant ? "tenant" : "node", ...aboutCertificate(one.text),
   })));
   const seen = new Set();
   return all.sort((left, right) => right.since - left.since).filter((one) => {

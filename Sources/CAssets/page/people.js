@@ -1,8 +1,8 @@
 // Users and tenants: their lists, and the changes that an admin can make.
 
-import { api } from "./client.js";
+import { api, session } from "./client.js";
 import { confirmChange, showDetails, words } from "./dialog.js";
-import { ApiTable, ago, day, listed, plural, stateColumn } from "./tables.js";
+import { ApiTable, ago, day, element, listed, plural, stateColumn } from "./tables.js";
 import { linkTo } from "./views.js";
 
 const $ = (id) => document.getElementById(id);
@@ -139,20 +139,59 @@ function changeTenant(tenant) {
 function makeToken(tenant) {
   confirmChange({
     title: `New token for ${tenant.name}`, verb: "Make token", effect: () => "The token permits all of the tenant's endpoints.",
-    fields: [{ name: "role", label: "For", choices: [["agent", "an agent"], ["client", "a client"]] }, LIFETIME],
-    send: ({ role, expires_in }) => update("POST", "tenants", tenant, { role, expires_in: Number(expires_in) }, "/tokens"),
+    fields: [
+      { name: "role", label: "For", choices: [["agent", "an agent"], ["client", "a client"]] },
+      { name: "sub", label: "Holder", hint: "A person, site or program, such as berlin." }, LIFETIME,
+    ],
+    send: ({ role, sub, expires_in }) => update("POST", "tenants", tenant, { role, ...sub && { sub }, expires_in: Number(expires_in) }, "/tokens"),
     secret: ({ token, role, jti }) => ({ title: `Token for ${tenant.name}`, text: `This ${role} token has the jti ${jti}.`, value: token }),
   });
 }
 
-function showTenant(tenant) {
+const holderOf = (token) => token.prefix ? `${token.prefix}-*` : token.sub ?? "";
+
+function revokeToken(token) {
+  // Devices inherit an enrolment token's ID, so revoking the ID would end them too.
+  const [claim, effect] = token.role === "enrolment"
+    ? [{ sub: `enrolment-${token.jti}` }, "No new device can enrol with it. Enrolled devices stay."]
+    : [{ jti: token.jti }, "This closes its connections."];
+  confirmChange({
+    title: `Revoke the ${token.role} token ${token.jti}${holderOf(token) && ` for ${holderOf(token)}`}?`, verb: "Revoke",
+    done: `Revoked the token ${token.jti}.`, isDangerous: true, effect: () => `${effect} You can't undo this.`,
+    send: () => api("POST", "revocations", { ...claim, tenant: token.tenant }),
+  });
+}
+
+function tokenRow(token) {
+  const mayRevoke = session.mayChange && ["valid", "expiring"].includes(token.state);
+  const revoke = element("button", { type: "button", className: "bad", title: `Revoke ${token.jti}`, onclick: () => revokeToken(token) }, "Revoke");
+  const cells = [token.jti, token.role, holderOf(token), day(token.expires) || "never", token.state.replace("_", " "), mayRevoke ? revoke : ""];
+  const title = `Made on ${day(token.created)} by ${token.author}${token.endpoints ? `, for ${token.endpoints.join(", ")}` : ""}`;
+  return element("tr", { title }, ...cells.map((cell) => element("td", { className: "text name" }, element("span", {}, cell))));
+}
+
+/** The dialog waits for it, so that no button moves under the pointer. */
+async function tokenList(tenant) {
+  const list = element("div", { id: "tokens" });
+  const head = element("tr", {}, ...["Token", "Role", "Holder", "Expires", "State", "Action"].map((name) =>
+    element("th", { scope: "col", className: "text" }, element("span", {}, name))));
+  await api("GET", `${pathOf("tenants", tenant)}/tokens?limit=1000`).then(({ items }) => {
+    const table = element("table", {}, element("thead", {}, head), element("tbody", {}, ...items.map(tokenRow)));
+    list.append(
+      items.length ? element("div", { className: "scroll", tabIndex: 0, role: "region", "aria-label": "Tokens" }, table) : element("p", {}, "No tokens are listed."),
+      element("small", {}, "The list omits self-signed tokens, tokens from before version 0.7.0, and tokens made while it was full."));
+  }, (error) => list.append(`Can't read the tokens: ${error.reason}.`));
+  return list;
+}
+
+async function showTenant(tenant) {
   const closing = tenant.endpoints_online ? plural(tenant.endpoints_online, "endpoint") : "";
   showDetails(tenant.name, {
     "State": tenant.state, "Problem": tenant.problem, "Note": tenant.note, "Online": closing, "Domains": tenant.domains.join(", "),
     "Added": tenant.read_only ? "by a file; change it there, or adopt it with piko tenants put" : day(tenant.created),
   }, tenant.read_only ? [] : [
     ["Change", () => changeTenant(tenant)], ["New token", () => makeToken(tenant)], ...endings("tenants", tenant, closing, ["Remove", "Removed"]),
-  ]);
+  ], await tokenList(tenant));
 }
 
 export function tenantTable() {

@@ -30,7 +30,8 @@ enum ClusterCommands {
         name: "new-keys", summary: "Lock out a machine that you no longer trust.",
         details: """
             Gives this node new keys, and tells no other node. It keeps all records and settings. The machines that you trust must \
-            join it again, and every user needs a new invite.
+            join it again, and every user needs a new invite. It closes the connections that came with a token or a login, and prints \
+            the next steps (docs/theft.md).
             """,
         command: .serverNewKeys,
         flags: [FlagSpec(name: "yes", placeholder: "BOOL", isTruth: true, help: "Confirm that all invites end.")]
@@ -72,13 +73,6 @@ enum ClusterCommands {
             throw CommandFailure(
                 "piko: new keys end every invite and admin key, and separate this node from all others; add --yes to go on")
         }
-        let answer = NewKeysAnswer(try ask("new-keys", invocation, .null))
-        let nodes = answer.nodes.joined(separator: ", ")
-        let secrets = answer.secrets.joined(separator: ", ")
-        var lines = ["This node has new keys. Give each user a new invite. All admin keys are revoked."]
-        if !nodes.isEmpty { lines.append("These nodes are locked out until they join again: \(nodes)") }
-        if !secrets.isEmpty { lines.append("They also know these settings, so replace them: \(secrets)") }
-        if answer.tenants > 0 { lines.append("They also know the tenants' secrets, so set new ones with piko tenants put.") }
-        return (lines + ["docs/running-a-cluster.md lists the remaining steps."]).map { VisibleText.escaping($0) + "\n" }.joined()
+        return NewKeysAnswer(try ask("new-keys", invocation, .null)).text
     }
 }

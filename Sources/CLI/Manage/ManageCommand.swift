@@ -144,10 +144,13 @@ struct ManageCommand {
 
     private var format: OutputFormat { chosenFormat ?? (ProgramEnvironment.isTerminal(1) ? .table : .json) }
 
-    /// Prints a whole collection. A table has only the columns.
-    func printList(_ collection: String, columns: [String], ifEmpty hint: String) throws(CommandFailure) -> Int32 {
+    /// Prints a whole collection. A table has only the columns, from each item's `tableRow`.
+    func printList(
+        _ collection: String, columns: [String], ifEmpty hint: String, tableRow: (JSONValue) -> JSONValue = { $0 }
+    ) throws(CommandFailure) -> Int32 {
         let query = Self.listFlags.compactMap { flag in text(flag.name)?.string.map { (flag.name, $0) } }
-        return print(rows: try client.list(collection, query), columns: columns, ifEmpty: query.isEmpty ? hint : "Nothing matches.")
+        let items = try client.list(collection, query)
+        return print(rows: format == .table ? items.map(tableRow) : items, columns: columns, ifEmpty: query.isEmpty ? hint : "Nothing matches.")
     }
 
     func print(rows: [JSONValue], columns: [String], ifEmpty hint: String) -> Int32 {

@@ -53,9 +53,9 @@ enum TenantCommands {
             ManageCommand.spec(
                 "show", "Show a tenant's settings.", "Secrets are masked. Also tells why a tenant is blocked.", arguments: tenant,
                 ExampleSpec("piko tenants show acme", "Show a customer:")),
-            put, token,
+            put, token, TenantTokenCommands.tokens, TenantTokenCommands.newKeys,
             ManageCommand.spec(
-                "revoke", "Revoke a tenant's token for good.", "Closes the token's connections. piko token inspect shows a token's jti.",
+                "revoke", "Revoke a tenant's token for good.", "Closes the token's connections. piko tenants tokens lists the tokens.",
                 arguments: tenant,
                 flags: [
                     FlagSpec(name: "jti", placeholder: "TEXT", help: "The token with this ID."),
@@ -84,6 +84,8 @@ enum TenantCommands {
                 ifEmpty: "No tenants. Add one with: piko tenants put NAME")
         case "put": return try put(command, path)
         case "token": return try token(command, path)
+        case "tokens": return try TenantTokenCommands.list(command, path)
+        case "new-keys": return try TenantTokenCommands.replaceKeys(command, path)
         case "revoke":
             // A server of version 0.4.0 accepts a mistyped name.
             _ = try client.call(.get, path)
@@ -91,7 +93,8 @@ enum TenantCommands {
             entry.id = try command.value("jti")
             entry.subject = try command.value("sub")
             entry.tenant = name
-            return command.print(try client.call(.post, "revocations", entry.json), saying: "Revoked.")
+            let answer = try client.call(.post, "revocations", entry.json)
+            return command.print(answer, saying: TenantTokenCommands.sentence(for: RevocationDocument(answer)))
         case "usage": return command.print(try client.call(.get, path + "/usage"))
         case "suspend", "resume": return try UserCommands.suspend(command, path)
         case "remove": return command.print(try client.call(.delete, path), saying: "Removed \(name).")
@@ -126,6 +129,7 @@ enum TenantCommands {
         request.prefix = prefix
         let answer = try command.client.call(.post, path + "/tokens", request.json)
         let made = TokenDocument(answer)
+        if made.isUnlisted == true { Output.complain("warning: the list of tokens is full, so note this token's jti and expiry\n") }
         let words = prefix == nil ? "web 3000 --connect.token-file FILE" : "'{device}' 3000 --enrol.token-file FILE --state-dir device"
         let url = made.connectURL ?? "URL"
         let use =

@@ -150,6 +150,8 @@ package struct ProblemEntry: Document {
     package var kind = ""
     package var severity = Problem.Severity.warning
     package var otherNode: String?
+    package var tokenTenant: String?
+    package var tokenID: String?
     package var name = ReportedName()
     package var since = ""
     package var text = ""
@@ -160,6 +162,8 @@ package struct ProblemEntry: Document {
         fields.map("problem", &kind)
         fields.map("severity", &severity)
         fields.optional("other_node", &otherNode)
+        fields.optional("token_tenant", &tokenTenant)
+        fields.optional("jti", &tokenID)
         name.map(&fields)
         fields.map("since", &since)
         fields.map("text", &text)

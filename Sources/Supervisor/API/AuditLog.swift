@@ -16,6 +16,8 @@ struct AuditEntry: Equatable {
     var fields: [String] = []
     /// Whether the change suspends or resumes its object. Only the event says so.
     var suspends: Bool?
+    /// If set, the event belongs to this tenant and not to the object.
+    var tenant = ""
 
     /// The detail in pieces that the log does not cut.
     var pieces: [String] {

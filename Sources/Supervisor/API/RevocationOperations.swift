@@ -27,6 +27,7 @@ struct RevocationOperations: OperationSource {
     let store: any RevocationStore
     let hasTenant: (String) -> Bool
     let agents: any AgentDirectory
+    let tokens: TokenList
 
     var operations: [Operation] {
         [
@@ -63,16 +64,28 @@ struct RevocationOperations: OperationSource {
             }
         }
         let entry = Revocation(request.id == nil ? .subject : .id, request.id ?? request.subject ?? "", tenant: tenant)
+        let listed = tokens.tokens(matching: entry)
         try store.revoke(entry) { outcome in
-            call.audit(AuditEntry(values: request.json))
+            var line = AuditEntry(values: request.json)
+            line.tenant = tenant
+            call.audit(line)
             findHolder(of: entry) { isKnown in
                 var answer = Self.document(entry, isFinal: true)
+                answer.ended = Self.ended(among: listed)
                 if isUnknown { answer.receipt.warn("this node has no tenant called \(tenant); check its spelling") }
-                // No node keeps tokens, so it may still be a client's, or one that was never used.
-                if !isKnown { answer.receipt.warn("no known user or agent has the \(entry.field) \(entry.value); check its spelling") }
+                // It may still be an unlisted token of a client, or one that was never used.
+                if !isKnown, listed.isEmpty {
+                    answer.receipt.warn("no known user or agent has the \(entry.field) \(entry.value); check its spelling")
+                }
                 call.reply(answer, isNew: true, audit: nil, after: outcome)
             }
         }
+    }
+
+    private static func ended(among listed: [ListedToken]) -> [ListedToken]? {
+        var ended = Array(listed.filter { $0.state?.isUsable == true }.prefix(RevocationDocument.endedMax))
+        for index in ended.indices { ended[index].state = .revoked }
+        return ended.isEmpty ? nil : ended
     }
 
     /// A device's name is the subject of its tokens. It comes from the device's key, so no other device has it.
@@ -96,7 +109,7 @@ struct RevocationOperations: OperationSource {
     private func lockOut(_ entry: Revocation, _ key: String, _ call: Call<NoInput, RevocationDocument>) {
         let answer = Self.document(entry, isFinal: true)
         do throws(Refusal) {
-            try store.revoke(entry) { call.reply(answer, isNew: true, audit: AuditEntry(detail: key), after: $0) }
+            try store.revoke(entry) { call.reply(answer, isNew: true, audit: AuditEntry(detail: key, tenant: entry.tenant), after: $0) }
         } catch {
             call.refuse(error)
         }

@@ -20,6 +20,8 @@ struct TenantOperations: OperationSource {
     let owners: OwnerService
     let usage: ClusterUsage
     let reporter: AccessReporter
+    let tokens: TokenList
+    let keyChange: TenantKeyChange
 
     /// A checked change.
     private struct Plan {
@@ -42,6 +44,9 @@ struct TenantOperations: OperationSource {
             Operation(
                 "createToken", .post("tenants/{name}/tokens"), audit: "tenant.token", parameters: [.ifMatch],
                 "Make a token for a tenant's agents, clients or devices.", run: createToken),
+            Operation(
+                "replaceTenantKeys", .post("tenants/{name}/new-keys"), audit: "tenant.new-keys", parameters: [.ifMatch],
+                "Replace a tenant's secrets. This ends its agents' and clients' tokens, and closes its connections.", run: replaceKeys),
             Operation("getUsage", .get("tenants/{name}/usage"), "Total a tenant's usage over all nodes.", run: showUsage),
         ]
             + Operation.withDryRun(
@@ -168,10 +173,16 @@ struct TenantOperations: OperationSource {
         if let subject = call.input.subject, owners.isRevoked(subject: subject, ofTenant: tenant.id) {
             throw Refusal(.conflict, field: "sub", "every token with the sub \(subject) is revoked; choose another one")
         }
-        let token = try TenantToken(call.input, now: call.now).issue(for: tenant, at: lifecycle.setup.config)
+        let request = TenantToken(call.input, now: call.now)
+        var token = try request.issue(for: tenant, at: lifecycle.setup.config)
+        if !tokens.add(request.listed(for: tenant.id, by: call.caller, at: call.now)) { token.isUnlisted = true }
         var entry = AuditEntry(values: call.input.json)
         entry.detail = "\(token.role) jti \(token.id) \(entry.detail)"
         call.reply(token, isNew: true, audit: entry)
+    }
+
+    private func replaceKeys(_ call: Call<NoInput, DoneDocument>) throws {
+        try keyChange.replaceSecrets(of: try changeable(call), call)
     }
 
     private func put(_ call: Call<TenantSettings, TenantSummary>, _ mode: ChangeMode) throws {

@@ -27,6 +27,8 @@ struct UserOperations: OperationSource {
     let store: any UserStore
     /// When the first of the tokens that the user's agents are using expires.
     var tokenEnd: (UserStatus) -> DateTime? = { _ in nil }
+    /// Warnings about the tenants' tokens whose holder has this name.
+    var heldTokens: (String) -> [String]? = { _ in nil }
 
     private static let inviting = "user.invite"
     private static let revoking = "user.revoke"
@@ -135,7 +137,9 @@ struct UserOperations: OperationSource {
     }
 
     private func revoke(_ call: Call<NoInput, DoneDocument>) throws {
-        try store.end(try user(of: call).name) { call.reply(after: $0) }
+        var answer = DoneDocument()
+        answer.receipt.warnings = heldTokens(call.name)
+        try store.end(try user(of: call).name) { call.reply(answer, after: $0) }
     }
 
     private func invite(_ call: Call<UserSettings, InviteDocument>) throws {
@@ -155,7 +159,9 @@ struct UserOperations: OperationSource {
     private func reset(_ call: Call<Lifetime, InviteDocument>) throws {
         let user = try user(of: call)
         try store.reset(InviteOrder(for: user.name, lasting: call.input.duration)) { invite, outcome in
-            call.reply(invite.document, isNew: true, audit: invite.auditEntry(call.input.json), after: outcome)
+            var answer = invite.document
+            answer.receipt.warnings = heldTokens(user.name)
+            call.reply(answer, isNew: true, audit: invite.auditEntry(call.input.json), after: outcome)
         }
     }
 

@@ -12,6 +12,7 @@ import PikoTelemetry
 /// Carries out disconnect requests from operators and from other nodes.
 final class DisconnectService {
     private let log: Logger
+    private let records: RecordStore
     private let lifecycle: Lifecycle
     private let processes: ProcessTable
     private let inquiries: Inquiries
@@ -19,8 +20,9 @@ final class DisconnectService {
     /// Operators' requests that wait for the workers.
     private(set) var runningCount = 0
 
-    init(log: Logger, lifecycle: Lifecycle, processes: ProcessTable, inquiries: Inquiries, cluster: @escaping () -> Cluster?) {
-        self.log = log
+    init(_ parts: NodeParts, lifecycle: Lifecycle, processes: ProcessTable, inquiries: Inquiries, cluster: @escaping () -> Cluster?) {
+        log = parts.log
+        records = parts.records
         self.lifecycle = lifecycle
         self.processes = processes
         self.inquiries = inquiries
@@ -49,6 +51,10 @@ final class DisconnectService {
         let subjects = request.subject.map { TokenDigest.sought(subject: Array($0.utf8)) } ?? [0]
         order.subject = subjects[0]
         order.id = request.tokenID.map { TokenDigest.id(Array($0.utf8)) } ?? 0
+        order.needsCredential = request.isAuthenticated ?? false
+        if order.needsCredential, let older = records.roster.live.first(where: { !$0.member.supports(.tokenList) }) {
+            return fail("node \(records.roster.label(older.id)) is too old for --authenticated; upgrade it first", as: .conflict)
+        }
         if order.isForAll { return fail("nothing to disconnect; give an endpoint, a tenant, an agent or a token") }
         // What is plain text in an order must not say anything else.
         guard DisconnectOrder(order.text) == order, order.text.utf8.count <= GossipLimits.textBytesMax else {
@@ -66,7 +72,7 @@ final class DisconnectService {
             (order.number, order.subject) = (Random.number(), subject)
             orders.append(order)
         }
-        for order in orders { cluster()?.orders.publish(order) }
+        for order in orders { publish(order) }
         let others = cluster()?.activeNodes ?? []
         runningCount += 1
         carryOut(all: orders[...]) { [self] agents, clients, isWhole in
@@ -80,6 +86,9 @@ final class DisconnectService {
         }
     }
 
+    /// Tells only the other nodes.
+    func publish(_ order: DisconnectOrder) { cluster()?.orders.publish(order) }
+
     /// Another node was asked to disconnect them.
     func carryOut(_ text: String, from other: String) {
         guard let order = DisconnectOrder(text) else {
@@ -87,7 +96,7 @@ final class DisconnectService {
                 $0.field("other_node", other)
             }
         }
-        carryOut(order) { _, _, _ in }
+        carryOut(order)
     }
 
     private func carryOut(all orders: ArraySlice<DisconnectOrder>, _ done: @escaping (Int64, Int64, Bool) -> Void) {
@@ -97,7 +106,11 @@ final class DisconnectService {
         }
     }
 
-    private func carryOut(_ order: DisconnectOrder, _ done: @escaping (_ agents: Int64, _ clients: Int64, _ isWhole: Bool) -> Void) {
+    /// Tells only this node's workers. Returns false if they have too many open questions.
+    @discardableResult
+    func carryOut(
+        _ order: DisconnectOrder, _ done: @escaping (_ agents: Int64, _ clients: Int64, _ isWhole: Bool) -> Void = { _, _, _ in }
+    ) -> Bool {
         let isAsked = inquiries.ask(order.question, processes.workers) { [log, processes] answer in
             let counts = ((try? JSONValue.parse((Array("[".utf8) + answer.elements + Array("]".utf8)).span))?.array ?? [])
             func sum(_ name: String) -> Int64 { counts.reduce(0) { $0 + ($1[name]?.integer ?? 0) } }
@@ -110,5 +123,6 @@ final class DisconnectService {
             done(sum("agents"), sum("clients"), isWhole)
         }
         if !isAsked { done(0, 0, false) }
+        return isAsked
     }
 }

@@ -108,6 +108,7 @@ struct ApplyOperations: OperationSource {
         if let confirmed = request.confirmed, confirmed != plan.answer.unguarded { throw Self.overtaken }
         let warnings = EmptiedAllowLists.warnings(from: editor.running, to: config) + config.warnings
         plan.answer.warnings = warnings.map { "\($0.key): \($0.message)" }
+        plan.answer.warnings += config.fleet.warnings(replacing: editor.running.fleet)
         if Self.namingKeys.contains(where: patch.keys.contains) {
             var whole = config
             whole.upstream.tenants += editor.running.upstream.tenants.filter(\.isFromFile)

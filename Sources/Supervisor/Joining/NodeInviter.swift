@@ -2,6 +2,7 @@
 
 import PikoBase
 import PikoConfig
+import PikoControl
 import PikoCrypto
 import PikoDocuments
 import PikoGossip
@@ -21,6 +22,7 @@ final class NodeInviter: NodeFeature, OperationSource {
     private let editor: SettingsEditor
     private let shared: SharedSettings
     private let ledger: GiftLedger
+    private let disconnects: DisconnectService
     private let cluster: () -> Cluster?
     private var invitations = Invitations()
     private var refusals: UInt64 = 0
@@ -29,16 +31,18 @@ final class NodeInviter: NodeFeature, OperationSource {
     /// A digest of the token keys, by which a node notices that it has others.
     private static let digestKey = RecordKey(.settings, "token-keys")
     private static let peersMax = 16
+    private static let namedTenantsMax = 20
 
     init(
         _ parts: NodeParts, lifecycle: Lifecycle, editor: SettingsEditor, shared: SharedSettings, ledger: GiftLedger,
-        cluster: @escaping () -> Cluster?
+        disconnects: DisconnectService, cluster: @escaping () -> Cluster?
     ) {
         self.parts = parts
         self.lifecycle = lifecycle
         self.editor = editor
         self.shared = shared
         self.ledger = ledger
+        self.disconnects = disconnects
         self.cluster = cluster
     }
 
@@ -245,6 +249,9 @@ final class NodeInviter: NodeFeature, OperationSource {
         var answer = NewKeysAnswer()
         answer.nodes = cluster()?.activeNodes ?? []
         answer.secrets = try shared.current().values.secretKeys
+        answer.tenantNames = config.upstream.tenants.filter { $0.source == .record }.prefix(Self.namedTenantsMax).map(\.id)
+        answer.hasFileTenants = config.upstream.tenants.contains { $0.source == .file }
+        answer.hasFleet = config.fleet.isEnabled
         invitations = Invitations()
         try editor.reload(with: files) { [unowned self] failure in
             if let failure { return turn.fail(failure) }
@@ -253,6 +260,9 @@ final class NodeInviter: NodeFeature, OperationSource {
             }
             // Without new sockets, this can't fail.
             try? cluster()?.restart(config, nil)
+            var order = DisconnectOrder(number: Random.number())
+            order.needsCredential = true
+            disconnects.carryOut(order)
             parts.audit.note(action: "keys.replace", object: config.server.domain)
             // The other machine has seen the admin keys in use, and could make its own.
             let endings = parts.records.records(of: .adminKey).filter { !$0.isEnded }.map { RecordChange.end($0.key) }

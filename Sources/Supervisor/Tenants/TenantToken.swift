@@ -24,6 +24,27 @@ struct TenantToken {
         claims.id = Hex.encode(Random.bytes(8))
     }
 
+    init(_ request: EnrolmentRequest) {
+        role = .enrolment
+        prefix = request.prefix
+        claims.expiry = request.expiry
+        claims.id = request.id
+    }
+
+    func listed(for tenant: String, by caller: Caller, at now: UnixTime) -> ListedToken {
+        var token = ListedToken()
+        token.id = claims.id
+        token.tenant = tenant
+        token.role = role
+        token.subject = claims.subject.isEmpty ? nil : claims.subject
+        token.endpoints = claims.endpoints.isEmpty ? nil : claims.endpoints
+        token.prefix = role == .enrolment ? prefix : nil
+        token.author = caller.author
+        token.created = DateTime(unixSeconds: UInt64(now.seconds))
+        token.expires = claims.expiry.map(DateTime.init(unixSeconds:))
+        return token
+    }
+
     func issue(for tenant: TenantConfig, at server: ServerConfig) throws(Refusal) -> TokenDocument {
         var document = TokenDocument()
         document.token = try sign(for: tenant, fleetKeys: server.fleet.keys)

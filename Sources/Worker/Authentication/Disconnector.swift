@@ -122,7 +122,8 @@ final class Disconnector {
                 && (order.endpoint == 0 || order.endpoint == TokenDigest.endpoint(endpoint.ownBytes))
         }
         func isMeant(_ token: TokenMarks) -> Bool {
-            (order.subject == 0 || order.subject == token.subject) && (order.id == 0 || order.id == token.id)
+            if order.needsCredential, token.isEmpty { return false }
+            return (order.subject == 0 || order.subject == token.subject) && (order.id == 0 || order.id == token.id)
         }
         var count = Count()
         // An agent's clients end with it.

@@ -9,7 +9,7 @@ extension EventDocument {
         self.init(at: time, number: number)
         kind = .changed
         cause = entry.action
-        subject = Self.shortened(entry.object.isEmpty ? node : entry.object, to: 256)
+        subject = Self.shortened([entry.tenant, entry.object].first { !$0.isEmpty } ?? node, to: 256)
         let author = (caller.author ?? "") + (caller.address.isEmpty ? "" : " from \(caller.address)")
         if entry.fields.count == 1, let suspends = entry.suspends {
             detail = "\(suspends ? "suspended" : "resumed") by \(author)"

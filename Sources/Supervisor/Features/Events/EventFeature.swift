@@ -212,6 +212,12 @@ final class EventFeature: NodeFeature, OperationSource {
         entry.offlineCause?.time = since
     }
 
+    /// A listed token that an agent uses gets one warning, with the list's advice.
+    func shareWarnings(with list: TokenList) {
+        tokens.renewal = { [unowned list] in list.renewal(ofToken: $0, tenant: $1) }
+        list.withoutConnected = tokens.withoutConnected
+    }
+
     func tokenEnd(of status: UserStatus) -> DateTime? {
         tokens.end(of: status.user.name, at: status.online, after: .now).map { DateTime($0) }
     }

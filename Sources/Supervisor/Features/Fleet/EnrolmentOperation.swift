@@ -8,6 +8,7 @@ import PikoServerSettings
 struct EnrolmentOperation: OperationSource {
     let lifecycle: Lifecycle
     let owners: DeviceOwners
+    let tokens: TokenList
 
     var operations: [Operation] { [Operation(command: "fleet-key", audit: "fleet.key", run: sign)] }
 
@@ -20,6 +21,7 @@ struct EnrolmentOperation: OperationSource {
         var answer = TokenDocument()
         answer.token = keys.enrolmentToken(prefix: request.prefix, id: request.id, expiry: request.expiry)
         answer.role = .enrolment
+        if let tenant = request.tenant { _ = tokens.add(TenantToken(request).listed(for: tenant, by: call.caller, at: call.now)) }
         var entry = AuditEntry(values: request.json)
         entry.object = request.prefix
         call.reply(answer, audit: entry)

@@ -34,13 +34,13 @@ final class FleetFeature: NodeFeature, OperationSource {
 
     init(
         _ parts: NodeParts, lifecycle: Lifecycle, registry: Registry, oldNodes: OldNodes, table: OwnerTable, counters: Counters,
-        cluster: @escaping () -> Cluster?
+        tokens: TokenList, cluster: @escaping () -> Cluster?
     ) {
         log = parts.log
         auditLog = parts.audit
         processes = registry.processes
         let owners = DeviceOwners(lifecycle: lifecycle, records: parts.records, table: table)
-        enrolment = EnrolmentOperation(lifecycle: lifecycle, owners: owners)
+        enrolment = EnrolmentOperation(lifecycle: lifecycle, owners: owners, tokens: tokens)
         inventory = InventoryStore(parts, owners: owners, counters: counters)
         devices = DeviceOperations(parts, inventory, cluster: cluster)
         duplicates = DuplicateWatch(parts, inventory, registry: registry, oldNodes: oldNodes, counters: counters, cluster: cluster)

@@ -36,9 +36,11 @@ final class ProblemHistory {
     }
 
     func note(_ problem: ProblemEntry, from node: String, at now: UnixTime) {
-        let endpoint = problem.name.whole
+        let endpoint = problem.tokenTenant.map { "\($0)/" } ?? problem.name.whole
         var key = Condition.Key(.problem, endpoint.isEmpty ? problem.otherNode ?? node : endpoint, Self.variant(of: problem))
-        if problem.kind == Problem.Kind.tokenExpiring.rawValue {
+        if let tenant = problem.tokenTenant, let id = problem.tokenID {
+            key = Condition.Key(.problem, tenant, "\(problem.kind) \(id)")
+        } else if problem.kind == Problem.Kind.tokenExpiring.rawValue {
             key = tokenKeys[problem.text] ?? key
             tokenKeys[problem.text] = key
         }

@@ -15,11 +15,14 @@ import PikoTelemetry
 final class TokenWatch {
     private struct Use {
         let key: Condition.Key
+        let tokenID: String
         let end: UnixTime
         /// Nil if the agent replaces its tokens.
         let warning: UnixTime?
     }
 
+    /// The command that replaces a tenant's listed token.
+    var renewal: (_ tokenID: String, _ tenant: String) -> String? = { _, _ in nil }
     private let book: ConditionBook
     private let facts: any EndpointDirectory
     /// By worker and tunnel.
@@ -77,12 +80,29 @@ final class TokenWatch {
             book.write(key, token, at: now)
         }
         let lead = Duration.seconds(Int64(ExpiryWarning.problemLead(life: token.seconds)))
-        return Use(key: key, end: end, warning: token.isOpen ? end - lead : nil)
+        return Use(key: key, tokenID: agent.text("jti"), end: end, warning: token.isOpen ? end - lead : nil)
     }
 
     /// The first end among the tokens with this subject at these endpoints, on any node.
     func end(of subject: String, at endpoints: [String], after now: UnixTime) -> UnixTime? {
         endpoints.compactMap { book[Condition.Key(.token, $0, subject)]?.tokenEnd }.filter { $0 > now }.min()
+    }
+
+    /// Removes the tokens that some node warns of at an endpoint. The book has no IDs, so it goes by holder and end.
+    func withoutConnected(_ listed: [ListedToken]) -> [ListedToken] {
+        if listed.isEmpty { return [] }
+        // Such a problem stays open while its agent is away.
+        let open = Set(book.openKeys(.problem).filter { book[$0]?.cause == Problem.Kind.tokenExpiring.rawValue }.map(\.subject))
+        let warned = book.all(.token).filter { key, token in
+            token.isOpen && (open.contains(key.subject) || facts.presence(of: key.subject) == .present)
+        }
+        let byTenant = Dictionary(grouping: warned) { NameSearch.tenant($0.key.subject) }
+        return listed.filter { token in
+            guard token.role == .agent, let uses = byTenant[token.tenant] else { return true }
+            return !uses.contains { key, use in
+                use.tokenEnd == token.expires?.time && key.variant == token.subject ?? NameSearch.ownName(key.subject)
+            }
+        }
     }
 
     func problems(at now: UnixTime, user: (_ endpoint: String) -> String?) -> [Problem] {
@@ -96,7 +116,7 @@ final class TokenWatch {
             guard listed[share]?.count ?? 0 < Self.listedOfOneOwnerMax, listed[share, default: []].insert(endpoint).inserted else {
                 continue
             }
-            let text = "the token of \(use.key.variant) expires at \(DateTime(use.end).text); \(Self.cure(endpoint, user: user(endpoint)))"
+            let text = "the token of \(use.key.variant) expires at \(DateTime(use.end).text); \(cure(for: use, user: user(endpoint)))"
             let since = UInt64((use.warning ?? now).seconds)
             problems.append(Problem(.tokenExpiring, .warning, of: .endpoint(endpoint), since: since, VisibleText.escaping(text)))
         }
@@ -104,9 +124,10 @@ final class TokenWatch {
         return problems
     }
 
-    private static func cure(_ endpoint: String, user: String?) -> String {
+    private func cure(for use: Use, user: String?) -> String {
         if let user { return "run piko users invite \(user), and have \(user) log in again" }
-        let tenant = NameSearch.tenant(endpoint)
-        return tenant.isEmpty ? "give the agent a new one" : "have \(tenant) give its agent a new one (piko tenants token \(tenant))"
+        let tenant = NameSearch.tenant(use.key.subject)
+        let command = renewal(use.tokenID, tenant) ?? "piko tenants token \(tenant)"
+        return tenant.isEmpty ? "give the agent a new one" : "have \(tenant) give its agent a new one (\(command))"
     }
 }

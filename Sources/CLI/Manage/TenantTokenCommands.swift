@@ -1,0 +1,71 @@
+// `piko tenants tokens` and `new-keys`: who has access to a tenant, and how to end all of it.
+
+import PikoBase
+import PikoConfig
+import PikoDocuments
+import PikoHelperJobs
+import PikoHelpers
+import PikoJSON
+import PikoReactor
+import PikoWire
+
+enum TenantTokenCommands {
+    private static let tenant = [ArgumentSpec(name: "NAME", help: "The tenant.")]
+    private static let gaps = "The list omits self-signed tokens, tokens from before version 0.7.0, and tokens made while it was full."
+
+    static let tokens = ManageCommand.spec(
+        "tokens", "List a tenant's tokens.", "Shows each token's holder, expiry and state. \(gaps)", arguments: tenant,
+        flags: [
+            FlagSpec(name: "search", placeholder: "TEXT", help: "Only those with this text in their ID, holder or endpoints."),
+            FlagSpec(name: "state", placeholder: "STATE", help: "Only those in this state: valid, expiring, revoked or key_replaced."),
+        ], ExampleSpec("piko tenants tokens acme", "See who has access to a customer:"))
+
+    static let newKeys = ManageCommand.spec(
+        "new-keys", "Replace a tenant's secrets after a theft.",
+        "Ends all tokens of its agents and clients, and closes its connections. Its other settings and its enrolled devices stay.",
+        arguments: tenant, flags: [FlagSpec(name: "yes", placeholder: "BOOL", isTruth: true, help: "Confirm that its tokens end.")],
+        ExampleSpec("piko tenants new-keys acme --yes", "If you don't know which token was stolen:"))
+
+    static func list(_ command: ManageCommand, _ path: String) throws(CommandFailure) -> Int32 {
+        let status = try command.printList(
+            path + "/tokens", columns: ["id", "role", "holder", "endpoints", "made", "expires", "state"], ifEmpty: "No tokens are listed."
+        ) { row(ListedToken($0)) }
+        Output.complain(gaps + "\n")
+        return status
+    }
+
+    private static func row(_ token: ListedToken) -> JSONValue {
+        func day(_ time: DateTime) -> String { String(time.text.prefix { $0 != "T" }) }
+        return JSONValue(fields: [
+            "id": token.id.json,
+            "role": token.role.json,
+            "holder": token.holder.json,
+            "endpoints": (token.endpoints ?? [token.role == .enrolment ? "own" : "all"]).json,
+            "made": day(token.created).json,
+            "expires": (token.expires.map(day) ?? "never").json,
+            "state": state(of: token).json,
+        ])
+    }
+
+    private static func state(of token: ListedToken) -> String? {
+        guard token.state == .expiring, let end = token.expires else { return token.state?.rawValue }
+        let days = Int((end.time - UnixTime(nanoseconds: SystemClock.unixNanoseconds)) / Duration.days(1))
+        return days > 1 ? "expires in \(days) days" : "expires at \(end.text)"
+    }
+
+    /// What a revocation has ended, in one line for each token.
+    static func sentence(for answer: RevocationDocument) -> String {
+        let ended = (answer.ended ?? []).map { "Ended the \(VisibleText.escaping($0.phrase))." }
+        return (["Revoked."] + ended).joined(separator: "\n")
+    }
+
+    static func replaceKeys(_ command: ManageCommand, _ path: String) throws(CommandFailure) -> Int32 {
+        let name = command.name
+        guard try command.value("yes") ?? false else {
+            throw CommandFailure("piko: new keys end the tokens of all agents and clients of \(name); add --yes to go on")
+        }
+        return command.print(
+            try command.client.call(.post, path + "/new-keys"), saying: "\(name) has new secrets, and its old tokens have ended.",
+            hint: "piko tenants tokens \(name) shows who needs a new one from piko tenants token \(name).")
+    }
+}
