@@ -44,6 +44,8 @@ public enum ControlField: UInt8, CaseIterable, Sendable {
     case udp = 54
     /// An `APICall`, in `apiCall`.
     case api = 40
+    /// An `AdminKeyFilter`, in `users`.
+    case adminKeys = 41
     /// `UserUpdate`s, in `users`.
     case users = 44
     /// Lines of `GuardList`s, in `users`. A worker that knows this field also takes single revocations as `UserUpdate`s.

@@ -27,6 +27,7 @@ public enum FeatureUpdate: Equatable, Sendable {
     case users([String])
     /// A part of the guards that apply beside the configuration's.
     case guards([String])
+    case adminKeys(AdminKeyFilter)
     case login(LoginAnswer)
     case portLoan(PortLoan)
     /// Descriptor: a memory file of this size, which holds `CertificateUpdate`s.

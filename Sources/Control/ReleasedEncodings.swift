@@ -122,6 +122,7 @@ extension FeatureUpdate {
         case .portLoan(let loan): self = .portLoan(loan)
         case .leases: self = .leases(fields.lines(.leases).compactMap(LeaseUpdate.init))
         case .users where fields.bytes(.guards) != nil: self = .guards(fields.lines(.guards))
+        case .users where fields.bytes(.adminKeys) != nil: self = .adminKeys(AdminKeyFilter(digests: fields.lines(.adminKeys)))
         case .users: self = .users(fields.lines(.users))
         case .login:
             guard let answer = LoginAnswer(fields.lines(.login).joined(separator: "\n")) else { return nil }
@@ -144,6 +145,7 @@ extension FeatureUpdate {
         switch self {
         case .portLoan(let loan): [loan.packet]
         case .leases(let updates): ControlFields.pages(.leases, lines: updates.map(\.text)).map { ControlPacket(.leases, $0) }
+        case .adminKeys(let filter): [filter.packet]
         case .guards(let lines): ControlFields.pages(.guards, lines: lines).map { ControlPacket(.users, $0) }
         case .users(let lines): ControlFields.pages(.users, lines: lines).map { ControlPacket(.users, $0) }
         case .login(let answer): [ControlPacket(.login, ControlFields(.login, line: answer.text))]

@@ -61,6 +61,7 @@ package struct NewAdminKey: ChangeAnswer {
     package var expires: DateTime?
     package var adminAddress: String?
     package var adminHasTLS = false
+    package var adminHostURL: String?
     package var domain = ""
     package var receipt = Receipt()
 
@@ -71,6 +72,7 @@ package struct NewAdminKey: ChangeAnswer {
         fields.map("expires", &expires)
         fields.map("admin_addr", &adminAddress)
         fields.map("admin_tls", &adminHasTLS)
+        fields.optional("admin_host_url", &adminHostURL)
         fields.map("domain", &domain)
         receipt.map(&fields)
     }

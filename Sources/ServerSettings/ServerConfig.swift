@@ -120,6 +120,7 @@ public struct ServerConfig: Configuration {
     public var proxy = Proxy()
     public var upstream = Upstream()
     public var admin = Port(port: 8002)
+    var adminHostText = ""
     public var rules = RulesConfig()
     public var cluster = Cluster()
     public var fleet = FleetConfig()
@@ -200,6 +201,7 @@ public struct ServerConfig: Configuration {
                     IPv4 and IPv6 addresses.
                     """),
                 Setting("admin.advertise_addr", \.admin.advertiseAddress, AdvertiseAddress.help("admin.bind_addr")),
+                AdminHost.setting,
             ],
             Setting.group("admin.auth", \.admin.auth, AuthConfig.settings(hasEndpoints: false, hasTunnels: false)),
             Setting.group("admin.tls", \.admin.tls, PortTLS.settings), UnusedSettings.clientTLS(of: "admin"),
@@ -345,6 +347,7 @@ public struct ServerConfig: Configuration {
         try upstream.auth.validate("upstream.auth")
         try admin.auth.validate("admin.auth")
         try TenantConfig.validate(upstream.tenants, "upstream.tenants")
+        try AdminHost.validate(self)
         try RouteCheck.validate(self)
         try RulesConfig.validate(self)
         if upstream.tenantLimits.hasZero {

@@ -92,7 +92,7 @@ final class Node {
         ownerTable, leases, ownerFiles, presence, owners, guardDemands,
         fleet,
         CertificateFeature(parts, lifecycle: lifecycle, registry: registry, leases: leases, counters: counters, memory: memory),
-        sharedSettings, adminRelay,
+        sharedSettings, adminRelay, AdminKeyFeed(parts, processes: registry.processes),
         NodeInviter(
             parts, lifecycle: lifecycle, editor: editor, shared: sharedSettings, ledger: ledger, disconnects: disconnects,
             cluster: currentCluster),
@@ -143,7 +143,8 @@ final class Node {
                 reporter: reporter),
             ExplainOperation(registry: registry, inquiries: inquiries, reporter: reporter),
             ApplyOperations(
-                parts: parts, editor: editor, shared: sharedSettings, ledger: ledger, tenants: self.tenants, reporter: reporter),
+                parts: parts, editor: editor, shared: sharedSettings, ledger: ledger, tenants: self.tenants, reporter: reporter,
+                registry: registry),
             tenants,
             RevocationOperations(store: owners, hasTenant: tenants.exists, agents: fleet.agents, tokens: tokens),
             NodeOperations(

@@ -7,6 +7,7 @@ public enum PortCounter: Int, CaseIterable, Sendable {
     case tcp = 238
     case passedThrough, redirected, unknown, invalid, timedOut
     case zeroCopy = 445
+    case refusedAtAdminHost = 446
 }
 
 extension Counters {
@@ -31,6 +32,9 @@ extension MetricsText {
         for (counter, reason) in [(PortCounter.unknown, "unknown"), (.invalid, "invalid"), (.timedOut, "timeout")] {
             metrics.value(slot(snapshot, counter.rawValue), [("reason", reason)])
         }
+        metrics.counter(
+            "piko_admin_host_refused_total", "Requests that workers refused at admin.host, for example for a missing or wrong key.",
+            slot(snapshot, PortCounter.refusedAtAdminHost.rawValue))
         metrics.counter(
             "piko_zero_copy_streams_total", "Streams that left TLS between this node and an agent with zero_copy.",
             slot(snapshot, PortCounter.zeroCopy.rawValue))

@@ -207,6 +207,7 @@ final class Worker {
         case .guards(let lines):
             rememberRules()
             if authentications.visitors.told(guards: lines) { accessChanged() }
+        case .adminKeys(let filter): ports.admin.gate.keys = filter
         case .login(let answer): authentications.visitors.questions.answered(answer)
         case .certificates(let bytes): tls.automatic.take(descriptors.take(.file), bytes)
         case .fleetOrder, .pingDevice, .proofSpent: fleet.receive(update)

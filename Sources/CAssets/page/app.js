@@ -2,7 +2,7 @@
 // nodes up and draws. Each node is read on its own time (`isBusy`), so that one that hangs
 // holds up nobody; and always by its name, for behind a load balancer any node may answer.
 
-import { api, ask, askIfKnown, hosts, nodeLabel, session, takeKey } from "./client.js";
+import { api, ask, askIfKnown, forgetKey, hosts, nodeLabel, session, takeKey } from "./client.js";
 import { drawEndpoint, endpointTables } from "./endpoints.js";
 import { eventTables } from "./events.js";
 import { WEIGHTS, endpointKey, findProblems, mergeFailures, mergeReports, mergeVerdicts, summarize, verdictsOfOlderNode } from "./health.js";
@@ -223,7 +223,7 @@ function signOut(refusal) {
   if (isSignedOut) return;
   isSignedOut = true;
   setText($("refusal"), session.token ? `The node refused the token (${refusal.message}).` : "");
-  Object.assign(session, { token: null, mayChange: false });
+  forgetKey();
   $("content").hidden = true;
   $("sign-in").hidden = false;
   say("warning", "Waiting for a token");

@@ -1,9 +1,26 @@
 // Requests to the admin port. The credential stays in this tab's memory.
+// At admin.host it is also in the tab's sessionStorage. Elsewhere, as at localhost:8002, another program may have the origin later.
 
 const PATIENCE = 6000;           // for a status document
 const API_PATIENCE = 17_000;     // longer than the API's own limit, so that its answer arrives
 
-export const session = { token: null, mayChange: false };
+const STORED_KEY = "admin-key";
+
+/** Browsers that block site data throw. The key then lasts until a reload. */
+function withStorage(use) {
+  try {
+    return use(sessionStorage);
+  } catch {
+    return null;
+  }
+}
+
+export const session = { token: withStorage((storage) => storage.getItem(STORED_KEY)), mayChange: false };
+
+export function forgetKey() {
+  Object.assign(session, { token: null, mayChange: false });
+  withStorage((storage) => storage.removeItem(STORED_KEY));
+}
 
 /** The nodes' host names, by ID. */
 export const hosts = new Map();
@@ -24,6 +41,9 @@ async function send(target, patience, { headers = {}, ...options } = {}) {
       ...options, headers: session.token ? { ...headers, Authorization: `Bearer ${session.token}` } : headers,
       credentials: "omit", cache: "no-store", redirect: "error", signal: AbortSignal.timeout(patience),
     });
+    if (answer.ok && session.token && answer.headers.has("x-piko-admin-host")) {
+      withStorage((storage) => storage.setItem(STORED_KEY, session.token));
+    }
     if (answer.ok) return await answer.json();
   } catch (error) {
     throw new Refusal(0, error.name === "TimeoutError" ? `no answer within ${patience / 1000} s` : "no connection");

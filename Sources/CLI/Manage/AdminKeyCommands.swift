@@ -11,8 +11,8 @@ enum AdminKeyCommands {
     static let adminKey = ManageCommand.spec(
         "admin-key", "Make, list or revoke keys for the API.",
         """
-        Prints a key once. It may change users and tenants through /api/v1 on any node's admin port. Without NAME, lists the keys. \
-        Run it on a server's machine.
+        Prints a key once. It may change users and tenants through /api/v1 on any node's admin port, or at admin.host. \
+        Without NAME, lists the keys. Run it on a server's machine.
         """,
         arguments: [ArgumentSpec(name: "NAME", help: "The key's holder, for the audit log.", isOptional: true)],
         flags: [
@@ -53,13 +53,20 @@ enum AdminKeyCommands {
         let made = NewAdminKey(answer)
         let address = AdminAddress(made)
         let link = "\(address.url)/ui/#key=\(made.key)"
-        let advice = address.host == "localhost" ? "" : "Then use localhost as the link's host.\n"
+        let advice = made.adminHostURL == nil ? waysToReach(address, domain: made.domain) : []
+        let warning = "This link may make changes \(ManageCommand.validity(made.expires)). Keep it private:"
         return command.print(
-            secret: link, of: answer.updating(fields: ["url": .string(link)]),
-            """
-            On another machine, first run: \(forwardingCommand(to: address, domain: made.domain))
-            \(advice)This link may make changes \(ManageCommand.validity(made.expires)). Keep it private:
-            """)
+            secret: link, of: answer.updating(fields: ["url": .string(link)]), (advice + [warning]).joined(separator: "\n"))
+    }
+
+    private static func waysToReach(_ address: AdminAddress, domain: String) -> [String] {
+        var lines = ["On another machine, first run: \(forwardingCommand(to: address, domain: domain))"]
+        if address.host != "localhost" { lines.append("Then use localhost as the link's host.") }
+        if Container.isInside, address.isLoopback {
+            lines.append("In a container, a published port does not reach this address.")
+            lines.append("Start the server with --admin.bind-addr :\(address.port), and publish 127.0.0.1:\(address.port).")
+        }
+        return lines + ["For a link that works from anywhere, set admin.host (docs/admin-host.md)."]
     }
 
     private static func forwardingCommand(to address: AdminAddress, domain: String) -> String {
@@ -79,6 +86,8 @@ enum AdminKeyCommands {
 private struct AdminAddress {
     let host: String
     let port: String
+    let isLoopback: Bool
+    /// That of `admin.host`, if there is one.
     let url: String
 
     init(_ key: NewAdminKey) {
@@ -86,6 +95,7 @@ private struct AdminAddress {
         port = String(address.split(separator: ":").last ?? "")
         let bound = String(address.dropLast(port.count + 1))
         host = ["0.0.0.0", "[::]", "127.0.0.1", "[::1]"].contains(bound) ? "localhost" : bound
-        url = "\(key.adminHasTLS ? "https" : "http")://\(host):\(port)"
+        isLoopback = ["127.0.0.1", "[::1]"].contains(bound)
+        url = key.adminHostURL ?? "\(key.adminHasTLS ? "https" : "http")://\(host):\(port)"
     }
 }

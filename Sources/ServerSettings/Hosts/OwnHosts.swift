@@ -29,7 +29,7 @@ public struct OwnHosts: Equatable, Sendable {
             (config.proxy.advertiseAddress.host, "proxy.advertise_addr"),
             (usual.name, "proxy.public_url"),
             (config.proxy.nodeTLS.serverName, "proxy.tls.client.server_name"), (config.upstream.host, "upstream.host"),
-            (config.rules.hostName, "login.host"),
+            (config.rules.hostName, "login.host"), (config.adminHost, AdminHost.key),
         ]
         for (text, key) in named { if let host = DomainName.normalised(text) { keys[host] = key } }
     }
@@ -50,6 +50,9 @@ public struct OwnHosts: Equatable, Sendable {
 
     /// The setting that makes the host one of them, or nil. `host`: in lower case, without a final dot.
     public func key(of host: String) -> String? { keys[host] }
+
+    /// Whether the server answers every request for the host, so that it leads to no endpoint.
+    public func answersItself(_ host: String) -> Bool { keys[host] == "login.host" || keys[host] == AdminHost.key }
 
     /// Whether the server and the operator hold the same hosts in both.
     public static func areSame(in one: ServerConfig, _ other: ServerConfig) -> Bool {

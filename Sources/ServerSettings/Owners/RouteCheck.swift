@@ -70,9 +70,8 @@ enum RouteCheck {
     /// Removes the routes for the server's own names, and returns a mistake for each. 0.3.0 started with them.
     static func removeOwnHosts(from config: inout ServerConfig) -> [ToleratedError] {
         let own = OwnHosts(config)
-        let login = config.rules.hostName
-        // The operator may route the other names. The login host answers every request itself.
-        var mistakes = remove(own, from: &config.proxy.routes, "proxy.routes") { $0 == login }
+        // The operator may route the other names.
+        var mistakes = remove(own, from: &config.proxy.routes, "proxy.routes", where: own.answersItself)
         var tenants = config.upstream.tenants
         for index in tenants.indices { mistakes += remove(own, from: &tenants[index].routes, "upstream.tenants.\(index).routes") }
         config.upstream.tenants = tenants

@@ -12,7 +12,7 @@ extension ServerConfig {
     public var mistakes: [ToleratedError] {
         var copy = self
         return upstream.tenants.enumerated().flatMap { mistakes(of: $1, "upstream.tenants.\($0)") } + RulesConfig.mistakes(self)
-            + DomainDefaults.mistakes(self) + RouteCheck.removeOwnHosts(from: &copy)
+            + DomainDefaults.mistakes(self) + RouteCheck.removeOwnHosts(from: &copy) + AdminHost.mistakes(self)
     }
 
     /// The mistakes of one tenant.

@@ -103,7 +103,7 @@ package struct WaysIn {
         let place = owners.place(of: address.host)
         // In TLS, only the host can name the tenant.
         if address.scheme == .tls, let tenant = endpoint.tenant, place.tenant != tenant.name { return true }
-        return owners.server.key(of: address.host) == "login.host" || !owners.permits(endpoint.name, at: place)
+        return owners.server.answersItself(address.host) || !owners.permits(endpoint.name, at: place)
     }
 
     private var closureOfOwner: WayIn.Closure? {

@@ -48,6 +48,7 @@ final class APIRouter: NodeFeature {
         keys = AdminKeys(store: parts.records) { key in
             key.adminAddress = parts.ports.addresses(.admin).first?.description
             key.adminHasTLS = lifecycle.setup.config.admin.tls.isEnabled
+            key.adminHostURL = AdminHost.url(lifecycle.setup.config, boundPort: parts.ports.addresses(.proxy).first?.port ?? 443)
             key.domain = lifecycle.setup.config.server.domain
         }
     }

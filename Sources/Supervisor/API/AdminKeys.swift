@@ -74,6 +74,8 @@ struct AdminKeys: OperationSource {
         validEntry(Self.key(of: secret), at: now).map { "key \($0.name) (\($0.id))" }
     }
 
+    func filter(at now: UnixTime) -> AdminKeyFilter { AdminKeyFilter(digests: entries(at: now).map(\.key.name)) }
+
     static func id(of secret: String) -> String { Entry(key: key(of: secret)).id }
 
     private static func key(of secret: String) -> RecordKey { RecordKey(.adminKey, Hex.encode(SHA256.hash(secret))) }

@@ -1,10 +1,12 @@
 // `piko server apply`: changes the cluster's shared settings, and says what that does.
 
+import PikoBase
 import PikoConfig
 import PikoDocuments
 import PikoJSON
 import PikoNodeState
 import PikoOwners
+import PikoReactor
 import PikoRecords
 import PikoServerSettings
 
@@ -19,6 +21,7 @@ struct ApplyOperations: OperationSource {
         let config: ServerConfig
         let baseline: AccessReporter.Baseline
         var answer = ApplyAnswer()
+        var setsAdminHost = false
     }
 
     let parts: NodeParts
@@ -27,6 +30,7 @@ struct ApplyOperations: OperationSource {
     let ledger: GiftLedger
     let tenants: TenantStore
     let reporter: AccessReporter
+    let registry: Registry
 
     /// Only these keys can take a name from a user, a tenant or a claim.
     private static let namingKeys = ["proxy.routes", "proxy.ports", "proxy.public_url", "upstream.tenants", "upstream.host", "login.host"]
@@ -37,8 +41,7 @@ struct ApplyOperations: OperationSource {
     }
 
     private func describe(_ request: ApplyRequest, _ turn: SettingsEditor.Turn) throws(ConfigError) {
-        let plan = try plan(request)
-        checkAtPeers(plan, turn) { () throws(ConfigError) in
+        checkAtPeers(try plan(request), turn) { plan throws(ConfigError) in
             turn.end()
             reply(plan.answer, comparing: plan.baseline, with: forecast(plan), turn)
         }
@@ -63,8 +66,7 @@ struct ApplyOperations: OperationSource {
     }
 
     private func apply(_ request: ApplyRequest, _ turn: SettingsEditor.Turn) throws(ConfigError) {
-        let plan = try plan(request)
-        checkAtPeers(plan, turn) { () throws(ConfigError) in
+        checkAtPeers(try plan(request), turn) { plan throws(ConfigError) in
             guard try shared.current() == plan.before.bundle else { throw Self.overtaken }
             try editor.reload(with: plan.bundle.stateFiles(as: StoredSettings.sharedName)) { failure in
                 if let failure { turn.fail(failure) } else { publish(plan, turn) }
@@ -92,7 +94,8 @@ struct ApplyOperations: OperationSource {
         }
         let bundle = try SettingsBundle(values, files: before.files.merging(given.files) { $1 })
         try SharedKeys.checkSize(bundle)
-        let config = try editor.check(bundle)
+        let setup = try editor.check(bundle)
+        let config = setup.config
         try shared.requireSupport(for: part)
 
         let named = part.keys.map(SettingsBundle.field) + request.removed
@@ -114,13 +117,28 @@ struct ApplyOperations: OperationSource {
             whole.upstream.tenants += editor.running.upstream.tenants.filter(\.isFromFile)
             plan.answer.warnings += OwnerFiles(folder: stored.folder).owners.conflicts(with: whole)
         }
+        if !part[AdminHost.key].isEmpty {
+            try checkAdminHost(part[AdminHost.key], plan.baseline)
+            plan.setsAdminHost = true
+            plan.answer.warnings += AdminHostCheck.certificateWarnings(setup)
+        }
         return plan
     }
 
-    private func checkAtPeers(_ plan: Plan, _ turn: SettingsEditor.Turn, then next: @escaping () throws(ConfigError) -> Void) {
+    private func checkAdminHost(_ text: String, _ baseline: AccessReporter.Baseline) throws(ConfigError) {
+        guard let host = DomainName.normalised(text), host != editor.running.adminHost else { return }
+        let endpoints = baseline.endpoints + registry.routes.offline(at: parts.loop.now).map { $0.endpoint }
+        try AdminHostCheck.requireUnused(host, owners: baseline.map.owners, offers: reporter.offers(), endpoints: endpoints)
+    }
+
+    private func checkAtPeers(_ plan: Plan, _ turn: SettingsEditor.Turn, then next: @escaping (Plan) throws(ConfigError) -> Void) {
         ask(parts.records.peers, SharedSettings.checkCall, plan.bundle.json.documentBytes) { answers in
             if let (node, text) = answers.first(where: { !$1.isEmpty }) { return turn.fail("node \(node): \(text)") }
-            turn.attempt(next)
+            ask(plan.setsAdminHost ? parts.records.peers : [], AdminHostCheck.accessCall, []) { lists in
+                var plan = plan
+                plan.answer.warnings += AdminHostCheck.accessWarnings(plan.config, answers: lists)
+                turn.attempt { () throws(ConfigError) in try next(plan) }
+            }
         }
     }
 
@@ -160,7 +178,7 @@ struct ApplyOperations: OperationSource {
         }
     }
 
-    /// Collects each node's complaint. An empty text means that all is well.
+    /// Collects each node's answer, or why it gave none.
     private func ask(_ nodes: [String], _ call: String, _ request: [UInt8], _ done: @escaping ([String: String]) -> Void) {
         if nodes.isEmpty { return done([:]) }
         var answers: [String: String] = [:]

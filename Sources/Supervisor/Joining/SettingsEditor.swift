@@ -87,14 +87,14 @@ final class SettingsEditor {
 
     /// Throws what a reload with these shared settings would find, apart from ports that are taken.
     @discardableResult
-    func check(_ shared: SettingsBundle) throws(ConfigError) -> ServerConfig {
+    func check(_ shared: SettingsBundle) throws(ConfigError) -> GenerationSetup {
         var stored = try read()
         stored.shared = shared.values
         let copies = try FolderChange(writing: shared.files, in: stored.folder)
         defer { copies.undo() }
         let setup = try GenerationSetup(reading: try stored.load(read: FileContents.read))
         if let problem = setup.tokenKeys.problem { throw ConfigError(problem) }
-        return setup.config
+        return setup
     }
 
     /// `done` gets the reason if the reload failed. `movesGossip`: the caller moves the gossip port afterwards.

@@ -50,6 +50,9 @@ final class SharedSettings: NodeFeature {
                 reply(Array(error.message.utf8))
             }
         }
+        parts.calls.serve(AdminHostCheck.accessCall) { [unowned self] _, _, reply in
+            reply(Array(AdminHostCheck.accessText(editor.running).utf8))
+        }
         parts.calls.serve(Self.outcomeCall) { [unowned self] _, _, reply in
             guard waiting.count < Self.waitingMax else { return reply(Array("is busy with another change".utf8)) }
             waiting.append(reply)

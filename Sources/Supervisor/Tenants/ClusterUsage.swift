@@ -34,7 +34,8 @@ struct ClusterUsage: OperationSource {
 
     /// The live nodes' own totals lack the share of a node that has gone, and a clone's totals repeat those of its original.
     private var refusalOfOwnTotals: Refusal? {
-        guard sheets.book?.account.ledger.names.isEmpty == false, let old = roster.live.first(where: { !$0.member.supports(.members) }) else {
+        guard sheets.book?.account.ledger.names.isEmpty == false, let old = roster.live.first(where: { !$0.member.supports(.members) })
+        else {
             return nil
         }
         let hasStopped = roster.others.contains { $0.state == .stopped && $0.member.supports(.members) }

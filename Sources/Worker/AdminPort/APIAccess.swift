@@ -26,12 +26,10 @@ enum APIAccess {
     static func call(_ head: borrowing Head, _ bytes: Span<UInt8>, from peer: PeerAddress, _ all: Authentications) throws(HTTPError)
         -> APICall
     {
-        func text(_ value: [UInt8]?) -> String? { value.map { String(decoding: $0, as: UTF8.self) } }
         let method = head.method == .head ? Method.get : head.method
         let host = text(head.value(named: "host", in: bytes)) ?? ""
-        let (site, origin) = (text(head.value(named: "sec-fetch-site", in: bytes)), text(head.value(named: "origin", in: bytes)))
         // This matters behind a proxy that adds the key for people who have logged in.
-        if method != .get, isFromOtherSite(site: site, origin: origin, host: host) {
+        if method != .get, isFromOtherSite(head, bytes) {
             throw HTTPError(status: 403, reason: "a page of another site can't make changes")
         }
         var call = APICall(method: "\(method.name)", target: ReservedPath.text(bytes.extracting(head.originTarget)) ?? "")
@@ -44,6 +42,14 @@ enum APIAccess {
         }
         if call.isHeadTooLarge { throw HTTPError(status: 414, reason: "the URL or a condition is too long") }
         return call
+    }
+
+    private static func text(_ value: [UInt8]?) -> String? { value.map { String(decoding: $0, as: UTF8.self) } }
+
+    static func isFromOtherSite(_ head: borrowing Head, _ bytes: Span<UInt8>) -> Bool {
+        let site = text(head.value(named: "sec-fetch-site", in: bytes))
+        let origin = text(head.value(named: "origin", in: bytes))
+        return isFromOtherSite(site: site, origin: origin, host: text(head.value(named: "host", in: bytes)) ?? "")
     }
 
     /// Browsers send Sec-Fetch-Site only to HTTPS and loopback. Programs send neither field.

@@ -10,7 +10,7 @@ import PikoTelemetry
 import PikoTransport
 import PikoWire
 
-/// One connection of the admin port.
+/// One connection of the admin port, or of `admin.host`.
 final class AdminConnection: HTTPConnection, TrackedConnection {
     private let port: AdminPort
     private var statusRequest: UInt64?
@@ -30,11 +30,13 @@ final class AdminConnection: HTTPConnection, TrackedConnection {
     private var metricsPart = 0
     private var isOpenMetrics = false
     private var traffic: [TrafficEntry] = []
-    let listener = ListenerKind.admin
+    let listener: ListenerKind
     var trackedIndex = -1
     let isRelayed = false
 
     private let peer: PeerAddress
+    /// The admin host that the connection was made for. Nil at the admin port.
+    private let serverName: String?
 
     /// The time for what another node answers, and for what the supervisor does.
     private static let forwardTime = Duration.seconds(15)
@@ -43,6 +45,8 @@ final class AdminConnection: HTTPConnection, TrackedConnection {
     init(_ port: AdminPort, _ arrival: Arrival, channel: Channel, input: consuming ByteBuffer) {
         self.port = port
         peer = arrival.peer
+        listener = arrival.listener
+        serverName = arrival.isForAdminHost ? port.connections.entrances.roles.adminHost : nil
         super.init(port.context, channel: channel, clientHost: arrival.peer.hostText, input: input)
     }
 
@@ -53,10 +57,36 @@ final class AdminConnection: HTTPConnection, TrackedConnection {
     override func requestArrived() {
         let target = AdminTarget(withHeadBytes { bytes in ReservedPath.text(bytes.extracting(head.originTarget)) ?? "" })
         unchecked = nil
+        if let serverName { return serveAtHost(target, serverName: serverName) }
         if AdminRoute(path: target.path) == .api { return readCall() }
         guard port.authentications.admin.isEnabled, let key = withHeadBytes({ APIAccess.key(head, $0) }) else {
             return serve(target, hasKey: false)
         }
+        serve(target, afterChecking: key)
+    }
+
+    private func serveAtHost(_ target: AdminTarget, serverName: String) {
+        let route = AdminRoute(path: target.path)
+        responseEdits.fields += AdminHostGate.fields
+        let key: String?
+        do throws(HTTPError) {
+            key = try withHeadBytes { bytes throws(HTTPError) in
+                try port.gate.checkConnection(head, bytes, serverName: serverName, from: peer, port.connections.entrances)
+                return try port.gate.key(head, bytes, for: route)
+            }
+        } catch {
+            port.refusedAtHost(error, hadKey: withHeadBytes { APIAccess.key(head, $0) != nil }, from: peer)
+            // The host may have changed, and this connection can serve no other.
+            if error.status == 421 { finishSoon() }
+            return respondError(error)
+        }
+        guard let key else { return serve(AdminTarget(target.path), hasKey: false) }
+        if route == .api { return readCall() }
+        responseEdits.fields += "Cache-Control: no-store\r\n".utf8
+        serve(target, afterChecking: key)
+    }
+
+    private func serve(_ target: AdminTarget, afterChecking key: String) {
         var call = APICall(method: "GET", target: APICall.root + "access")
         (call.key, call.client, unchecked) = (key, peer.ip?.description ?? "", target)
         send(call)

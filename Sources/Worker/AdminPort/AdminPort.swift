@@ -1,9 +1,12 @@
 // What all connections of the admin port share.
 
+import PikoBase
 import PikoControl
 import PikoMemory
 import PikoReactor
+import PikoTelemetry
 import PikoTransport
+import PikoWire
 
 /// The port for people and for what watches the node.
 final class AdminPort: Port {
@@ -19,6 +22,8 @@ final class AdminPort: Port {
     let connections: ConnectionTable
     /// Anyone may read it, so a worker asks the supervisor only until it has a copy.
     var openAPI: [UInt8]?
+    var gate = AdminHostGate()
+    private var refusalWarning = WarningLimit()
 
     init(
         _ context: HTTPContext, nodeID: String, telemetry: WorkerTelemetry, admission: Admission, authentications: Authentications,
@@ -34,6 +39,16 @@ final class AdminPort: Port {
         self.tls = tls
         self.questions = questions
         self.connections = connections
+    }
+
+    /// Scanners come all day, so only a request with something like a key is logged.
+    func refusedAtHost(_ error: HTTPError, hadKey: Bool, from peer: PeerAddress) {
+        telemetry.count(PortCounter.refusedAtAdminHost)
+        guard hadKey, refusalWarning.isDue(context.loop.now) else { return }
+        telemetry.log.warn(.server, "request refused at admin.host") {
+            $0.field("reason", error.reason)
+            if let address = peer.ip { $0.field("client_addr", address.description) }
+        }
     }
 
     func connection(_ arrival: Arrival, over channel: Channel, input: consuming ByteBuffer) -> any TrackedConnection {

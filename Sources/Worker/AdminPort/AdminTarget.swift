@@ -22,9 +22,12 @@ enum AdminRoute: Equatable {
     static let tunnelsOfEndpoint = StatusRoute.tunnelsOfEndpoint.rawValue
 
     /// Whether it is part of the page for people, which each node has itself.
-    var isOfPage: Bool {
+    var isOfPage: Bool { isStatic || self == .openAPI }
+
+    /// Whether a worker answers it without asking anyone, and tells nothing about the node.
+    var isStatic: Bool {
         switch self {
-        case .page, .pageMoved, .openAPI: true
+        case .page, .pageMoved: true
         default: false
         }
     }

@@ -30,6 +30,8 @@ struct Arrival {
     var sibling: UInt32?
     /// A trusted proxy opened it for itself, as for a health check, so access lists don't apply.
     var isVouchedFor = false
+    /// It came in at the proxy port for `admin.host`. It counts there, so it takes nothing from the admin port.
+    var isForAdminHost = false
     /// Set if a sibling has sent it before its TLS handshake.
     var steered: (step: SteeringStep, sender: UInt32)?
 }
@@ -151,7 +153,8 @@ final class ConnectionTable {
 
     /// Serves a connection that is counted, and whose client is known.
     func serve(_ channel: Channel, _ arrival: Arrival, input: consuming ByteBuffer) {
-        let connection = ports[arrival.listener.place].connection(arrival, over: channel, input: input)
+        let handler: ListenerKind = arrival.isForAdminHost ? .admin : arrival.listener
+        let connection = ports[handler.place].connection(arrival, over: channel, input: input)
         track(connection)
         connection.start(isKept: arrival.sibling != nil)
         // The admin port answers to the end: that the node drains is read there.

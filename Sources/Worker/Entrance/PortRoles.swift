@@ -1,4 +1,4 @@
-// Tells agents from clients by the host name, on a port that serves both (`upstream.host`).
+// Tells agents from clients by the host name, on a port that serves both (`upstream.host`). Also knows `admin.host`.
 
 import PikoBase
 import PikoConfig
@@ -13,6 +13,10 @@ struct PortRoles {
     let agentHost: String
     private let hostBytes: [UInt8]
     private let agentPaths = Array("/piko/v1/".utf8)
+    /// In lower case. Empty if there is none.
+    let adminHost: String
+    let isAdminHostOpen: Bool
+    private let adminBytes: [UInt8]
     let ownHosts: OwnHosts
     /// Where `piko forward` connects; nil if `proxy.public_url` does not tell.
     private let forwardURL: String?
@@ -20,6 +24,9 @@ struct PortRoles {
     init(_ config: ServerConfig) {
         agentHost = config.agentHost
         hostBytes = Array(agentHost.utf8)
+        adminHost = config.adminHost
+        isAdminHostOpen = AdminHost.isOpen(config)
+        adminBytes = Array(adminHost.utf8)
         ownHosts = OwnHosts(config)
         let url = config.proxy.publicURL.replacing("*", with: ServerDomain.clientLabel)
         forwardURL = url.isEmpty || PublicHost(url: url).name == agentHost ? nil : url
@@ -27,18 +34,24 @@ struct PortRoles {
 
     var isShared: Bool { !hostBytes.isEmpty }
 
-    /// Whether the request's host is the agents', with any port and in any case. Allocates nothing.
-    func isForAgents(_ head: borrowing Head, _ bytes: Span<UInt8>) -> Bool {
-        guard isShared, let range = head.hostRange, range.count >= hostBytes.count else { return false }
+    func isAdminHost(_ serverName: String?) -> Bool { !adminBytes.isEmpty && serverName == adminHost }
+
+    func isForAgents(_ head: borrowing Head, _ bytes: Span<UInt8>) -> Bool { Self.isFor(hostBytes, head, bytes) }
+    func isForAdmins(_ head: borrowing Head, _ bytes: Span<UInt8>) -> Bool { Self.isFor(adminBytes, head, bytes) }
+
+    /// Whether the request has that host, with any port and in any case. Allocates nothing.
+    private static func isFor(_ hostBytes: [UInt8], _ head: borrowing Head, _ bytes: Span<UInt8>) -> Bool {
+        guard !hostBytes.isEmpty, let range = head.hostRange, range.count >= hostBytes.count else { return false }
         guard ASCII.equalIgnoringCase(bytes.extracting(range.prefix(hostBytes.count)), hostBytes.span) else { return false }
         var end = range.lowerBound + hostBytes.count
         if end < range.upperBound, bytes[end] == UInt8(ascii: ".") { end += 1 }
         return end == range.upperBound || bytes[end] == UInt8(ascii: ":")
     }
 
-    /// Throws if a client's connection asks for the agents' host.
+    /// Throws if a client's connection asks for the agents' host or the admin host.
     func checkClient(_ head: borrowing Head, _ bytes: Span<UInt8>) throws(HTTPError) {
         if isForAgents(head, bytes) { throw .misdirected("this host is for agents; clients use another name") }
+        if isForAdmins(head, bytes) { throw .misdirected("this host needs a TLS connection of its own") }
     }
 
     /// Throws if an agent's connection asks for another host. With TLS the server name has chosen the role, so an agent's URL may name

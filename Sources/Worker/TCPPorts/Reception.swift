@@ -1,7 +1,7 @@
 // Takes the connections whose socket alone does not say who serves them: those of `proxy.ports`, and those of a proxy port that is
 // shared with agents, passes TLS through, has automatic certificates or steers its TLS clients.
 //
-//     PROXY header ──► access list, limits ──► ClientHello or first head ──► client, agent, raw client or redirect
+//     PROXY header ──► access list, limits ──► ClientHello or first head ──► client, agent, admin, raw client or redirect
 //
 // On a shared port, the role's own access list and limits apply once the role is known.
 
@@ -82,7 +82,10 @@ final class Reception {
     }
 
     /// Whether a connection of the proxy port can't be served before its first bytes are known.
-    private var needsOpening: Bool { entrances.roles.isShared || port.config.passthrough.isEnabled || port.config.tls.isAutomatic }
+    private var needsOpening: Bool {
+        if port.config.tls.isEnabled, !entrances.roles.adminHost.isEmpty { return true }
+        return entrances.roles.isShared || port.config.passthrough.isEnabled || port.config.tls.isAutomatic
+    }
 
     private func tcpPort(of stream: Stream) -> (port: TCPPort, number: UInt16)? {
         guard let number = stream.local?.port else { return nil }
@@ -181,6 +184,7 @@ final class Reception {
             if isPostgres { return refuseName(stream, arrival, hello) }
             if hello.isChallenge, port.config.tls.isAutomatic { return answerChallenge(stream, arrival, hello, input: input) }
             if hello.serverName == entrances.roles.agentHost { return serve(stream, arrival, as: .upstream, hello, input: input) }
+            if entrances.roles.isAdminHost(hello.serverName) { return serve(stream, arrival, as: .proxy, hello, input: input) }
             guard let (sibling, step) = steering.destination(of: arrival, name: hello.serverName, socket: stream.descriptor) else {
                 return serve(stream, arrival, as: .proxy, hello, input: input)
             }
@@ -236,7 +240,7 @@ final class Reception {
         input: consuming ByteBuffer
     ) {
         if role == .upstream { port.telemetry.connectionBecameAgent() }
-        let sorted = Arrival(listener: role, peer: arrival.peer)
+        let sorted = Arrival(listener: role, peer: arrival.peer, isForAdminHost: entrances.roles.isAdminHost(name))
         let isOffered = arrival.steered?.step == .offered
         entrances.secure(stream, sorted, beginning, input, limit: needsOpening ? nil : Self.handshakeTime) { channel, arrival, input in
             if isOffered, let channel { steering.keep(channel, name: name) }

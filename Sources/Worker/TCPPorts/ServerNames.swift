@@ -54,6 +54,7 @@ struct ServerNames {
 
     /// Whether the host leads to another owner than the endpoint's.
     func isForeign(_ name: String, to endpoint: String) -> Bool {
+        if port.entrances.roles.isAdminHost(name) { return true }
         let owners = port.hosts.places.map
         guard !isOwn(name), let owner = self.endpoint(of: name).map(owners.owner(ofEndpoint:)) ?? owners.place(of: name).owner else {
             return false

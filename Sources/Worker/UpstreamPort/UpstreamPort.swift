@@ -5,6 +5,7 @@ import PikoConfig
 import PikoControl
 import PikoMemory
 import PikoReactor
+import PikoServerSettings
 import PikoTransport
 
 /// The port that agents talk to.
@@ -43,7 +44,8 @@ final class UpstreamPort: Port {
         let pattern: String = tenants.named(String(decoding: endpoint.tenant, as: UTF8.self)).map(urlPattern) ?? tenants.publicURL
         let isLabel: Bool = endpoint.ownName.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || $0 == "-" || $0 == "_") }
         guard !pattern.isEmpty, isLabel || !pattern.contains("*") else { return nil }
-        return pattern.split(separator: "*", omittingEmptySubsequences: false).joined(separator: endpoint.ownName)
+        let url = pattern.split(separator: "*", omittingEmptySubsequences: false).joined(separator: endpoint.ownName)
+        return connections.entrances.roles.isAdminHost(PublicHost(url: url).name) ? nil : url
     }
 
     /// On a server with a domain, a tenant's first domain stands in for its own URL. The automatic certificates assume the same.

@@ -33,7 +33,7 @@ struct CertificateNames {
         let host = PublicHost(url: config.proxy.publicURL)
         let nodeName = config.cluster.join.isEmpty ? "" : config.proxy.nodeTLS.serverName
         let own =
-            [host.domain ?? host.name, config.agentHost] + config.acme.names + [nodeName, config.rules.hostName]
+            [host.domain ?? host.name, config.agentHost] + config.acme.names + [nodeName, config.rules.hostName, config.adminHost]
             + config.proxy.routes.map(\.host)
         for name in own { add(name, OrderLedger.operatorName) }
         addPattern(host, tenant: "", OrderLedger.operatorName)
