@@ -9,7 +9,7 @@ import PikoText
 package struct Verdict: Document {
     /// The worst comes first.
     package enum State: String, FieldWord {
-        /// Requests failed within the last minute.
+        /// Requests failed within the last minute, or all agents report that the service is down.
         case failing
         /// The last agent has left.
         case offline
@@ -68,6 +68,8 @@ package struct EndpointHealth {
     /// A served name that clients may have meant.
     var similarName: String?
     private var isFailing = false
+    private var recentRequests: UInt64 = 0
+    private var recentErrors: UInt64 = 0
     private var isOfUser = false
     private var isLockedOut = false
     private var offlineCause: EndpointEntry.LastFailure?
@@ -75,8 +77,6 @@ package struct EndpointHealth {
     private var lostNode: String?
     private var lastFailure = EndpointEntry.LastFailure()
 
-    /// Fewer failed requests are only a warning.
-    private static let outageFailures: UInt64 = 3
     /// After this time, an offline endpoint that nobody asks for is no problem.
     private static let missedFor = Duration.seconds(900)
     /// Every public site gets these.
@@ -95,6 +95,8 @@ package struct EndpointHealth {
         agents &+= entry.agents
         requests &+= entry.requests
         errors &+= entry.errors
+        recentRequests &+= entry.recentRequests ?? 0
+        recentErrors &+= entry.recentErrors ?? 0
         if entry.agents > 0 { nodes.append(node) }
         if entry.state == .failing { isFailing = true }
         if entry.user != nil { isOfUser = true }
@@ -110,7 +112,7 @@ package struct EndpointHealth {
 
     package var state: Verdict.State {
         if offlineSince != nil { return .offline }
-        if isFailing { return .failing }
+        if isFailing || isReportedDown { return .failing }
         if stall != nil { return .stalled }
         if agents == 0 { return ongoing.isEmpty ? .idle : .unknown }
         if !impaired.isEmpty || mistake != nil { return .impaired }
@@ -139,6 +141,14 @@ package struct EndpointHealth {
 
     private var failedRequests: UInt64 { ongoing.filter { $0.knownCause?.isOfEndpoint == true }.reduce(0) { $0 &+ $1.count } }
 
+    private var isReportedDown: Bool { agents > 0 && impaired.count(where: { $0.reportsDown == true }) >= agents }
+
+    private var failureLevel: FailureLevel {
+        // `failedRequests` may cover more than a minute. But only it counts for TCP, and for nodes before version 0.7.0.
+        let failures = recentErrors > 0 ? min(recentErrors, failedRequests) : failedRequests
+        return FailureLevel(failures: failures, requests: recentRequests, isReportedDown: isReportedDown)
+    }
+
     private func hasFailure(beyond harmless: [FailureCause?]) -> Bool {
         ongoing.contains { failure in
             // The endpoint had an agent, so the refused one is probably no stranger.
@@ -151,7 +161,7 @@ package struct EndpointHealth {
     private func severity(at now: UnixTime) -> Problem.Severity? {
         switch state {
         case .serving, .idle: nil
-        case .failing: failedRequests >= Self.outageFailures ? .critical : .warning
+        case .failing: failureLevel >= .critical ? .critical : .warning
         case .stalled, .impaired: .warning
         case .rejecting: hasFailure(beyond: Self.everyday) ? .warning : nil
         case .unknown: hasFailure(beyond: Self.probing) || similarName != nil ? .warning : nil
@@ -170,18 +180,22 @@ package struct EndpointHealth {
         return isRecent || hasFailure(beyond: Self.everyday) ? .warning : nil
     }
 
+    private var impairment: (cause: String, text: String) {
+        let cause: FailureCause = impaired[0].service == .unhealthy ? .serviceUnhealthy : .serviceUnreachable
+        return ("\(cause.name)", "\(impaired.count) of \(agents) agents (\(impaired[0].agentAddress)): \(cause.text)")
+    }
+
     private var reason: (cause: String, text: String) {
         switch state {
         case .serving, .idle:
             return ("", "")
         case .impaired:
             if let mistake { return (mistake.kind, mistake.text) }
-            let cause: FailureCause = impaired[0].service == .unhealthy ? .serviceUnhealthy : .serviceUnreachable
-            return ("\(cause.name)", "\(impaired.count) of \(agents) agents (\(impaired[0].agentAddress)): \(cause.text)")
+            return impairment
         case .stalled:
             return (stall?.kind ?? "", stall?.text ?? "")
         case .failing:
-            return (lastFailure.cause, lastFailure.text)
+            return isFailing ? (lastFailure.cause, lastFailure.text) : impairment
         case .offline, .unknown, .rejecting:
             // A rejected agent explains why there is none.
             if let rejection, rejection.isOfAgent { return (rejection.cause, rejection.explanation) }

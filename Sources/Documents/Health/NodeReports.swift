@@ -70,6 +70,8 @@ package struct EndpointEntry: Document {
     package var user: String?
     package var offlineCause: LastFailure?
     package var isLockedOut: Bool?
+    package var recentRequests: UInt64?
+    package var recentErrors: UInt64?
 
     package init() {}
 
@@ -89,6 +91,8 @@ package struct EndpointEntry: Document {
         fields.optional("user", &user, "The invited user who owns an offline endpoint.")
         fields.optional("offline_cause", &offlineCause, "Why its last agent has gone.")
         fields.optional("locked_out", &isLockedOut, "Whether it is offline because of a suspension or revocation.")
+        fields.optional("recent_requests", &recentRequests, "The requests and connections of the last minute, if there were any.")
+        fields.optional("recent_errors", &recentErrors, "The errors among them.")
     }
 }
 
@@ -180,6 +184,7 @@ package struct TunnelEntry: Document {
     package var agentAddress = ""
     package var isGoingAway = false
     package var service = Service.ok
+    package var reportsDown: Bool?
 
     package init() {}
 
@@ -188,6 +193,7 @@ package struct TunnelEntry: Document {
         fields.map("agent_addr", &agentAddress)
         fields.map("going_away", &isGoingAway)
         fields.map("service", &service)
+        fields.optional("reports_down", &reportsDown, "Whether the agent itself says that its service is down.")
     }
 }
 

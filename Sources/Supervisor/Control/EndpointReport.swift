@@ -8,7 +8,7 @@ import PikoReactor
 import PikoTelemetry
 
 enum EndpointReport {
-    /// `explain` completes the entry of an offline endpoint.
+    /// `explain` adds the recent past to an entry.
     static func entries(_ registry: Registry, _ traffic: NamedTraffic?, now: Instant, explain: (inout EndpointEntry) -> Void)
         -> [EndpointEntry]
     {
@@ -36,7 +36,7 @@ enum EndpointReport {
         let time = SystemClock.unixNanoseconds / 1_000_000_000
         var entries = sorted.map { name, state in
             var entry = state.entry(name: name.text, unixSeconds: time)
-            if entry.state == .offline { explain(&entry) }
+            explain(&entry)
             return entry
         }
         if let others { entries.append(EndpointState(traffic: others).entry(name: "other", unixSeconds: time)) }

@@ -57,10 +57,10 @@ final class HealthOperations: OperationSource {
         }
     }
 
-    /// This node's reports, or nil if it is too busy. They leave out healthy endpoints, so that they stay small.
+    /// This node's reports, or nil if it is too busy. They leave out quiet, healthy endpoints, so that they stay small.
     private func collect(_ done: @escaping (NodeReports?) -> Void) {
         var reports = NodeReports()
-        reports.endpoints = endpoints().filter { $0.state == .offline || $0.state == .failing }
+        reports.endpoints = endpoints().filter { $0.state == .offline || $0.state == .failing || $0.recentRequests != nil }
         var questions: [(StatusRoute, list: String)] = [(.failures, "failures"), (.problems, "problems"), (.impairedTunnels, "tunnels")]
         func askNext() {
             guard let (route, list) = questions.popLast() else {

@@ -89,7 +89,7 @@ final class WorkerAnswers {
 
     /// A short form of the impaired tunnels, for which the supervisor asks regularly.
     private var deadServices: [JSONValue] {
-        tunnels.open.filter { service(of: $0) != "ok" && $0.session?.isGoingAway == false }.prefix(256).map { tunnel in
+        tunnels.open.filter { reportsDown($0) && $0.session?.isGoingAway == false }.prefix(256).map { tunnel in
             JSONValue(fields: ["endpoint": .string(tunnel.endpoint.name), "service": .string(service(of: tunnel))])
         }
     }
@@ -119,12 +119,19 @@ final class WorkerAnswers {
         return [
             JSONMember("agent_id", .string(AgentTable.text(place.agent))), JSONMember("running", .integer(Int64(clamping: load.running))),
             JSONMember("service", .string(service(of: tunnel))),
-        ]
+        ] + (reportsDown(tunnel) ? [JSONMember("reports_down", .bool(true))] : [])
     }
+
+    /// Whether the agent itself says that its service is down. The original agents never do.
+    private func reportsDown(_ tunnel: Tunnel) -> Bool {
+        reportsUnreachable(tunnel) || tunnel.place.flatMap(agents.load)?.traits.contains(.unhealthy) == true
+    }
+
+    private func reportsUnreachable(_ tunnel: Tunnel) -> Bool { tunnel.serviceDownAt.map { loop.now - $0 < .seconds(60) } ?? false }
 
     private func service(of tunnel: Tunnel) -> String {
         guard let load = tunnel.place.flatMap(agents.load) else { return "ok" }
-        if let reported = tunnel.serviceDownAt, loop.now - reported < .seconds(60) { return "unreachable" }
+        if reportsUnreachable(tunnel) { return "unreachable" }
         // A pause may last only a second. Keep showing the failure for a minute, unless the service has answered since.
         let hasFailed = load.pausedUntil != 0 && load.pausedUntil &+ 60_000_000_000 > loop.now.nanoseconds
         return load.traits.contains(.unhealthy) ? "unhealthy" : hasFailed ? "unreachable" : "ok"

@@ -14,6 +14,8 @@ import PikoText
 final class EventExchange {
     enum News: UInt8 {
         case condition = 0x63
+        /// A sample about a dead service that has agents at other nodes too. Version 0.6.0 would take it for the word of all agents.
+        case partlyDown = 0x64
         case event = 0x65
         case agentEnd = 0x67
         case problem = 0x70

@@ -191,8 +191,10 @@ final class EventFeature: NodeFeature, OperationSource {
         metrics.counter("piko_events_skipped_total", "States and samples of endpoints that were forgotten for lack of memory.", skipped)
     }
 
-    /// Adds to the status of an offline endpoint whose it is, and why its agent has gone.
+    /// Adds the last minute to an endpoint's status. If it is offline, also whose it is and why its agent has gone.
     func explain(_ entry: inout EndpointEntry) {
+        reporter.recent.complete(&entry)
+        guard entry.state == .offline else { return }
         let endpoint = entry.name.whole
         entry.user = facts.user(of: endpoint)
         var known = outages.ends[endpoint].map { (cause: $0.cause, text: $0.text) }
@@ -238,8 +240,13 @@ final class EventFeature: NodeFeature, OperationSource {
             let words = json.allStrings
             guard words.count >= 3 else { return }
             outages.note(AgentEnd(cause: OutageCause(rawValue: words[1]) ?? .unknown, place: words[2], time: now), of: words[0])
-        case .sample where peers.isChosen:
-            if samples.count < Self.samplesMax { samples.append((json.text("endpoint"), TrafficSample(json: json))) }
+        case .sample where peers.isChosen, .partlyDown where peers.isChosen:
+            let sample = TrafficSample(json: json)
+            if sample.requests == 0, let cause = sample.cause {
+                services.noteDown(json.text("endpoint"), cause: cause, from: node, at: now)
+            } else if samples.count < Self.samplesMax {
+                samples.append((json.text("endpoint"), sample))
+            }
             countSamples()
         case .problem where peers.isRecorder: history.note(ProblemEntry(json), from: node, at: now)
         default: break

@@ -15,6 +15,7 @@ final class EventReporter {
     private let inquiries: Inquiries
     private let peers: EventExchange
     private var sampler = TrafficSampler()
+    private(set) var recent = RecentTraffic()
     private var lastSample = Instant(nanoseconds: 0)
 
     private static let troublesMax = 1_000
@@ -26,7 +27,13 @@ final class EventReporter {
         self.inquiries = inquiries
         self.peers = peers
         // After an upgrade, the counters hold what the previous program has reported.
-        _ = sampler.samples(from: traffic?.read() ?? [])
+        _ = takeSamples()
+    }
+
+    private func takeSamples() -> [(endpoint: String, sample: TrafficSample)] {
+        let entries = traffic?.read() ?? []
+        recent.note(entries, at: parts.loop.now)
+        return sampler.samples(from: entries)
     }
 
     /// Whether an extra report of the traffic is affordable.
@@ -34,7 +41,7 @@ final class EventReporter {
 
     func reportTraffic() {
         lastSample = parts.loop.now
-        for (endpoint, sample) in sampler.samples(from: traffic?.read() ?? []) {
+        for (endpoint, sample) in takeSamples() {
             peers.tellRecorder(EventExchange.line(.sample, sample.json(endpoint: endpoint)))
         }
     }
@@ -60,19 +67,26 @@ final class EventReporter {
 
         guard registry.routes.endpointCount + registry.routes.remote.endpointCount > 0 else { return }
         _ = inquiries.ask("troubles", registry.processes.workers.filter { !$0.isStalled }) { [unowned self] answer in
-            let list = [UInt8(ascii: "[")] + answer.elements + [UInt8(ascii: "]")]
-            for trouble in ((try? JSONValue.parse(list.span))?.array ?? []).prefix(Self.troublesMax) { report(trouble) }
+            let troubles = Self.elements(of: answer)
+            for problem in troubles.filter({ $0["service"] == nil }).prefix(Self.troublesMax) {
+                peers.tellRecorder(EventExchange.line(.problem, problem))
+            }
+            let dead = Dictionary(grouping: troubles.filter { $0["service"] != nil }) { ExactName($0.text("endpoint")) }
+            for (name, tunnels) in dead { reportDeadService(of: name.text, tunnels: tunnels) }
             peers.flush()
         }
     }
 
-    private func report(_ trouble: JSONValue) {
-        guard let service = trouble["service"]?.string else { return peers.tellRecorder(EventExchange.line(.problem, trouble)) }
-        let endpoint = trouble.text("endpoint")
-        // With several agents, only requests show whether the endpoint still works.
-        guard registry.routes.localCount(endpoint) == 1, registry.routes.remote.listeners(of: endpoint) == 0 else { return }
-        let isUnhealthy = TunnelEntry.Service(rawValue: service) == .unhealthy
+    private static func elements(of answer: Inquiries.Answer) -> [JSONValue] {
+        let list = [UInt8(ascii: "[")] + answer.elements + [UInt8(ascii: "]")]
+        return (try? JSONValue.parse(list.span))?.array ?? []
+    }
+
+    private func reportDeadService(of endpoint: String, tunnels: [JSONValue]) {
+        guard tunnels.count >= registry.routes.localCount(endpoint) else { return }
+        let isUnhealthy = tunnels.contains { TunnelEntry.Service(rawValue: $0.text("service")) == .unhealthy }
         let sample = TrafficSample(cause: isUnhealthy ? .serviceUnhealthy : .serviceUnreachable)
-        peers.tellRecorder(EventExchange.line(.sample, sample.json(endpoint: endpoint)))
+        let hasAllAgents = registry.routes.remote.listeners(of: endpoint) == 0
+        peers.tellRecorder(EventExchange.line(hasAllAgents ? .sample : .partlyDown, sample.json(endpoint: endpoint)))
     }
 }

@@ -13,6 +13,8 @@ enum AgentPresence: Equatable {
 
 protocol EndpointDirectory: AnyObject {
     func presence(of endpoint: String) -> AgentPresence
+    /// The reachable nodes that have its agents.
+    func nodes(of endpoint: String) -> [String]
     func share(of endpoint: String) -> String
     /// Whether its owner is suspended or has ended.
     func lockout(of endpoint: String) -> OutageCause?
@@ -47,10 +49,14 @@ final class NodeEndpointDirectory: EndpointDirectory {
     }
 
     func presence(of endpoint: String) -> AgentPresence {
-        if registry.routes.lookup(endpoint).entries.contains(where: { $0.tunnels > 0 }) { return .present }
-        let nodes = registry.routes.remote.lookup(endpoint).map(\.node)
-        if nodes.contains(where: { registry.routes.remote.node($0)?.status != .unreachable }) { return .present }
-        return nodes.first.map { .stranded(node: $0) } ?? .absent
+        guard nodes(of: endpoint).isEmpty else { return .present }
+        return registry.routes.remote.lookup(endpoint).first.map { .stranded(node: $0.node) } ?? .absent
+    }
+
+    func nodes(of endpoint: String) -> [String] {
+        let others = registry.routes.remote.lookup(endpoint).map(\.node).filter { registry.routes.remote.node($0)?.status != .unreachable }
+        let isHere = registry.routes.lookup(endpoint).entries.contains { $0.tunnels > 0 }
+        return isHere ? others + [registry.nodeID] : others
     }
 
     func share(of endpoint: String) -> String { EventShare.name(of: table.names.owner(ofEndpoint: endpoint)) }

@@ -1,6 +1,7 @@
 // Decides when an endpoint that has an agent is failing or slow, from the samples of all nodes. Does no I/O.
 
 import PikoBase
+import PikoDocuments
 import PikoHelperJobs
 
 /// Only the recorder feeds it.
@@ -8,9 +9,11 @@ final class ServiceWatch {
     private struct Round {
         var time: UnixTime
         var sample: TrafficSample
+        var isReportedDown: Bool
 
-        /// A busy service always has a few errors.
-        var isBad: Bool { sample.cause != nil && sample.failures >= sample.requests / 10 && (sample.failures > 0 || sample.requests == 0) }
+        /// A guard's 503 has no cause, and is no failure of the endpoint.
+        var failures: UInt64 { sample.cause == nil ? 0 : sample.failures }
+        var isBad: Bool { isReportedDown || FailureLevel(shareOf: failures, in: sample.requests) == .severe }
     }
 
     private struct Track {
@@ -20,19 +23,26 @@ final class ServiceWatch {
         var usual: Double?
         var lastUse: UnixTime
         var lastBad: UnixTime
+        /// When all agents last reported that the service is down.
+        var lastReport: UnixTime?
     }
 
     private let book: ConditionBook
     private let facts: any EndpointDirectory
     private var arrived: [ExactName: TrafficSample] = [:]
+    private var reports = DownReports()
     private var tracks: [ExactName: Track] = [:]
     private(set) var dropped: UInt64 = 0
 
-    private static let window = Duration.seconds(60)
+    static let window = Duration.seconds(60)
     /// A service has recovered if it has answered, and has not failed for this long.
     private static let calmTime = Duration.seconds(14)
     /// Without any request, nobody knows. The trouble then counts as over after this time.
     private static let idleTime = Duration.seconds(900)
+    /// An agent repeats a bad report sooner, also after its session has moved to a worker that has not heard it.
+    private static let reportTime = Duration.seconds(29)
+    /// A service that only restarts is reported in fewer rounds.
+    private static let reportedRoundsMin = 3
     private static let requestsMin: UInt64 = 3
     private static let tracksMax = 3_000
 
@@ -47,9 +57,17 @@ final class ServiceWatch {
         if arrived.count < Self.tracksMax { arrived[endpoint, default: TrafficSample()].add(sample) } else { dropped += 1 }
     }
 
+    /// All agents of the endpoint at that node say that their service is down.
+    func noteDown(_ endpoint: String, cause: FailureCause, from node: String, at now: UnixTime) {
+        guard reports.count < Self.tracksMax else { return dropped += 1 }
+        reports.note(DownReports.Report(cause: cause, time: now), of: endpoint, from: node)
+    }
+
     /// Ends a round. Call it every few seconds.
     func review(at now: UnixTime) {
-        let samples = exchange(&arrived, with: [:])
+        var samples = exchange(&arrived, with: [:])
+        let down = reports.unanimous(at: now, nodes: facts.nodes(of:))
+        for (name, report) in down { samples[name, default: TrafficSample()].add(TrafficSample(cause: report.cause)) }
         let troubled = (book.openKeys(.failing) + book.openKeys(.slow)).map { ExactName($0.subject) }
         let keptTime = tracks.count < Self.tracksMax ? Duration.days(1) : Self.idleTime * 2
         tracks = tracks.filter { now - $0.value.lastUse < keptTime }
@@ -64,10 +82,11 @@ final class ServiceWatch {
                 if !book.isOpen(.slow, name.text) { Self.learn(oldest.sample, &track) }
             }
             if let sample = samples[name] {
-                let round = Round(time: now, sample: sample)
+                let round = Round(time: now, sample: sample, isReportedDown: down[name] != nil)
                 track.rounds.append(round)
                 track.lastUse = now
                 if round.isBad { track.lastBad = now }
+                if round.isReportedDown { track.lastReport = now }
                 if track.usual == nil, !book.isOpen(.slow, name.text) { Self.learn(sample, &track) }
             }
             tracks[name] = track
@@ -92,6 +111,12 @@ final class ServiceWatch {
         if let outage, outage.isOpen {
             // A receiver that has heard of it must not hear that all is well.
             if state.alert == .quiet { book.close(key, since: outage.since - .milliseconds(1), at: now, note: "then it went offline") }
+        } else if facts.presence(of: endpoint) != .present {
+            // Without an agent, silence says nothing.
+            return
+        } else if track.lastBad < now, Self.restsOnReports(state, track) {
+            guard now - track.lastBad >= Self.reportTime else { return }
+            book.close(key, since: track.lastBad, at: now, note: "an agent reaches the service again")
         } else if now - track.lastBad >= Self.calmTime, let good = track.rounds.first(where: { $0.time > track.lastBad }) {
             book.close(key, since: good.time, at: now)
         } else if now - track.lastUse >= Self.idleTime {
@@ -99,17 +124,28 @@ final class ServiceWatch {
         } else if let last = track.rounds.last, last.isBad, last.time - state.since >= OutageWatch.alertAfter {
             // Any visitor may find a page that answers with 500, so that alone sends no message.
             let minute = Self.sum(track.rounds)
-            let isDown = minute.failures >= minute.requests / 2 && last.sample.cause != .serviceError
-            if isDown, facts.isWatchedByWebhook(endpoint) { book.raise(key, at: now) }
+            let mostlyFails = minute.failures >= minute.requests / 2 && last.sample.cause != .serviceError
+            if last.isReportedDown || mostlyFails, facts.isWatchedByWebhook(endpoint) { book.raise(key, at: now) }
         }
+    }
+
+    /// Whether the agents' reports explain the latest trouble. Otherwise only requests can show its end.
+    private static func restsOnReports(_ state: Condition, _ track: Track) -> Bool {
+        // Another recorder may have heard the reports.
+        guard let lastReport = track.lastReport else { return state.failedRequests == 0 }
+        return track.lastBad - lastReport < calmTime
     }
 
     private func noticeFailures(_ key: Condition.Key, _ track: Track, at now: UnixTime) {
         let lastEnd = max(book[key]?.since ?? UnixTime.zero, book[Condition.Key(.outage, key.subject)]?.since ?? UnixTime.zero)
-        let bad = track.rounds.filter { $0.isBad && $0.time > lastEnd }
+        let minute = track.rounds.filter { $0.time > lastEnd }
+        let bad = minute.filter(\.isBad)
         let total = Self.sum(bad)
         guard let first = bad.first, let cause = total.cause, facts.presence(of: key.subject) == .present else { return }
-        guard total.failures >= Self.requestsMin || bad.count >= Self.requestsMin else { return }
+        let level = FailureLevel(
+            failures: minute.reduce(0) { $0 &+ $1.failures }, requests: Self.sum(minute).requests,
+            isReportedDown: minute.count(where: \.isReportedDown) >= Self.reportedRoundsMin)
+        guard level == .severe else { return }
         let count = total.failures > 0 ? "; " + ConditionBook.phrase(failed: total.failures) : ""
         var state = Condition(share: facts.share(of: key.subject), cause: "\(cause.name)", text: "\(cause.text)\(count)", since: first.time)
         state.failedRequests = total.failures

@@ -11,7 +11,7 @@ struct TrafficSample: Equatable {
     var failures: UInt64 = 0
     /// The time to the first byte, of all requests together.
     var milliseconds: UInt64 = 0
-    /// Why the last request failed. Without failures: an agent says that its service is down.
+    /// Why the last request failed. Without requests: all agents at the node say that their service is down.
     var cause: FailureCause?
 
     mutating func add(_ other: TrafficSample) {
