@@ -73,6 +73,9 @@ final class WorkerAnswers {
         case "failures": parts = telemetry.failures.report(at: SystemClock.unixNanoseconds).map { failure in { failure } }
         case "problems": parts = problems.map { problem in { problem.json } }
         case "troubles": parts = (problems.map(\.json) + deadServices).map { trouble in { trouble } }
+        case "heard":
+            let latest = tunnels.open.compactMap { $0.session?.heardAt.nanoseconds }.max() ?? 0
+            parts = [{ .integer(Int64(clamping: latest)) }]
         case "loop": parts = [{ [unowned self] in .object(loopMembers) }]
         default:
             // A newer supervisor asks for what this worker does not know.

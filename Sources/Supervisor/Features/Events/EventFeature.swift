@@ -32,6 +32,7 @@ final class EventFeature: NodeFeature, OperationSource {
     private let tokens: TokenWatch
     private let outbox: Outbox
     private let sender: WebhookSender
+    private var sight = VantageWatch()
     private var watched = WatchedTime()
     /// They wait until this node has all books, because a change to an outdated one would win over the current one.
     private var samples: [(endpoint: String, sample: TrafficSample)] = []
@@ -49,8 +50,6 @@ final class EventFeature: NodeFeature, OperationSource {
 
     private static let tickEvery = Duration.seconds(5)
     private static let stepEvery = Duration.milliseconds(100)
-    /// Longer than an agent's longest wait for a server that was away.
-    private static let startPatience = Duration.seconds(20)
     /// After a crash, up to this much time counts as unwatched.
     private static let saveEvery = Duration.seconds(600)
     private static let sharedPerStep = 400
@@ -101,7 +100,7 @@ final class EventFeature: NodeFeature, OperationSource {
         store.start(book, &watched)
         saved = (book.version, parts.loop.now)
         lastTick = parts.loop.now
-        outages.patientUntil = UnixTime.now + Self.startPatience
+        outages.patientUntil = UnixTime.now + OutageWatch.startPatience
         noteWatching()
         configurationChanged()
         peers.start()
@@ -134,7 +133,7 @@ final class EventFeature: NodeFeature, OperationSource {
     func recordsStateChanged() {
         guard isRunning else { return }
         peers.choose()
-        outages.isCutOff = parts.records.roster.live.isEmpty && parts.records.roster.ids(.unreachable).count >= 2
+        reviewVantage()
         needsScan = true
         stepSoon()
     }
@@ -149,6 +148,8 @@ final class EventFeature: NodeFeature, OperationSource {
 
     func tunnelUnregistered(_ tunnel: UInt64, endpoint: String, at process: WorkerProcess) {
         guard let (cause, address) = process.link.receivedFields.tunnelEnd else { return }
+        sight.noteEnd(cause, tunnelsLeft: registry.routes.tunnelCount, at: parts.loop.now)
+        if sight.hasLostPeers { reviewVantage() }
         guard registry.routes.lookup(endpoint).entries.allSatisfy({ $0.tunnels == 0 }) else { return }
         let host = VisibleText.escaping(String(address[..<(address.lastIndex(of: ":") ?? address.endIndex)]))
         // The recorder may lack the tenant's file.
@@ -266,6 +267,8 @@ final class EventFeature: NodeFeature, OperationSource {
         ticker.schedule(after: Self.tickEvery)
         noticeStandstill()
         lastTick = parts.loop.now
+        reviewVantage()
+        if sight.hasLostPeers { reporter.askLastHeard { [unowned self] in sight.noteHeard(at: $0) } }
         noteWatching()
         peers.retry()
         reporter.reportTraffic()
@@ -283,6 +286,25 @@ final class EventFeature: NodeFeature, OperationSource {
             if lifecycle.setup.config.events.isEnabled { outbox.review(at: now) { isFirst || $0 == own } } else { outbox.discard(at: now) }
         }
         step()
+    }
+
+    private func reviewVantage() {
+        sight.notePeers(areLost: hasLostAllPeers, at: parts.loop.now)
+        let vantage = sight.vantage(of: registry.nodeID, at: parts.loop.now)
+        guard vantage != outages.vantage else { return }
+        outages.change(to: vantage, at: .now)
+        needsScan = true
+    }
+
+    /// Nodes that were stopped or removed are not lost.
+    private var hasLostAllPeers: Bool {
+        let roster = parts.records.roster
+        guard roster.live.isEmpty else { return false }
+        if !roster.ids(.unreachable).isEmpty { return true }
+        // The roster soon forgets a node without a record.
+        return registry.unreachableSince.contains { node, since in
+            roster[node] == nil && !parts.records.isRemoved(node) && parts.loop.now - since < ProblemWatch.lossMemory
+        }
     }
 
     /// The nodes that are unreachable, or may be restarting.
@@ -357,6 +379,7 @@ final class EventFeature: NodeFeature, OperationSource {
     }
 
     private func noteWatching() {
+        guard outages.vantage != .blind else { return }
         let now = UnixTime.now
         watched.add([now...now])
     }

@@ -77,6 +77,14 @@ final class EventReporter {
         }
     }
 
+    /// Finds when an open tunnel of this node last received anything.
+    func askLastHeard(_ done: @escaping (Instant) -> Void) {
+        _ = inquiries.ask("heard", registry.processes.workers.filter { !$0.isStalled }) { answer in
+            let latest = Self.elements(of: answer).compactMap(\.integer).max() ?? 0
+            done(Instant(nanoseconds: UInt64(clamping: latest)))
+        }
+    }
+
     private static func elements(of answer: Inquiries.Answer) -> [JSONValue] {
         let list = [UInt8(ascii: "[")] + answer.elements + [UInt8(ascii: "]")]
         return (try? JSONValue.parse(list.span))?.array ?? []

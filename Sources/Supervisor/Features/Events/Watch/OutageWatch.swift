@@ -54,14 +54,17 @@ final class OutageWatch {
     var patientUntil = UnixTime.zero
     /// Set when an endpoint is back. Its event waits for the nodes' last counts.
     var needsCounts = false
-    /// Whether this node has lost all of several others. Their endpoints are then probably fine.
-    var isCutOff = false
+    private(set) var vantage = Vantage.whole
     /// When this node noticed that an offline endpoint's suspension is over.
     private var resumed: [Condition.Key: UnixTime] = [:]
 
     /// An agent that moves to another worker or node is back sooner.
     static let grace = Duration.milliseconds(2_500)
     static let alertAfter = Duration.seconds(60)
+    /// Longer than an agent's longest wait for a server that was away.
+    static let startPatience = Duration.seconds(20)
+    /// A node without a network loses the others one by one, within this time.
+    private static let nodeGrace = Duration.seconds(10)
     private static let countTime = Duration.milliseconds(1_500)
     private static let memory = Duration.seconds(120)
     /// Longer than a suspended agent waits.
@@ -84,6 +87,15 @@ final class OutageWatch {
 
     func note(_ end: AgentEnd, of endpoint: String) {
         if ends.count < Self.changesMax { ends[endpoint] = end } else { dropped += 1 }
+    }
+
+    /// Check all endpoints afterwards.
+    func change(to new: Vantage, at now: UnixTime) {
+        guard exchange(&vantage, with: new) == .blind, new == .whole else { return }
+        // What this node has missed may have worked elsewhere, and the others' routes take a moment to arrive.
+        ends = ends.filter { $0.value.cause == .stopped }
+        changes = changes.filter { !$0.value.isLoss || ends[$0.key] != nil }
+        patientUntil = now + Self.startPatience
     }
 
     /// Returns false if the endpoint has no outage that explains them.
@@ -110,8 +122,9 @@ final class OutageWatch {
         for endpoint in due {
             compare(endpoint, at: now)
             guard let change = changes[endpoint], change.due <= now else { continue }
-            if isRecorder { record(change, of: endpoint, at: now) }
-            if isRecorder || now - change.since > Self.memory { changes[endpoint] = nil } else { changes[endpoint]?.due = now + Self.grace }
+            let mayRecord = isRecorder && !(change.isLoss && vantage == .blind)
+            if mayRecord { record(change, of: endpoint, at: now) }
+            if mayRecord || now - change.since > Self.memory { changes[endpoint] = nil } else { changes[endpoint]?.due = now + Self.grace }
         }
         if changes.isEmpty { changes = [:] }
     }
@@ -130,9 +143,11 @@ final class OutageWatch {
             dropped += 1
             return
         }
-        if case .stranded(let node) = presence { note(AgentEnd(cause: .nodeLost, place: node, time: now), of: endpoint) }
         var due = now
-        if isLoss {
+        if case .stranded(let node) = presence {
+            note(AgentEnd(cause: .nodeLost, place: node, time: now), of: endpoint)
+            due = max(now + Self.nodeGrace, patientUntil)
+        } else if isLoss {
             due = max(now + Self.grace, ends[endpoint] == nil ? patientUntil : now)
         } else if known != nil {
             due = now + Self.countTime
@@ -150,12 +165,14 @@ final class OutageWatch {
         }
         var end = AgentEnd(cause: .unknown, time: now)
         if let last = ends.removeValue(forKey: ExactName(endpoint)), change.since - last.time < .seconds(30) { end = last }
-        if isCutOff, end.cause == .nodeLost || end.cause == .unknown { return }
         end.cause = facts.lockout(of: endpoint) ?? end.cause
         // A revoked owner has already lost the name.
         if end.cause == .revoked, let known = book[key] { state.share = known.share }
         state.cause = end.cause.rawValue
         state.text = end.text
+        if case .alone(let node) = vantage, end.cause == .nodeLost || end.cause == .unknown {
+            state.text = "unreachable from node \(node), which has lost all other nodes"
+        }
         state.failedRequests = change.failedRequests
         book.begin(key, state, at: now)
     }
@@ -179,7 +196,7 @@ final class OutageWatch {
     /// Call it every few seconds.
     func review(at now: UnixTime, isRecorder: Bool) {
         ends = ends.filter { now - $0.value.time < Self.memory }
-        guard isRecorder else { return }
+        guard isRecorder, vantage != .blind else { return }
         reviewSuspensions(at: now)
         let lasting = book.all(.outage).compactMap { key, outage -> Condition.Key? in
             guard outage.isOpen, outage.alert == .quiet, (Self.alertAfter ..< .hours(1)).contains(now - outage.since) else { return nil }
