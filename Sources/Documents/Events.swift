@@ -47,6 +47,7 @@ package struct EventPage: Document {
     package var missingNodes: [String] = []
     package var current: [EventDocument] = []
     package var watched: [Period] = []
+    package var unwatched: [Period] = []
 
     package init() {}
 
@@ -55,7 +56,8 @@ package struct EventPage: Document {
         fields.map("next", &next, "Pass it as after for the next page. Null on the last page.")
         fields.map("missing_nodes", &missingNodes, "The nodes that did not answer.")
         fields.map("current", &current, "If the subject is an endpoint: the events that still hold, however old they are.")
-        fields.map("watched", &watched, "When at least one of the answering nodes was running.")
+        fields.map("watched", &watched, "When at least one of the answering nodes was running, and not cut off.")
+        fields.map("unwatched", &unwatched, "The gaps between those times, and after the last one.")
     }
 }
 

@@ -31,10 +31,14 @@ enum EventsCommand {
         let isTest: Bool = try command.value("test") ?? false
         if isTest { return command.print(try command.client.call(.post, "events/test"), saying: "The webhook has accepted the message.") }
 
-        let found = try fetch(command)
-        let rows = found.items.reversed().map { $0.json }
-        let hint = command.name.isEmpty ? "" : " Check the name; a tenant's endpoint is written TENANT/ENDPOINT."
-        let status = command.print(rows: rows, columns: ["time", "subject", "event", "detail"], ifEmpty: "No events." + hint)
+        let span: Duration = try command.value("since") ?? .days(30)
+        guard span > .zero else { throw CommandFailure("piko: --since: must be positive, such as 3h") }
+        let since = DateTime(UnixTime(nanoseconds: SystemClock.unixNanoseconds) - span)
+        let found = try fetch(command, since: since)
+        let table = EventTable(page: found, since: since)
+        let rows = command.format == .table ? table.rows : found.items.reversed().map { $0.json }
+        let hint = table.textWithoutRows(subject: command.name)
+        let status = command.print(rows: rows, columns: ["time", "subject", "event", "detail"], ifEmpty: hint)
         if found.next != nil { Output.complain("There are earlier events. To see them, raise --limit.\n") }
         for node in Set(found.missingNodes).sorted().map(HostNames(command.client).label) {
             Output.complain("warning: node \(VisibleText.escaping(node)) gave no events, so some may be missing\n")
@@ -42,20 +46,19 @@ enum EventsCommand {
         return status
     }
 
-    private static func fetch(_ command: ManageCommand) throws(CommandFailure) -> EventPage {
+    private static func fetch(_ command: ManageCommand, since: DateTime) throws(CommandFailure) -> EventPage {
         let limit: Int = try command.value("limit") ?? usualLimit
         guard limit > 0 else { throw CommandFailure("piko: --limit: must be at least 1") }
-        var query = [("subject", command.name)]
-        if let span: Duration = try command.value("since") {
-            guard span > .zero else { throw CommandFailure("piko: --since: must be positive, such as 3h") }
-            query.append(("since", DateTime(UnixTime(nanoseconds: SystemClock.unixNanoseconds) - span).text))
-        }
+        let query = [("subject", command.name), ("since", since.text)]
         var all = EventPage()
         repeat {
             let paging = [("limit", "\(min(limit - all.items.count, pageSize))"), ("after", all.next ?? "")]
             let page = EventPage(try command.client.call(.get, "events?" + PercentText.query(query + paging)))
             all.items += page.items
             all.missingNodes += page.missingNodes
+            all.current = page.current
+            all.watched = page.watched
+            all.unwatched = page.unwatched
             all.next = page.items.isEmpty ? nil : page.next
         } while all.next != nil && all.items.count < limit
         return all

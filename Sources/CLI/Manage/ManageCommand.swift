@@ -142,7 +142,7 @@ struct ManageCommand {
 
     // MARK: Output
 
-    private var format: OutputFormat { chosenFormat ?? (ProgramEnvironment.isTerminal(1) ? .table : .json) }
+    var format: OutputFormat { chosenFormat ?? (ProgramEnvironment.isTerminal(1) ? .table : .json) }
 
     /// Prints a whole collection. A table has only the columns, from each item's `tableRow`.
     func printList(

@@ -77,6 +77,7 @@ struct EventOperations: OperationSource {
         page.items = lines.prefix(question.limit - 1).compactMap(found.event)
         if lines.count == question.limit { page.next = page.items.last?.id }
         page.watched = watched.periods
+        page.unwatched = watched.gaps(until: .now)
         for topic in [Condition.Topic.outage, .failing, .slow] {
             let key = Condition.Key(topic, question.subject)
             if let condition = book[key], condition.isOpen || topic == .outage { page.current.append(condition.event(key)) }

@@ -29,7 +29,16 @@ struct WatchedTime: Sendable {
         add(periods.filter { $0.start <= $0.end }.map { $0.start.time...$0.end.time })
     }
 
-    var periods: [Period] {
+    var periods: [Period] { Self.periods(ranges) }
+
+    /// The times since the first period in which nobody watched.
+    func gaps(until now: UnixTime) -> [Period] {
+        let ends = ranges.dropFirst().map(\.lowerBound) + [now]
+        let gaps = zip(ranges.map(\.upperBound), ends).filter { start, end in end - start >= Self.gapMin }
+        return Self.periods(gaps.map { start, end in start...end })
+    }
+
+    private static func periods(_ ranges: [ClosedRange<UnixTime>]) -> [Period] {
         ranges.map { range in
             var period = Period()
             period.start = DateTime(range.lowerBound)

@@ -1,0 +1,45 @@
+// The table of `piko events`: the events, the times that nobody watched, and the start of the history. Pure.
+
+import PikoDocuments
+import PikoHelperJobs
+import PikoJSON
+import PikoTelemetry
+
+struct EventTable {
+    let page: EventPage
+    /// How far the question looks back.
+    let since: DateTime
+
+    /// The oldest first. Empty if nothing has happened.
+    var rows: [JSONValue] {
+        let gaps = page.unwatched.filter { $0.end > firstShown }.map { gap in
+            let length = Diagnosis.span(UInt64(clamping: gap.end.time.seconds - gap.start.time.seconds))
+            return Self.row(gap.start, "unwatched", "the gateway was down or cut off for up to \(length), until \(gap.end.text)")
+        }
+        var rows = page.items.reversed().map { $0.json } + gaps
+        if !rows.isEmpty, let historyStart { rows.insert(Self.row(historyStart, "start", "the history starts here"), at: 0) }
+        return rows.sorted { $0.text("time") < $1.text("time") }
+    }
+
+    func textWithoutRows(subject: String) -> String {
+        let answer = historyStart.map { "No events since \($0.text), where the history starts." } ?? "No events."
+        let isKnown = subject.isEmpty || !page.current.isEmpty
+        return isKnown ? answer : answer + " Check the name; a tenant's endpoint is written TENANT/ENDPOINT."
+    }
+
+    private var firstShown: DateTime {
+        guard page.next != nil, let oldest = page.items.last else { return since }
+        return oldest.time
+    }
+
+    /// Nil if it is before the time that the table covers.
+    private var historyStart: DateTime? {
+        guard let watched = page.watched.first?.start else { return nil }
+        let start = min(watched, page.items.last?.time ?? watched)
+        return start > firstShown ? start : nil
+    }
+
+    private static func row(_ time: DateTime, _ word: String, _ detail: String) -> JSONValue {
+        JSONValue(fields: ["time": time.json, "subject": "-".json, "event": word.json, "detail": detail.json])
+    }
+}
