@@ -79,6 +79,7 @@ final class EventFeature: NodeFeature, OperationSource {
             return program
         }
 
+        outbox.isFlapping = outages.isFlapping
         peers.received = { [unowned self] in take($0, $1, from: $2) }
         peers.isPosting = { [sender] in sender.isSending }
         sender.delivered = { [unowned self] in step() }

@@ -5,6 +5,7 @@
 import PikoBase
 import PikoControl
 import PikoHelperJobs
+import PikoTelemetry
 
 /// How the last tunnel of an endpoint at some node has ended.
 struct AgentEnd: Equatable {
@@ -44,10 +45,17 @@ final class OutageWatch {
         var failedRequests: UInt64 = 0
     }
 
+    /// An endpoint's finished outages since it last stayed online for a minute.
+    private struct Gaps {
+        var count = 0
+        var length = Duration.zero
+    }
+
     private let book: ConditionBook
     private let facts: any EndpointDirectory
     private var unchecked: ArraySlice<String> = []
     private var changes: [ExactName: Change] = [:]
+    private var gaps: [Condition.Key: Gaps] = [:]
     private(set) var ends: [ExactName: AgentEnd] = [:]
     private(set) var dropped: UInt64 = 0
     /// After a node's start, its agents get until then to come back.
@@ -79,6 +87,9 @@ final class OutageWatch {
     }
 
     var isBusy: Bool { !unchecked.isEmpty || !changes.isEmpty }
+
+    /// Whether the outage's end is not worth a message yet.
+    func isFlapping(_ key: Condition.Key) -> Bool { gaps[key]?.count ?? 0 > 1 }
 
     /// The endpoint has or had an agent. Names that only clients ask for must never come here.
     func check(_ endpoint: String) {
@@ -159,7 +170,12 @@ final class OutageWatch {
     private func record(_ change: Change, of endpoint: String, at now: UnixTime) {
         let key = Condition.Key(.outage, endpoint)
         var state = Condition(share: facts.share(of: endpoint), since: change.since, isOpen: change.isLoss)
+        if isSteady(key, at: change.since) { gaps[key] = nil }
         guard change.isLoss else {
+            if let outage = book[key], OutageCause(rawValue: outage.cause)?.isLockout != true {
+                gaps[key, default: Gaps()].count += 1
+                gaps[key, default: Gaps()].length += change.since - outage.since
+            }
             state.text = "an agent has connected"
             return book[key] == nil ? book.begin(key, state, at: now) : book.close(key, since: change.since, at: now)
         }
@@ -175,6 +191,19 @@ final class OutageWatch {
         }
         state.failedRequests = change.failedRequests
         book.begin(key, state, at: now)
+    }
+
+    private func isSteady(_ key: Condition.Key, at time: UnixTime) -> Bool {
+        guard let state = book[key] else { return true }
+        return !state.isOpen && time - state.since >= Self.alertAfter
+    }
+
+    private func raise(_ key: Condition.Key, at now: UnixTime) {
+        if let earlier = gaps[key] {
+            let length = Diagnosis.span(UInt64(clamping: earlier.length.components.seconds))
+            book.update(key, at: now) { $0.text += "; it comes and goes, and was already offline for \(length)" }
+        }
+        book.raise(key, at: now)
     }
 
     /// If no agent returns after a suspension, an outage begins.
@@ -196,17 +225,20 @@ final class OutageWatch {
     /// Call it every few seconds.
     func review(at now: UnixTime, isRecorder: Bool) {
         ends = ends.filter { now - $0.value.time < Self.memory }
+        gaps = gaps.filter { !isSteady($0.key, at: now) }
         guard isRecorder, vantage != .blind else { return }
         reviewSuspensions(at: now)
         let lasting = book.all(.outage).compactMap { key, outage -> Condition.Key? in
-            guard outage.isOpen, outage.alert == .quiet, (Self.alertAfter ..< .hours(1)).contains(now - outage.since) else { return nil }
+            guard outage.isOpen, outage.alert == .quiet, now - outage.since < .hours(1) else { return nil }
+            let offlineTime = (now - outage.since) + (gaps[key]?.length ?? .zero)
+            guard offlineTime >= Self.alertAfter else { return nil }
             return OutageCause(rawValue: outage.cause)?.isLockout == true ? nil : key
         }
-        for key in lasting where facts.presence(of: key.subject) != .present {
+        for key in lasting where isFlapping(key) || facts.presence(of: key.subject) != .present {
             if let lockout = facts.lockout(of: key.subject) {
                 book.update(key, at: now) { $0.cause = lockout.rawValue }
             } else if facts.isWatchedByWebhook(key.subject) {
-                book.raise(key, at: now)
+                raise(key, at: now)
             }
         }
     }

@@ -6,6 +6,8 @@ import PikoTelemetry
 
 /// Only the recorder uses it.
 final class Outbox {
+    /// The end of such a condition waits.
+    var isFlapping: (Condition.Key) -> Bool = { _ in false }
     private let book: ConditionBook
     private var lastComposed: [WebhookMessage.Kind: UnixTime] = [:]
     private var dueSince: [WebhookMessage.Kind: UnixTime] = [:]
@@ -39,7 +41,7 @@ final class Outbox {
         for topic in [Condition.Topic.problem, .outage, .failing] {
             for (key, condition) in book.all(topic) where condition.alert != .quiet {
                 if !condition.isOpen {
-                    ended.append(key)
+                    if !isFlapping(key) { ended.append(key) }
                 } else if condition.alert == .due {
                     started.append(key)
                 }
