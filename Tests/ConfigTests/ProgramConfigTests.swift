@@ -196,7 +196,7 @@ func refusal<Value: Configuration>(
             log: {level: debug, subsystems: [proxy, upstream]}
             stream: {max_window_size: 1048576}
             fleet: {key_file: [fleet.key], key: [the secret of a fleet which is long enough], token_ttl: 9m}
-            events: {url: "https://hooks.test/piko", secret: whsec_AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA, users: true}
+            events: {url: "https://hooks.test/piko", secret: whsec_AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA, users: true, ignore: [a], format: text}
             grace_period: 5s
             shutdown_delay: 6s
             reload: {drain_timeout: 8s, max_generations: 5}
@@ -342,6 +342,8 @@ func refusal<Value: Configuration>(
         expected.events.url = "https://hooks.test/piko"
         expected.events.secret = "whsec_AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA"
         expected.events.includesUsers = true
+        expected.events.ignored = ["a"]
+        expected.events.format = .text
         #expect(config == expected)
         // Every key differs from its default, so that none can be forgotten in the text form.
         let defaults = Dictionary(grouping: ServerConfig().flattened, by: \.0).mapValues { $0.map(\.1) }

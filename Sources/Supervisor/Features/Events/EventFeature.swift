@@ -80,6 +80,7 @@ final class EventFeature: NodeFeature, OperationSource {
         }
 
         outbox.isFlapping = outages.isFlapping
+        outbox.isIgnored = facts.isIgnored
         peers.received = { [unowned self] in take($0, $1, from: $2) }
         peers.isPosting = { [sender] in sender.isSending }
         sender.delivered = { [unowned self] in step() }
@@ -128,6 +129,7 @@ final class EventFeature: NodeFeature, OperationSource {
 
     func configurationChanged() {
         facts.configurationChanged()
+        outbox.domain = lifecycle.setup.config.server.domain
         sender.configure(lifecycle.setup.config.events)
     }
 

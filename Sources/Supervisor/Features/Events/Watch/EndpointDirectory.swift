@@ -20,6 +20,8 @@ protocol EndpointDirectory: AnyObject {
     func lockout(of endpoint: String) -> OutageCause?
     /// Whether its outages make messages.
     func isWatchedByWebhook(_ endpoint: String) -> Bool
+    /// Whether `events.ignore` names it.
+    func isIgnored(_ endpoint: String) -> Bool
 }
 
 /// Reads the node's routes and owners.
@@ -29,6 +31,7 @@ final class NodeEndpointDirectory: EndpointDirectory {
     private let table: OwnerTable
     private var tenants: Set<String> = []
     private var suspended: Set<String> = []
+    private var ignored = IgnoredEndpoints()
     private var removed: Set<String> = []
 
     private static let removedMax = 4_096
@@ -40,6 +43,7 @@ final class NodeEndpointDirectory: EndpointDirectory {
     }
 
     func configurationChanged() {
+        ignored = IgnoredEndpoints(lifecycle.setup.config.events.ignored)
         let all = lifecycle.setup.config.upstream.tenants
         let before = exchange(&tenants, with: Set(all.map(\.id)))
         suspended = Set(all.filter(\.isSuspended).map(\.id))
@@ -76,6 +80,9 @@ final class NodeEndpointDirectory: EndpointDirectory {
     }
 
     func isWatchedByWebhook(_ endpoint: String) -> Bool {
-        lockout(of: endpoint) == nil && (user(of: endpoint) == nil || lifecycle.setup.config.events.includesUsers)
+        guard lockout(of: endpoint) == nil, !isIgnored(endpoint) else { return false }
+        return user(of: endpoint) == nil || lifecycle.setup.config.events.includesUsers
     }
+
+    func isIgnored(_ endpoint: String) -> Bool { ignored.contains(endpoint) }
 }

@@ -50,6 +50,7 @@ final class ProblemHistory {
             let text = String(problem.text.unicodeScalars.prefix(500))
             return book.begin(key, Condition(share: share, cause: problem.kind, text: text, since: now), at: now)
         }
+        if !endpoint.isEmpty, facts.isIgnored(endpoint) { return }
         let kind = Problem.Kind(rawValue: problem.kind)
         let wait = OutageWatch.alertAfter * (Self.lingering.contains(kind) ? 2 : 1)
         // A webhook can't report its own failure.

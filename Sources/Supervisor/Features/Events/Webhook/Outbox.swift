@@ -8,6 +8,8 @@ import PikoTelemetry
 final class Outbox {
     /// The end of such a condition waits.
     var isFlapping: (Condition.Key) -> Bool = { _ in false }
+    var isIgnored: (_ endpoint: String) -> Bool = { _ in false }
+    var domain = ""
     private let book: ConditionBook
     private var lastComposed: [WebhookMessage.Kind: UnixTime] = [:]
     private var dueSince: [WebhookMessage.Kind: UnixTime] = [:]
@@ -42,6 +44,9 @@ final class Outbox {
             for (key, condition) in book.all(topic) where condition.alert != .quiet {
                 if !condition.isOpen {
                     if !isFlapping(key) { ended.append(key) }
+                } else if condition.alert == .due, topic != .problem, isIgnored(key.subject) {
+                    // It became due before the setting changed.
+                    book.update(key, at: now) { $0.alert = .quiet }
                 } else if condition.alert == .due {
                     started.append(key)
                 }
@@ -91,7 +96,7 @@ final class Outbox {
         if counts.isEmpty { return }
         lastComposed[kind] = now
         dueSince[kind] = nil
-        let body = WebhookMessage.body(kind, events: examples.events, counts: counts, at: now)
+        let body = WebhookMessage.body(kind, events: examples.events, counts: counts, domain: domain, at: now)
         let key = Condition.Key(.message, "msg_" + String(digest, radix: 16))
         book.write(key, Condition(share: EventShare.nodes, text: body, since: now), at: now)
     }

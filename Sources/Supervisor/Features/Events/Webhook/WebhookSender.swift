@@ -67,7 +67,7 @@ final class WebhookSender {
         counts.failed += 1
         nextAttempt = loop.now + min(max((UnixTime.now - since) / 5, .seconds(4)), Self.pauseMax)
         // One message that the receiver can't take must not hold up the others for a day.
-        if ["status 413", "status 422"].contains(reason) { refusals += 1 }
+        if ["status 400", "status 413", "status 422"].contains(reason) { refusals += 1 }
         guard refusals >= Self.refusalsMax else { return }
         refusals = 0
         counts.refused += 1
@@ -81,7 +81,8 @@ final class WebhookSender {
         guard !exchange(&isTesting, with: true) else { throw Refusal(.busy, "another trial message is on its way; try again") }
         var answer = TrialMessage()
         answer.id = "msg_" + String(Random.number(), radix: 16)
-        _ = post(id: answer.id, body: WebhookMessage.body(.test, events: [], counts: [:], at: request.now)) { [unowned self] reason in
+        let body = WebhookMessage.body(.test, events: [], counts: [:], domain: outbox.domain, at: request.now)
+        _ = post(id: answer.id, body: body) { [unowned self] reason in
             isTesting = false
             if let reason { return request.refuse(Refusal(.incomplete, Self.advice(reason))) }
             reset()
@@ -95,6 +96,7 @@ final class WebhookSender {
             done("the secret is not valid")
             return nil
         }
+        let body = config.format == .text ? WebhookMessage.textBody(from: body) : body
         let job = WebhookJob(url: config.url, fields: WebhookMessage.fields(id: id, body: body, key: key, at: .now), body: body)
         do throws(SystemError) {
             return try HelperCall(loop, helper(), job, timeout: Self.timeout) { result in
@@ -107,7 +109,9 @@ final class WebhookSender {
     }
 
     private static func advice(_ reason: String) -> String {
-        "the webhook did not take a message (\(VisibleText.escaping(reason))); check the receiver, events.url and events.secret"
+        let hint = reason == "status 400" ? ". A chat service may need events.format: text" : ""
+        return
+            "the webhook did not take a message (\(VisibleText.escaping(reason))); check the receiver, events.url and events.secret\(hint)"
     }
 
     var problems: [Problem] {
