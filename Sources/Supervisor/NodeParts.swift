@@ -31,6 +31,8 @@ final class NodeParts {
     var unsavedMove: AddressMove?
     /// Gets each line of the audit log.
     var audited: (AuditEntry, Caller) -> Void = { _, _ in }
+    /// Gets each endpoint of an offline device that was forgotten or revoked. `lastServed` is in seconds since 1970.
+    var deviceRemoved: (_ endpoint: String, _ lastServed: UInt64) -> Void = { _, _ in }
 
     init(
         loop: Loop, log: Logger, ports: ListenerTable, invocation: Invocation, own: HeldProgram, program: HeldProgram, room: WorkerRoom,

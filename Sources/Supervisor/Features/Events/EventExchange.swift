@@ -19,6 +19,7 @@ final class EventExchange {
         case event = 0x65
         case agentEnd = 0x67
         case problem = 0x70
+        case deviceRemoved = 0x72
         case sample = 0x73
         /// The receiver has missed news, and should pull the sender's book.
         case gap = 0x21

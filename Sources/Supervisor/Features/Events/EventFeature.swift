@@ -28,6 +28,7 @@ final class EventFeature: NodeFeature, OperationSource {
     private let reporter: EventReporter
     private let outages: OutageWatch
     private let services: ServiceWatch
+    private let removals: RemovalWatch
     private let history: ProblemHistory
     private let tokens: TokenWatch
     private let outbox: Outbox
@@ -69,6 +70,7 @@ final class EventFeature: NodeFeature, OperationSource {
         reporter = EventReporter(parts, registry: registry, traffic: traffic, inquiries: inquiries, peers: peers)
         outages = OutageWatch(book, facts: facts)
         services = ServiceWatch(book, facts: facts)
+        removals = RemovalWatch(book, facts: facts)
         history = ProblemHistory(book, facts: facts)
         tokens = TokenWatch(book, facts: facts)
         outbox = Outbox(book)
@@ -86,6 +88,12 @@ final class EventFeature: NodeFeature, OperationSource {
         sender.delivered = { [unowned self] in step() }
         registry.agentsChanged = { [unowned self] endpoint in
             outages.check(endpoint)
+            stepSoon()
+        }
+        parts.deviceRemoved = { [unowned self] endpoint, lastServed in
+            guard !book.isRevoked(endpoint), facts.presence(of: endpoint) != .present else { return }
+            let news = JSONValue(fields: ["endpoint": endpoint.json, "served": lastServed.json])
+            peers.tellRecorder(EventExchange.line(.deviceRemoved, news))
             stepSoon()
         }
         parts.audited = { [unowned self] entry, caller in
@@ -191,7 +199,7 @@ final class EventFeature: NodeFeature, OperationSource {
     func render(into metrics: inout MetricsWriter) {
         store.render(into: &metrics)
         sender.render(into: &metrics)
-        let skipped = book.dropped + outages.dropped + services.dropped + peers.dropped
+        let skipped = book.dropped + outages.dropped + services.dropped + removals.dropped + peers.dropped
         metrics.counter("piko_events_skipped_total", "States and samples of endpoints that were forgotten for lack of memory.", skipped)
     }
 
@@ -252,6 +260,8 @@ final class EventFeature: NodeFeature, OperationSource {
                 samples.append((json.text("endpoint"), sample))
             }
             countSamples()
+        case .deviceRemoved where peers.isChosen:
+            removals.noteRemovedDevice(of: json.text("endpoint"), lastServed: json.time("served"), at: now)
         case .problem where peers.isRecorder: history.note(ProblemEntry(json), from: node, at: now)
         default: break
         }
@@ -281,6 +291,7 @@ final class EventFeature: NodeFeature, OperationSource {
         reporter.keepCounting(book.all(.outage), at: now)
         outages.review(at: now, isRecorder: wasRecorder && peers.isRecorder)
         if wasRecorder, peers.isRecorder {
+            removals.review(at: now)
             services.review(at: now)
             history.review(at: now, absentNodes: absentNodes)
             // Nodes without a cluster key each record for themselves. Only the first of them speaks for all.

@@ -23,6 +23,7 @@ final class FleetFeature: NodeFeature, OperationSource {
     private let inventory: InventoryStore
     private let duplicates: DuplicateWatch
     private let shared: DeviceRecords
+    private let removed: RemovedDevices
     private let records: RecordStore
     /// Takes the control socket's requests to other nodes.
     private var question: ClusterQuestion!
@@ -46,6 +47,7 @@ final class FleetFeature: NodeFeature, OperationSource {
         duplicates = DuplicateWatch(parts, inventory, registry: registry, oldNodes: oldNodes, counters: counters, cluster: cluster)
         records = parts.records
         shared = DeviceRecords(parts, inventory)
+        removed = RemovedDevices(parts, inventory)
         question = ClusterQuestion("devices", parts, cluster: cluster) { [unowned self] in answer(FleetRequest($0)).body }
     }
 
@@ -59,6 +61,7 @@ final class FleetFeature: NodeFeature, OperationSource {
     func stop() {
         duplicates.stop()
         shared.stop()
+        removed.stop()
         inventory.stop()
     }
 
@@ -71,6 +74,7 @@ final class FleetFeature: NodeFeature, OperationSource {
     func recordsChanged(_ keys: [RecordKey]) {
         inventory.removeAgents(of: inventory.owners.endedNames(keys), isNews: true)
         shared.recordsChanged(keys)
+        removed.recordsChanged(keys)
     }
 
     func render(into metrics: inout MetricsWriter) { shared.render(into: &metrics) }

@@ -12,6 +12,7 @@ final class InventoryStore {
     var instancesChanged: (String) -> Void = { _ in }
     var deviceReported: (_ key: String) -> Void = { _ in }
     var deviceForgotten: (_ key: String) -> Void = { _ in }
+    var entryRemoved: (_ key: String, InventoryPage.Entry) -> Void = { _, _ in }
     let owners: DeviceOwners
     private let counters: Counters
     private var pages = [InventoryPage](repeating: InventoryPage(), count: InventoryPages.count)
@@ -127,7 +128,9 @@ final class InventoryStore {
     /// Removes an offline entry. Returns whether there was one.
     func forget(_ key: String) -> Bool {
         changed()
+        let entry = self[key]
         let wasListed = pages[InventoryPages.page(of: key)].forget(key)
+        if wasListed, let entry { entryRemoved(key, entry) }
         // Also if it was not listed: this node may be about to adopt it from its record.
         if self[key] == nil { deviceForgotten(key) }
         return wasListed

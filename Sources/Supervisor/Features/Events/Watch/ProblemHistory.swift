@@ -74,7 +74,8 @@ final class ProblemHistory {
             guard let state = book[key] else { continue }
             let isUnheard = state.share == EventShare.nodes && absentNodes.contains(key.subject) && state.alert != .quiet
             // A token that has expired is no longer about to, but nothing is solved.
-            let isUnused = state.cause == Problem.Kind.tokenExpiring.rawValue && book.isOpen(.outage, key.subject)
+            let isMissed = book.isOpen(.outage, key.subject) && !book.isRevoked(key.subject)
+            let isUnused = state.cause == Problem.Kind.tokenExpiring.rawValue && isMissed
             if lastSeen[key] == nil || isUnheard || isUnused { lastSeen[key] = now }
             guard let last = lastSeen[key], now - last >= Self.quietTime else { continue }
             book.close(key, since: last, at: now, note: "it was: " + state.text)
