@@ -1,7 +1,7 @@
 // Connects the nodes' books, and chooses the recorder: the live node with the lowest ID.
 //
 // The others send it what only they see, and it sends them its events and conditions. A new recorder first pulls every node's book.
-// A cluster without traffic or problems makes no calls.
+// A cluster without traffic or problems makes no calls. Each call costs a TLS handshake, so news for all nodes waits for `release`.
 
 import PikoBase
 import PikoHelperJobs
@@ -27,6 +27,8 @@ final class EventExchange {
 
     private struct Peer {
         var backlog: ArraySlice<[UInt8]> = []
+        /// Whether the backlog leaves with the next flush.
+        var isDue = false
         var isSending = false
         var isPulling = false
         var needsPull = false
@@ -68,7 +70,7 @@ final class EventExchange {
 
     var isChosen: Bool { recorder == parts.records.nodeID }
     var hasAllBooks: Bool { parts.records.progress != .catchingUp && !peers.values.contains { $0.needsPull || $0.isPulling } }
-    var isBusy: Bool { peers.values.contains { $0.isSending || !$0.backlog.isEmpty } }
+    var isBusy: Bool { peers.values.contains { $0.isSending || $0.isDue } }
 
     /// Whether this node is chosen, and knows what the previous recorder knew.
     var isRecorder: Bool {
@@ -107,15 +109,22 @@ final class EventExchange {
     func tellAll(_ line: @autoclosure () -> [UInt8]) {
         if peers.isEmpty { return }
         let line = line()
-        for node in Array(peers.keys) { queue(line, for: node) }
+        for node in Array(peers.keys) { queue(line, for: node, canWait: true) }
+    }
+
+    /// Lets all waiting news leave with the next flush.
+    func release() {
+        for (node, peer) in peers where !peer.backlog.isEmpty { peers[node]?.isDue = true }
     }
 
     func tellRecorder(_ line: [UInt8]) {
         if isChosen { take(line, from: recorder) } else { queue(line, for: recorder) }
     }
 
-    private func queue(_ line: [UInt8], for node: String) {
-        if peers[node]?.backlog.count ?? 0 < Self.backlogMax {
+    private func queue(_ line: [UInt8], for node: String, canWait: Bool = false) {
+        let waiting = peers[node]?.backlog.count ?? 0
+        if !canWait || waiting >= Self.linesPerCall { peers[node]?.isDue = true }
+        if waiting < Self.backlogMax {
             peers[node]?.backlog.append(line)
         } else {
             peers[node]?.hasGap = true
@@ -129,7 +138,7 @@ final class EventExchange {
     func retry() {
         for (node, peer) in peers {
             if peer.needsPull, !peer.isPulling { pull(from: node) }
-            guard peer.hasGap, peer.backlog.isEmpty else { continue }
+            guard peer.hasGap, !peer.isDue else { continue }
             peers[node]?.hasGap = false
             queue(Self.line(.gap, .null), for: node)
         }
@@ -137,9 +146,10 @@ final class EventExchange {
     }
 
     private func send(to node: String) {
-        guard let peer = peers[node], !peer.isSending, !peer.backlog.isEmpty else { return }
+        guard let peer = peers[node], !peer.isSending, peer.isDue else { return }
         let lines = peer.backlog.prefix(Self.linesPerCall)
         peers[node]?.backlog = lines.count == peer.backlog.count ? [] : peer.backlog.dropFirst(lines.count)
+        peers[node]?.isDue = lines.count < peer.backlog.count
         peers[node]?.isSending = true
         parts.calls.callPatiently(node, Self.newsCall, lines.reduce(into: []) { $0 += $1 }) { [unowned self] result in
             peers[node]?.isSending = false

@@ -40,6 +40,9 @@ final class EventFeature: NodeFeature, OperationSource {
     /// An upgrade waits until then for the last news to leave.
     private var lastNewsDeadline: Instant?
     private var isRunning = false
+    private var isLeaving = false
+    /// Whether events and conditions leave now. Otherwise they wait for the next tick.
+    private var isSharing = false
     private var wasRecorder = false
     private var needsScan = false
     private var lastTick = Instant(nanoseconds: 0)
@@ -53,6 +56,8 @@ final class EventFeature: NodeFeature, OperationSource {
     private static let stepEvery = Duration.milliseconds(100)
     /// After a crash, up to this much time counts as unwatched.
     private static let saveEvery = Duration.seconds(600)
+    /// A new message waits this long for the other nodes to have it. They go on with it if this node dies.
+    private static let sharingTimeMax = Duration.seconds(1)
     private static let sharedPerStep = 400
     private static let samplesMax = 4_096
 
@@ -85,7 +90,7 @@ final class EventFeature: NodeFeature, OperationSource {
         outbox.isIgnored = facts.isIgnored
         peers.received = { [unowned self] in take($0, $1, from: $2) }
         peers.isPosting = { [sender] in sender.isSending }
-        sender.delivered = { [unowned self] in step() }
+        sender.delivered = { [unowned self] in share() }
         registry.agentsChanged = { [unowned self] endpoint in
             outages.check(endpoint)
             stepSoon()
@@ -99,6 +104,7 @@ final class EventFeature: NodeFeature, OperationSource {
         parts.audited = { [unowned self] entry, caller in
             let event = EventDocument(entry, by: caller, node: registry.nodeID, at: .now, number: Random.number())
             keep(EventLines.line(event, share: EventShare.audit))
+            peers.release()
             stepSoon()
         }
     }
@@ -117,6 +123,7 @@ final class EventFeature: NodeFeature, OperationSource {
         recordsStateChanged()
         parts.calls.cluster()?.farewells.append { [unowned self] done in
             farewell = done
+            isLeaving = true
             sender.isPaused = true
             reporter.reportTraffic()
             step()
@@ -166,7 +173,9 @@ final class EventFeature: NodeFeature, OperationSource {
         // The recorder may lack the tenant's file.
         let end = AgentEnd(cause: facts.lockout(of: endpoint) ?? cause, place: host, time: .now)
         outages.note(end, of: endpoint)
-        peers.tellAll(EventExchange.line(.agentEnd, JSONValue(strings: [endpoint, end.cause.rawValue, host])))
+        let line = EventExchange.line(.agentEnd, JSONValue(strings: [endpoint, end.cause.rawValue, host]))
+        // A recorder that stops leaves its own agents' outages to the next one.
+        if peers.isChosen, cause == .nodeStopped { peers.tellAll(line) } else { peers.tellRecorder(line) }
         stepSoon()
     }
 
@@ -247,7 +256,7 @@ final class EventFeature: NodeFeature, OperationSource {
         case .condition:
             guard let (key, condition) = Condition.read(json) else { return }
             book.merge(key, condition)
-            if key.topic == .outage, peers.isChosen { outages.check(key.subject) }
+            if key.topic == .outage { outages.check(key.subject) }
         case .agentEnd:
             let words = json.allStrings
             guard words.count >= 3 else { return }
@@ -299,6 +308,11 @@ final class EventFeature: NodeFeature, OperationSource {
             let isFirst = peers.capableNodes.allSatisfy { own < $0 }
             if lifecycle.setup.config.events.isEnabled { outbox.review(at: now) { isFirst || $0 == own } } else { outbox.discard(at: now) }
         }
+        share()
+    }
+
+    private func share() {
+        isSharing = true
         step()
     }
 
@@ -360,15 +374,18 @@ final class EventFeature: NodeFeature, OperationSource {
             reporter.reportTraffic()
         }
         publish()
+        if isSharing || isLeaving || lastNewsDeadline != nil { peers.release() }
+        if book.unshared.isEmpty { isSharing = false }
         peers.flush()
 
         // Large books are saved less often.
         let pause = book.version == saved.version ? Self.saveEvery : .milliseconds(book.count * 3)
         if parts.loop.now - saved.time >= pause { save() }
-        if isRecorder, book.unshared.isEmpty { sender.sendNext() }
+        let awaitsPeers = isRecorder && peers.isBusy && parts.loop.now - lastTick < Self.sharingTimeMax
+        if isRecorder, book.unshared.isEmpty, !awaitsPeers { sender.sendNext() }
         if !peers.isBusy, !sender.isSending { farewell.take()?() }
         let hasWork = outages.isBusy || outages.needsCounts || !book.unshared.isEmpty || farewell != nil
-        if hasWork || peers.isChosen && !isRecorder { stepSoon() }
+        if hasWork || awaitsPeers || peers.isChosen && !isRecorder { stepSoon() }
     }
 
     /// Compares the whole book with the routes. A node's loss changes no route, and a restart forgets them all.

@@ -144,6 +144,8 @@ final class OutageWatch {
         let presence = facts.presence(of: endpoint)
         let isLoss = presence != .present
         let known = book[Condition.Key(.outage, endpoint)]
+        // The recorder may have an outage that this node has not heard of yet.
+        if !isLoss, let change = changes[endpoint], change.isLoss, now - change.since >= Self.countTime { needsCounts = true }
         // A crowded book may have dropped the endpoint, which is then not new.
         if known?.isOpen == isLoss || known == nil && !isLoss && book.isCrowded(for: facts.share(of: endpoint)) {
             changes[endpoint] = nil
