@@ -167,6 +167,15 @@ groups:
           description: "A port or tenant may be closed, and the next reload will be refused."
           action: "`piko server status problems` names the setting. Fix it and reload."
           document: "docs/troubleshooting.md#problems"
+      - alert: PikoProblem
+        expr: max by (job, instance, problem) (piko_problems{problem!~"certificate|configuration|descriptor_limit|log_dropped|records|state_dir|state_lost|worker_failed"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has the problem {{ $labels.problem }}"
+          description: "This rule covers the problems that have no rule of their own, such as an expiring token or a failing webhook."
+          action: "`piko server status problems` names the cause and the cure."
+          document: "docs/troubleshooting.md#problems"
       - alert: PikoServerFailsRequests
         expr: sum by (job, instance, cause) (rate(piko_failures_total{cause=~"node_unreachable|worker_failed|descriptor_limit"}[5m])) > 0.1
         for: 5m

@@ -173,6 +173,22 @@ tests:
               action: "`piko server status problems` names the cause."
               document: "docs/troubleshooting.md#problems"
 
+  - name: a problem without a rule of its own, beside one that has a rule
+    interval: 1m
+    input_series:
+      - {series: 'piko_problems{job="piko", instance="a:8002", problem="token_expiring", severity="warning"}', values: "1x10"}
+      - {series: 'piko_problems{job="piko", instance="a:8002", problem="records", severity="warning"}', values: "1x10"}
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: PikoProblem
+        exp_alerts:
+          - exp_labels: {severity: warning, job: piko, instance: "a:8002", problem: token_expiring}
+            exp_annotations:
+              summary: "a:8002 has the problem token_expiring"
+              description: "This rule covers the problems that have no rule of their own, such as an expiring token or a failing webhook."
+              action: "`piko server status problems` names the cause and the cure."
+              document: "docs/troubleshooting.md#problems"
+
   - name: a certificate that is about to expire, and then expires
     interval: 1m
     input_series:

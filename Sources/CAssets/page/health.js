@@ -50,12 +50,12 @@ export function mergeReports(lists) {
 export function mergeVerdicts(lists) {
   const worst = new Map();
   for (const { now, verdicts } of lists) {
-    for (const { endpoint, state, severity, rank, text, since } of verdicts) {
+    for (const { endpoint, state, severity, rank, cause: kind, text, since } of verdicts) {
       if (worst.get(endpoint)?.rank <= rank) continue;
       // Times and addresses differ between endpoints with one cause.
       const cause = text.replace(/waited .*? for/, "waited long for").replace(/^\d+ of \d+ agents \(.*?\): /, "");
       const ago = since ? Math.max(0, (Date.parse(now) - Date.parse(since)) / 1000) : null;
-      worst.set(endpoint, { state, mark: MARKS[severity] ?? "", rank, text, cause, since: ago });
+      worst.set(endpoint, { state, mark: MARKS[severity] ?? "", rank, kind, text, cause, since: ago });
     }
   }
   return worst;
@@ -79,6 +79,12 @@ export function findProblems(rows, verdicts, nodes, reports) {
   const shares = new Map(rows.map((row) => [row.key, row.share]));
   for (const [key, verdict] of verdicts) {
     if (verdict.mark) found.push({ ...verdict, subject: key, share: shares.get(key), isListed: shares.has(key) });
+  }
+  // A verdict names only an endpoint's worst trouble.
+  for (const report of reports.filter((one) => one.isOfEndpoint)) {
+    const verdict = verdicts.get(report.subject);
+    if (verdict?.mark && verdict.kind === report.kind) continue;
+    found.push({ ...report, noun: "endpoint", isListed: shares.has(report.subject) });
   }
   return groupByCause(found.sort((left, right) => WEIGHTS[right.mark] - WEIGHTS[left.mark]));
 }
