@@ -288,7 +288,7 @@ function showProblems(all) {
 }
 
 /** The time so many seconds ago, or the date if that is more than a day. */
-const clock = (ago) => ago > 86_400 ? day(Date.now() - ago * 1000) : new Date(Date.now() - ago * 1000).toLocaleTimeString("en-GB");
+const clock = (ago) => ago > 86_400 ? day(Date.now() - ago * 1000) : new Date(Date.now() - ago * 1000).toLocaleTimeString("en-GB", { timeStyle: "long" });
 
 function fail(error) {
   say("bad", "The admin port does not answer");
@@ -527,7 +527,7 @@ function draw() {
   const problems = findProblems(endpoints, verdicts, all, reports);
   showProblems(problems);
   say(...summarize(problems, endpoints, all.length));
-  setText($("updated"), new Date().toLocaleTimeString("en-GB"));
+  setText($("updated"), clock(0));
   $("content").classList.remove("stale");
 }
 

@@ -88,7 +88,7 @@ const list = new Table($("endpoints"), "Endpoints: addresses, owners and access"
 
 const traffic = new Table($("traffic"), "Endpoints: state and traffic at all nodes", [
   ...nameAndState,
-  { name: "Errors", isFigure: true, value: (row) => row.share, text: (row) => percent(row.share), kind: (row) => row.share ? "bad" : "muted", title: () => "share of requests" },
+  { name: "Errors, 15 s", isFigure: true, value: (row) => row.share, text: (row) => percent(row.share), kind: (row) => row.share ? "bad" : "muted", title: () => "share of the requests of about the last 15 seconds" },
   { name: "Cause", value: (row) => row.text, kind: () => "cause", title: (row) => row.text },
   { name: "Agents", isFigure: true, value: (row) => row.agents, text: (row) => number(row.agents), kind: (row) => muted(!row.agents) },
   { name: "Requests/s", isFigure: true, value: (row) => row.requests, text: (row) => rate(row.requests), kind: (row) => muted(!row.requests) },
@@ -222,7 +222,7 @@ export function drawEndpoint() {
     "State": row.state + (row.since === null ? "" : ` for ${age(row.since)}`), "Cause": row.text, "Kind": known.kind, "Owner": owner(row), "Access": accessText(row),
     "Who gets in": explanation?.summary, "Notes": explanation?.notes.join("; "), "Rule": rule?.summary,
     "Access checked at": listed(unique(known.tunnels.map((one) => one.node)), 5),
-    "Requests": `${rate(row.requests)} a second; ${number(row.total)} in all, with ${plural(row.totalErrors, "error")}`,
+    "Requests": `${rate(row.requests)} a second; ${number(row.total)} since the nodes started, with ${plural(row.totalErrors, "error")}`,
     "Traffic": `${bytes(row.bytesOut)}/s to clients, ${bytes(row.bytesIn)}/s from clients`,
   });
   drawHistory(key);

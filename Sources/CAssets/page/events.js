@@ -7,17 +7,54 @@ import { linkTo } from "./views.js";
 const MONTH = 30 * 86_400_000;
 const KEPT = 10_000;             // how long a history is shown before it is read again
 const MARKS = { offline: "bad", failing: "bad", slow: "warning", problem: "warning", online: "good", recovered: "good", solved: "good" };
-const STATES = ["online", "slow", "failing", "offline"];   // later ones are drawn on top
+const STATES = ["online", "slow", "failing", "offline", "unwatched"];   // later ones are drawn on top
+const NOUNS = { admin_key: "admin key" };
+const VERBS = {
+  add: "added", apply: "applied", backup: "backed up", change: "changed", close: "closed", create: "created", forget: "forgotten",
+  invite: "invited", key: "key issued", put: "saved", reload: "reloaded", remove: "removed", renew: "renewed", replace: "replaced",
+  revoke: "revoked", share: "shared", token: "token issued", upgrade: "upgraded", join: "admitted", drain: "drain set",
+};
 
 const $ = (id) => document.getElementById(id);
-const moment = (time) => new Date(time).toLocaleString("en-GB", { dateStyle: "medium", timeStyle: "medium" });
+const moment = (time) => new Date(time).toLocaleString("en-GB", { dateStyle: "medium", timeStyle: "long" });
 const isOfEndpoint = (row) => STATES.includes(row.event) || row.event === "recovered";
+
+/** A value of the audit log in words. */
+function words(value) {
+  if (value === null || value === "") return "none";
+  if (typeof value === "boolean") return value ? "yes" : "no";
+  if (Array.isArray(value)) return value.map(words).join(" and ") || "none";
+  if (typeof value !== "object") return String(value);
+  return Object.entries(value).map(([name, member]) => `${name.replaceAll("_", " ")} ${words(member)}`).join(", ") || "none";
+}
+
+/** A change as a sentence. Its detail is "ACTION by AUTHOR: VALUES". */
+function sentence({ cause, detail }) {
+  const [noun, verb] = cause.split(".");
+  if (!verb || !detail.startsWith(cause)) return detail;
+  const text = `${NOUNS[noun] ?? noun} ${VERBS[verb] ?? verb}${detail.slice(cause.length)}`;
+  return text.replace(/: (\{.*)$/s, (_, json) => {
+    try {
+      return `, with ${words(JSON.parse(json))}`;
+    } catch {
+      // A long detail is cut short.
+      return `, with ${json.replace(/[{}[\]"]/g, "")}`;
+    }
+  });
+}
+
+/** A row for a time that nobody watched. */
+function unwatchedRow({ start, end }) {
+  const length = age((Date.parse(end) - Date.parse(start)) / 1000);
+  const id = Date.parse(start).toString(16).padStart(12, "0");
+  return { id, time: start, event: "unwatched", cause: "", detail: `the gateway was down or cut off for up to ${length}` };
+}
 
 // An ID is hexadecimal, and starts with the time.
 const time = { name: "Time", value: (row) => parseInt(row.id.slice(0, 12), 16), text: (row) => moment(row.time), isRanked: true };
 const subject = { name: "Subject", text: (row) => row.subject, kind: () => "name long", link: (row) => isOfEndpoint(row) && linkTo("endpoint", { name: row.subject }) };
 const event = { name: "Event", text: (row) => row.event, kind: (row) => `badge ${MARKS[row.event] ?? ""}` };
-const detail = { name: "Detail", text: (row) => row.detail, kind: () => "cause wide", title: (row) => row.cause };
+const detail = { name: "Detail", text: (row) => row.event === "changed" ? sentence(row) : row.detail, kind: () => "cause wide", title: (row) => row.cause };
 
 export const eventTables = {
   events: new ApiTable($("events"), "events", "Outages, problems and changes", [time, subject, event, detail], "Nothing has happened yet."),
@@ -36,19 +73,30 @@ function periods(events, { current, watched }, now) {
     .map((one) => ({ state: stateBefore(one), start: Date.parse(one.time) - one.seconds * 1000, end: Date.parse(one.time) }));
   const running = current.map((one) => ({ state: one.event, start: Date.parse(one.time), end: now }));
   const within = (period, { start, end }) =>
-    ({ ...period, start: Math.max(period.start, Date.parse(start), now - MONTH), end: Math.min(period.end, Date.parse(end)) });
+    ({ ...period, start: Math.max(period.start, Date.parse(start)), end: Math.min(period.end, Date.parse(end)) });
   return [...ended, ...running].flatMap((period) => watched.map((one) => within(period, one))).filter(({ start, end }) => start < end);
 }
 
-function drawBar(events, page) {
-  // The answering node is watching, so this is its clock.
-  const now = Date.parse(page.watched.at(-1)?.end);
-  const known = periods(events, page, now);
+/** The time that the bar covers: from the endpoint's first event or the start of the history, but at most a month. */
+function extent(events, { watched, unwatched }) {
+  // The last of these periods ends at the answering node's present.
+  const now = Math.max(...[...watched, ...unwatched].map((one) => Date.parse(one.end)));
+  const oldest = events.findLast((one) => one.event === "online" || one.event === "offline");
+  // Only an endpoint's first event follows no other state.
+  const first = oldest?.event === "online" && !oldest.cause ? oldest.time : watched[0]?.start;
+  return { from: Math.max(Date.parse(first), now - MONTH), now };
+}
+
+function drawBar(events, page, { from, now }) {
+  const gaps = page.unwatched.map(({ start, end }) => ({ state: "unwatched", start: Date.parse(start), end: Date.parse(end) }));
+  const known = [...periods(events, page, now), ...gaps].map((one) => ({ ...one, start: Math.max(one.start, from) }))
+    .filter(({ start, end }) => start < end);
+  setText($("uptime-start"), from ? moment(from) : "");
   const groups = STATES.map((state) => known.filter((one) => one.state === state)).filter((group) => group.length);
   $("uptime").replaceChildren(...groups.flat().map(({ state, start, end }) => {
-    const part = element("i", { className: MARKS[state], title: `${state} for ${age((end - start) / 1000)} from ${moment(start)}` });
-    part.style.right = `${(now - end) / MONTH * 100}%`;
-    part.style.width = `${(end - start) / MONTH * 100}%`;
+    const part = element("i", { className: MARKS[state] ?? state, title: `${state} for ${age((end - start) / 1000)} from ${moment(start)}` });
+    part.style.right = `${(now - end) / (now - from) * 100}%`;
+    part.style.width = `${(end - start) / (now - from) * 100}%`;
     return part;
   }));
   const totals = groups.map((group) => `${group[0].state} ${age(group.reduce((sum, { start, end }) => sum + end - start, 0) / 1000)}`);
@@ -59,6 +107,7 @@ function drawBar(events, page) {
 function clear(text) {
   eventTables.history.set([]);
   $("uptime").replaceChildren();
+  setText($("uptime-start"), "");
   setText($("uptime-summary"), text);
 }
 
@@ -76,6 +125,9 @@ export async function drawHistory(key) {
   if (page.error) return clear(`Can't read the events: ${page.error.reason}.`);
   // The name may also be an owner's.
   const events = page.items.filter((one) => one.subject === key);
-  eventTables.history.set(events);
-  drawBar(events, page);
+  page.unwatched ??= [];
+  const shownTime = extent(events, page);
+  const gaps = page.unwatched.filter((one) => Date.parse(one.end) > shownTime.from);
+  eventTables.history.set([...events, ...gaps.map(unwatchedRow)]);
+  drawBar(events, page, shownTime);
 }
