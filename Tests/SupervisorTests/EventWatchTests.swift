@@ -15,18 +15,28 @@ import Testing
 private final class World: EndpointDirectory {
     var agents = AgentPresence.present
     var lock: OutageCause?
+    var holders = ["a"]
+    var ignores = false
     var now = UnixTime(seconds: 1_000_000)
     let book = ConditionBook()
     lazy var outages = OutageWatch(book, facts: self)
     lazy var services = ServiceWatch(book, facts: self)
     lazy var history = ProblemHistory(book, facts: self)
     lazy var tokens = TokenWatch(book, facts: self)
+    lazy var removals = RemovalWatch(book, facts: self)
     lazy var outbox = Outbox(book)
+
+    init() {
+        outbox.isFlapping = outages.isFlapping
+        outbox.isIgnored = isIgnored
+    }
 
     func presence(of endpoint: String) -> AgentPresence { agents }
     func share(of endpoint: String) -> String { "acme/" }
     func lockout(of endpoint: String) -> OutageCause? { lock }
-    func isWatchedByWebhook(_ endpoint: String) -> Bool { lock == nil }
+    func isWatchedByWebhook(_ endpoint: String) -> Bool { lock == nil && !ignores }
+    func isIgnored(_ endpoint: String) -> Bool { ignores }
+    func nodes(of endpoint: String) -> [String] { holders }
 
     func pass(_ seconds: Int, eachRound: () -> Void = {}) {
         for _ in 0..<seconds {
@@ -35,6 +45,7 @@ private final class World: EndpointDirectory {
             guard now.seconds % 5 == 0 else { continue }
             eachRound()
             outages.review(at: now, isRecorder: true)
+            removals.review(at: now)
             services.review(at: now)
             history.review(at: now, absentNodes: [])
             outbox.review(at: now) { _ in true }
@@ -50,6 +61,11 @@ private final class World: EndpointDirectory {
     var events: [EventDocument] {
         let stored = EventLines(bytes: book.newEvents.flatMap { $0 })
         return stored.lines.compactMap(stored.event)
+    }
+
+    var messages: String {
+        let types = outbox.waiting.compactMap { JSONValue(document: Array($0.value.text.utf8))?.text("type") }
+        return types.map { $0.dropFirst("trouble.".count) }.joined(separator: " ")
     }
 
     var words: String { events.map { $0.kind.rawValue }.joined(separator: " ") }
@@ -85,7 +101,8 @@ private final class World: EndpointDirectory {
         (TrafficSample(requests: 9, failures: 9, cause: .serviceUnreachable), 30, "failing recovered", 0),
         (TrafficSample(requests: 9, failures: 9, cause: .serviceUnreachable), 120, "failing recovered", 2),
         (TrafficSample(requests: 9, failures: 9, cause: .serviceError), 120, "failing recovered", 0),
-        (TrafficSample(cause: .serviceUnhealthy), 120, "failing recovered", 2),
+        (TrafficSample(requests: 19, failures: 1, cause: .serviceTimeout), 120, "", 0),
+        (TrafficSample(requests: 10, failures: 1, cause: .serviceTimeout), 120, "failing recovered", 0),
         (TrafficSample(requests: 9, failures: 9, cause: .noAgent), 120, "", 0),
     ]
 
@@ -159,7 +176,7 @@ private final class World: EndpointDirectory {
         let world = World()
         for _ in 0..<52 {
             world.set(.absent, for: 70)
-            world.set(.present, for: 10)
+            world.set(.present, for: 70)
         }
         #expect(world.outbox.waiting.count == Outbox.waitingMax)
         world.now = world.now + .days(2)
@@ -168,14 +185,138 @@ private final class World: EndpointDirectory {
         #expect(world.outbox.waiting.count == 1)
     }
 
-    @Test(arguments: [(false, "online offline"), (true, "online")])
-    func aLostNodesEndpointsAreOfflineUnlessThisNodeIsCutOff(isCutOff: Bool, words: String) {
+    /// Nodes a and b have agents, and nobody visits.
+    private static let reports: [(nodes: [String], seconds: Int, during: String, messages: String)] = [
+        (["a"], 120, "", ""),
+        (["a", "b"], 5, "", ""),
+        (["a", "b"], 30, "failing", ""),
+        (["a", "b"], 2_000, "failing", "started ended"),
+    ]
+
+    @Test(arguments: reports.indices) func agentsReportADeadService(index: Int) {
+        let row = Self.reports[index]
+        let world = World()
+        world.holders = ["a", "b"]
+        world.pass(row.seconds) {
+            for node in row.nodes { world.services.noteDown("web", cause: .serviceUnhealthy, from: node, at: world.now) }
+        }
+        // A moved session repeats its report within this time.
+        world.pass(25)
+        #expect(world.words == row.during)
+        world.pass(15)
+        #expect(world.words == (row.during.isEmpty ? "" : "failing recovered"))
+        #expect(world.messages == row.messages)
+    }
+
+    @Test func anAgentWithoutReportsDoesNotRecoverByThem() {
+        let world = World()
+        world.pass(20) { world.services.add(TrafficSample(requests: 5, failures: 5, cause: .serviceError), of: "web") }
+        world.pass(600)
+        #expect(world.words == "failing")
+    }
+
+    /// Each step lasts its seconds. Then comes the last event's detail.
+    private static let losses: [(steps: [(Vantage, AgentPresence, Int)], detail: String, messages: String)] = [
+        ([(.whole, .stranded(node: "b"), 70)], "its last agent was on node b, which became unreachable", "started"),
+        ([(.whole, .stranded(node: "b"), 5), (.blind, .stranded(node: "b"), 60), (.blind, .absent, 600)], "an agent has connected", ""),
+        ([(.blind, .absent, 100), (.whole, .absent, 10), (.whole, .present, 70)], "an agent has connected", ""),
+        ([(.blind, .absent, 100), (.whole, .absent, 70)], "no node has an agent of it", "started"),
+        (
+            [(.blind, .stranded(node: "b"), 50), (.alone(node: "a"), .absent, 20)],
+            "unreachable from node a, which has lost all other nodes", "started"
+        ),
+    ]
+
+    @Test(arguments: losses.indices) func nodesAreLost(index: Int) {
+        let row = Self.losses[index]
         let world = World()
         world.set(.present, for: 5)
-        world.outages.isCutOff = isCutOff
-        world.set(.stranded(node: "b"), for: 60)
-        world.set(.absent, for: 60)
-        #expect(world.words == words)
+        for (vantage, presence, seconds) in row.steps {
+            world.outages.change(to: vantage, at: world.now)
+            world.set(presence, for: seconds)
+        }
+        #expect(world.events.last?.detail == row.detail)
+        #expect(world.messages == row.messages)
+    }
+
+    /// The peers are lost at second 100. The last tunnel may end at 150, and the question comes at 200.
+    private static let vantages: [(heard: Int, end: OutageCause?, isBlind: Bool)] = [
+        (99, nil, true), (99, .silent, true), (99, .expired, true), (99, .stopped, false),
+        (110, nil, false), (110, .broken, false), (110, .silent, true), (190, nil, true),
+    ]
+
+    @Test(arguments: vantages.indices) func onlyAnAgentsBytesProveTheNetwork(index: Int) {
+        let row = Self.vantages[index]
+        func second(_ count: Int) -> Instant { Instant(nanoseconds: 0) + .seconds(count) }
+        var watch = VantageWatch()
+        watch.notePeers(areLost: true, at: second(100))
+        watch.noteHeard(at: second(row.heard))
+        if let end = row.end { watch.noteEnd(end, tunnelsLeft: 0, at: second(150)) }
+        #expect(watch.vantage(of: "a", at: second(200)) == (row.isBlind ? .blind : .alone(node: "a")))
+        watch.notePeers(areLost: false, at: second(201))
+        watch.noteEnd(.silent, tunnelsLeft: 0, at: second(202))
+        #expect(watch.vantage(of: "a", at: second(203)) == .whole)
+    }
+
+    /// Seconds offline and online, in turn.
+    private static let flaps: [(times: [Int], messages: String)] = [
+        ([40, 100], ""),
+        ([40, 65, 40, 65], ""),
+        ([70, 10], "started ended"),
+        ([30, 3, 30, 3, 30, 3, 30, 50], "started"),
+        ([30, 3, 30, 3, 30, 3, 30, 70], "started ended"),
+    ]
+
+    @Test(arguments: flaps.indices) func offlineTimeAddsUp(index: Int) {
+        let row = Self.flaps[index]
+        let world = World()
+        for (step, seconds) in row.times.enumerated() { world.set(step % 2 == 0 ? .absent : .present, for: seconds) }
+        #expect(world.events.count == row.times.count)
+        #expect(world.messages == row.messages)
+    }
+
+    @Test(arguments: [false, true]) func anIgnoredEndpointHasOnlyAHistory(wasDue: Bool) {
+        let world = World()
+        world.ignores = true
+        world.set(.absent, for: 70)
+        if wasDue { world.book.raise(Condition.Key(.outage, "web"), at: world.now) }
+        world.pass(10)
+        world.set(.present, for: 70)
+        #expect(world.words == "offline online")
+        #expect(world.messages.isEmpty)
+    }
+
+    /// `deviceLeft`: seconds before the outage began, or nil for a removed owner.
+    private static let removals: [(after: Int, deviceLeft: Int?, words: String, messages: String)] = [
+        (7_200, nil, "offline solved", "started ended"),
+        (100, 0, "offline solved", "started ended"),
+        (1, 0, "offline", ""),
+        (100, 3_600, "offline", "started"),
+    ]
+
+    @Test(arguments: removals.indices) func aRemovalEndsItsAlarm(index: Int) {
+        let row = Self.removals[index]
+        let world = World()
+        let start = world.now
+        world.set(.absent, for: row.after)
+        if let left = row.deviceLeft {
+            world.removals.noteRemovedDevice(of: "web", lastServed: start - .seconds(left), at: world.now)
+        } else {
+            world.lock = .revoked
+        }
+        world.pass(120)
+        #expect(world.words == row.words)
+        #expect(world.messages == row.messages)
+    }
+
+    @Test(arguments: [1, 5_000]) func aChatGetsOnlyAShortText(length: Int) throws {
+        var event = EventDocument()
+        event.detail = String(repeating: "😀", count: length)
+        let body = WebhookMessage.body(.started, events: [event], counts: [.offline: 1], domain: "piko.test", at: .zero)
+        let json = try #require(JSONValue(document: Array(WebhookMessage.textBody(from: body).utf8)))
+        let text = json.text("text")
+        #expect(json.allMembers.count == 1 && text.utf16.count <= 2_000)
+        #expect(text.hasPrefix("Piko: 1 offline (piko.test)\n```") && text.hasSuffix("\n```"))
     }
 
     @Test(arguments: [(600, 0), (700, 1)]) func aResumedAgentGetsTimeToReturn(seconds: Int, messages: Int) {

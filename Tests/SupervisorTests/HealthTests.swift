@@ -67,6 +67,20 @@ import Testing
         #expect(try verdict(agents: 0, offline, refusal).cause == cause)
     }
 
+    @Test(arguments: [(3, 500, "warning"), (5, 500, "critical"), (2, 2, "warning")])
+    func theLastMinuteOfAllNodesCounts(errors: Int, requests: Int, severity: String) throws {
+        let bad = #"{"endpoints":[{"endpoint":"a","state":"failing","recent_requests":\#(errors),"recent_errors":\#(errors)}]}"#
+        let good = #"{"endpoints":[{"endpoint":"a","recent_requests":\#(requests - errors)}]}"#
+        let hours = #"{"failures":[{"endpoint":"a","ongoing":true,"cause":"service_error","count":900}]}"#
+        #expect(try verdict(agents: 1, bad, good, hours).severity?.rawValue == severity)
+    }
+
+    @Test(arguments: [(UInt64(2), true, "failing"), (3, true, "impaired"), (2, false, "impaired")])
+    func aServiceIsDownIfAllAgentsSaySo(agents: UInt64, isReported: Bool, state: String) throws {
+        let tunnel = #"{"tunnels":[{"endpoint":"a","service":"unreachable","reports_down":\#(isReported)}]}"#
+        #expect(try verdict(agents: agents, tunnel, tunnel).state.rawValue == state)
+    }
+
     @Test func aWrongSettingIsNoStall() throws {
         let report = #"{"problems":[{"endpoint":"a","problem":"\#(Problem.Kind.configuration.rawValue)","text":"why"}]}"#
         let found = try verdict(agents: 1, report)

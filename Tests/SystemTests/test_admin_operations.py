@@ -356,7 +356,7 @@ def test_the_page_and_the_commands_get_the_same_verdicts(nodes, api, program, se
     flags = [*nodes[1].agent_flags(), "--connect.token", invite.split("~")[0], "--log.format", "plain"]
     agent = Terminal("agent", "http", "sharer-dead", port, *flags)
     assert nodes[0].get("www").status == 502
-    expected = {"sharer-dead": ("impaired", "warning"), "sharer-closed": ("offline", None), "www": ("unknown", None)}
+    expected = {"sharer-dead": ("failing", "critical"), "sharer-closed": ("offline", None), "www": ("unknown", None)}
 
     def for_page():
         verdicts = nodes[0].status("cluster/health")["verdicts"]
