@@ -51,7 +51,12 @@ const userFields = (user) => [
 ];
 const userSettings = ({ note, hosts, ports, reach, max_endpoints }) =>
   ({ note, hosts: words(hosts), ports: words(ports), reach: words(reach), max_endpoints: Number(max_endpoints) });
-const inviteOf = (name, invite) => ({ title: `Invite for ${name}`, text: `Send this command to ${name} privately.`, value: invite.command });
+const inviteOf = (name, invite) => ({
+  title: `Invite for ${name}`,
+  text: `Send this command to ${name} privately. On macOS and Windows, it needs the Python client piko.pyz in place of piko. `
+    + "That file is in the release folder. The server's package has it in /usr/share/piko.",
+  value: invite.command,
+});
 
 function inviteUser() {
   confirmChange({

@@ -119,7 +119,8 @@ struct InviteCommand {
         }
         let expiry = order.expiry.map { "until " + Timestamp.text(unixSeconds: $0).prefix(10) } ?? "without an end"
         guard let ssh else {
-            Output.complain("Invited \(name) \(expiry), for the endpoints \(name) and \(name)-*. Send \(name) this command privately:\n")
+            let news = "Invited \(name) \(expiry), for the endpoints \(name) and \(name)-*."
+            Output.complain(InviteNote.text(after: news, for: name) + "\n")
             return (terms.login(token) + "\n", answer)
         }
         let (line, command) = try ssh.install(token: token.agent, id: order.id, server: server)

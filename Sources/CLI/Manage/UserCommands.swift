@@ -129,6 +129,6 @@ enum UserCommands {
             let line = try InviteLine.make(invite, isLocal: command.client.isLocal)
             return command.print(secret: line, of: answer, "\(news) The line holds the token, so keep it private.")
         }
-        return command.print(secret: invite.command, of: answer, "\(news) Send \(command.name) this command privately:")
+        return command.print(secret: invite.command, of: answer, InviteNote.text(after: news, for: command.name))
     }
 }

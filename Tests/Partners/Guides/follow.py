@@ -89,6 +89,12 @@ class Reader:
         self.expect("a stranger's tunnel", tunnel("ada-probe"), 401)
 
         stolen, bob = tokens_in(server.run(guide.block("invite bob")))
+        login, share = guide.block("invite downloads").splitlines()
+        server.run(login)
+        downloads = server.start(f"env -C /packages {share}", ready=f"https://downloads.{DOMAIN}")
+        self.laptop.run(f"curl -fsSO {guide.prose(f'https://downloads.{DOMAIN}')}/piko.pyz")
+        downloads.close()
+        server.run("piko logout; python3 /usr/share/piko/piko.pyz --version")
         self.laptop.install(Guide("laptop").block("apt install"))
         self.log_in(stolen)
         self.ada.follow(Guide("laptop").block("http.server"))
@@ -175,7 +181,6 @@ class Reader:
         assert "ada-blog" in ada.run(guide.block("piko status"))
 
         # Root has no login yet.
-        self.laptop.run("cp /packages/piko.pyz .")
         self.laptop.follow(guide.block("piko.pyz").replace("TOKEN", self.ada_token))
         self.expect("the Python client's share", page("ada-mac"), 200)
         assert ada.run("curl -fsS localhost:25432") == "Hello"
