@@ -29,6 +29,7 @@ public struct QuotaHold: Sendable {
 
     var first: Part?
     var second: Part?
+    var count: Int { second != nil ? 2 : first != nil ? 1 : 0 }
 
     public init() {}
 
@@ -58,9 +59,10 @@ public final class QuotaAccount {
 
     /// Draws one request, with the stream that it is, from all the quotas, of which there are at most `Quota.countMax`, or from
     /// none of them. `now`: nanoseconds of the clock that all processes of the node share. Allocates nothing.
-    public func draw(_ quotas: [Quota], now: UInt64) throws(QuotaRefusal) -> QuotaHold {
-        precondition(quotas.count <= Quota.countMax, "too many quotas for one request")
-        var hold = QuotaHold()
+    /// `earlier`: what the request has drawn so far. The result includes it, and a refusal gives it back.
+    public func draw(_ quotas: [Quota], after earlier: QuotaHold = QuotaHold(), now: UInt64) throws(QuotaRefusal) -> QuotaHold {
+        precondition(earlier.count + quotas.count <= Quota.countMax, "too many quotas for one request")
+        var hold = earlier
         do throws(QuotaRefusal) {
             for index in quotas.indices where quotas[index].limits.limitsRequests {
                 let part = try draw(quotas[index], now)

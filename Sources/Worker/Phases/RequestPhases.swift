@@ -32,7 +32,8 @@ struct Admitted {
 struct RequestPhases {
     /// In the order in which they run.
     private enum Phase: UInt8, CaseIterable {
-        case method, loginSteps, origin, match, identity, address, kind, quota, ambiguity, rules, forwardAuth, pace, localAnswer, end
+        case method, loginSteps, origin, match, identity, address, kind, quota, ambiguity, rules
+        case ownerQuota, forwardAuth, pace, localAnswer, end
     }
 
     /// Why `run` stopped.
@@ -82,7 +83,7 @@ struct RequestPhases {
         isRaw = true
     }
 
-    /// Runs the phases that apply to such a client: address, quota and rules. It has no token.
+    /// Runs the phases that apply to such a client: address, quota, rules and the owner's quota. It has no token.
     mutating func admitRaw(_ port: ProxyPort) throws(HTTPError) -> Admitted {
         guard let endpoint = target.endpoint else { preconditionFailure("a raw client has an endpoint") }
         guard target.tenant != nil || endpoint.tenant.isEmpty else { throw TenantTable.unknown }
@@ -90,8 +91,9 @@ struct RequestPhases {
             guard tenant.proxyAccess.admits(origin.peer.ip) else { throw TenantTable.notAllowed }
             if tenant.isSuspended { throw TenantTable.suspended(status: 403) }
         }
-        try draw(addressQuota(of: origin.peer.ip, port) + (ownerQuotas(port)?.requests ?? []), port)
+        try draw(addressQuota(of: origin.peer.ip, port), port)
         if let policy = policy(port), !policy.rules.isEmpty { visit = try RuleCheck(port, origin, target).runRaw(policy) }
+        try drawFromOwner(port)
         return Admitted(endpoint, origin, isUnknown: false)
     }
 
@@ -146,7 +148,7 @@ struct RequestPhases {
         case .forwardAuth:
             // `rules` demands that the same service has approved.
             return true
-        case .method, .kind, .quota, .ambiguity, .pace, .localAnswer, .end:
+        case .method, .kind, .quota, .ambiguity, .ownerQuota, .pace, .localAnswer, .end:
             // These judge only the start of a request.
             return true
         }
@@ -213,8 +215,7 @@ struct RequestPhases {
             if target.tcp == nil, let endpoint = target.endpoint { try Self.checkKind(of: endpoint.name, port) }
         case .quota:
             guard origin.needsAdmission else { break }
-            let own = permission?.quotas ?? addressQuota(head, bytes, port)
-            if let shared = ownerQuotas(port)?.requests, !shared.isEmpty { try draw(own + shared, port) } else { try draw(own, port) }
+            try draw(permission?.quotas ?? addressQuota(head, bytes, port), port)
         case .ambiguity:
             guard case .severalTenants? = target.choice else { break }
             port.telemetry.accessLog.warnOfTenants(target.endpoint?.name ?? "", port.context.loop.now)
@@ -222,6 +223,8 @@ struct RequestPhases {
         case .rules:
             guard let policy = policy(port) else { break }
             return try RuleCheck(port, origin, target).run(policy, client, head, bytes, visit: &visit)
+        case .ownerQuota:
+            if origin.needsAdmission { try drawFromOwner(port) }
         case .forwardAuth:
             guard let visit, visit.policy.pinsClient, !origin.isOurs, !origin.isCheck else { break }
             if try ForwardCheck.startNext(visit, client, head, bytes, origin, target) { return .awaitAnswer }
@@ -360,10 +363,16 @@ struct RequestPhases {
         return [Quota(subject: port.authentications.subject(of: address), limits: QuotaLimits(requestRate: UInt32(rate)))]
     }
 
+    /// After the rules, so that refused strangers cost the owner nothing. Before forward auth, so that its questions stay bounded.
+    private mutating func drawFromOwner(_ port: ProxyPort) throws(HTTPError) {
+        if let quotas = ownerQuotas(port)?.requests { try draw(quotas, port) }
+    }
+
     private mutating func draw(_ quotas: [Quota], _ port: ProxyPort) throws(HTTPError) {
         if quotas.isEmpty { return }
         do throws(QuotaRefusal) {
-            drawn = try port.quotas.draw(quotas, now: port.context.loop.now.nanoseconds)
+            let earlier = exchange(&drawn, with: QuotaHold())
+            drawn = try port.quotas.draw(quotas, after: earlier, now: port.context.loop.now.nanoseconds)
         } catch {
             if let endpoint = countedEndpoint { port.telemetry.usage?.add(endpoint, .refusedByQuota) }
             switch error {
