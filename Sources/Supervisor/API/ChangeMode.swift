@@ -7,7 +7,21 @@ enum ChangeMode {
     case write, dryRun
 }
 
+extension APITarget {
+    /// The parameter that asks for a dry run, in any usual spelling.
+    var dryRunParameter: String? {
+        query.first { name, value in
+            ["dry_run", "dry-run", "dryrun"].contains(name.lowercased()) && !["false", "0"].contains(value.lowercased())
+        }?.key
+    }
+}
+
 extension Operation {
+    var isDryRun: Bool {
+        guard case .api(_, let path) = entrance else { return false }
+        return path.hasSuffix("/dry-run")
+    }
+
     /// The row of a change, and the row of its dry run. That has a path of its own, because version 0.5.0 would ignore a parameter and
     /// make the change.
     static func withDryRun<Input, Answer>(

@@ -37,6 +37,7 @@ struct OperationTable {
             var request = OperationRequest(caller: caller, name: target.segments.dropFirst().first ?? "", query: target.query)
             if operation.request != NoInput.self { request.body = try Self.object(call.body) }
             if call.method != "GET" {
+                try refuseDryRunParameter(in: target, of: operation, method: call.method)
                 request.ifMatch = call.ifMatch
                 request.ifNoneMatch = call.ifNoneMatch
             }
@@ -44,6 +45,14 @@ struct OperationTable {
         } catch {
             reply(Reply(error))
         }
+    }
+
+    /// Older nodes ignore such a parameter and make the change, so no client may come to rely on it.
+    private func refuseDryRunParameter(in target: APITarget, of operation: Operation, method: String) throws(Refusal) {
+        guard let parameter = target.dryRunParameter, !operation.isDryRun else { return }
+        let hasDryRun = operations.contains { $0.isDryRun && $0.method(at: target.segments + ["dry-run"]) == method }
+        let advice = hasDryRun ? "append /dry-run to the path instead" : "this route has no dry run"
+        throw Refusal(field: parameter, "is not supported, and nothing has changed; \(advice)")
     }
 
     private func find(_ entrance: Operation.Entrance) -> Operation? { operations.first { $0.entrance == entrance } }
