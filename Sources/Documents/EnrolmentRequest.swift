@@ -19,3 +19,12 @@ package struct EnrolmentRequest: RequestDocument {
         fields.require(TokenRequest.isPrefix(id), field: "jti", TokenRequest.prefixRule)
     }
 }
+
+/// What a tenant's enrolment tokens are derived from, beside the fleet's key.
+package struct EnrolmentScope: Document {
+    package var scope = ""
+
+    package init() {}
+
+    package mutating func map(_ fields: inout Fields) { fields.map("scope", &scope) }
+}

@@ -158,7 +158,7 @@ def test_a_tenant_moves_from_its_file_with_all_that_it_has(world):
     (acme,) = connect(world, (Kind.FILE_TENANT, "acme"))
     world.changes.grant(node, acme, ["shop.test"], [])
     world.changes.claim(node, acme, "shop.test")
-    key = succeeds("fleet", "key", "--key-file", site.fleet_key, "--prefix", "pump", "--jti", "image", "--tenant-id", "acme")
+    key = succeeds("fleet", "key", "--key-file", site.fleet_key, "--prefix", "pump", "--jti", "image", "--tenant-id", "acme", *node.control)
     token = enrol(node, key.strip(), "acme")
     device = Listener(acme, claims_of(token)["sub"])
 

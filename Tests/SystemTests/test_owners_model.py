@@ -132,7 +132,8 @@ def test_a_file_with_new_keys_gets_no_device_claim_or_total_of_a_removed_one(is_
         world.add(Kind.FILE_TENANT, "acme", True)
         world.grant_and_claim(0, "shop.test", 0, False)
         old = world.model.owners[0]
-        key = succeeds("fleet", "key", "--key-file", site.fleet_key, "--prefix", "pump", "--jti", "image", "--tenant-id", "acme")
+        key = succeeds("fleet", "key", "--key-file", site.fleet_key, "--prefix", "pump", "--jti", "image", "--tenant-id", "acme",
+                       "--server.control-socket", f"{site.fleet_key}.no-server")
         token = enrol(node, key.strip(), "acme")
         device = Listener(old, claims_of(token)["sub"])
         world.agents.peers.call(device.connect(node, Credential(old, 0, token, "")))

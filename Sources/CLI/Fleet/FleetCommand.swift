@@ -56,8 +56,8 @@ enum FleetCommand {
         request.id = config.id.isEmpty ? ListenerDigest.of(Random.bytes(16)) : config.id
         request.tenant = config.tenant.isEmpty ? nil : config.tenant
         request.expiry = config.expires > .zero ? now + max(1, UInt64(clamping: config.expires.components.seconds)) : nil
+        let socket = invocation.flags.filter { $0.name == "server.control-socket" }
         guard invocation.flags.contains(where: { $0.name == "key-file" }) else {
-            let socket = invocation.flags.filter { $0.name == "server.control-socket" }
             let server = try ControlCommand.target(of: Invocation(command: .manage, flags: socket))
             do throws(CommandFailure) {
                 return TokenDocument(try ControlCommand.answer("fleet-key", server, request.json.allMembers)).token + "\n"
@@ -68,13 +68,37 @@ enum FleetCommand {
         }
         do throws(ConfigError) {
             let secret = try SecretFile.read(config.keyFile, "--key-file", FileContents.read)
-            guard SecretStrength.problem(of: secret) == nil, let keys = FleetKeys(secrets: [secret], tenant: config.tenant) else {
+            let scope = self.scope(of: request, socket: socket)
+            guard SecretStrength.problem(of: secret) == nil, let keys = FleetKeys(secrets: [secret], tenant: scope) else {
                 throw ConfigError("--key-file: \(config.keyFile): the secret is too weak; \(SecretStrength.hint)")
             }
             return keys.enrolmentToken(prefix: request.prefix, id: request.id, expiry: request.expiry) + "\n"
         } catch {
             throw CommandFailure("piko: \(error.message)")
         }
+    }
+
+    /// Only a server knows the scope of a stored tenant. For a tenant from a file, it is the name.
+    private static func scope(of request: EnrolmentRequest, socket: [FlagValue]) -> String {
+        if request.tenant == nil, socket.isEmpty { return "" }
+        let server = try? ControlCommand.target(of: Invocation(command: .manage, flags: socket))
+        do throws(CommandFailure) {
+            if let path = server.flatMap(ControlCommand.info)?.path,
+                let answer = try ControlCommand.answerIfServed("fleet-scope", request.json.allMembers, at: path)
+            {
+                return EnrolmentScope(answer).scope
+            }
+            guard let tenant = request.tenant else { return "" }
+            Output.complain(
+                """
+                warning: this token works only if the tenant \(tenant) comes from a file; for one that piko tenants has added, run this \
+                command on an upgraded node
+
+                """)
+        } catch {
+            Output.complain("warning: the server on this machine would refuse this token\n\(error.message)\n")
+        }
+        return request.tenant ?? ""
     }
 
     private static func answer(_ invocation: Invocation, _ config: FleetToolConfig) throws(CommandFailure) -> (String, isGood: Bool) {

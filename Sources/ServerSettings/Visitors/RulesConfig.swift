@@ -185,7 +185,14 @@ public struct RulesConfig: Equatable, Sendable {
 
     /// Rules that probably don't do what was meant.
     static func warnings(_ config: ServerConfig) -> [ConfigWarning] {
-        lists(config).flatMap { warnings(config, tenant: $0.tenant, key: $0.key) }
+        config.rules.keyWarnings + lists(config).flatMap { warnings(config, tenant: $0.tenant, key: $0.key) }
+    }
+
+    /// `readFiles` has put each file's key after the inline ones.
+    private var keyWarnings: [ConfigWarning] {
+        guard !keyFiles.isEmpty, keys.count > keyFiles.count else { return [] }
+        let message = "is set beside login.key_files and comes first, so new key files end no session; set login.keys to []"
+        return [ConfigWarning(key: "login.keys", message: message)]
     }
 
     /// The same for one tenant's list, or for the operator's. `key`: what messages call the list.

@@ -10,7 +10,17 @@ struct EnrolmentOperation: OperationSource {
     let owners: DeviceOwners
     let tokens: TokenList
 
-    var operations: [Operation] { [Operation(command: "fleet-key", audit: "fleet.key", run: sign)] }
+    var operations: [Operation] {
+        [Operation(command: "fleet-key", audit: "fleet.key", run: sign), Operation(command: "fleet-scope", run: tellScope)]
+    }
+
+    /// For a command that signs with a key file. That may hold a key which this server does not have yet.
+    private func tellScope(_ call: Call<EnrolmentRequest, EnrolmentScope>) throws {
+        var answer = EnrolmentScope()
+        answer.scope = try scope(ofTenant: call.input.tenant)
+        try checkThatDevicesCanEnrol(call.input)
+        call.reply(answer)
+    }
 
     private func sign(_ call: Call<EnrolmentRequest, TokenDocument>) throws {
         let request = call.input
