@@ -70,9 +70,24 @@ package struct AccessChange: Document {
     }
 }
 
+/// A way in that a new guard does not cover.
+package struct OpenWay: Document {
+    package var endpoint = ""
+    package var address = ""
+
+    package init() {}
+
+    package mutating func map(_ fields: inout Fields) {
+        fields.map("endpoint", &endpoint)
+        fields.map("address", &address)
+    }
+}
+
 /// What a change does to the cluster's connected endpoints.
 package struct AccessReport: Document {
     package var changes: [AccessChange] = []
+    package var stillOpen: [OpenWay] = []
+    package var stillOpenCount = 0
     package var unchecked = 0
     package var unreachable: [String] = []
 
@@ -82,6 +97,8 @@ package struct AccessReport: Document {
 
     package mutating func map(_ fields: inout Fields) {
         fields.map("changes", &changes, "An endpoint can be in several.")
+        fields.map("still_open", &stillOpen, "The first few ways that stay open to anyone, although their endpoint gets a guard.")
+        fields.map("still_open_count", &stillOpenCount)
         fields.map("unchecked", &unchecked, "The endpoints for which the report had no time.")
         fields.map("unreachable", &unreachable, "The nodes whose endpoints may be missing.")
     }
@@ -90,6 +107,8 @@ package struct AccessReport: Document {
     package var lines: [String] {
         if isEmpty { return ["No connected endpoint gains or loses visitors."] }
         var lines = changes.flatMap(\.lines)
+        if !stillOpen.isEmpty { lines += ["Still open to anyone:"] + stillOpen.map { "  \($0.endpoint), by \($0.address)" } }
+        if stillOpenCount > stillOpen.count { lines.append("  and more: \(stillOpenCount) ways in all") }
         if unchecked > 0 { lines.append("There was no time to check \(unchecked) endpoints; check those that matter with piko explain.") }
         return lines + unreachable.map { "Node \($0) does not answer, so its endpoints may not be counted." }
     }

@@ -1,6 +1,6 @@
 // What `piko explain` says about an endpoint or a URL.
 
-import PikoBase
+package import PikoBase
 import PikoConfig
 package import PikoServerSettings
 
@@ -81,6 +81,8 @@ package struct WayVerdict: Document {
     package var refusal: String?
     package var summary = ""
 
+    private static let openSummary = "Anyone gets in, unless the agent has a guard of its own."
+
     package init() {}
 
     package init(refusal: String) {
@@ -96,9 +98,13 @@ package struct WayVerdict: Document {
         var demands = guards.flatMap(\.demands).filter { $0 != RuleDocument.token }
         if needsToken { demands.append(RuleDocument.token) }
         if way.guards.needsCertificate { demands.append("a client certificate") }
-        summary =
-            demands.isEmpty
-            ? "Anyone gets in, unless the agent has a guard of its own." : "A visitor needs \(demands.joined(separator: ", and "))."
+        summary = demands.isEmpty ? Self.openSummary : "A visitor needs \(demands.joined(separator: ", and "))."
+    }
+
+    fileprivate mutating func add(agentGuards: [AgentGuard]) {
+        guard refusal == nil else { return }
+        let sentence = "The agent protects it with \(agentGuards.map(\.phrase).joined(separator: " and "))."
+        summary = summary == Self.openSummary ? sentence : "\(summary) \(sentence)"
     }
 
     package mutating func map(_ fields: inout Fields) {
@@ -145,12 +151,24 @@ package struct Explanation: Document {
     package var endpoint: String?
     package var way: WayAddress.Kind?
     package var agents = 0
+    package var agentGuards: [String] = []
     /// Of the URL's way, or of the endpoint's easiest one.
     package var verdict = WayVerdict()
     package var notes: [String] = []
     package var ways: [WayDocument] = []
 
     package init() {}
+
+    /// They apply on every way.
+    package mutating func add(agentGuards guards: [AgentGuard]) {
+        if guards.isEmpty { return }
+        agentGuards = guards.map(\.rawValue)
+        verdict.add(agentGuards: guards)
+        for index in ways.indices where ways[index].state != .closed {
+            ways[index].state = .guarded
+            ways[index].verdict.add(agentGuards: guards)
+        }
+    }
 
     /// No way is left.
     package mutating func refuse(_ reason: String) {
@@ -164,6 +182,7 @@ package struct Explanation: Document {
         fields.map("endpoint", &endpoint, "With its tenant, if it has one.")
         fields.map("way", &way, "What chose the endpoint. For a name, this and the guards describe its easiest way in.")
         fields.map("agents", &agents, "Its tunnels in the whole cluster.")
+        fields.map("agent_guards", &agentGuards, "The guards that all its agents are known to enforce themselves, such as password.")
         verdict.map(&fields)
         fields.map("notes", &notes)
         fields.map("ways", &ways, "All ways in to the endpoint. A URL or a port selects one.")

@@ -141,7 +141,9 @@ final class Node {
             RuleOperations(
                 records: parts.records, lifecycle: lifecycle, registry: registry, guards: guards, shared: sharedSettings, owners: owners,
                 reporter: reporter),
-            ExplainOperation(registry: registry, inquiries: inquiries, reporter: reporter),
+            ExplainOperation(
+                registry: registry, inquiries: inquiries, reporter: reporter,
+                survey: AgentGuardSurvey(parts, registry: registry, demands: guardDemands, cluster: currentCluster)),
             ApplyOperations(
                 parts: parts, editor: editor, shared: sharedSettings, ledger: ledger, tenants: self.tenants, reporter: reporter,
                 registry: registry),

@@ -56,7 +56,7 @@ def test_an_invited_user_connects_and_sees_only_their_own(new_site, tmp_path, pr
     text = succeeds("status", environment=ada.environment)
     for line in "User       ada", "May reach  ada, ada-*", "Own hosts  shop.test", "piko connect ada-db PORT", "https://ada-web.localhost":
         assert line in text
-    assert f"(also at port {port})" in text and "(also at host shop.test)" in text
+    assert f"(also at the public port tcp://ada-db.localhost:{port})" in text and "(also at host shop.test)" in text
     assert f"tls://ada-tls.localhost:{site.port}" in text and "piko connect ada-private PORT" in text
     status = json.loads(bob.run("status", "--output", "json").stdout)
     assert status["share"]["online"] == status["reach"]["online"] == []

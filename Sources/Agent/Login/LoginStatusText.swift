@@ -33,9 +33,18 @@ enum LoginStatusText {
             let word = !name.hasPrefix("-") && name.utf8.allSatisfy { ASCII.isAlphanumeric($0, or: "-_.") } ? name : "NAME"
             let flags = (row["udp"] == .bool(true) ? " --udp" : "") + (profile == "default" ? "" : " --profile \(profile)")
             let address = row["url"]?.string ?? (reach == .null ? "-" : "piko connect \(word) PORT\(flags)")
-            let claims = (row["claims"]?.allStrings ?? []).compactMap { ClaimName($0)?.phrase }.joined(separator: ", ")
-            return TerminalText.pad(name, width) + address + (claims.isEmpty ? "" : "  (also at \(claims))")
+            let others = otherAddresses(row).joined(separator: ", ")
+            return TerminalText.pad(name, width) + address + (others.isEmpty ? "" : "  (also at \(others))")
         }
         return [TerminalText.pad("ONLINE", width) + "ADDRESS"] + lines + (isWhole ? [] : ["More endpoints may be online."])
+    }
+
+    private static func otherAddresses(_ row: JSONValue) -> [String] {
+        let ports = row["public_ports"]?.allStrings ?? []
+        let claims = (row["claims"]?.allStrings ?? []).compactMap { ClaimName($0) }.filter { claim in
+            guard let number = claim.number else { return true }
+            return !ports.contains { $0.hasSuffix(":\(number)") }
+        }
+        return claims.map(\.phrase) + ports.map { "the public port \($0)" }
     }
 }

@@ -56,15 +56,7 @@ final class ListenerWatch {
         isTLS = config.protocol == .tls
         asksForInspector = config.isInspected
         tls = config.tls
-        guards = config.offer.guards.map {
-            switch $0 {
-            case .secretLink: "a secret link"
-            case .password: "a password"
-            case .login: "a login"
-            case .allowList: "an IP allow list"
-            case .signature: "webhook signatures"
-            }
-        }
+        guards = config.offer.guards.map(\.phrase)
         target = (isHTTP && !config.address.isURL && config.address.unixSocket == nil ? "http://" : "") + config.address.settingText
     }
 

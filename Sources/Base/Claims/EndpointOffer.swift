@@ -28,6 +28,16 @@ public enum AgentGuard: String, CaseIterable, Sendable {
     case password, login
     case allowList = "allow-list"
     case signature
+
+    public var phrase: String {
+        switch self {
+        case .secretLink: "a secret link"
+        case .password: "a password"
+        case .login: "a login"
+        case .allowList: "an IP allow list"
+        case .signature: "webhook signatures"
+        }
+    }
 }
 
 /// An endpoint's kind and claims.

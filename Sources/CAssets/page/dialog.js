@@ -54,6 +54,8 @@ function effects({ changes = [] } = {}) {
   });
 }
 
+const openWays = (report) => (report?.still_open ?? []).map((way) => `${way.endpoint} is still open to anyone by ${way.address}.`);
+
 function explain(error, isNew) {
   if (error.status === 412) return isNew ? "This name is taken." : "Someone else has changed this. Close the dialog and open it again.";
   return [0, 504].includes(error.status) ? `The change may or may not have happened (${error.reason}).` : error.reason;
@@ -94,7 +96,7 @@ export function confirmChange({ title, verb, fields = [], effect, send, done, se
       if (secret) showSecret(secret(answer), warning);
       else if (warning) open(done, element("p", { className: "bad" }, warning), buttons("Close"));
       else dialog.close();
-      setText(document.getElementById("notice"), [done ?? "", ...effects(answer.report)].join(" "));
+      setText(document.getElementById("notice"), [done ?? "", ...effects(answer.report), ...openWays(answer.report)].join(" "));
     } catch (error) {
       setText(complaint, explain(error, isNew));
       const field = form.elements.namedItem(error.field?.split(/[.[]/)[0] ?? "");

@@ -51,7 +51,7 @@ enum RuleCommands {
 
     static let explain = ManageCommand.spec(
         "explain", "Tell who owns an endpoint, and who gets in.",
-        "Shows the owner, the agents, and each way in with the server's guards. A URL or a port selects one way. It sends no request.",
+        "Shows the owner, the agents, and each way in with its guards. A URL or a port selects one way. It sends no request.",
         arguments: [ArgumentSpec(name: "TARGET", help: "NAME, TENANT/NAME, a port's number, or an http, https, tls, tcp or udp URL.")],
         ExampleSpec("piko explain ada-db", "See all ways in to an endpoint:"),
         ExampleSpec("piko explain https://ada-wiki.piko.example.com/", "Check that a site is protected:"),

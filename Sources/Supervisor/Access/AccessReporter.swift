@@ -36,7 +36,11 @@ final class AccessReporter {
 
         func compare(_ name: String) {
             func ways(in map: AccessMap) -> [WayIn] { map.ways(to: map.facts(of: name, before.offers)).all }
-            let effects = comparison.effects(from: ways(in: before.map), to: ways(in: after))
+            let old = ways(in: before.map)
+            let new = ways(in: after)
+            let effects = comparison.effects(from: old, to: new)
+            let getsGuard = effects.keys.contains { [.needsToken, .needsLogin, .narrowed].contains($0) }
+            if getsGuard { tally.countWaysLeftOpen(to: name, before: old, after: new) }
             tally.count(name, of: before.map.owners.owner(ofEndpoint: name), effects)
         }
     }
@@ -103,6 +107,8 @@ final class AccessReporter {
     private func finish(_ job: Job) {
         var report = AccessReport()
         report.changes = job.tally.changes
+        report.stillOpen = job.tally.stillOpen
+        report.stillOpenCount = job.tally.stillOpenCount
         report.unchecked = job.remaining.count
         report.unreachable = parts.records.roster.ids(.unreachable)
         job.done(report)

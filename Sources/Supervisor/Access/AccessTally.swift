@@ -5,6 +5,8 @@ import PikoServerSettings
 
 struct AccessTally {
     private var counts: [AccessEffect: [OwnerName: AffectedOwner]] = [:]
+    private(set) var stillOpen: [OpenWay] = []
+    private(set) var stillOpenCount = 0
 
     private static let examplesMax = 8
     /// For each kind of owner, so that many users hide no tenant.
@@ -18,6 +20,17 @@ struct AccessTally {
             affected.examples = Array((affected.examples + [endpoint]).sorted().prefix(Self.examplesMax))
             if affected.examples.first == endpoint { affected.address = address.text }
             counts[effect, default: [:]][owner] = affected
+        }
+    }
+
+    /// For an endpoint that gets a guard.
+    mutating func countWaysLeftOpen(to endpoint: String, before: [WayIn], after: [WayIn]) {
+        for way in after where way.closure == nil && way.guards.barriers.isEmpty && before.contains(way) {
+            var open = OpenWay()
+            open.endpoint = endpoint
+            open.address = way.address.text
+            stillOpenCount += 1
+            stillOpen = Array((stillOpen + [open]).sorted { $0.endpoint < $1.endpoint }.prefix(Self.examplesMax))
         }
     }
 

@@ -14,6 +14,7 @@ struct ExplainOperation: OperationSource {
     let registry: Registry
     let inquiries: Inquiries
     let reporter: AccessReporter
+    let survey: AgentGuardSurvey
 
     var operations: [Operation] {
         let parameters = [
@@ -34,17 +35,17 @@ struct ExplainOperation: OperationSource {
             }
             var answer = describe(endpoint: name)
             answer.url = text
-            return call.reply(answer)
+            return reply(answer, to: call)
         }
         var question = try ExplainQuestion(url: Self.port(in: text).map(url(ofPort:)) ?? text)
         if question.scheme == .tcp, question.port == Int(reporter.current.config.proxy.bindAddress.port), !isExtraPort(question.port) {
             throw Refusal(field: "url", "\(question.port) is the proxy port, which leads to many endpoints; name an endpoint or its URL")
         }
         resolve(question, call) { exact in
-            guard let name = exact.endpoint, exact.way == .name, exact.agents == 0 else { return call.reply(exact) }
+            guard let name = exact.endpoint, exact.way == .name, exact.agents == 0 else { return reply(exact, to: call) }
             question.similar = Array(similar(to: name).prefix(4))
-            if question.similar.isEmpty { return call.reply(exact) }
-            resolve(question, call) { call.reply($0) }
+            if question.similar.isEmpty { return reply(exact, to: call) }
+            resolve(question, call) { reply($0, to: call) }
         }
     }
 
@@ -103,6 +104,15 @@ struct ExplainOperation: OperationSource {
     }
 
     // MARK: The answer
+
+    private func reply(_ explanation: Explanation, to call: Question) {
+        guard let name = explanation.endpoint, explanation.agents > 0, !explanation.ways.isEmpty else { return call.reply(explanation) }
+        survey.guards(of: name) { guards in
+            var answer = explanation
+            answer.add(agentGuards: guards)
+            call.reply(answer)
+        }
+    }
 
     private func describe(endpoint name: String) -> Explanation {
         let map = reporter.current

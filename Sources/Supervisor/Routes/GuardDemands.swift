@@ -114,6 +114,18 @@ final class GuardDemands: NodeFeature {
 
     private func isRegistered(_ id: TunnelID) -> Bool { registry.routes.contains(worker: id.worker, tunnel: id.number) }
 
+    /// The guards that no agent of the endpoint may lack, at any node.
+    func demanded(at endpoint: String) -> Set<AgentGuard> {
+        Set(AgentGuard.allCases.filter { isInForce(GuardDemand($0, at: ExactName(endpoint))) })
+    }
+
+    /// The guards that none of the endpoint's agents at this node lacks.
+    func shared(at endpoint: String) -> Set<AgentGuard> {
+        let lines = guarded.filter { ExactName($0.value.endpoint) == ExactName(endpoint) && isRegistered($0.key) }.values
+        guard lines.count >= registry.routes.localCount(endpoint) else { return [] }
+        return lines.reduce(Set(AgentGuard.allCases)) { $0.intersection($1.offer.offer.guards) }
+    }
+
     // MARK: Tunnels that lack a guard
 
     /// Refuses a new tunnel if it lacks a guard. One that moves between workers can't be refused, and is closed afterwards.

@@ -149,6 +149,9 @@ struct RemoteRoutes {
     /// How many agents listen on the endpoint at all other nodes.
     func listeners(of endpoint: String) -> UInt32 { (routes[endpoint] ?? []).reduce(0) { $0 &+ $1.count } }
 
+    /// All nodes that have the endpoint, in any state.
+    func holders(of endpoint: String) -> [String] { (routes[endpoint] ?? []).compactMap { slots[Int($0.node)]?.id } }
+
     var endpoints: [String] { routes.keys.map(\.text) }
 
     /// The endpoints that at least one reachable node has.

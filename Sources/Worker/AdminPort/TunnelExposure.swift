@@ -39,6 +39,16 @@ struct TunnelExposure {
     /// The first address of a TLS endpoint at which a client needs no token.
     var publicTLSURL: String? { ways.first { $0.closure == nil && $0.address.isRaw && !$0.address.host.isEmpty }?.address.url }
 
+    /// The URLs of the TCP and UDP ports that lead to an endpoint. No client needs a token there.
+    static func publicPorts(of endpoint: Endpoint, kind: EndpointKind?, claims: [ClaimName], _ connections: ConnectionTable) -> [String] {
+        let claimed = claims.compactMap(\.number).first
+        let ports = (connections.ports[ListenerKind.proxy.place] as? ProxyPort)?.config.ports ?? []
+        guard claimed != nil || ports.contains(where: { $0.endpointID == endpoint.name }) else { return [] }
+        let offer = EndpointOffer(kind: kind, port: claimed.map(PortWish.number))
+        let ways = TunnelExposure(endpoint, offer: offer, connections)?.ways ?? []
+        return ways.filter { $0.closure == nil && [.tcp, .udp].contains($0.address.scheme) }.map(\.address.text)
+    }
+
     var needsToken: Bool { ways.preferringUsable.allSatisfy(\.guards.needsToken) }
 
     private var kind: EndpointKind { offer.kind ?? .http }

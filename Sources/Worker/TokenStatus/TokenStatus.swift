@@ -44,7 +44,7 @@ final class TokenStatus {
         let tenant = try all.tenants.ofAgent(agent.head, bytes, portHasKeys: all.upstream.isEnabled)
         guard let permission = try (tenant?.upstream ?? all.upstream).authenticate(agent.head, bytes, all) else { return false }
         if tenant?.access.admits(address) == false { throw TenantTable.notAllowed }
-        try answer(agent, bytes, permission, tenant)
+        try answer(agent, bytes, permission, tenant, isOwner: true)
         return true
     }
 
@@ -56,11 +56,11 @@ final class TokenStatus {
         // The port's tokens learn nothing about a tenant here.
         let own = tenant?.proxy == nil ? nil : tenant
         if own?.proxyAccess.admits(address) == false { throw TenantTable.notAllowed }
-        try answer(client, bytes, permission, own)
+        try answer(client, bytes, permission, own, isOwner: false)
         return true
     }
 
-    private func answer(_ connection: HTTPConnection, _ bytes: Span<UInt8>, _ permission: TokenPermission, _ tenant: Tenant?)
+    private func answer(_ connection: HTTPConnection, _ bytes: Span<UInt8>, _ permission: TokenPermission, _ tenant: Tenant?, isOwner: Bool)
         throws(HTTPError)
     {
         if tenant?.isSuspended == true { throw TenantTable.suspended(status: 403) }
@@ -75,7 +75,7 @@ final class TokenStatus {
             let permitted = Set(names).filter { permission.endpoints.permits(Array($0.utf8.dropFirst(prefix.utf8.count))) }
             let scope = permission.claims.scope
             let claimed = permitted.isEmpty || scope == ClaimScope() ? [:] : claims(permitted)
-            let rows = permitted.sorted().map { row($0, claims: claimed[$0]) }
+            let rows = permitted.sorted().map { row($0, claims: claimed[$0], isOwner: isOwner) }
             let body = JSONValue(fields: [
                 "user": .string(permission.identity.subject), "expiry": permission.expiry.map { JSONValue(unsigned: $0) },
                 "endpoints": JSONValue(strings: permission.endpoints.names ?? ["*"]), "hosts": JSONValue(strings: scope.hosts),
@@ -85,12 +85,15 @@ final class TokenStatus {
         }
     }
 
-    private func row(_ name: String, claims: [ClaimName]?) -> JSONValue {
+    /// A client is not told of public ports, because it could use them after its token has ended.
+    private func row(_ name: String, claims: [ClaimName]?, isOwner: Bool) -> JSONValue {
         let endpoint = upstream.routes.endpoint(named: name)
         let url = kind(name) ?? .http == .http ? upstream.publicURL(of: endpoint) : tlsURL(of: endpoint)
+        let ports = isOwner ? TunnelExposure.publicPorts(of: endpoint, kind: kind(name), claims: claims ?? [], upstream.connections) : []
         return JSONValue(fields: [
             "name": .string(endpoint.ownName), "url": url.map { .string($0) }, "udp": kind(name) == .udp ? .bool(true) : nil,
             "claims": claims.map { JSONValue(strings: $0.sorted().map(\.text)) },
+            "public_ports": ports.isEmpty ? nil : JSONValue(strings: ports),
         ])
     }
 
