@@ -58,7 +58,7 @@ enum ManualPage {
         page.section("ENVIRONMENT")
         page.item(
             "HTTPS_PROXY, HTTP_PROXY, NO_PROXY", "",
-            "The proxy that piko agent and piko forward use to reach the server. The server uses HTTPS_PROXY for CAs, logins and key sets.")
+            "The proxy that piko agent and piko connect use to reach the server. The server uses HTTPS_PROXY for CAs, logins and key sets.")
         page.item("PIKO_LOGIN", "", "Replaces the default login of piko login. piko users invite NAME --output env prints it.")
         page.item("PIKO_TOKEN", "", "The token for piko server status, unless --server.token is set.")
         page.item("XDG_RUNTIME_DIR", "", "If set, the server's control socket is piko/server.sock in this folder.")

@@ -152,7 +152,7 @@ def test_port_in_use(new_node):
     assert "ddress already in use" in found.stderr and str(node.proxy[1]) in found.stderr
     place = f"127.0.0.1:{node.proxy[1]}"
     found = run("forward", place, "e")
-    assert (found.returncode, found.stderr) == (1, f"piko forward: cannot listen on {place}: Address already in use\n{hint}\n")
+    assert (found.returncode, found.stderr) == (1, f"piko: cannot listen on {place}: Address already in use\n{hint}\n")
     found = run("agent", "http", "e", "1", "--server.enabled", "--server.bind-addr", place)
     assert found.returncode == 1
     assert found.stderr.splitlines()[-2:] == [f"config: server.bind_addr: cannot listen on {place}: Address already in use", hint]

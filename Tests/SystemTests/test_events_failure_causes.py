@@ -60,7 +60,7 @@ def test_http_to_a_tcp_endpoint(node, real_agent, service, endpoint, host):
     real_agent(node.upstream, "tcp", endpoint, service(greeting).port)
     before = count(node, "not_http")
     answer = request(node.proxy, host=host)
-    assert answer.status == 502 and answer.get("x-piko-cause") == "not_http" and b"piko forward" in answer.body
+    assert answer.status == 502 and answer.get("x-piko-cause") == "not_http" and b"piko connect" in answer.body
     assert json.loads(answer.body)["error"] == "upstream unreachable"
     assert_named(node, endpoint, "not_http", before)
 

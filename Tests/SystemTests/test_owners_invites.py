@@ -70,7 +70,7 @@ def test_login_refuses_a_damaged_token(site, laptop):
                 token[:middle + 1] + site.invite("cut").split("~")[1]]
     assert [laptop.log_in(site, text).returncode for text in damaged] == [1] * len(damaged)
     assert not laptop.home.exists()
-    assert "no part for piko forward" in laptop.log_in(site, token[:middle]).stdout
+    assert "no part for piko connect" in laptop.log_in(site, token[:middle]).stdout
     assert "Warning" not in laptop.log_in(site, token).stdout
 
 

@@ -27,7 +27,7 @@ def test_tokens_names_and_hints(new_node, program, service, tmp_path):
     name = program("agent", "http", service().port, *connect, environment=home).wait_log("^connected")["endpoint-id"]
     assert name.startswith("bob-") and request(node.proxy, host=f"{name}.piko.example.com", headers=bearer(fresh)).status == 200
     tcp = program("agent", "tcp", "bob-pi", 22, *connect, "--log.format", "plain", environment=home)
-    wait_until(lambda: "piko forward 9000 bob-pi --connect.url https://bob-pi.piko.example.com\n" in tcp.tail() + "\n", 20 * SLOW, tcp.tail)
+    wait_until(lambda: "piko connect bob-pi 9000 --connect.url https://bob-pi.piko.example.com\n" in tcp.tail() + "\n", 20 * SLOW, tcp.tail)
     (tmp_path / "token").write_text(token(endpoints=["web"]))
     done = subprocess.run([BIN / "piko", "agent", "http", "3000", *connect], env=home, capture_output=True, text=True, timeout=20 * SLOW)
     assert done.returncode == 1 and "the token permits only web" in done.stderr

@@ -13,7 +13,7 @@ listeners:
       request_headers:
         block_list: [Authorization, Cookie]
 
-  # TCP connections to the endpoint "database" go to another machine; clients use piko forward.
+  # TCP connections to the endpoint "database" go to another machine; clients use piko connect.
   - endpoint_id: database
     addr: 10.0.0.7:5432
     protocol: tcp

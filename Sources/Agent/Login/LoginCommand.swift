@@ -63,7 +63,7 @@ enum LoginCommand {
         var lines = ["Logged in to \(server.url)\(user)\(end)."]
         if !config.url.isSecure { lines.append("Warning: with http://, anyone on the network path can read your token.") }
         if invite != nil, token.client.isEmpty {
-            lines.append("Warning: the token has no part for piko forward. If your invite has a \"~\", log in again with all of it.")
+            lines.append("Warning: the token has no part for piko connect. If your invite has a \"~\", log in again with all of it.")
         }
         if let warning = variableWarning(profile, environment) { lines.append(warning) }
         if !names.isEmpty { lines.append("Your endpoints: \(names.prefix(5).joined(separator: ", "))\(names.count > 5 ? ", ..." : "")") }

@@ -126,7 +126,7 @@ struct Profile {
         if isClient, server.forwardURL.isEmpty {
             let isStored = Login.variable(replacing: login.name, environment) == nil
             let advice = isStored ? "run \(loginCommand) --forward-url URL" : "add forward_url=URL to \(LoginVariable.name)"
-            throw ProgramError("the login has no address for piko forward; \(advice)")
+            throw ProgramError("the login has no address for piko connect; \(advice)")
         }
         // Flags win over a configuration file, so the file can't name another server.
         var flags = isClient ? ["connect.url": server.forwardURL] : ["connect.url": server.url, "connect.urls": ""]

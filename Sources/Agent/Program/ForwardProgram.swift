@@ -28,7 +28,7 @@ final class ForwardProgram {
             token: config.connect.token, route: credentials.routes[0],
             tls: context.target(credentials.server, host: config.connect.url.host))
         connector.explain = Invite.explainToClient
-        var sockets = BoundSockets(loop: context.loop, resolver: context.resolver, owner: "piko forward")
+        var sockets = BoundSockets(loop: context.loop, resolver: context.resolver, owner: "piko")
         // Before "listening" is logged, because a script may answer that with a signal.
         try context.watchSignals { [unowned self] _ in self.stop() }
         for port in config.ports {
@@ -67,7 +67,7 @@ final class ForwardProgram {
         do throws(SystemError) {
             _ = try StdioForward(forwarder, context)
         } catch {
-            throw ProgramError("piko forward: cannot use standard input and output: \(error)")
+            throw ProgramError("piko: cannot use standard input and output: \(error)")
         }
     }
 

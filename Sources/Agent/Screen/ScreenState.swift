@@ -117,7 +117,7 @@ struct ScreenState {
         let command: String =
             listener.isHTTP
             ? "curl -H 'x-piko-endpoint: \(listener.endpoint)' \(url)" + (tenant.isEmpty ? "" : " -H 'x-piko-tenant-id: \(tenant)'")
-            : "piko forward 9000 \(listener.endpoint)\(udp) --connect.url \(url)" + (tenant.isEmpty ? "" : " --connect.tenant-id \(tenant)")
+            : "piko connect \(listener.endpoint) 9000\(udp) --connect.url \(url)" + (tenant.isEmpty ? "" : " --connect.tenant-id \(tenant)")
         return Fact("Try", command, .strong)
     }
 }

@@ -10,7 +10,8 @@ enum DomainCommands {
             name: "setup", summary: "Make the Debian package's service a public server.",
             details: """
                 Writes these flags to /etc/piko/server.yaml, lets the service use ports 80 and 443, and restarts it. The previous file \
-                is kept beside the new one, and comes back if the service does not start. Needs root.
+                is kept beside the new one, and comes back if the service does not start. If the service already runs with these flags, \
+                it only reloads, and retries its certificates. Needs root.
                 """,
             command: .serverSetup, flags: ServerConfig.keys.map(FlagSpec.init), needsOneOf: ["domain"],
             examples: [ExampleSpec("piko server setup --domain piko.example.com --acme.accept-terms", "Use Let's Encrypt:")])

@@ -105,7 +105,7 @@ public enum Commands {
     private static let agentTCP = CommandSpec(
         name: "tcp", summary: "Expose one TCP service.",
         details: """
-            Forwards the endpoint's TCP connections to the service at ADDR. Clients connect with piko forward, or to the \
+            Forwards the endpoint's TCP connections to the service at ADDR. Clients connect with piko connect, or to the \
             public port that --port claims. Listeners in a configuration file are ignored.
             """,
         command: .agentTCP, arguments: endpointArguments,

@@ -19,7 +19,7 @@ public struct LoginConfig: Configuration {
             "ca", \.authorityFile, placeholder: "FILE", "Trust the CAs in this PEM file for this server. Defaults to the system's CAs."),
         Setting(
             "forward_url", \.forwardURL, placeholder: "URL", check: { $0.isEmpty ? nil : Rule.serverURL($0) },
-            "Where piko forward connects. Defaults to the URL with \"forward.\" in front of its host."),
+            "The URL for piko connect. Defaults to the URL with \"forward.\" in front of its host."),
     ])
 
     public mutating func complete(_ invocation: Invocation) throws(ConfigError) {

@@ -82,7 +82,7 @@ public struct ClientTLS: Equatable, Sendable {
         sharedSettings + [
             Setting(
                 "server_name", \.serverName, placeholder: "NAME", check: nameRule,
-                "The name to send (SNI) and to expect in the server's certificate. Defaults to the host in the URL.")
+                "The name to send (SNI) and to expect in the peer's certificate. Defaults to the host in the URL.")
         ]
 
     @Sendable private static func nameRule(_ text: String) -> String? {
@@ -94,10 +94,10 @@ public struct ClientTLS: Equatable, Sendable {
         Setting("key", \.key, placeholder: "FILE", traits: .file, "The certificate's private key (PEM, without a passphrase)."),
         Setting(
             "root_cas", \.rootAuthorities, placeholder: "FILE", traits: .file,
-            "Verify the server's certificate with the CAs in this PEM file. Defaults to the system's CAs."),
+            "Verify the peer's certificate with the CAs in this PEM file. Defaults to the system's CAs."),
         Setting(
             "insecure_skip_verify", \.skipsVerification,
-            "Don't verify the server's certificate. Anyone on the network path can then read and change the traffic."),
+            "Don't verify the peer's certificate. Anyone on the network path can then read and change the traffic."),
     ]
 
     package func validate(_ path: String) throws(ConfigError) {

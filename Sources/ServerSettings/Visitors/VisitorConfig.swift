@@ -51,10 +51,10 @@ public struct VisitorConfig: Equatable, Sendable {
             "A file of up to 64 KiB that contains proxy.error_page."),
         Setting(
             "refuse_http_to_tcp", \.refusesOtherKinds,
-            "Refuse HTTP requests with 403 if the endpoint's agents announce a tcp or tls listener. piko forward still works."),
+            "Refuse HTTP requests with 403 if the endpoint's agents announce a tcp or tls listener. piko connect still works."),
         Setting(
             "public_http", \.isHTTPPublic,
-            "Let HTTP requests through without a token. proxy.auth then applies only to piko forward and to tenants' endpoints."),
+            "Let HTTP requests through without a token. proxy.auth then applies only to piko connect and to tenants' endpoints."),
     ]
 
     mutating func readFiles<Failure: Error>(_ read: (_ path: String, _ bytesMax: Int) throws(Failure) -> [UInt8]) throws(ConfigError) {

@@ -39,7 +39,7 @@ final class TunnelClaims {
                 return ConnectError(status: 501, description: "\(ClaimRefusal.prefix)\(name): \(reason)")
             }
             guard offer.kind == .tls else { return nil }
-            let reason = "the server can't pass TLS through; upgrade it, or use a tcp listener and piko forward"
+            let reason = "the server can't pass TLS through; upgrade it, or use a tcp listener and piko connect"
             return ConnectError(status: 501, description: "\(ClaimRefusal.prefix)a TLS server name: \(reason)")
         }
         if let port, port != answer.port?.number {

@@ -28,7 +28,7 @@ public enum ErrorBody {
 
     /// The body for a service that doesn't speak HTTP. Scripts match `error`, so the explanation is a member of its own.
     public static func writeNotHTTP(into output: inout ByteBuffer) {
-        output.append(#"{"error":"upstream unreachable","hint":"the service does not speak HTTP; use piko forward for a TCP endpoint"}"#)
+        output.append(#"{"error":"upstream unreachable","hint":"the service does not speak HTTP; use piko connect for a TCP endpoint"}"#)
     }
 
     private static func writeEscaped(_ byte: UInt8, into output: inout ByteBuffer) {

@@ -66,7 +66,7 @@ struct PortRoles {
     func refusalOfClientPath(_ head: borrowing Head, _ bytes: Span<UInt8>) -> String? {
         guard isShared, ReservedPath.isReserved(bytes.extracting(head.path(in: bytes))) else { return nil }
         return
-            "this host is for agents; piko forward uses another name: set --connect.url to \(forwardURL ?? "the server's name for clients")"
+            "this host is for agents; piko connect uses another name: set --connect.url to \(forwardURL ?? "the server's name for clients")"
     }
 }
 
