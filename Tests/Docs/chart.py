@@ -19,7 +19,7 @@ CHART = "operations/helm/piko"
 # Gets the files of ConfigMaps, so that a document can run a server with them.
 RENDERED = Path("/tmp/chart")
 # Groups that Kubernetes itself does not have.
-FOREIGN = ("cert-manager.io/", "monitoring.coreos.com/", "gateway.networking.k8s.io/", "kustomize.config.k8s.io/")
+FOREIGN = ("gateway.envoyproxy.io/", "cert-manager.io/", "monitoring.coreos.com/", "gateway.networking.k8s.io/", "kustomize.config.k8s.io/")
 
 
 def render(chart, values):
