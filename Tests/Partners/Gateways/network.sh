@@ -3,17 +3,23 @@
 set -euo pipefail
 [ $$ = 1 ] || { echo 'network.sh: changes mounts and the network, so it only runs in new namespaces; use script/check gateways' >&2; exit 2; }
 
-for folder in /run /etc/ssl/private /etc/nginx/conf.d /etc/nginx/sites-enabled /var/log/nginx /var/lib/nginx; do
+for folder in /run /dev/shm /etc/ssl/private /etc/nginx/conf.d /etc/nginx/sites-enabled /var/log/nginx /var/lib/nginx; do
     mount -n -t tmpfs tmpfs "$folder"
 done
 mkdir /run/haproxy
 cp docs/examples/gateways/nginx.conf /etc/nginx/conf.d/piko.conf
+# Debian's main file, with the settings that the example's comment names.
+{
+    sed '/^events {/,/^}/d' /etc/nginx/nginx.conf
+    sed -n 's/^#   //p' docs/examples/gateways/nginx.conf
+} >/run/nginx.conf
+ulimit -n 16384
 openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=gateway -keyout /run/gateway.key -out /run/gateway.crt \
     -addext 'subjectAltName=DNS:piko.example.com,DNS:*.piko.example.com' 2>/dev/null
 cat /run/gateway.crt /run/gateway.key >/etc/ssl/private/piko.pem
 {
     echo 127.0.0.1 localhost
-    echo 203.0.113.1 {,forward.,ada-web.,ada-grpc.,ada-upload.,ada-headers.}piko.example.com
+    echo 203.0.113.1 {,forward.,ada-web.,ada-grpc.,ada-upload.,ada-headers.,ada-events.,ada-cookies.,ada-metadata.,nobody.}piko.example.com
 } >/run/hosts
 mount --bind /run/hosts /etc/hosts
 

@@ -1,22 +1,26 @@
 """What users do, through each gateway of docs/gateways.md. Requests are repeated, so that they reach both nodes."""
 
+import contextlib
 import hashlib
 import os
 import queue
-import threading
+import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
 
 import grpc
 import pytest
-from gateway_site import AUTHORITY, GATEWAYS, PATIENCE, VISITOR, GatewaySite, grpc_channel, visit, websocket
+from gateway_site import AUTHORITY, DOMAIN, GATEWAYS, PATIENCE, VISITOR, GatewaySite, ask, grpc_channel, trust, visit, websocket
+from neighbour import steady_visitors
 
 from peer.agent import Recorder
 from peer.http1 import Connection, response, wait_until
+from support.certificates import SecureConnection
 from support.domain import succeeds
 from support.services import BlockingService
 
 pytestmark = pytest.mark.skipif(not AUTHORITY, reason="script/check gateways builds the network")
+CROWD = 1100
 QUIET = 70
 ROUNDS = range(6)
 
@@ -86,31 +90,11 @@ def test_the_service_learns_the_true_address(site, service):
 
 
 def test_an_upgrade_loses_no_request(site):
-    is_over = threading.Event()
-    answered = []
-
-    def load(send):
-        while not is_over.wait(0.02):
-            send()
-            answered.append(send)
-
-    with grpc_channel() as channel, websocket() as socket, Connection(site.database, PATIENCE) as client, ThreadPoolExecutor() as pool:
-        senders = [lambda: visit("ada-web", "/echo", b"body"), lambda: visit("ada-web", "/slow/200", b"body"),
-                   lambda: channel.unary_unary("/Echo/one")(b"hello", PATIENCE)]
-        loads = [pool.submit(load, send) for send in senders]
-
-        def wait_for_traffic():
-            answered.clear()
-            wait_until(lambda: any(one.done() for one in loads) or min(map(answered.count, senders)) >= 6, PATIENCE, "requests")
-        try:
-            wait_for_traffic()
+    with websocket() as socket, Connection(site.database, PATIENCE) as client:
+        with steady_visitors() as wait_for_traffic:
             for number in 1, 2:
                 succeeds("server", "upgrade", *site.control(number))
                 wait_for_traffic()
-        finally:
-            is_over.set()
-        for one in loads:
-            one.result()
         socket.send("still there")
         client.send(b"too")
         assert (socket.recv(PATIENCE), client.read_exactly(3)) == ("still there", b"too")
@@ -132,3 +116,88 @@ def test_quiet_streams(site):
         assert time.monotonic() - started >= QUIET - 1
         echo(b"after")
         messages.put(None)
+
+
+@contextlib.contextmanager
+def crowd(host, target, headers, status, greeting=b""):
+    """Holds more connections open than any gateway's default permits."""
+    context = trust()
+
+    def enter(_):
+        client = clients.enter_context(SecureConnection((VISITOR, 443), context, host, timeout=30))
+        client.send(f"GET {target} HTTP/1.1\r\nHost: {host}\r\n{headers}\r\n".encode())
+        assert client.read_exactly(12) == b"HTTP/1.1 %d" % status
+        client.send(greeting)
+
+    with contextlib.ExitStack() as clients:
+        with ThreadPoolExecutor(16) as pool:
+            list(pool.map(enter, range(CROWD)))
+        yield
+
+
+def test_1100_streams(site, service):
+    start = response(headers=[("Content-Type", "text/event-stream")], body=b"data: 1\n\n", length=False)
+    site.share("http", "ada-events", service(Recorder(lambda _: start)).port)
+    with crowd(f"ada-events.{DOMAIN}", "/", "", 200), steady_visitors() as wait_for_traffic:
+        wait_for_traffic()
+
+
+def test_1100_tunnels(site):
+    headers = f"Authorization: Bearer {site.agent_token}\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n"
+    headers += f"Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: {'A' * 22}==\r\n"
+    # A WebSocket frame with a yamux ping that announces ten minutes of silence.
+    ping = bytes.fromhex("828c 00000000  00 02 0001 00000000 4b3c0000")
+    with crowd(DOMAIN, "/piko/v1/upstream/ada-many", headers, 101, ping), steady_visitors():
+        assert not any(node.logged("agent disconnected", **{"endpoint-id": "ada-many"}) for node in site.nodes.values())
+
+
+def test_an_oversized_response_fails_alone(site, service):
+    def set_cookies(asked):
+        kilobytes = int(asked.target[1:])
+        return response(headers=[("Set-Cookie", "part=" + "x" * 50 * kilobytes)] * 20)
+
+    site.share("http", "ada-cookies", service(Recorder(set_cookies)).port)
+    site.share("http", "ada-metadata", site.serve_grpc())
+    fitting = {"haproxy": 14, "envoy": 58}.get(site.name, 1040)
+    with steady_visitors(), grpc_channel("ada-metadata") as channel:
+        visit("ada-cookies", f"/{fitting}")
+        for _ in range(4):
+            assert ask("ada-cookies", f"/{fitting + 100}")[0].status in (502, 503)
+            # gRPC takes another way through the gateway, where users may share a connection. The client refuses this answer too.
+            with pytest.raises(grpc.RpcError):
+                channel.unary_unary("/Echo/oversized")(b"", PATIENCE)
+
+
+def test_a_reload_of_the_gateway_cuts_nothing(site):
+    with websocket() as socket:
+        with steady_visitors():
+            site.reload_gateway()
+        socket.send("still there")
+        assert socket.recv(PATIENCE) == "still there"
+
+
+def test_a_rolling_restart_loses_no_request(site):
+    with steady_visitors() as wait_for_traffic:
+        for number in 1, 2:
+            assert site.nodes[number].stop(timeout=PATIENCE) == 0
+            wait_for_traffic()
+            site.start_node(number)
+            # The manual's pause for the gateway's next health check.
+            time.sleep(2)
+            wait_for_traffic()
+
+
+def test_failover_from_a_dead_node(site):
+    def reaches_piko():
+        try:
+            answers = (ask("nobody", body=b"", timeout=10)[0] for _ in ROUNDS)
+            return all(answer.getheader("x-piko-cause") for answer in answers)
+        except TimeoutError:
+            return False
+
+    site.nodes[2].kill()
+    subprocess.run(["ip", "link", "set", "node2", "down"], check=True)
+    try:
+        wait_until(reaches_piko, 40, site.gateway.tail)
+    finally:
+        subprocess.run(["ip", "link", "set", "node2", "up"], check=True)

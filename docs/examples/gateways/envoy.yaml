@@ -1,4 +1,5 @@
 # Envoy in front of two Piko nodes. Its routes are those of the Helm chart with gateway.grpc.
+# Each tunnel and stream takes two open files, so set LimitNOFILE=524288 in Envoy's unit.
 
 static_resources:
   listeners:
@@ -43,8 +44,16 @@ static_resources:
 
   clusters:
     - name: agents
+      # By default, all users together get 1,024 of each.
+      circuit_breakers: &limits
+        thresholds: [{max_connections: 65536, max_requests: 65536, max_pending_requests: 65536}]
       health_checks: &ready
-        - {http_health_check: {path: /ready}, interval: 2s, timeout: 5s, healthy_threshold: 1, unhealthy_threshold: 2}
+        - http_health_check: {path: /ready}
+          interval: 2s
+          no_traffic_interval: 2s    # the default of 60 s would outlast the nodes' shutdown_delay
+          timeout: 5s
+          healthy_threshold: 1
+          unhealthy_threshold: 2
       load_assignment:
         cluster_name: agents
         endpoints:
@@ -56,6 +65,7 @@ static_resources:
                   address: {socket_address: {address: 10.0.0.2, port_value: 8001}}
                   health_check_config: {port_value: 8002}
     - name: clients
+      circuit_breakers: *limits
       health_checks: *ready
       load_assignment:
         cluster_name: clients
@@ -68,9 +78,11 @@ static_resources:
                   address: {socket_address: {address: 10.0.0.2, port_value: 8000}}
                   health_check_config: {port_value: 8002}
     - name: grpc
+      circuit_breakers: *limits
       health_checks: *ready
       load_assignment: {cluster_name: grpc, endpoints: *proxy_ports}
       typed_extension_protocol_options:
         envoy.extensions.upstreams.http.v3.HttpProtocolOptions:
           "@type": type.googleapis.com/envoy.extensions.upstreams.http.v3.HttpProtocolOptions
-          explicit_http_config: {http2_protocol_options: {}}
+          # Users share these connections, so a bad response must end only its own stream.
+          explicit_http_config: {http2_protocol_options: {override_stream_error_on_invalid_http_message: true}}

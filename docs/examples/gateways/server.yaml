@@ -2,6 +2,7 @@
 server:
   domain: piko.example.com
 trusted_proxies: [10.0.0.100]    # the gateway
+shutdown_delay: 10s              # time for the gateway to notice that this node stops
 proxy:
   bind_addr: ":8000"
   public_url: https://*.piko.example.com

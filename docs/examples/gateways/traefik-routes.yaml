@@ -3,6 +3,8 @@
 #   --providers.file.filename=traefik-routes.yaml
 #   --entrypoints.websecure.address=:443
 #   --entrypoints.websecure.transport.respondingtimeouts.readtimeout=24h
+#
+# If Traefik has a main file, those settings belong there instead. Each tunnel and stream takes two open files, so keep its limit high.
 
 tls:
   certificates:
