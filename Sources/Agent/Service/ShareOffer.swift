@@ -28,8 +28,8 @@ struct ShareOffer {
                 command.arguments[command.arguments.count - 1] = "80"
             }
             if command.arguments.count == 1 {
-                guard let state = GeneratedName.stateHome(environment),
-                    let seed = try? unit.read("\(state)/piko/\(GeneratedName.seedFile)", bytesMax: ConfigFile.bytesMax)
+                guard let state = UserFolder.state.path(environment),
+                    let seed = try? unit.read("\(state)/\(GeneratedName.seedFile)", bytesMax: ConfigFile.bytesMax)
                 else { return nil }
                 let name = GeneratedName.name(seed: seed, service: service, sharedBy: command)
                 command.arguments.insert(name, at: 0)
