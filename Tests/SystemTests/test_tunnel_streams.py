@@ -1,6 +1,7 @@
 """The table in docs/streams.md. Each event hits over a hundred streams at once: every kind, on every path, through every kind of agent."""
 
 import contextlib
+import itertools
 import signal
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -12,7 +13,7 @@ import programs
 from peer.http1 import wait_until
 from streams.agents import FLEET, Make
 from streams.ends import DEADLINE
-from streams.network import LINK_HOSTS, Network
+from streams.network import LINK_HOSTS, NEW_ADDRESS, OLD_ADDRESS, Network
 from streams.site import Kind, Site
 from streams.traffic import Traffic, none_fails
 from support.domain import succeeds
@@ -68,14 +69,18 @@ def services(stream):
 
 
 @contextlib.contextmanager
-def agents_move(site):
-    marks = {agent: agent.program.mark() for agent in our_agents(site)}
+def agents_move(site, which=our_agents):
+    marks = {agent: agent.program.mark() for agent in which(site)}
     yield
     for agent, mark in marks.items():
         agent.wait_connected(mark)
 
 
 # ---- Streams go on ----
+
+
+def nothing(site):
+    pass
 
 
 def reload_nodes(site):
@@ -219,12 +224,43 @@ def test_an_ending_piko_connect_cuts_only_its_own_streams(start):
     traffic.assert_go_on(spared)
 
 
+# ---- The agents' address ----
+
+
+@pytest.mark.soak
+def test_a_new_preferred_address_cuts_nothing(network, start):
+    network.prefer_address(OLD_ADDRESS)
+    site, traffic = start(hosts=LINK_HOSTS)
+    with none_fails(site, site.ways), agents_move(site, swift_agents):
+        network.prefer_address(NEW_ADDRESS)
+    traffic.assert_open(traffic.streams, seconds=20)
+    traffic.assert_go_on(traffic.streams)
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("before", [nothing, reload_agents, upgrade_agents])
+def test_the_end_of_an_old_address_cuts(network, start, before):
+    network.prefer_address(OLD_ADDRESS)
+    site, traffic = start(hosts=LINK_HOSTS)
+    hit, _ = traffic.split(lambda way: way.agent.is_swift)
+    before(site)
+    with agents_move(site, swift_agents):
+        network.prefer_address(NEW_ADDRESS)
+    traffic.assert_flowing(hit)
+    began = time.monotonic()
+    network.remove_address(OLD_ADDRESS)
+    traffic.assert_cut(hit, began, latest=20)
+    site.wait_served([stream.way for stream in hit])
+
+
 # ---- Silence ----
 
 
 @pytest.mark.soak
-def test_streams_wait_for_the_only_agent(network, start):
+@pytest.mark.parametrize("before", [nothing, reload_agents, upgrade_agents])
+def test_streams_wait_for_the_only_agent(network, start, before):
     site, traffic = start(hosts=LINK_HOSTS)
+    before(site)
     waiting, _ = traffic.split(lambda way: way.agent.is_ours)
     with network.silent_link():
         traffic.assert_open(waiting, seconds=50)
@@ -290,10 +326,14 @@ def test_streams_outlast_a_gap_in_gossip(network, start):
 
 
 @pytest.mark.soak
-@pytest.mark.parametrize("state", ["dead", "frozen"])
-@pytest.mark.parametrize("victim", ["holder", "other"])
-def test_a_lost_nodes_streams_are_cut(network, start, victim, state):
+@pytest.mark.parametrize("victim, state, before", [
+    *itertools.product(["holder", "other"], ["dead", "frozen"], [nothing]),
+    ("holder", "dead", reload_agents),
+    ("holder", "dead", upgrade_agents),
+])
+def test_a_lost_nodes_streams_are_cut(network, start, victim, state, before):
     site, traffic = start(hosts=LINK_HOSTS)
+    before(site)
     node = getattr(site, victim)
     [survivor] = [one for one in site.nodes if one is not node]
     site.start_agents([(make, path) for make, path in FLEET if make is not Make.ENROLLED], [survivor.host])

@@ -77,6 +77,7 @@ class Wire:
                 raise EOFError(f"the connection ended after {self.unread!r}")
             self.receive()
         head, _, self.unread = self.unread.partition(b"\r\n\r\n")
+        self.last_head = head
         return head.decode("latin-1").lower()
 
     def finish(self):

@@ -6,6 +6,7 @@ from streams.site import NODE_HOSTS
 
 # Agents reach the nodes under these addresses, which tell their packets from the visitors'.
 LINK_HOSTS = ["127.0.1.1", "127.0.1.2"]
+OLD_ADDRESS, NEW_ADDRESS = "10.89.0.1", "10.89.0.2"
 ON_LINK = ["-m", "conntrack", "--ctorigdst", "127.0.1.0/24"]
 
 
@@ -34,6 +35,14 @@ class Network:
         old = ["iptables", "-I", "INPUT", "-p", "tcp", "-m", "conntrack", "--ctrepldst", "127.0.2.1"]
         self.host.run(*old, "--ctdir", "ORIGINAL", "-j", "REJECT", "--reject-with", "tcp-reset")
         self.host.run(*old, "--ctdir", "REPLY", "!", "--tcp-flags", "RST", "RST", "-j", "DROP")
+
+    def prefer_address(self, address):
+        """The agents' machine gets a further address, and uses it for new connections."""
+        self.host.run("ip", "address", "add", f"{address}/32", "dev", "lo")
+        self.host.run("ip", "route", "replace", "local", "127.0.1.0/24", "dev", "lo", "src", address, "table", "local")
+
+    def remove_address(self, address):
+        self.host.run("ip", "address", "delete", f"{address}/32", "dev", "lo")
 
     def unplug(self, node):
         """Nothing reaches the node's main port any more, and nothing comes from it."""

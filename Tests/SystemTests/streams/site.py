@@ -4,11 +4,13 @@ import dataclasses
 import enum
 import json
 import socket
+import ssl
 
 from peer.http1 import wait_until
 from programs import BIN, Program
-from streams.agents import FLEET, Agent, Path
+from streams.agents import FLEET, Agent, Make, Path
 from streams.ends import DEADLINE, Wire
+from streams.http2 import HTTP2Wire
 from streams.service import Service
 from support.domain import succeeds
 from support.joined import DOMAIN, JoinedCluster, Member
@@ -37,6 +39,7 @@ class Way:
     agent: Agent
     path: Path
     entrance: Member
+    is_http2: bool = False
 
     @property
     def endpoint(self):
@@ -45,7 +48,8 @@ class Way:
         return f"{self.agent.name}-{'tcp' if self.kind.is_raw else 'web'}"
 
     def __str__(self):
-        return f"{self.kind.value}, {self.path.value}, {self.agent.make.value} agent, entering at {self.entrance.host}"
+        kind = self.kind.value + " over HTTP/2" * self.is_http2
+        return f"{kind}, {self.path.value}, {self.agent.make.value} agent, entering at {self.entrance.host}"
 
 
 class Site:
@@ -57,6 +61,8 @@ class Site:
         flags = ["--io-backend", backend, "--proxy.http.read-timeout", "5m", *flags]
         self.cluster = JoinedCluster(folder, *flags, workers=2)
         stack.callback(self.cluster.close)
+        self.http2_context = ssl.create_default_context(cafile=self.cluster.ca.file)
+        self.http2_context.set_alpn_protocols(["h2"])
         self.holder = self.cluster.nodes[0]
         self._issue_tokens(token_ttl)
         # The other node joins later, so every agent ends up at the holder.
@@ -82,6 +88,9 @@ class Site:
     @staticmethod
     def _ways(agent, node):
         ways = [Way(kind, agent, agent.path, node) for kind in Kind]
+        if agent.make is Make.USER:
+            # HTTP/2 ends at the entrance, so one make of agent is enough.
+            ways += [Way(kind, agent, agent.path, node, is_http2=True) for kind in Kind if not kind.is_raw]
         if "zero" in agent.listeners:
             # Only the streams of a TCP port may leave TLS.
             ways.append(Way(Kind.PORT, agent, Path.ZERO_COPY, node))
@@ -119,6 +128,8 @@ class Site:
     def ask(self, way, line, *fields):
         """Connects as a visitor, and sends a request's head."""
         host = f"{way.endpoint}.{DOMAIN}"
+        if way.is_http2:
+            return HTTP2Wire(Wire(socket.create_connection(way.entrance.address, DEADLINE), self.http2_context, host), host, line, fields)
         if way.kind.is_raw:
             wire = Wire(socket.create_connection((way.entrance.host, self.ports[way]), DEADLINE))
         else:

@@ -4,6 +4,7 @@ import contextlib
 import dataclasses
 import itertools
 import random
+import re
 import select
 import threading
 import time
@@ -47,9 +48,9 @@ class Stream:
         upgrade = "Connection: Upgrade\r\nUpgrade: websocket"
         visitor = self.site.ask(self.way, f"GET {self.target}", upgrade, "Sec-WebSocket-Version: 13", f"Sec-WebSocket-Key: {KEY}")
         service, _ = self.site.service.take(self.target)
-        accept = websocket.accept_key(KEY.encode()).decode()
+        accept = websocket.accept_key(re.search(rb"(?i)sec-websocket-key: (\S+)", service.last_head)[1]).decode()
         service.send(f"HTTP/1.1 101 Switching Protocols\r\n{upgrade}\r\nSec-WebSocket-Accept: {accept}\r\n\r\n".encode())
-        assert visitor.head().startswith("http/1.1 101")
+        assert visitor.head().startswith("http/1.1 200" if self.way.is_http2 else "http/1.1 101")
         up = websocket.encode_frame(websocket.BINARY, self.up, mask=b"mask")
         down = websocket.encode_frame(websocket.BINARY, self.down)
         return End(visitor, up, expects=down), End(service, down, expects=up)
@@ -65,7 +66,8 @@ class Stream:
 
     def _open_upload(self):
         field = f"content-length: {SIZE}" if self.is_busy else "transfer-encoding: chunked"
-        visitor = End(self.site.ask(self.way, f"POST {self.target}", field), self.up, Framing.of(field), expects_as=Framing.STATUS)
+        framing = Framing.CLOSE if self.way.is_http2 else Framing.of(field)
+        visitor = End(self.site.ask(self.way, f"POST {self.target}", field), self.up, framing, expects_as=Framing.STATUS)
         visitor.send(1000)
         service, head = self.site.service.take(self.target)
         return visitor, End(service, sends_as=Framing.STATUS, expects=self.up, expects_as=Framing.of(head))
