@@ -45,6 +45,16 @@ def test_rewrite_moves_only_the_own_origin(node, real_agent, service, endpoint, 
         assert {name: ",".join(recorder.requests[-1].all(name)) for name in sent} == (rewritten if choice == "rewrite" else sent)
 
 
+@pytest.mark.parametrize("prefix", ["", "/dav"])
+def test_rewrite_moves_the_destination_of_webdav(node, real_agent, service, endpoint, host, prefix):
+    recorder = agents.Recorder()
+    local = f"http://localhost:{service(recorder).port}{prefix}"
+    real_agent(node.upstream, "http", endpoint, local, "--host-header", "rewrite")
+    for sent, seen in (f"http://{host}/new%20name", f"{local}/new%20name"), ("http://other.test/a", "http://other.test/a"):
+        request(node.proxy, "MOVE", headers=[("Destination", sent)], host=host)
+        assert recorder.requests[-1].all("destination") == [seen]
+
+
 def test_the_screen_suggests_the_flag(node, real_agent, service, endpoint, host):
     port = service(agents.Recorder(lambda seen: response(400, "Bad Request"))).port
     agent = real_agent(node.upstream, "http", endpoint, port, "--log.format", "plain", wait=False)
