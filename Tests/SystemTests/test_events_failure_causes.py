@@ -75,7 +75,7 @@ def test_service_errors(node, tunnel, endpoint, host):
 
 @pytest.mark.parametrize("headers, cause, text", [
     ([], "token_missing", "missing authorization"), (bearer("x"), "token_malformed", "invalid token"),
-    (bearer(token("another secret that nobody here knows about")), "token_signature", "invalid token"),
+    (bearer(token("another secret that nobody here knows about", seconds=None)), "token_signature", "invalid token"),
     (bearer(token(seconds=-60, aud="here")), "token_expired", "expired token"), (bearer(token(seconds=None, aud="other")), "token_audience", "invalid token"),
     (bearer(token(seconds=None, aud="here", endpoints=["other"])), "token_endpoint", "endpoint not permitted"),
 ], ids=lambda value: value if isinstance(value, str) and "_" in value else "")
