@@ -20,3 +20,22 @@ release_build() {
     read -ra flags <<<"${PIKO_BUILD_FLAGS--debug-info-format none}"
     PIKO_TESTS=${1:-} swift_build -c release "${flags[@]}" "${@:2}"
 }
+
+# The folder of `quick_build`. It is apart from .build/debug and .build/release, so nothing takes these programs by accident.
+quick_folder=.build/unoptimised
+
+# quick_build ARGUMENT…: the build that script/demo and script/test share. With PIKO_TESTS='', it makes only the programs.
+quick_build() { test_build --scratch-path "$quick_folder" -debug-info-format none "$@"; }
+
+# with_progress BUILD…: shows one of the build's steps every 30 s, and all its other lines. Needs pipefail.
+with_progress() {
+    local line shown=$SECONDS
+    "$@" 2>&1 | while IFS= read -r line; do
+        if [[ ! $line =~ ^\[[0-9]+/[0-9]+\] ]]; then
+            printf '%s\n' "$line"
+        elif ((SECONDS - shown >= 30)); then
+            printf '%s\n' "$line"
+            shown=$SECONDS
+        fi
+    done
+}
