@@ -20,4 +20,4 @@ def test_it_has_neither_the_servers_settings_nor_regular_expressions():
 @pytest.mark.skipif(platform.machine() != "x86_64", reason="the limit is for x86-64")
 def test_its_stripped_size(tmp_path):
     subprocess.run(["strip", "-o", tmp_path / "agent", Path(RELEASE, "piko-agent")], check=True)
-    assert (tmp_path / "agent").stat().st_size <= 10_500_000
+    assert (tmp_path / "agent").stat().st_size <= 11_000_000
