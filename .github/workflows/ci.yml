@@ -36,7 +36,7 @@ jobs:
       - run: git config --system --add safe.directory '*'
       - run: .ci/run
 
-  # The README's command, with Docker's default rights and without the history.
+  # All tests, with Docker's default rights and without the history.
   unprivileged:
     runs-on: ubuntu-24.04
     timeout-minutes: 120
@@ -47,4 +47,4 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - run: script/test
+      - run: script/test all

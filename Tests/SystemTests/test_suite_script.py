@@ -47,7 +47,7 @@ def tree(tmp_path):
     real = ["script/test", ".ci/run", *(f"Tests/SystemTests/{name}" for name in ("abilities.py", "outcomes.py", "pytest.ini"))]
     files = {name: (ROOT / name).read_text() for name in real}
     files |= {f"script/{name}": STAND_IN for name in ("setup", "lint", "demo", "check-monitoring", "test-docs")}
-    files |= {f".build/{build}/piko": STAND_IN for build in ("debug", "release", "tests/debug")}
+    files |= {f".build/{build}/piko": STAND_IN for build in ("debug", "release", "unoptimised/debug")}
     files |= {f"Tests/SystemTests/test_{name}.py": "" for name in ("access_admission", "http_isolation", "http_ntlm", "proxy_http")}
     files |= {
         "bin/swift": SWIFT,
@@ -58,6 +58,7 @@ def tree(tmp_path):
         "Tests/AuthenticationTests/compare_pyjwt": "",
         "Tests/SystemTests/conftest.py": "pytest_plugins = ['outcomes']",
         "Tests/SystemTests/test_upgrade.py": "def test_request(): pass",
+        "Tests/SystemTests/short.txt": "# A comment\n\ntest_sample.py::test_one\n",
         "Tests/SystemTests/test_sample.py": TESTS,
     }
     for name, text in files.items():
@@ -68,29 +69,44 @@ def tree(tmp_path):
 
 
 def run(tree, *words, broken="", status=0, **variables):
-    """Returns the output from the summary on."""
+    """Returns the output from the first summary on."""
     environment = {"PATH": f"{tree}/bin:{os.environ['PATH']}", "BROKEN": broken, "PIKO_JOBS": "0", "PIKO_SKIP": "manual", **variables}
     done = subprocess.run(words, cwd=tree, env=environment, capture_output=True, text=True, timeout=200 * SLOW)
     assert done.returncode == status, done.stdout + done.stderr
-    return done.stdout.rpartition("== summary")[2] + done.stderr
+    return done.stdout.split("== summary", 1)[-1] + done.stderr
 
 
 def test_the_failures_are_counted_and_repeated_without_a_build(tree):
-    said = run(tree, "script/test", broken="a system unit check-monitoring lint", status=1)
+    said = run(tree, "script/test", "all", broken="a system unit check-monitoring lint", status=1)
     assert "9 passed, 3 failed, 3 skipped\n" in said and "needs ipv6: " in said and "needs a thing" in said, said
     assert "0 passed, 1 failed" in run(tree, "script/test", "test_sample.py::test_one[a system]", broken="a system", status=1)
     assert "No test matches" in run(tree, "script/test", "-k", "mistyped", status=1)
     (tree / "swift-calls").unlink()
     assert "quik is no test file" in run(tree, "script/test", "quik", status=2)
     assert "3 passed, 0 failed, 1 skipped\n" in run(tree, "script/test", "--failed")
-    assert (tree / "swift-calls").read_text() == "test --skip-build --no-parallel --scratch-path .build/tests --filter=bad\n"
+    assert (tree / "swift-calls").read_text() == "test --skip-build --no-parallel --scratch-path .build/unoptimised --filter=bad\n"
     assert "Nothing failed" in run(tree, "script/test", "--failed")
 
 
 def test_one_run_of_ci_reports_every_failure(tree):
     said = run(tree, ".ci/run", broken="lint debug a system demo", status=1, PIKO_REQUIRE="ipv6")
-    for words in "lint is broken", "it does not compile", "test_one[a system]", "forbids this skip", "FAILED: script/test script/demo":
+    for words in "lint is broken", "it does not compile", "test_one[a system]", "forbids this skip":
         assert words in said, said
+    assert "FAILED: 'script/demo --once' 'script/test' 'script/lint' 'script/test release'" in said
+
+
+def test_ci_builds_and_tests_each_set_of_programs_once(tree):
+    said = run(tree, ".ci/run", PYTEST_ADDOPTS="-k test_one")
+    assert [line.split()[:2] for line in (tree / "swift-calls").read_text().splitlines()] == [
+        ["build", "--scratch-path"], ["test", "--skip-build"], ["build", "-c"]]
+    assert "== system tests ended: 2 passed, 0 failed" in said
+
+
+def test_the_short_run_needs_no_release_build_and_names_what_it_left_out(tree):
+    said = run(tree, "script/test", broken="release a system", status=1)
+    assert "6 passed, 1 failed, 1 skipped\n" in said and "Left out: the release build" in said, said
+    assert "1 passed, 0 failed, 0 skipped\n" in run(tree, "script/test", "--failed")
+    assert "it does not compile" in run(tree, "script/test", broken="debug", status=1)
     assert "a build failed" in run(tree, "script/test", "--failed", status=1)
 
 

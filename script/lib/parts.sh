@@ -80,7 +80,7 @@ rows() {
     (cd "$logs" && awk -F '\t' -v OFS='\t' -v outcome="$1" '$1 == outcome { $1 = FILENAME; sub(/\.results$/, "", $1); print }' [a-z]*.results)
 }
 
-# Waits for all parts, and prints what was skipped, what failed, and the closing line.
+# summarize [NOTE]: waits for all parts, and prints what was skipped, what failed, and the closing line.
 summarize() {
     local part
     wait
@@ -88,6 +88,7 @@ summarize() {
         [ -e "$logs/$part.ended" ] || PIKO_RESULTS=$logs/$part.results record failed '' 'it was killed'
     done
     step summary
+    [ $# = 0 ] || echo "$1"
     rows skipped | awk -F '\t' '{ print "skipped in " $1 ": " $3 }' | sort | uniq -c
     for part in $(rows failed | awk -F '\t' '$2 == "" { print $1 }'); do
         echo "The last lines of $part:"
