@@ -63,7 +63,7 @@ def test_roots(new_node, certificates, install, tmp_path, real_agent, start, end
     install(roots="stranger.pem")
     upstream, roots = url(node.upstream, "https"), tmp_path / "roots"
     library = start("serve", upstream, root_cas=roots)
-    node.wait_log("handshake")
+    library.wait_log("^refused$")
     agent = real_agent(upstream, "http", endpoint, 1, wait=False, environment={"SSL_CERT_FILE": str(roots)})
     agent.wait_log("connect failed")
     install(roots="authority.pem")
