@@ -7,7 +7,7 @@ internal import PikoText
 internal import PikoTunnels
 
 enum AddresslessName {
-    static let advice = "use at most 63 lower-case letters, digits and \"-\""
+    static let advice = "use at most 63 letters, digits and \"-\""
 
     /// `watch`: the agent's only listener, once it has connected.
     static func applies(to watch: ListenerWatch, _ config: AgentConfig) -> Bool {
@@ -17,10 +17,9 @@ enum AddresslessName {
         return hasDomain(config.connect)
     }
 
-    /// Browsers send host names in lower case.
     private static func isLabel(_ name: String) -> Bool {
         let host = name + ".example"
-        return DomainName.normalised(host) == host && DomainName.parent(host) == "example"
+        return DomainName.normalised(host) != nil && DomainName.parent(host) == "example"
     }
 
     /// A server does not say so. But only one with a domain makes invites, and its agents usually come to port 443.
