@@ -16,7 +16,7 @@ from support.tokens import SECRET
 RULES = [
     {"match": "ada-office*", "access": {"allow": ["192.0.2.0/24"]}},
     {"match": "ada-staff", "login": {"provider": "work", "email_domains": ["example.com"]}},
-    {"match": "ada-asked", "forward_auth": {"endpoint_id": "gate"}},
+    {"match": "ada-asked", "forward_auth": {"endpoint_id": "gate", "path": "/"}},
 ]
 
 

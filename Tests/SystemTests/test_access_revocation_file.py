@@ -4,6 +4,7 @@
 import pytest
 
 from peer.http1 import wait_until
+from support.api import admin_of
 from support.domain import DEADLINE, Laptop, new_site, succeeds  # noqa: F401
 
 
@@ -29,9 +30,11 @@ def test_entries_may_follow_the_empty_list(new_site, program, tmp_path, start):
 
 def test_an_invalid_list_is_a_problem_until_it_is_fixed(new_site):
     site = new_site()
+    api = admin_of(site)
+    site.server.expected_errors.append("the list of revoked tokens")
 
     def problems():
-        return succeeds("server", "status", "problems", *site.control)
+        return str(api("GET", "/status/problems"))
 
     for text, reason in ("[]\n- kim\n", "revoked.yaml:2"), ("", "is empty"):
         write(site, text)

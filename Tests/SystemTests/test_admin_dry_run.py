@@ -19,4 +19,4 @@ def test_a_dry_run_in_the_query_changes_nothing(new_site):
         for method in {"put", "post", "patch", "delete"} & methods.keys():
             if not route.endswith("/dry-run"):
                 assert "nothing has changed" in api(method.upper(), f"{route}?dry_run=true", {}, status=400)["error"]
-    assert api.names("tenants?dry_run=true") == ["acme"]
+    assert api.names("tenants") == ["acme"]
