@@ -4,31 +4,36 @@ import base64
 import contextlib
 import hashlib
 import http.server
-import importlib
 import json
 import os
+import shutil
 import socket
 import struct
 import sys
 import threading
 import time
-import zipapp
 from concurrent.futures import ThreadPoolExecutor
-from urllib.parse import urlsplit
+from pathlib import Path
+from urllib.parse import quote, urlsplit
 
 import jwt
 import pytest
 
+import abilities
 from peer.connect_proxy import ConnectProxy
 from peer.http1 import wait_until
-from programs import BIN, resident_bytes
+from programs import BIN, ROOT, resident_bytes, secure
 from support import python_client
+from support.domain import piko as run_piko
 from support.domain import succeeds
-from support.joined import DEADLINE, DOMAIN
+from support.joined import DEADLINE, DOMAIN, JoinedCluster
 from support.ports import free_port
-from support.python_client import SOURCE, PythonLaptop
 
 cluster = python_client.cluster
+listening = python_client.listening
+laptop = python_client.laptop
+ada = python_client.ada
+piko = python_client.piko
 SWIFT = [BIN / "piko"]
 
 
@@ -74,34 +79,6 @@ def web():
         server.shutdown()
 
 
-@pytest.fixture
-def listening():
-    with socket.create_server(("127.0.0.1", 0)) as listening:
-        listening.settimeout(DEADLINE)
-        yield listening
-
-
-@pytest.fixture
-def laptop(tmp_path):
-    with PythonLaptop(tmp_path) as laptop:
-        yield laptop
-
-
-@pytest.fixture
-def ada(laptop, cluster):
-    laptop.log_in(cluster)
-    return laptop
-
-
-@pytest.fixture
-def piko(ada, monkeypatch):
-    """The library, with ada's login."""
-    monkeypatch.syspath_prepend(SOURCE)
-    for name, value in ada.environment.items():
-        monkeypatch.setenv(name, value)
-    return importlib.import_module("piko")
-
-
 def test_it_has_the_version_of_the_programs(laptop):
     assert laptop.succeeds("--version").split()[-1] == succeeds("--version").split()[-1]
 
@@ -116,6 +93,7 @@ def test_it_has_the_version_of_the_programs(laptop):
     ("http 3000 --connect.url=", "is empty"),
     ("http 3000 --connect.url localhost --profile work", "only to its server"),
     ("http ./site", "Linux agent"),
+    ("http http://localhost:3000/docs", "Linux agent"),
     ("http 70000", "not valid"),
     ("logout --profile ..", "not valid"),
     ("connect db", "PORT or --stdio"),
@@ -147,6 +125,7 @@ def test_a_failed_login_says_why_and_stores_nothing(laptop, cluster):
     trust = ["--ca", cluster.ca.file]
     for words, token, text in [
         ([cluster.url], cluster.invite, "pip install certifi"),
+        ([cluster.url], cluster.invite, "inspects TLS, add its CA to the system's store"),
         ([f"https://127.0.0.1:{cluster.port}", *trust], cluster.invite, "cannot verify"),
         ([cluster.url, *trust], cluster.invite[:-3], "cut short"),
         ([cluster.url, *trust], "wrong", "401"),
@@ -157,7 +136,7 @@ def test_a_failed_login_says_why_and_stores_nothing(laptop, cluster):
 
 
 def test_the_single_file_suggests_commands_that_exist(laptop, cluster):
-    zipapp.create_archive(SOURCE, laptop.home / "piko.pyz", main="piko._command:main")
+    laptop.succeeds("-ec", 'cd "$0"; . script/lib/pyz.sh; pack_pyz ~/piko.pyz', ROOT, command=["bash"])
     laptop.command = [sys.executable, "piko.pyz"]
     assert "run python3 piko.pyz login" in laptop.run("status").stderr
     assert "see python3 piko.pyz http --help" in laptop.run("http", "--inspect").stderr
@@ -257,8 +236,10 @@ def test_host_rewrite_changes_only_the_endpoints_own_origin(piko, cluster, web):
     local = f"localhost:{web.server_port}"
     with piko.share(web.server_port, "ada-dev", host_header="rewrite"):
         for origin, rewritten in (f"https://{host}", f"http://{local}"), (f"http://{host}", None), (f"https://{host}.example.com", None):
-            answer = cluster.nodes[0].get(host, headers=[("Origin", origin), ("Referer", f"{origin}/form")])
+            headers = [("Origin", origin), ("Referer", f"{origin}/form"), ("Destination", f"{origin}/copy")]
+            answer = cluster.nodes[0].get(host, headers=headers)
             seen = json.loads(answer.body)
+            assert seen["destination"] == f"{rewritten or origin}/copy"
             assert (seen["host"], seen["origin"], seen["referer"]) == (local, rewritten or origin, f"{rewritten or origin}/form")
             assert answer.get("location") == f"//{host}/next"
 
@@ -280,15 +261,6 @@ def test_connect_carries_a_half_close_and_a_reset(piko, ada, listening):
                     client.recv(1)
 
 
-def test_a_program_that_writes_closes_and_exits_loses_nothing(piko, ada, listening):
-    code = "import piko\nwith piko.connect('ada-sink') as sink: sink.sendall(bytes(2_000_000))"
-    with piko.share(listening.getsockname()[1], "ada-sink", protocol="tcp"), ThreadPoolExecutor() as pool:
-        sender = pool.submit(ada.succeeds, "-c", code, command=[sys.executable])
-        with listening.accept()[0] as service:
-            assert len(service.makefile("rb").read()) == 2_000_000
-        sender.result()
-
-
 def test_the_library_raises_refusals(piko, web):
     for call in lambda: piko.share(web.server_port, "bob"), lambda: piko.connect("bob"):
         with pytest.raises(piko.Refused, match="your token covers ada"):
@@ -297,6 +269,82 @@ def test_the_library_raises_refusals(piko, web):
         piko.share(web.server_port, protocol="tcp", basic_auth="a:b")
     with pytest.raises(piko.Error, match="connection refused"):
         piko.share(web.server_port, server=piko.Server(f"http://127.0.0.1:{free_port()}"), timeout=0)
+
+
+def test_an_invite_names_the_client_and_is_still_one_command(cluster):
+    node = cluster.nodes[0]
+    for words in ["users", "invite", "mac", *node.control], ["server", "invite", "mac", "--server.state-dir", node.state]:
+        done = run_piko(*words)
+        [command] = done.stdout.splitlines()
+        assert "piko.pyz" in done.stderr and command.startswith("piko login ")
+
+
+def test_a_login_is_no_rejected_agent(laptop, new_node):
+    node = new_node(workers=1)
+    laptop.succeeds("login", node.upstream_url)
+    node.stop()
+    assert not node.logged("agent rejected")
+
+
+def test_piko_login_stands_in_for_the_default_login(laptop, cluster, web):
+    line = succeeds("users", "invite", "ci", "--output", "env", *cluster.nodes[0].control).strip()
+    laptop.environment["PIKO_LOGIN"] = f"{line},later=1,ca={quote(Path(cluster.ca.file).read_text())}\n"
+    laptop.start("tcp", "ci-db", web.server_port)
+    assert "200 OK" in laptop.succeeds("connect", "ci-db", "--stdio", stdin="GET / HTTP/1.0\r\n\r\n")
+    assert not (laptop.home / ".config").exists()
+    laptop.log_in(cluster)
+    assert "ci-db" in laptop.succeeds("status")
+    assert "not logged in" in laptop.run("status", "--profile", "work").stderr
+    assert "401" in laptop.run("http", "ci", 3000, "--connect.token", "wrong").stderr
+    assert "401" in laptop.run("http", "ci", 3000, "--connect.url", cluster.url, "--connect.tls.root-cas", cluster.ca.file).stderr
+    assert "PIKO_LOGIN" in laptop.run("logout").stderr
+
+
+def test_a_damaged_piko_login_is_neither_quoted_nor_skipped(piko, cluster, monkeypatch):
+    good = f"url={cluster.url},token=SECRET"
+    for value in "SECRET", "token=SECRET", f"{good},token=b", f"{good}%zz", f"{good},ca=SECRET", f"{good},forward_url=SECRET://a":
+        monkeypatch.setenv("PIKO_LOGIN", value)
+        with pytest.raises(piko.Error, match="^PIKO_LOGIN: (?!.*SECRET)"):
+            piko.share(3000, "ada-never")
+
+
+@pytest.mark.parametrize("paths, hints", [(["/refused", "/refused"], 1), (["/", "/refused"], 0)])
+def test_a_refused_host_gets_one_hint(piko, cluster, web, caplog, paths, hints):
+    web.canned["/refused"] = b"HTTP/1.0 403 Forbidden\r\n\r\n"
+    caplog.set_level("INFO", "piko")
+    with piko.share(web.server_port, "ada-vite"):
+        for path in paths:
+            cluster.nodes[0].get("ada-vite", path if path in web.canned else "/?key=SECRET", headers=[("X-Api-Key", "SECRET")])
+    assert caplog.text.count("--host-header rewrite") == hints
+    assert "SECRET" not in caplog.text
+
+
+def test_a_missing_certificate_is_reported(laptop, tmp_path_factory):
+    with contextlib.closing(JoinedCluster(tmp_path_factory.mktemp("acme"), acme=True)) as site:
+        laptop.succeeds("login", f"{DOMAIN}:{site.port}", "--ca", site.ca.file, "--token", site.nodes[0].invite("ada"))
+        share = laptop.start("http", "ada-my_app", 3000)
+        wait_until(lambda: f"ada-my_app.{DOMAIN} has no certificate" in share.log, DEADLINE, share.tail)
+
+
+@abilities.IPV6.needed
+def test_connect_also_listens_on_ipv6(ada):
+    forward = ada.start("connect", "bob", 0)
+    with pytest.raises(ConnectionResetError), socket.create_connection(("::1", forward.output.split(":")[-1].strip()), DEADLINE) as client:
+        client.recv(1)
+    assert forward.stop() == 0
+
+
+def test_renewed_roots_are_read_after_a_failed_handshake(ada, cluster):
+    roots = ada.home / "roots.pem"
+    shutil.copy(secure(("127.0.0.1", 0)).authority, roots)
+    forward = ada.start("connect", "bob", 0, "--connect.tls.root-cas", roots)
+    renewed = Path(cluster.ca.file).read_text()
+    steps = [(roots.read_text(), "Only the CAs that you named"), (renewed[:200], "cannot verify"), (renewed, "your token covers")]
+    for number, (text, reason) in enumerate(steps):
+        roots.write_text(text)
+        socket.create_connection(("127.0.0.1", int(forward.output.split(":")[-1]))).close()
+        wait_until(lambda number=number: len(forward.lines) > number, DEADLINE)
+        assert reason in forward.log.splitlines()[number]
 
 
 def tenant_token(cluster, *flags):

@@ -2,8 +2,10 @@
 
 import os
 import re
+import socket
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -32,6 +34,11 @@ with piko.share(listening.getsockname()[1], protocol="tcp") as share, piko.conne
         print(client.recv(1))
     except ConnectionError:
         print("reset")
+"""
+UPLOAD_EXAMPLE = """
+import sys, piko
+with piko.connect(sys.argv[1]) as connection:
+    connection.sendall(bytes(5_000_000))
 """
 
 
@@ -93,5 +100,12 @@ def test_an_invite_shares_django_through_another_node(install, cluster, django, 
         assert request(("127.0.0.1", port), host="localhost").status == 200
         assert "200 OK" in laptop.succeeds("connect", f"ada-{share.pid}", "--stdio", stdin="GET / HTTP/1.0\r\nHost: localhost\r\n\r\n")
         assert laptop.succeeds("-c", LIBRARY_EXAMPLE, command=python).strip() == "reset"
+        with socket.create_server(("127.0.0.1", 0)) as sink, ThreadPoolExecutor() as pool:
+            sink.settimeout(60)
+            laptop.start("tcp", f"ada-sink{share.pid}", sink.getsockname()[1])
+            upload = pool.submit(laptop.succeeds, "-c", UPLOAD_EXAMPLE, f"ada-sink{share.pid}", command=python)
+            with sink.accept()[0] as service:
+                assert len(service.makefile("rb").read()) == 5_000_000
+                upload.result()
         assert "Removed" in laptop.succeeds("logout")
         assert "Traceback" not in share.log, share.tail()

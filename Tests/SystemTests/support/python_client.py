@@ -1,6 +1,8 @@
 """A laptop with the Python client, and a cluster for it."""
 
 import contextlib
+import importlib
+import socket
 import subprocess
 import sys
 
@@ -54,3 +56,31 @@ def cluster(tmp_path_factory):
         for node in cluster.nodes:
             node.server.expected_errors.append('"msg":"request')
         yield cluster
+
+
+@pytest.fixture
+def listening():
+    with socket.create_server(("127.0.0.1", 0)) as listening:
+        listening.settimeout(DEADLINE)
+        yield listening
+
+
+@pytest.fixture
+def laptop(tmp_path):
+    with PythonLaptop(tmp_path) as laptop:
+        yield laptop
+
+
+@pytest.fixture
+def ada(laptop, cluster):
+    laptop.log_in(cluster)
+    return laptop
+
+
+@pytest.fixture
+def piko(ada, monkeypatch):
+    """The library, with ada's login."""
+    monkeypatch.syspath_prepend(SOURCE)
+    for name, value in ada.environment.items():
+        monkeypatch.setenv(name, value)
+    return importlib.import_module("piko")

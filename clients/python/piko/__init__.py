@@ -8,7 +8,8 @@
 """
 
 from ._base import VERSION, Error, Refused
-from ._library import Share, connect, share
+from ._connect import connect
+from ._library import Share, share
 from ._server import Server
 
 __all__ = ["Error", "Refused", "Server", "Share", "connect", "share"]

@@ -7,11 +7,13 @@ from __future__ import annotations
 
 import abc
 import asyncio
+import concurrent.futures
 import contextlib
 import socket
 import ssl
 import struct
 import sys
+import threading
 from collections.abc import Awaitable, Coroutine, Iterable
 from typing import Any, Callable, TypeVar
 
@@ -21,11 +23,18 @@ T = TypeVar("T")
 Address = tuple[Any, ...]
 
 PIECE_BYTES = 64 * 1024
+# How long the last bytes of a connection may make no progress.
+STALL_SECONDS = 60
+# From macOS's sys/socket.h.
+SO_NWRITE = 0x1024
+LINGER = struct.Struct("HH" if sys.platform == "win32" else "ii")
 # RFC 8305 section 5.
 NEXT_ADDRESS_SECONDS = 0.25
 
 # The loop holds its tasks only weakly.
 _tasks: set[asyncio.Task[Any]] = set()
+# A name has one lookup at a time, so a silent resolver cannot pile up threads.
+_lookups: dict[tuple[object, str, int], asyncio.Future[list[Address]]] = {}
 
 
 def spawn(work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
@@ -108,6 +117,16 @@ class Channel(abc.ABC):
         return line.removesuffix(b"\r")
 
 
+def set_reset_on_close(connection: socket.socket, resets: bool) -> None:
+    with contextlib.suppress(OSError):
+        connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, LINGER.pack(resets, 0))
+
+
+def resets_on_close(connection: socket.socket) -> bool:
+    lingers, seconds = LINGER.unpack(connection.getsockopt(socket.SOL_SOCKET, socket.SO_LINGER, LINGER.size))
+    return bool(lingers) and not seconds
+
+
 class Socket(Channel):
     def __init__(self, connection: socket.socket, peer: Address = ()) -> None:
         self.peer = peer
@@ -117,12 +136,37 @@ class Socket(Channel):
         with contextlib.suppress(OSError):
             connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         # This also covers a process that is killed.
-        self._reset_on_close(True)
+        self.reset_on_close(True)
 
-    def _reset_on_close(self, resets: bool) -> None:
-        linger = struct.pack("HH" if sys.platform == "win32" else "ii", resets, 0)
-        with contextlib.suppress(OSError):
-            self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, linger)
+    def reset_on_close(self, resets: bool) -> None:
+        set_reset_on_close(self._socket, resets)
+
+    @property
+    def source(self) -> Address:
+        """Our own address, without its port."""
+        host, _, *scope = self._socket.getsockname()
+        return (host, 0, *scope)
+
+    @property
+    def unsent_bytes(self) -> int:
+        """What the kernel has not delivered yet. Windows does not tell."""
+        with contextlib.suppress(OSError, ValueError):
+            if sys.platform == "darwin":
+                return self._socket.getsockopt(socket.SOL_SOCKET, SO_NWRITE)
+            if sys.platform == "linux":
+                import fcntl
+                import termios
+
+                return int.from_bytes(fcntl.ioctl(self._socket, termios.TIOCOUTQ, bytes(4)), sys.byteorder)
+        return 0
+
+    @property
+    def has_unread(self) -> bool:
+        try:
+            return bool(self._socket.recv(1, socket.MSG_PEEK))
+        except OSError as error:
+            self._was_reset |= isinstance(error, ConnectionResetError)
+            return False
 
     async def _receive(self) -> bytes:
         # A socket that always has bytes would otherwise keep the loop to itself.
@@ -140,19 +184,23 @@ class Socket(Channel):
             self._was_reset = True
             raise
 
+    def write_if_room(self, data: bytes) -> None:
+        with contextlib.suppress(OSError):
+            self._socket.send(data)
+
     async def finish(self) -> None:
-        self._reset_on_close(False)
+        self.reset_on_close(False)
         # If the peer has already gone, reading tells how.
         with contextlib.suppress(OSError):
             self._socket.shutdown(socket.SHUT_WR)
 
     def close(self, *, is_clean: bool) -> None:
-        self._reset_on_close(not is_clean)
+        self.reset_on_close(not is_clean)
         self._socket.close()
 
 
 class TLS(Channel):
-    def __init__(self, inner: Channel, context: ssl.SSLContext, host: str) -> None:
+    def __init__(self, inner: Socket, context: ssl.SSLContext, host: str) -> None:
         self._inner = inner
         self._incoming = ssl.MemoryBIO()
         self._outgoing = ssl.MemoryBIO()
@@ -183,6 +231,11 @@ class TLS(Channel):
         await self._inner.finish()
 
     def close(self, *, is_clean: bool) -> None:
+        if is_clean:
+            # Without close_notify, the server takes the end for a cut.
+            with contextlib.suppress(ssl.SSLError):
+                self._session.unwrap()
+            self._inner.write_if_room(self._outgoing.read())
         self._inner.close(is_clean=is_clean)
 
 
@@ -194,8 +247,29 @@ def is_local_name(host: str) -> bool:
 async def resolve(host: str, port: int) -> list[Address]:
     if is_local_name(host):
         return [("127.0.0.1", port), ("::1", port)]
-    found = await asyncio.get_running_loop().getaddrinfo(host, port, type=socket.SOCK_STREAM)
-    return [address for *_, address in found]
+    key = (asyncio.get_running_loop(), host, port)
+    if key not in _lookups:
+        _lookups[key] = asyncio.wrap_future(_look_up(host, port))
+        _lookups[key].add_done_callback(lambda _: _lookups.pop(key).exception())
+    return await asyncio.shield(_lookups[key])
+
+
+def _look_up(host: str, port: int) -> concurrent.futures.Future[list[Address]]:
+    """asyncio's own lookups share a few threads, and fail once the main thread has ended."""
+    found: concurrent.futures.Future[list[Address]] = concurrent.futures.Future()
+
+    def ask() -> None:
+        try:
+            found.set_result([address for *_, address in socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)])
+        except Exception as error:
+            found.set_exception(error)
+
+    try:
+        threading.Thread(target=ask, name="piko-dns", daemon=True).start()
+    except RuntimeError:
+        # Early versions of Python 3.12 start no thread after the main thread's end.
+        ask()
+    return found
 
 
 def family_of(host: str) -> socket.AddressFamily:

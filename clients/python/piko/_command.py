@@ -12,11 +12,14 @@ import signal
 import sys
 import threading
 import time
+from collections.abc import Iterator
 from typing import Callable, NamedTuple
 
 from . import _library, _login
-from ._base import PROGRAM, VERSION, log, printable
-from ._forward import forward_port, forward_stdio
+from ._base import PROGRAM, VERSION, Error, log, printable
+from ._connect import connect
+from ._forward import PortForward, forward_stdio
+from ._loop import run
 from ._server import Connector, Role, Server
 
 GRACE_SECONDS = 60
@@ -27,6 +30,14 @@ OPEN_FILES = 10_000
 
 def _server(given: argparse.Namespace) -> Server:
     return Server(given.url, given.token, given.token_file, given.tenant_id, given.root_cas, given.proxy_url, given.profile)
+
+
+@contextlib.contextmanager
+def _failing_if_interrupted() -> Iterator[None]:
+    try:
+        yield
+    except KeyboardInterrupt:
+        raise Error("interrupted, so open connections were cut") from None
 
 
 def _share(given: argparse.Namespace) -> None:
@@ -40,17 +51,28 @@ def _share(given: argparse.Namespace) -> None:
             log.info("Visitors need the password." if given.basic_auth else "It is public, unless the server restricts it.")
         while True:
             time.sleep(1)
-    log.info("Waiting up to %d s for open connections. Press Ctrl-C to cut them.", GRACE_SECONDS)
-    share.close(GRACE_SECONDS)
+    with _failing_if_interrupted():
+        log.info("Open connections get %d s, and more while a slow download goes on. Press Ctrl-C to cut them.", GRACE_SECONDS)
+        if not run(share._listener.stop(GRACE_SECONDS, extends=True)):
+            sys.exit(1)
 
 
 def _connect(given: argparse.Namespace) -> None:
     if given.stdio == (given.PORT is not None):
         raise ValueError("connect needs either PORT or --stdio")
     if given.stdio:
-        forward_stdio(_library.connect(given.NAME, server=_server(given)))
-    else:
-        _library.run(forward_port(Connector(_server(given), Role.CLIENT), given.NAME, given.PORT))
+        with _failing_if_interrupted():
+            forward_stdio(connect(given.NAME, server=_server(given)))
+        return
+    forward = PortForward(Connector(_server(given), Role.CLIENT), given.NAME)
+    address = run(forward.start(given.PORT))
+    with contextlib.suppress(KeyboardInterrupt):
+        print(f"{given.NAME} is at {address}", flush=True)
+        while True:
+            time.sleep(1)
+    with _failing_if_interrupted():
+        log.info("Delivering what was sent. Press Ctrl-C to cut it.")
+        run(forward.stop())
 
 
 class Command(NamedTuple):
@@ -137,10 +159,17 @@ class Console(logging.Handler):
         with contextlib.suppress(queue.Full):
             self._lines.put_nowait(f"{time.strftime('%H:%M:%S')} {record.getMessage()}{os.linesep}")
 
+    def flush(self) -> None:
+        """`logging` calls this at exit."""
+        deadline = time.monotonic() + 1
+        while self._lines.unfinished_tasks and time.monotonic() < deadline:
+            time.sleep(0.01)
+
     def _write(self) -> None:
         with contextlib.suppress(OSError):
             while True:
                 os.write(2, self._lines.get().encode(os.device_encoding(2) or "utf-8", "replace"))
+                self._lines.task_done()
 
 
 def _prepare_process() -> None:

@@ -7,19 +7,45 @@ import re
 from ._http import Head
 
 
-def rewrite_origin(request: Head, service_host: str) -> None:
-    """Development servers compare Origin and Referer with Host. Other sites' values stay, so that CSRF checks still work."""
+def _own_origin(request: Head) -> re.Pattern[str]:
     # A page without TLS must not pass for the site with TLS.
     scheme = "https" if request.get("X-Forwarded-Proto").lower().startswith("https") else "https?"
-    own = re.compile(f"{scheme}://{re.escape(request.get('Host'))}(?=[/?#]|$)", re.IGNORECASE)
+    return re.compile(f"{scheme}://{re.escape(request.get('Host'))}(?=[/?#]|$)", re.IGNORECASE)
+
+
+class HostAdvice:
+    """Notices a service that seems to refuse its public name. It follows HostAdvice.swift."""
+
+    _has_served = False
+    _is_settled = False
+
+    def is_due(self, request: Head, status: int) -> bool:
+        """True at most once."""
+        if self._is_settled:
+            return False
+        is_get = request.line.startswith("GET ")
+        is_same_origin = bool(_own_origin(request).fullmatch(request.get("Origin")))
+        if status < 300:
+            self._has_served = True
+            self._is_settled = is_same_origin and (status == 101 or not is_get)
+            return False
+        is_refusal = status in (403, 421) or (status == 400 and is_get)
+        self._is_settled = (status == 403 and is_same_origin) or (is_refusal and not self._has_served)
+        return self._is_settled
+
+
+def rewrite_origin(request: Head, service_host: str) -> None:
+    """Services compare Origin, Referer and WebDAV's Destination with Host. Other sites' values stay, so that CSRF checks still work."""
+    own = _own_origin(request)
     if own.fullmatch(request.get("Origin")):
         request.replace("Origin", f"http://{service_host}")
         # Next.js and Rails build the expected origin from these.
         request.replace("X-Forwarded-Host", service_host)
         request.replace("X-Forwarded-Proto", "http")
         request.remove("Forwarded")
-    if match := own.match(request.get("Referer")):
-        request.replace("Referer", f"http://{service_host}{match.string[match.end():]}")
+    for name in "Referer", "Destination":
+        if match := own.match(request.get(name)):
+            request.replace(name, f"http://{service_host}{match.string[match.end():]}")
 
 
 def restore_host(response: Head, service_host: str, public_host: str) -> None:

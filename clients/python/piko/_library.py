@@ -1,54 +1,17 @@
-"""The blocking interface. One background thread carries the traffic of all shares and connections."""
+"""The library's `share`."""
 
 from __future__ import annotations
 
-import asyncio
-import atexit
-import concurrent.futures
-import contextlib
-import os
-import socket
-import threading
-import weakref
-from collections.abc import Coroutine
-from typing import Any, Literal
+from typing import Literal
 
-from ._base import Outage, log, printable
-from ._channel import Socket, T, relay, together
+from ._base import log, printable
 from ._listener import Listener
+from ._loop import run
 from ._profile import Claims, generated_name
 from ._server import Connector, Role, Server
 from ._service import HTTPService, TCPService
-from ._websocket import WebSocket
 
-CONNECT_ATTEMPTS = 3
-EXIT_SECONDS = 10
-
-_lock = threading.Lock()
-# By process, because a forked child lacks its parent's thread.
-_loops: dict[int, asyncio.AbstractEventLoop] = {}
-# The running relays of `connect`, each with the application's socket.
-_relays: dict[concurrent.futures.Future[None], weakref.ref[socket.socket]] = {}
-
-
-def submit(work: Coroutine[Any, Any, T]) -> concurrent.futures.Future[T]:
-    with _lock:
-        loop = _loops.get(os.getpid())
-        if loop is None:
-            loop = _loops[os.getpid()] = asyncio.new_event_loop()
-            threading.Thread(target=loop.run_forever, name="piko", daemon=True).start()
-    return asyncio.run_coroutine_threadsafe(work, loop)
-
-
-def run(work: Coroutine[Any, Any, T]) -> T:
-    future = submit(work)
-    try:
-        # On Windows, Ctrl-C does not interrupt a wait.
-        while not future.done():
-            concurrent.futures.wait([future], timeout=0.5)
-        return future.result()
-    finally:
-        future.cancel()
+GRACE_SECONDS = 5
 
 
 class Share:
@@ -59,9 +22,12 @@ class Share:
         self.url = url
         self._listener = listener
 
-    def close(self, grace: float = 5) -> None:
-        """Takes no more visitors, and resets the connections that are still open after `grace` seconds."""
-        run(self._listener.stop(grace))
+    def close(self, grace: float | None = None) -> None:
+        """Takes no more visitors, and resets the connections that are still open after `grace` seconds.
+
+        By default it waits 5 s, and longer while a slow link still carries the service's bytes.
+        """
+        run(self._listener.stop(GRACE_SECONDS if grace is None else grace, extends=grace is None))
 
     def __enter__(self) -> Share:
         return self
@@ -100,50 +66,3 @@ def share(
         log.warning("Another agent already serves %s, and gets a share of its visitors. Stop it, or choose another name.", name)
     url = printable(acceptance.get("x-piko-public-url"))
     return Share(listener, url if url and protocol == "http" else None)
-
-
-def connect(name: str, *, server: Server = Server()) -> socket.socket:
-    """Returns a socket that is connected to a TCP endpoint."""
-    connector = Connector(server, Role.CLIENT)
-    theirs, ours = _tcp_pair()
-    try:
-        remote = run(reach(connector, name))
-    except BaseException:
-        theirs.close()
-        ours.close()
-        raise
-    running = submit(carry(Socket(ours), remote))
-    _relays[running] = weakref.ref(theirs)
-    running.add_done_callback(_relays.pop)
-    return theirs
-
-
-async def reach(connector: Connector, name: str) -> WebSocket:
-    """Another attempt goes to another node, if the server's name has several addresses."""
-    for _ in range(CONNECT_ATTEMPTS - 1):
-        with contextlib.suppress(Outage):
-            return (await connector.open(name)).websocket
-    return (await connector.open(name)).websocket
-
-
-async def carry(local: Socket, remote: WebSocket) -> None:
-    await together(relay(local, remote), remote.keep_alive(), until=asyncio.FIRST_COMPLETED)
-
-
-def _tcp_pair() -> tuple[socket.socket, socket.socket]:
-    """A pair of Unix sockets could not carry a reset."""
-    with socket.create_server(("127.0.0.1", 0)) as listening:
-        one = socket.create_connection(listening.getsockname())
-        while True:
-            other, peer = listening.accept()
-            if peer == one.getsockname():
-                return one, other
-            other.close()
-
-
-@atexit.register
-def _deliver_last_bytes() -> None:
-    """A program may write, close its socket and exit at once."""
-    sockets = {running: reference() for running, reference in _relays.copy().items()}
-    closed = [running for running, connection in sockets.items() if connection is None or connection.fileno() < 0]
-    concurrent.futures.wait(closed, EXIT_SECONDS)

@@ -24,6 +24,10 @@ LONG_WAITS = {401: 30, 403: 30, 407: PROXY_PAUSE_SECONDS}
 STABLE_AFTER = 1
 TOKEN_CHECK_EVERY = 5
 NODE_CHECK_EVERY = 3
+CERTIFICATE_WAIT_MAX = 300
+
+# Enough for what a service has left in the kernel. An endless download must end too.
+DRAIN_BYTES_MAX = 16 * 1024 * 1024
 
 
 class Listener:
@@ -36,6 +40,8 @@ class Listener:
         self._tasks: list[asyncio.Task[None]] = []
         self._wait = FIRST_WAIT
         self._problem = ""
+        # The server's reason for each host without a certificate. It is empty during an order.
+        self._uncertified: dict[str, str] = {}
 
     async def start(self, timeout: float | None) -> Head:
         """Returns the server's acceptance. Until then, only outages are retried."""
@@ -51,13 +57,26 @@ class Listener:
                 self._tasks.append(spawn(self._stay_connected(answer)))
                 return answer.head
 
-    async def stop(self, grace: float) -> None:
+    async def stop(self, grace: float, *, extends: bool) -> bool:
+        """Returns whether all of the service's bytes were sent. With `extends`, the grace period starts again while they make progress."""
         await cancel(self._tasks)
         for session in self._sessions:
             session.retire()
-        running = [session.task for session in self._sessions]
-        await asyncio.wait(running, timeout=grace)
-        await cancel(running)
+        return all(await asyncio.gather(*(self._drain(session, grace, extends) for session in self._sessions if not session.task.done())))
+
+    async def _drain(self, session: Session, grace: float, extends: bool) -> bool:
+        start = session.sent_bytes
+        while True:
+            before = session.sent_bytes
+            await asyncio.wait([session.task], timeout=grace)
+            if not (extends and session.is_sending and before < session.sent_bytes < start + DRAIN_BYTES_MAX):
+                break
+        is_unfinished = not session.task.done() and session.is_sending and session.sent_bytes > start
+        await cancel([session.task])
+        if is_unfinished or session.has_lost_bytes:
+            log.error("Cut connections of %s, so the service's last bytes may not have arrived.", self.endpoint)
+            return False
+        return True
 
     async def _connect(self) -> Answer:
         token = self._connector.token()
@@ -65,11 +84,14 @@ class Listener:
         self._sessions = [session for session in self._sessions if not session.task.done()]
         for old in self._sessions:
             old.retire()
-        session = Session(answer.websocket, self._service.serve)
+        session = Session(answer.websocket, answer.connection, self._service.serve)
         self._sessions.append(session)
         if answer.head.get("x-piko-calls") not in ("", "0"):
             renewal = spawn(self._renew(session, token))
             session.task.add_done_callback(lambda _: renewal.cancel())
+        if delay := answer.head.get("x-piko-certificates"):
+            watch = spawn(self._watch_certificates(session, delay))
+            session.task.add_done_callback(lambda _: watch.cancel())
         if number := answer.head.get("x-piko-session-number"):
             self._tasks = [task for task in self._tasks if not task.done()]
             self._tasks.append(spawn(self._follow(session, number, answer.head.get("x-piko-node-mark"))))
@@ -81,7 +103,7 @@ class Listener:
         while True:
             began = time.monotonic()
             await self._sessions[-1].needs_successor.wait()
-            self._connector.avoid(answer.peer)
+            self._connector.avoid(answer.connection.peer)
             if time.monotonic() - began >= STABLE_AFTER:
                 self._wait = FIRST_WAIT
             else:
@@ -90,10 +112,10 @@ class Listener:
                 try:
                     answer = await self._connect()
                     break
-                except OSError as error:
+                except Exception as error:
                     await self._back_off(error)
 
-    async def _back_off(self, error: OSError | None = None) -> None:
+    async def _back_off(self, error: Exception | None = None) -> None:
         if error and str(error) != self._problem:
             self._problem = str(error)
             log.warning("Retrying: %s", error)
@@ -122,6 +144,31 @@ class Listener:
         if current.needs_successor.is_set():
             raise Error("no session works")
         return await within(ANSWER_SECONDS, current.call(request))
+
+    async def _watch_certificates(self, session: Session, delay: str) -> None:
+        """The user cannot read the server's log."""
+        await asyncio.sleep(int(delay))
+        pause = 1.0
+        while not session.needs_successor.is_set():
+            answer = {}
+            with contextlib.suppress(OSError):
+                answer = await within(ANSWER_SECONDS, session.call({"call": "certificates"}))
+                if "error" in answer:
+                    return
+                self._report_certificates(answer.get("missing", {}))
+            # A certificate may be missing for weeks.
+            pause = min(1.1 * pause, CERTIFICATE_WAIT_MAX)
+            await asyncio.sleep(max(pause, answer.get("next_call", 0)))
+
+    def _report_certificates(self, missing: dict[str, str]) -> None:
+        for host, reason in missing.items() - self._uncertified.items():
+            if reason:
+                log.warning("%s has no certificate, so browsers cannot open it: %s", printable(host), printable(reason))
+            else:
+                log.info("Waiting for a certificate for %s", printable(host))
+        for host in self._uncertified.keys() - missing.keys():
+            log.info("%s now has a certificate.", printable(host))
+        self._uncertified = missing
 
     async def _renew(self, session: Session, token: str) -> None:
         """Shows the server each new token, so that the session outlasts its first one."""

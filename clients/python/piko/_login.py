@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import getpass
-import re
 import shutil
 import sys
 import time
@@ -12,9 +11,9 @@ from pathlib import Path
 from typing import Any
 
 from ._base import PROGRAM, Error, printable
-from ._library import run
+from ._loop import run
 from ._profile import Claims, Profile
-from ._server import URL, Connector, Role, Server
+from ._server import URL, Connector, Login, Role, Server
 
 # Of HS256, HS384 and HS512, in Base64.
 SIGNATURE_LENGTHS = (43, 64, 86)
@@ -23,7 +22,7 @@ SIGNATURE_LENGTHS = (43, 64, 86)
 def login(given: Namespace) -> None:
     profile = Profile(given.profile)
     url = URL(given.URL, "the URL", "https")
-    forward_url = "" if re.fullmatch(r"[0-9.]+|.*:.*", url.host) else str(url).replace("://", "://forward.", 1)
+    forward_url = url.usual_forward_url
     if given.forward_url:
         forward_url = str(URL(given.forward_url, "--forward-url", "https"))
     token = given.token or (getpass.getpass("Token: ") if sys.stdin.isatty() else sys.stdin.readline())
@@ -41,12 +40,19 @@ def login(given: Namespace) -> None:
     if claims.endpoints:
         print("Your endpoints:", printable(", ".join(claims.endpoints[:5])))
     print(f"Share a service: {PROGRAM} http 3000{profile.flag}")
+    _warn_of_variable(profile)
+
+
+def _warn_of_variable(profile: Profile) -> None:
+    if profile.variable:
+        print("Warning: PIKO_LOGIN is set, and wins over the stored login.", file=sys.stderr)
 
 
 def _check(connector: Connector) -> None:
     """Asks for a tunnel without the WebSocket headers. A server checks the token first and then refuses, so nothing is registered."""
     permitted = Claims(connector.token()).endpoints or ["*"]
-    answer = run(connector.get(connector.path(permitted[0].replace("*", "login"))))
+    # With this name, the server logs no rejected agent.
+    answer = run(connector.get(connector.path(permitted[0].replace("*", "login")), user_agent="piko-login"))
     if answer.head.status not in (400, 426) or "websocket" not in f"{answer.head.fields} {answer.document}".lower():
         raise connector.failure(answer)
 
@@ -58,15 +64,16 @@ def logout(given: Namespace) -> None:
         print(f"Removed the login {profile.name}.")
     else:
         print(f"There is no login named {profile.name}.")
+    _warn_of_variable(profile)
 
 
 def status(given: Namespace) -> None:
-    profile = Profile(given.profile).load()
-    share = _rights(profile, Role.AGENT)
-    reach = _rights(profile, Role.CLIENT) if profile.forward_url and profile.existing("client.token") else {}
+    current = Login(given.profile)
+    share = _rights(given.profile, Role.AGENT)
+    reach = _rights(given.profile, Role.CLIENT) if current.may_connect else {}
     facts = [
         ("User", share.get("user")),
-        ("Server", profile.url),
+        ("Server", current.url),
         ("Until", share.get("expiry") and time.strftime("%Y-%m-%d %H:%M", time.localtime(share["expiry"]))),
         ("May share", ", ".join(share.get("endpoints", []))),
         ("May reach", ", ".join(reach.get("endpoints", []))),
@@ -82,8 +89,8 @@ def status(given: Namespace) -> None:
             print(f"{label:11}{printable(text)}")
 
 
-def _rights(profile: Profile, role: Role) -> dict[str, Any]:
-    connector = Connector(Server(profile=profile.name), role)
+def _rights(profile: str | None, role: Role) -> dict[str, Any]:
+    connector = Connector(Server(profile=profile), role)
     answer = run(connector.get("/_piko/v1/status"))
     if answer.head.status == 200 and "endpoints" in answer.document:
         return answer.document

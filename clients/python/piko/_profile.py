@@ -10,6 +10,7 @@ import os
 import re
 import tempfile
 from pathlib import Path
+from urllib.parse import unquote
 
 from ._base import PROGRAM, Error, json_object, printable
 
@@ -47,6 +48,11 @@ class Profile:
         self.forward_url = ""
         self._record = self.folder / "login.json"
 
+    @property
+    def variable(self) -> str:
+        """PIKO_LOGIN stands in for the default login."""
+        return os.environ.get("PIKO_LOGIN", "").strip() if self.name == "default" else ""
+
     def file(self, kind: str) -> Path:
         key = hmac.digest(self.url.encode(), self.forward_url.encode(), "sha256")
         return self.folder / f"{_letters(key[:16])}.{kind}"
@@ -73,6 +79,21 @@ class Profile:
             _private_file(self.folder, data).replace(path)
         for path in set(self.folder.iterdir()) - set(kept):
             path.unlink()
+
+
+def login_fields(variable: str) -> dict[str, str]:
+    """The fields of PIKO_LOGIN. It is a secret, so errors quote none of it."""
+    fields = {}
+    for field in variable.removeprefix("PIKO_LOGIN=").split(","):
+        name, has_value, value = field.partition("=")
+        if not has_value or name in fields or re.search("%(?![0-9A-Fa-f]{2})", value):
+            raise ValueError("a field is damaged")
+        fields[name] = unquote(value)
+    if "://" not in fields.get("url", "") or not re.fullmatch("[!-~]+", fields.get("token", "")):
+        raise ValueError("it needs a url and a token")
+    if "ca" in fields and "-----BEGIN CERTIFICATE-----" not in fields["ca"]:
+        raise ValueError("ca has no certificate")
+    return fields
 
 
 def generated_name(service: str, permitted: list[str]) -> str:

@@ -18,9 +18,9 @@ from typing import Any
 from urllib.parse import quote, unquote_to_bytes, urlsplit
 
 from ._base import PROGRAM, PYTHON, VERSION, Error, Outage, Refused, json_object, printable
-from ._channel import TLS, Address, Channel, dial, is_local_name, within
+from ._channel import TLS, Address, Channel, Socket, dial, is_local_name, within
 from ._http import STATUS_LINE, Head, body
-from ._profile import Claims, Profile
+from ._profile import Claims, Profile, login_fields
 from ._websocket import WebSocket
 
 # A server may hold the first handshake while it orders its certificate.
@@ -28,13 +28,17 @@ ANSWER_SECONDS = 20
 ANSWER_BYTES_MAX = 1024 * 1024
 # Many wrong passwords at a proxy would lock the user's account.
 PROXY_PAUSE_SECONDS = 600
+# A server asks only programs named "piko/…" to leave. It resets the others.
+USER_AGENT = f"piko/{VERSION} python"
 DEFAULT_PORTS = {"http": 80, "https": 443}
 # OpenSSL's codes for a certificate from an unknown issuer.
 UNKNOWN_ISSUER = (2, 18, 19, 20, 21)
 ROOTS_ADVICE = (
-    "If the server or your network has its own CA, pass that to login with --ca FILE, or use --connect.tls.root-cas FILE. "
+    "If your network inspects TLS, add its CA to the system's store, or to the file that SSL_CERT_FILE names. "
+    "If the server has its own CA, pass that to login with --ca FILE, or use --connect.tls.root-cas FILE. "
     f'Otherwise this Python lacks root certificates; get them with "{PYTHON} -m pip install certifi"'
 )
+OWN_ROOTS_ADVICE = "Only the CAs that you named are trusted. Name the server's own CA, or leave out --ca and --connect.tls.root-cas"
 
 
 class Role(enum.Enum):
@@ -87,16 +91,60 @@ class URL:
     def is_loopback(self) -> bool:
         return is_local_name(self.host) or bool(re.fullmatch(r"127\.[0-9.]+|::1", self.host))
 
+    @property
+    def usual_forward_url(self) -> str:
+        """Empty for an IP address."""
+        return "" if re.fullmatch(r"[0-9.]+|.*:.*", self.host) else str(self).replace("://", "://forward.", 1)
+
     def __str__(self) -> str:
         return f"{self.scheme}://{self.authority}{self.path}"
+
+
+class Login:
+    """A stored login, or the one in PIKO_LOGIN."""
+
+    def __init__(self, name: str | None) -> None:
+        self._profile = Profile(name)
+        self._tokens: dict[Role, str] = {}
+        self.roots_pem = ""
+        if not self._profile.variable:
+            self.url = self._profile.load().url
+            self.forward_url = self._profile.forward_url
+            return
+        try:
+            fields = login_fields(self._profile.variable)
+            url = URL(fields["url"], "url", "https")
+            self.forward_url = str(URL(fields["forward_url"], "forward_url", "https")) if "forward_url" in fields else url.usual_forward_url
+        except ValueError as error:
+            raise Error(f"PIKO_LOGIN: {error}; copy the whole line from piko users invite NAME --output env") from None
+        self.url = str(url)
+        self._tokens = dict(zip(Role, filter(None, fields["token"].split("~"))))
+        self.roots_pem = fields.get("ca", "")
+
+    @property
+    def may_connect(self) -> bool:
+        return bool(self.forward_url and (Role.CLIENT in self._tokens or self._file("client.token")))
+
+    def _file(self, kind: str) -> Path | None:
+        return None if self._profile.variable else self._profile.existing(kind)
+
+    def fill_in(self, server: Server, role: Role) -> Server:
+        url = self.url if role is Role.AGENT else self.forward_url
+        if not url and self._profile.variable:
+            raise Error("PIKO_LOGIN: it has no address for connect; append ,forward_url=URL")
+        if not url:
+            raise Error(f"the login has no address for connect; run {PROGRAM} login URL{self._profile.flag} --forward-url URL")
+        if not (server.token or server.token_file):
+            server = dataclasses.replace(server, token=self._tokens.get(role), token_file=self._file(f"{role.value}.token"))
+        return dataclasses.replace(server, url=url, profile=None, root_cas=server.root_cas or self._file("ca.pem"))
 
 
 @dataclass
 class Answer:
     head: Head
     document: dict[str, Any]
-    peer: Address
-    # Open only after an upgrade.
+    # Both are open only after an upgrade.
+    connection: Socket
     websocket: WebSocket
 
 
@@ -104,10 +152,13 @@ class Connector:
     """Sends the requests of one role to one server."""
 
     def __init__(self, server: Server, role: Role) -> None:
-        self._server = server if server.url else _with_login(server, role)
+        login = None if server.url else Login(server.profile)
+        self._server = login.fill_in(server, role) if login else server
+        self._roots_pem = login.roots_pem if login and not server.root_cas else ""
         self._role = role
         self.url = URL(self._server.url or "", "the server's URL", "https")
-        self._tls = _tls_context(self._server.root_cas) if self.url.scheme == "https" else None
+        self._tls = _tls_context(self._server.root_cas, self._roots_pem) if self.url.scheme == "https" else None
+        self._rereads_roots = False
         self._proxy = _proxy(self.url, server.proxy_url)
         self._avoided_at: dict[Address, float] = {}
         self._proxy_paused_until = 0.0
@@ -142,20 +193,26 @@ class Connector:
             raise self.failure(answer)
         return answer
 
-    async def get(self, path: str, *fields: tuple[str, str]) -> Answer:
-        # A server asks only programs named "piko/…" to leave. It resets the others.
-        own = [("Host", self.url.authority), ("User-Agent", f"piko/{VERSION} python")]
+    async def get(self, path: str, *fields: tuple[str, str], user_agent: str = USER_AGENT) -> Answer:
+        own = [("Host", self.url.authority), ("User-Agent", user_agent)]
         request = Head(f"GET {self.url.path}{path} HTTP/1.1", [*own, *fields])
         if token := self.token():
             request.replace("Authorization", f"Bearer {token}")
         if self._server.tenant_id:
             request.replace("x-piko-tenant-id", self._server.tenant_id)
+        if self._rereads_roots:
+            self._rereads_roots = False
+            # A half-written file changes nothing.
+            with contextlib.suppress(OSError):
+                self._tls = _tls_context(self._server.root_cas, self._roots_pem)
         try:
             return await within(ANSWER_SECONDS, self._exchange(request))
         except Refused:
             raise
         except ssl.SSLCertVerificationError as error:
-            advice = ROOTS_ADVICE if error.verify_code in UNKNOWN_ISSUER else "Check the URL, and this machine's clock"
+            self._rereads_roots = True
+            roots_advice = OWN_ROOTS_ADVICE if self._server.root_cas or self._roots_pem else ROOTS_ADVICE
+            advice = roots_advice if error.verify_code in UNKNOWN_ISSUER else "Check the URL, and this machine's clock"
             raise Error(f"cannot verify {self.url}: {error.verify_message.rstrip('.')}. {advice}") from error
         except OSError as error:
             way = f" through the proxy {self._proxy}" if self._proxy else ""
@@ -183,13 +240,13 @@ class Connector:
             if self._proxy:
                 await self._pass_proxy(channel, self._proxy)
             if self._tls:
-                channel = TLS(channel, self._tls, self.url.host)
+                channel = TLS(connection, self._tls, self.url.host)
                 await channel.shake_hands()
             await channel.write(bytes(request))
             head = await Head.read(channel, STATUS_LINE)
             is_upgraded = head.status == 101
             document = {} if is_upgraded else await _document(channel, head)
-            return Answer(head, document, connection.peer, WebSocket(channel))
+            return Answer(head, document, connection, WebSocket(channel))
         finally:
             if not is_upgraded:
                 self.avoid(connection.peer)
@@ -241,20 +298,16 @@ async def _document(channel: Channel, head: Head) -> dict[str, Any]:
     return json_object(data)
 
 
-def _with_login(server: Server, role: Role) -> Server:
-    profile = Profile(server.profile).load()
-    url = profile.url if role is Role.AGENT else profile.forward_url
-    if not url:
-        raise Error(f"the login has no address for connect; run {PROGRAM} login URL{profile.flag} --forward-url URL")
-    token_file = server.token_file or profile.existing(f"{role.value}.token")
-    root_cas = server.root_cas or profile.existing("ca.pem")
-    return dataclasses.replace(server, url=url, profile=None, token_file=token_file, root_cas=root_cas)
-
-
-def _tls_context(root_cas: str | Path | None) -> ssl.SSLContext:
+def _tls_context(root_cas: str | Path | None, roots_pem: str) -> ssl.SSLContext:
     # create_default_context would refuse many private CAs from Python 3.13 on. This context verifies chains and names too.
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
+    if roots_pem:
+        try:
+            context.load_verify_locations(cadata=roots_pem.encode("ascii", "ignore").decode())
+        except OSError:
+            raise Error("PIKO_LOGIN: ca is damaged; copy the whole line again") from None
+        return context
     if root_cas:
         try:
             context.load_verify_locations(root_cas)

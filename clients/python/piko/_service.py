@@ -12,9 +12,10 @@ from http import HTTPStatus
 
 from ._base import Error, log, printable
 from ._channel import Channel, copy, dial, relay, together, within
-from ._host_header import restore_host, rewrite_origin
+from ._host_header import HostAdvice, restore_host, rewrite_origin
 from ._http import REQUEST_LINE, STATUS_LINE, Head, body
 from ._server import URL
+from ._session import Stream
 
 DIAL_SECONDS = 10
 CHALLENGE = ("WWW-Authenticate", 'Basic realm="piko", charset="UTF-8"')
@@ -37,12 +38,13 @@ class TCPService:
         if not self.address.port:
             raise ValueError("no service has port 0; name the port that it listens on")
 
-    async def serve(self, stream: Channel) -> None:
-        await relay(stream, await self._dial())
+    async def serve(self, stream: Stream) -> None:
+        await relay(stream, await self._dial(stream))
 
-    async def _dial(self) -> Channel:
+    async def _dial(self, stream: Stream) -> Channel:
         try:
-            return await within(DIAL_SECONDS, dial(self.address.host, self.address.port))
+            stream.service = await within(DIAL_SECONDS, dial(self.address.host, self.address.port))
+            return stream.service
         except OSError as error:
             log.warning("Cannot reach %s: %s. Start the service, or check its address.", self.address.host_and_port, error)
             raise
@@ -60,16 +62,17 @@ class HTTPService(TCPService):
         self._credentials = base64.b64encode(basic_auth.encode()) if basic_auth else None
         self._rewrites_origin = host_header == "rewrite"
         self._host = self.address.authority if self._rewrites_origin else host_header
+        self._advice = HostAdvice()
         # With others=guarded, the server closes any tunnel of this endpoint that asks for no password.
         self.offer = "kind=http,guard=password,others=guarded" if basic_auth else "kind=http"
 
-    async def serve(self, stream: Channel) -> None:
+    async def serve(self, stream: Stream) -> None:
         exchange = Exchange(self, stream, await Head.read(stream, REQUEST_LINE))
         if not self._admits(exchange.request):
             await exchange.refuse(401, "user name or password missing or wrong", CHALLENGE)
         else:
             try:
-                connection = await self._dial()
+                connection = await self._dial(stream)
             except OSError:
                 await exchange.refuse(502, "upstream unreachable", ("x-piko-cause", "service_unreachable"))
             else:
@@ -102,6 +105,9 @@ class HTTPService(TCPService):
                 response.fields.append(("Cache-Control", "private"))
         if self._host:
             restore_host(response, self._host, request.get("Host"))
+        elif self._advice.is_due(request, response.status):
+            remedy = 'add --host-header rewrite, or host_header="rewrite" in a program'
+            log.warning("The service answered %d. If it is a development server that refuses its public name, %s.", response.status, remedy)
 
 
 class Exchange:

@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import enum
 import itertools
 import json
+import math
 import struct
+import time
 from collections.abc import Awaitable
 from typing import Any, Callable
 
 from ._base import Error, json_object, log
-from ._channel import PIECE_BYTES, Channel, spawn, together
+from ._channel import PIECE_BYTES, STALL_SECONDS, Channel, Socket, spawn, together
+from ._network import watch_address
 
 HEADER = struct.Struct("!BBHII")
 SYN, ACK, FIN, RST = 1, 2, 4, 8
@@ -39,6 +41,9 @@ class Frame(enum.IntEnum):
 class Stream(Channel):
     def __init__(self, session: Session, number: int) -> None:
         self.task: asyncio.Task[None] | None = None
+        self.service: Socket | None = None
+        self._delivery: asyncio.Task[None] | None = None
+        self._is_writing = False
         self._session = session
         self._number = number
         self._inbox = bytearray()
@@ -57,8 +62,27 @@ class Stream(Channel):
         self._credit += credit
         self._peer_has_finished |= bool(flags & FIN)
         self._changed.set()
-        if flags & RST:
+        if flags & RST and not self._peer_has_finished:
             self.cut()
+        elif flags & RST and not self._delivery:
+            self._delivery = spawn(self._cut_after_delivery())
+
+    async def _cut_after_delivery(self) -> None:
+        """The visitor has ended cleanly and left. A slow service still gets its bytes."""
+        left = -1
+        deadline = math.inf
+        while left and time.monotonic() < deadline and self.task and not self.task.done():
+            await asyncio.sleep(0.05)
+            before = left
+            left = len(self._inbox) + (self.service.unsent_bytes if self.service else 0)
+            if left != before:
+                deadline = time.monotonic() + STALL_SECONDS
+        self.cut()
+
+    @property
+    def is_sending(self) -> bool:
+        """Whether the service's bytes wait for room, or its last ones may be on their way."""
+        return self._is_writing or self._has_finished
 
     def cut(self) -> None:
         # After both clean ends, a slow service still gets the rest.
@@ -77,7 +101,7 @@ class Stream(Channel):
             raise Error("the stream was reset")
 
     def _send(self, kind: Frame, flags: int, length: int, data: bytes = b"") -> None:
-        if not self._is_cut:
+        if not (self._is_cut or self._delivery):
             self._session.send(kind, flags, self._number, length, data)
 
     async def _receive(self) -> bytes:
@@ -91,12 +115,15 @@ class Stream(Channel):
         return data
 
     async def write(self, data: bytes) -> None:
+        self._is_writing = True
         while data:
             await self._wait(lambda: self._credit)
             await self._session.wait_for_room()
             piece, data = data[:self._credit], data[self._credit:]
             self._credit -= len(piece)
             self._send(Frame.DATA, 0, len(piece), piece)
+            self._session.sent_bytes += len(piece)
+        self._is_writing = False
 
     async def finish(self) -> None:
         self._has_finished = True
@@ -110,11 +137,14 @@ class Stream(Channel):
 class Session:
     """Runs `serve` for each stream. A stream that `serve` leaves open is reset."""
 
-    def __init__(self, carrier: Channel, serve: Callable[[Channel], Awaitable[None]]) -> None:
+    def __init__(self, carrier: Channel, connection: Socket, serve: Callable[[Stream], Awaitable[None]]) -> None:
         # Set when the server has asked us to leave, is silent or is gone.
         self.needs_successor = asyncio.Event()
         self.has_cut_streams = False
+        self.has_lost_bytes = False
+        self.sent_bytes = 0
         self._carrier = carrier
+        self._connection = connection
         self._serve = serve
         self._streams: dict[int, Stream] = {}
         self._own_numbers = itertools.count(1, 2)
@@ -150,6 +180,11 @@ class Session:
     def is_silent(self) -> bool:
         return self._silence >= RECONNECT_AFTER
 
+    @property
+    def is_sending(self) -> bool:
+        """A retired session without streams is sending their last bytes."""
+        return not self._streams or any(stream.is_sending for stream in self._streams.values())
+
     async def call(self, request: dict[str, object]) -> dict[str, Any]:
         number = next(self._own_numbers)
         stream = self._streams[number] = Stream(self, number)
@@ -162,14 +197,16 @@ class Session:
 
     async def _run(self) -> None:
         try:
-            await together(self._read(), self._write(), self._watch())
-        except OSError as error:
+            address_watch = watch_address(self._connection, lambda: self.is_silent, self.needs_successor.set)
+            await together(self._read(), self._write(), self._watch(), address_watch)
+        except Exception as error:
             was_leaving = self._is_retired or self.needs_successor.is_set()
             if self._streams or not was_leaving:
                 log.warning("Lost the connection to the server: %s", error)
         finally:
             self.needs_successor.set()
             self.has_cut_streams = bool(self._streams)
+            self.has_lost_bytes = self.has_cut_streams and self.is_sending
             self._carrier.close(is_clean=not self._streams)
             streams = list(self._streams.values())
             for stream in streams:
@@ -236,5 +273,9 @@ class Session:
         stream.task.add_done_callback(lambda _: stream.close(is_clean=False))
 
     async def _carry(self, stream: Stream) -> None:
-        with contextlib.suppress(OSError):
+        try:
             await self._serve(stream)
+        except OSError:
+            pass
+        except Exception as error:
+            log.exception("Cut a visitor's connection: %r", error)

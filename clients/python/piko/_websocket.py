@@ -7,6 +7,7 @@ import contextlib
 import enum
 import os
 import struct
+import time
 
 from ._base import Error, printable
 from ._channel import Channel
@@ -46,6 +47,11 @@ class WebSocket(Channel):
         self._writing = asyncio.Lock()
         self._left_in_frame = 0
         self._awaits_frame = False
+        self._has_finished = False
+        self._pings = 0
+        # Whether the server has read everything from `write_confirmed`, and when it last confirmed a part.
+        self.is_confirmed = True
+        self.confirmed_at = 0.0
 
     async def _receive(self) -> bytes:
         while not self._left_in_frame:
@@ -60,9 +66,12 @@ class WebSocket(Channel):
                 if data[:2] in (b"", NORMAL_CLOSURE):
                     return b""
                 raise Error(printable(data[2:].decode(errors="replace")) or "the server closed the connection")
+            if opcode == Opcode.PONG and data:
+                self.is_confirmed = data == b"%d" % self._pings
+                self.confirmed_at = time.monotonic()
             # Reading must not wait for a write that is stalled.
             if opcode == Opcode.PING and not self._writing.locked():
-                await self._send(Opcode.PONG, data)
+                await self._send(frame(Opcode.PONG, data))
         data = await self._inner.read_some(self._left_in_frame)
         self._left_in_frame -= len(data)
         return data
@@ -75,15 +84,33 @@ class WebSocket(Channel):
             size = int.from_bytes(await self._inner.read_exactly(2 if size == 126 else 8), "big")
         return first & 0x0F, size
 
-    async def _send(self, opcode: Opcode, data: bytes) -> None:
+    async def _send(self, frames: bytes) -> None:
         async with self._writing:
-            await self._inner.write(frame(opcode, data))
+            await self._inner.write(frames)
+
+    def _next_ping(self) -> bytes:
+        self._pings += 1
+        self.is_confirmed = False
+        return frame(Opcode.PING, b"%d" % self._pings)
 
     async def write(self, data: bytes) -> None:
-        await self._send(Opcode.BINARY, data)
+        await self._send(frame(Opcode.BINARY, data))
+
+    async def write_confirmed(self, data: bytes) -> None:
+        """The answer to a ping shows that the server has read all bytes before it."""
+        await self._send(frame(Opcode.BINARY, data) + self._next_ping())
 
     async def finish(self) -> None:
-        await self._send(Opcode.CLOSE, NORMAL_CLOSURE)
+        self._has_finished = True
+        ping = b"" if self.is_confirmed else self._next_ping()
+        await self._send(ping + frame(Opcode.CLOSE, NORMAL_CLOSURE))
+
+    async def wait_closed(self) -> None:
+        """After its own Close frame, a server answers no ping. It hangs up once it has read ours."""
+        with contextlib.suppress(OSError):
+            while await self._inner.read():
+                pass
+            self.is_confirmed |= self._has_finished
 
     def close(self, *, is_clean: bool) -> None:
         self._inner.close(is_clean=is_clean)
@@ -94,4 +121,4 @@ class WebSocket(Channel):
             # A ping to a server that has finished would destroy the bytes that a slow reader has not taken yet.
             if self._awaits_frame:
                 with contextlib.suppress(OSError):
-                    await self._send(Opcode.PING, b"")
+                    await self._send(frame(Opcode.PING, b""))
