@@ -14,7 +14,9 @@ from pathlib import Path
 sys.dont_write_bytecode = True
 import compose  # noqa: E402
 import documented  # noqa: E402
+import hosted  # noqa: E402
 import life  # noqa: E402
+import volumes  # noqa: E402
 import yaml  # noqa: E402
 from engine import DOCKERFILE, ROOT, Engine, Failure, base_images, run  # noqa: E402
 from network import Network  # noqa: E402
@@ -24,7 +26,7 @@ IMAGE, DEMO = "piko", "piko-demo-service"
 PROGRAMS = {IMAGE: {"piko", "piko-supervisor", "piko-worker", "piko-agent", "piko-kubernetes"}, DEMO: {"piko-demo-service"}}
 LOADER = "ld-linux"
 # The only places that somebody else than root may write to.
-WRITABLE = {"tmp": (0, 0o1777), "run/piko": (0, 0o1777)}
+WRITABLE = {"tmp": (0, 0o1777), "run/piko": (0, 0o1777), "var/lib/piko": (0, 0o1777)}
 
 
 def check_texts():
@@ -113,7 +115,7 @@ def check_files(name, root):
         about = path.lstat()
         if not path.is_symlink() and (about.st_uid != 0 or about.st_mode & 0o022):
             writable[str(path.relative_to(root))] = (about.st_uid, stat.S_IMODE(about.st_mode))
-    expect(writable == WRITABLE, f"{name}: only root could write, but to /tmp and /run/piko", str(writable))
+    expect(writable == WRITABLE, f"{name}: only root could write, but to /tmp, /run/piko and /var/lib/piko", str(writable))
     special = [str(path) for path in paths if not (path.is_symlink() or path.is_file() or path.is_dir())]
     broken = [str(path.relative_to(root)) for path in paths if path.is_symlink() and not inside(root, path).exists()]
     expect(not special and not broken, f"{name}: no device, no link that leads nowhere", " ".join(special + broken))
@@ -194,6 +196,8 @@ def main():
     network = Network()
     life.check(engine, network, IMAGE, DEMO)
     documented.check(engine, IMAGE, DEMO)
+    volumes.check(engine, network, IMAGE, volumes.without_state_folder(engine, IMAGE))
+    hosted.check(engine, network, IMAGE, DEMO)
     compose.try_demo(engine, IMAGE, DEMO)
 
 

@@ -68,11 +68,7 @@ class Machine:
         run("ip", "netns", "exec", "machine", "ip", "link", "set", "lo", "up")
         self.host = Host("machine", "127.0.0.1")
         self.socket = engine.folder / "docker.sock"
-        with open(engine.folder / "service.log", "w") as log:
-            self.service = subprocess.Popen(
-                ["nsenter", "--net=/run/netns/machine", "podman", "system", "service", "--time", "0", f"unix://{self.socket}"],
-                env=engine.environment, stdout=log, stderr=subprocess.STDOUT)
-        wait_until(self.socket.exists, 30, "podman serves Docker's API")
+        self.service = engine.serve_api("machine", self.socket)
         # By the command that the file's head has for it.
         [make_key] = re.findall(r"^# +(\(umask .*>\.env\))", FILE.read_text(), re.M)
         run("bash", "-euc", make_key, cwd=engine.folder)

@@ -229,6 +229,15 @@ runroot = "{self.folder}/run"
                  *options, image, *command[1:])
         return Container(self, name)
 
+    def serve_api(self, namespace, socket):
+        """Serves Docker's API for the machine that this network namespace plays. Returns the process."""
+        with open(self.folder / "service.log", "w") as log:
+            service = subprocess.Popen(
+                ["nsenter", f"--net=/run/netns/{namespace}", "podman", "system", "service", "--time", "0", f"unix://{socket}"],
+                env=self.environment, stdout=log, stderr=subprocess.STDOUT)
+        wait_until(socket.exists, 30, "podman serves Docker's API")
+        return service
+
     def profile(self, permit_io_uring, refusal=None):
         """The seccomp profile that podman has as its default, with io_uring taken out of it or put in. `refusal` is the error of
         what is refused: podman says ENOSYS, and Docker and containerd say EPERM. The file's path."""

@@ -68,6 +68,8 @@ class Host:
 class Network:
     def __init__(self):
         self.names = {}
+        # Names that another name server answers, with its address.
+        self.delegated = {}
         self.hosts = []
         self.address = f"{PREFIX}.1"
         run("ip", "netns", "add", "switch")
@@ -119,6 +121,11 @@ class Network:
         while question[at]:
             labels.append(question[at + 1:at + 1 + question[at]].decode("ascii", "replace").lower())
             at += question[at] + 1
+        if server := self.delegated.get(".".join(labels)):
+            with self.outside.inside(), socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as asking:
+                asking.settimeout(2)
+                asking.sendto(question, (server, 53))
+                return asking.recv(4096)
         kind = struct.unpack(">H", question[at + 1:at + 3])[0]
         addresses = self.names.get(".".join(labels))
         found = addresses if addresses and kind == TYPE_A else []
