@@ -7,12 +7,12 @@ import shutil
 
 import pytest
 
-from peer.http1 import wait_until
+from peer.http1 import Connection, wait_until
 from programs import BIN, SLOW
 from support import releases
 from support.api import Api, admin_of, admin_port
 from support.domain import DEADLINE, piko, succeeds
-from support.events import SECRET, Gateway, call, events, gateway, have_a_bad_day, problems, wait_event  # noqa: F401
+from support.events import SECRET, Gateway, WebServer, call, events, gateway, have_a_bad_day, problems, wait_event  # noqa: F401
 
 
 @pytest.fixture(scope="module")
@@ -110,6 +110,45 @@ def test_a_bad_webhook_changes_nothing_and_a_good_one_stays_secret(pair):
     written = json.dumps(events(second)) + "".join(node.server.log for node in pair.nodes)
     assert "hush" not in written and SECRET not in written
     assert pair.apply().returncode == 0
+
+
+def test_a_chat_gets_only_text_and_bad_options_are_refused(pair):
+    for key, value in ("format", "html"), ("ignore", ["a/b/c"]), ("ignore", [f"e{number}" for number in range(101)]):
+        done = pair.apply(**{key: value})
+        assert done.returncode == 1 and f"events.{key}" in done.stderr
+    assert pair.apply(url=pair.receiver.url + "?tpl=1&m=%7B%7B.text%7D%7D", secret=SECRET).returncode == 0
+    pair.receiver.status = 400
+    assert "events.format: text" in piko("events", "--test", *pair.nodes[1].control).stderr
+    pair.receiver.status = 204
+    assert pair.apply(format="text").returncode == 0
+    succeeds("events", "--test", *pair.nodes[1].control)
+    assert {"text": "Piko: this is a trial message (localhost)."} in pair.receiver.messages
+    assert pair.apply().returncode == 0
+    pair.receiver.messages.clear()
+
+
+def test_status_is_critical_from_one_error_in_a_hundred(pair):
+    first, second = pair.nodes
+    service = WebServer()
+    token = call(first, "POST", "tenants/acme/tokens", {})["token"]
+    second.agent(pair.program, token, "http", "busy", service.port, "--connect.tenant-id", "acme")
+    wait_event(first, "acme/busy", "online")
+
+    def visit(node, status, count):
+        service.status = status
+        with Connection(node.address, DEADLINE) as client:
+            assert {client.request(host="busy.acme.localhost").status for _ in range(count)} == {status}
+
+    def counted():
+        return sum(one["count"] for node in pair.nodes for one in node.status("failures")["failures"] if one["endpoint"] == "busy")
+
+    visit(second, 200, 350)
+    visit(first, 500, 3)
+    wait_until(lambda: counted() == 3, DEADLINE, counted)
+    assert verdict(first, "acme/busy")["severity"] == "warning"
+    visit(first, 500, 1)
+    wait_until(lambda: verdict(first, "acme/busy")["severity"] == "critical", DEADLINE)
+    service.stop()
 
 
 def test_a_damaged_or_blocked_store_is_a_problem_and_stops_nothing(gateway):

@@ -7,8 +7,9 @@ import signal
 import pytest
 
 from peer.http1 import Connection, wait_until
-from programs import SLOW
-from support.domain import DEADLINE
+from programs import BIN, SLOW
+from support import releases
+from support.domain import DEADLINE, succeeds
 from support.events import MESSAGE_TIME, call, events, gateway, problems, wait_event  # noqa: F401
 
 pytestmark = [pytest.mark.soak, pytest.mark.timeout(900 * SLOW)]
@@ -99,6 +100,66 @@ def test_upgrades_restarts_and_strangers_send_nothing(gateway, nodes):
     gateway.restart_in_turn()
     gateway.receiver.stays_quiet()
     assert gateway.receiver.attempts == []
+
+
+def test_ignored_endpoints_stay_quiet_and_removals_end_alarms(gateway, tmp_path):
+    (gateway.folder / "fleet.key").write_text(succeeds("token", "key"))
+    first, second = gateway.grow(2, "--fleet.key-file", gateway.folder / "fleet.key")
+    gateway.set_webhook(ignore=["acme/ci-*"])
+    call(first, "PUT", "tenants/gone", {})
+    gateway.connect(second, "ci-1", tenant="gone")
+    gateway.connect(second, "ci-1")
+    (tmp_path / "token").write_text(call(first, "POST", "tenants/acme/tokens", {"role": "enrolment"})["token"])
+
+    def enrol(folder):
+        flags = ["--connect.tenant-id", "acme", "--enrol.token-file", tmp_path / "token", "--state-dir", tmp_path / folder]
+        agent = gateway.program("agent", "http", "{device}", gateway.service.port, *second.agent_flags(), *flags)
+        name = agent.wait_log("^connected")["endpoint-id"]
+        wait_until(lambda: name in str(call(first, "GET", "devices")), DEADLINE)
+        return name
+
+    forgotten, revoked, kept = map(enrol, "abc")
+    removed = ["gone/ci-1", f"acme/{forgotten}", f"acme/{revoked}"]
+    wait_event(first, f"acme/{kept}", "online")
+    for agent in gateway.agents:
+        agent.kill()
+    for subject in *removed, f"acme/{kept}":
+        gateway.receiver.wait_about(subject, ["offline"])
+    call(first, "DELETE", "tenants/gone")
+    call(first, "DELETE", f"devices/{forgotten}?tenant=acme")
+    call(first, "POST", f"devices/{revoked}/revocation?tenant=acme")
+    for subject in removed:
+        gateway.receiver.wait_about(subject, ["offline", "solved"])
+    assert gateway.receiver.about(f"acme/{kept}") == ["offline"]
+    assert gateway.receiver.about("acme/ci-1") == [] and events(first, "acme/ci-1")[-1]["event"] == "offline"
+
+
+def test_a_message_that_gets_400_is_dropped(gateway):
+    (node,) = gateway.grow(1)
+    gateway.set_webhook()
+    gateway.receiver.status = 400
+    gateway.connect(node).kill()
+    wait_until(lambda: gateway.receiver.attempts, MESSAGE_TIME * SLOW, "an attempt", 1, 1)
+    gateway.connect(node)
+    wait_until(lambda: len(set(gateway.receiver.attempts)) == 2, MESSAGE_TIME * SLOW, "the next message", 1, 1)
+
+
+@pytest.mark.parametrize("old", [0, 1], ids=["old recorder", "new recorder"])
+def test_beside_version_0_6_0(gateway, monkeypatch, old):
+    for number in range(2):
+        monkeypatch.setattr("support.domain.BIN", releases.built(releases.VERSION_0_6_0) if number == old else BIN)
+        gateway.grow(1)
+    monkeypatch.setattr("support.domain.BIN", BIN)
+    gateway.set_webhook()
+    assert gateway.apply(format="text").returncode == gateway.apply(ignore=["a"]).returncode == 1
+    agent = gateway.connect(gateway.nodes[1])
+    wait_event(gateway.nodes[0], "acme/web", "online")
+    agent.stop()
+    wait_event(gateway.nodes[1], "acme/web", "offline", "agent_stopped")
+    gateway.receiver.wait_about("acme/web", ["offline"])
+    gateway.upgrade()
+    gateway.connect(gateway.nodes[1])
+    gateway.receiver.wait_about("acme/web", ["offline", "online"])
 
 
 def test_10_000_devices_vanish_together(gateway, nodes):

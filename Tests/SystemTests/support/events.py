@@ -26,14 +26,16 @@ MESSAGE_TIME = 110
 class WebServer:
     """Keeps its port when it stops and starts again."""
 
-    def __init__(self):
+    def __init__(self, host="127.0.0.1"):
+        self.host = host
         self.port = free_port()
         self.delay = 0
+        self.status = 200
         self.start()
 
     def answer(self, headers, body):
         time.sleep(self.delay)
-        return 200
+        return self.status
 
     def start(self):
         answer = self.answer
@@ -47,7 +49,7 @@ class WebServer:
 
             do_GET = do_POST
 
-        self.server = ThreadingHTTPServer(("127.0.0.1", self.port), Handler)
+        self.server = ThreadingHTTPServer((self.host, self.port), Handler)
         threading.Thread(target=self.server.serve_forever, args=(0.1,), daemon=True).start()
 
     def stop(self):
@@ -58,12 +60,12 @@ class WebServer:
 class Receiver(WebServer):
     """`attempts` has the ID of each verified post, and `messages` the bodies of those that it has accepted."""
 
-    def __init__(self):
-        self.status = 204
+    def __init__(self, host="127.0.0.1"):
         self.attempts = []
         self.messages = []
-        super().__init__()
-        self.url = f"http://127.0.0.1:{self.port}/hush-hush"
+        super().__init__(host)
+        self.status = 204
+        self.url = f"http://{host}:{self.port}/hush-hush"
 
     def answer(self, headers, body):
         try:
