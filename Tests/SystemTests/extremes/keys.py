@@ -94,7 +94,7 @@ COMPANIONS = [
     (r"events\.", {"events.url": f"http://{SERVICE}/events", "events.secret": "whsec_" + SECRET[:32]}),
     (r"fleet\.", {"fleet.key": [SECRET]}),
     (r"cluster\.(?:join|ready_timeout)", {"cluster.join": ["127.0.0.1:8003"], "cluster.abort_if_join_fails": False}),
-    (r"server\.domain", {"proxy.tls.cert": File("cert"), "proxy.tls.key": File("key")}),
+    (r"server\.domain|admin\.host", {"proxy.tls.cert": File("cert"), "proxy.tls.key": File("key")}),
     (rf"{TENANT}public$", {f"{TENANT}proxy_auth.hmac_secret_key": None}),
     (rf"{TENANT}(?:routes|claims)", {"upstream.tenants_dir": File("tenants")}),
     (r"connect\.(?:urls|redundancy)", {"connect.url": None, "connect.urls": ["http://127.0.0.1:8001", "http://localhost:8001"]}),
@@ -113,7 +113,7 @@ GATES = re.compile(
     r"bind_addr|\.addr$|protocol$|client_cas|jwks\.endpoint|acme\.|forward_auth|endpoints\.0\.login|suspended|upstream\.host|server\.domain|"
     r"server\.user|cluster\.join$|^connect\.(url|tenant_id|token|proxy_url|tls)|^(enrol|control)\.|\.hosts$|\.port$|"
     r"^(listeners|ports)\.0\.(endpoint_id|basic_auth|secret_link|allow_(email|domain|ip)|.*webhook|http_version|health\.grpc)|"
-    r"congestion_control")
+    r"congestion_control|admin\.host")
 
 
 def companions(path):

@@ -1,5 +1,6 @@
 """The features that every run has, in the order in which they start."""
 
+from .admin_host import AdminHost
 from .agent_guards import AgentGuards
 from .api import StoredTenant
 from .certificates import Certificates
@@ -20,4 +21,4 @@ from .usage import Usage
 
 FEATURES = [Certificates, Tenants, Protocols, Routes, Tokens, Usage, Rules, Login, ForwardAuth, AgentGuards, Ports, Claims, Devices, Records]
 # A run that starts with 0.3.0 leaves these out.
-NEW_FEATURES = [StoredTenant, UDP, SecretLink, Events]
+NEW_FEATURES = [StoredTenant, UDP, SecretLink, Events, AdminHost]
