@@ -53,11 +53,6 @@ package enum AdminHost {
     }
 }
 
-extension ServerConfig {
-    /// In lower case, without a final dot. Empty if there is none.
-    public var adminHost: String { DomainName.normalised(adminHostText) ?? "" }
-}
-
 extension OwnerMap {
     /// Who has or may take the host, as a clause. Nil if it is free. `endpoints`: those that agents serve, or have served lately.
     package func use(of host: String, endpoints: [String]) -> String? {

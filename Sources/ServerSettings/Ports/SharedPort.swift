@@ -1,5 +1,6 @@
 // The rules for a proxy port that also takes agents (`upstream.host`) or passes TLS through.
 
+import PikoBase
 public import PikoConfig
 
 extension ServerConfig {
@@ -8,6 +9,7 @@ extension ServerConfig {
 
     /// The name that selects agents on a shared port, in lower case. Empty if the port is not shared.
     public var agentHost: String { sharesPort ? upstream.host.lowercased() : "" }
+    public var adminHost: String { DomainName.normalised(adminHostText) ?? "" }
 
     /// The addresses of `proxy.ports`, with their keys.
     public var tcpAddresses: [(key: String, range: PortRange)] { proxy.ports.addresses(.tcp) }
