@@ -95,6 +95,7 @@ CHANGES = [
     ("tenant.change", ("PATCH", "tenants/tNAME", {"suspended": True}), "tenants suspend tNAME"),
     ("tenant.put", ("PUT", "tenants/tNAME", {"note": "n"}), "tenants put tNAME --note n"),
     ("tenant.token", ("POST", "tenants/tNAME/tokens", {"role": "client"}), "tenants token tNAME --client"),
+    ("tenant.new-keys", ("POST", "tenants/tNAME/new-keys", None), "tenants new-keys tNAME --yes"),
     ("token.revoke", ("POST", "revocations", {"sub": "a", "tenant": "tNAME"}), "tenants revoke tNAME --sub a"),
     ("tenant.remove", ("DELETE", "tenants/tNAME", None), "tenants remove tNAME"),
 ]
@@ -116,7 +117,7 @@ def test_each_entrance_gives_the_same_state_and_one_audit_line(nodes, api):
             refusal, lines = audited(nodes[0], change, name)
             assert (refusal, [line["action"] for line in lines]) == (None, [action]), (ways, number)
             assert name in lines[0].get("object", lines[0].get("detail"))
-            assert state(far, name) != before or action in ("tenant.token", "user.reset")
+            assert state(far, name) != before or action in ("tenant.token", "tenant.new-keys", "user.reset")
             states.add(state(far, name))
         assert len(states) == 1, states
     assert far("GET", "users/row0way0")["hosts"] == ["a.row0way0.test", "b.row0way0.test"]

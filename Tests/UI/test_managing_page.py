@@ -318,3 +318,20 @@ def test_protected_needs_every_node_and_tunnel(team: Team, browser: Any, program
             return Response.json((await answer.json()).map((one) => ({ ...one, agents: one.agents + 1 })));
         };""")
     expect(browser, "endpoints", "Access", "")
+
+
+def test_a_tenants_tokens_are_listed_and_revoked(team: Team, browser: Any) -> None:
+    node = team.add()
+    api = admin_of(node)
+    api("PUT", "tenants/acme", {})
+    open_as_admin(browser, node)
+    expect(browser, "tenants", "Name", "acme")
+    press(browser, "acme", "New token")
+    fill(browser, sub="<b>berlin</b>")
+    press(browser, "Make token")
+    take_secret(browser)
+    press(browser, "acme")
+    browser.wait(lambda: "<b>berlin</b>" in browser.text("dialog"), "the token")
+    press(browser, "Revoke", "Revoke", "acme")
+    browser.wait(lambda: "revoked" in browser.text("dialog"), "its new state")
+    assert [one["state"] for one in api("GET", "tenants/acme/tokens")["items"]] == ["revoked"]
