@@ -9,21 +9,16 @@ import re
 import sys
 from pathlib import Path
 
-from guide import Guide
+from guide import Guide, tokens_in
 from machines import DNS, ROUTER, Machine, eventually
-from promises import DOMAIN, Promises, Visit, page, stream, tunnel
+from promises import ACME_CLIENTS, DOMAIN, OFFICE, Promises, Visit, page, stream, tunnel
+from thefts import Thefts
 
-OFFICE = "203.0.113.100"
-ACME_CLIENTS = "198.51.100.100"
 SITE = "mkdir -p site && echo Hello > site/index.html"
 
 
 def web_service(port):
     return f"python3 -m http.server {port} --bind 127.0.0.1 --directory site"
-
-
-def tokens_in(output):
-    return re.findall(r"piko login \S+ --token (\S+)", output)
 
 
 class Reader:
@@ -39,7 +34,7 @@ class Reader:
         for user in self.ada, self.eve:
             user.run("ssh-keygen -q -t ed25519 -N '' -f ~/.ssh/id_ed25519; echo 'StrictHostKeyChecking no' > .ssh/config")
         key = self.ada.file(".ssh/id_ed25519.pub").read_text().strip()
-        for account in self.first, self.device, self.ada:
+        for account in self.first, self.device, self.customer, self.ada:
             account.run(f"mkdir -p .ssh; echo '{key}' > .ssh/authorized_keys")
 
     # ---- Steps that several guides link to ----
@@ -271,7 +266,7 @@ class Reader:
         self.original = self.boot_device(self.device, enable)
         self.device.run(guide.block("systemctl stop"))
         stolen = self.boot_device(self.device, enable)
-        kept = self.boot_device(self.customer, enable)
+        self.kept = kept = self.boot_device(self.customer, enable)
 
         def about_the_device(words):
             return guide.block(words).replace("$DEVICE", stolen)
@@ -356,6 +351,7 @@ class Reader:
 def main():
     work = Path(sys.argv[1])
     reader = Reader(work, [Machine(work, *word.split("=")) for word in sys.argv[2:]])
+    thefts = Thefts(reader)
     steps = [
         reader.run_a_server_for_a_team,
         reader.share_from_a_laptop,
@@ -364,6 +360,12 @@ def main():
         reader.run_a_fleet,
         reader.replace_the_first_node,
         reader.back_up_and_restore,
+        thefts.prepare_three_nodes_with_a_login,
+        thefts.lose_a_laptop,
+        thefts.lose_a_customers_token,
+        thefts.lose_a_device,
+        thefts.give_acme_a_device,
+        thefts.lose_a_backup,
     ]
     for step in steps:
         print(f"\n== {step.__name__.replace('_', ' ')}")

@@ -1,8 +1,13 @@
 """A page of docs/guides, which hands out its blocks and knows which ones nobody has followed."""
 
+import re
 from pathlib import Path
 
 import markdown
+
+
+def tokens_in(output):
+    return re.findall(r"piko login \S+ --token (\S+)", output)
 
 
 class Guide:

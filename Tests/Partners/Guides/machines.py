@@ -17,10 +17,10 @@ ROUTER = "192.0.2.100"
 numbers = itertools.count()
 
 
-def eventually(what, attempt):
-    end = time.monotonic() + DEADLINE
+def eventually(what, attempt, seconds=DEADLINE):
+    end = time.monotonic() + seconds
     while not (result := attempt()):
-        assert time.monotonic() < end, f"not within {DEADLINE:.0f} s: {what}"
+        assert time.monotonic() < end, f"not within {seconds:.0f} s: {what}"
         time.sleep(0.5)
     return result
 

@@ -1,5 +1,6 @@
 """What the guides have promised so far: who gets in, and who does not."""
 
+import contextlib
 import dataclasses
 import http.client
 import socket
@@ -9,6 +10,8 @@ import time
 from machines import DEADLINE, ROUTER
 
 DOMAIN = "piko.example.com"
+OFFICE = "203.0.113.100"
+ACME_CLIENTS = "198.51.100.100"
 ADMITTED = (101, 200)
 WEBSOCKET = {"Connection": "Upgrade", "Upgrade": "websocket", "Sec-WebSocket-Version": "13", "Sec-WebSocket-Key": "A" * 22 + "=="}
 
@@ -31,19 +34,21 @@ class Visit:
         visit = self.sending({"x-piko-authorization": f"Bearer {token}"})
         return visit.sending({"x-piko-tenant-id": tenant}) if tenant else visit
 
+    def send(self, node, trust):
+        connection = http.client.HTTPConnection(self.host)
+        connection.sock = socket.create_connection((node.address, self.port), 15, (self.source, 0))
+        if self.port == 443:
+            connection.sock = trust.wrap_socket(connection.sock, server_hostname=self.host)
+        connection.request("GET", self.path, headers=self.headers)
+        return connection
+
     def status(self, node, trust):
         """The answer's status, or the text of a network error."""
-        connection = http.client.HTTPConnection(self.host)
         try:
-            connection.sock = socket.create_connection((node.address, self.port), 15, (self.source, 0))
-            if self.port == 443:
-                connection.sock = trust.wrap_socket(connection.sock, server_hostname=self.host)
-            connection.request("GET", self.path, headers=self.headers)
-            return connection.getresponse().status
+            with contextlib.closing(self.send(node, trust)) as connection:
+                return connection.getresponse().status
         except (OSError, http.client.HTTPException) as error:
             return repr(error)
-        finally:
-            connection.close()
 
 
 def page(endpoint):
@@ -70,6 +75,12 @@ class Promises:
         """Waits until a change has taken effect. It replaces an earlier promise with the same words."""
         self.made[what] = (visit, status)
         self.probe(what, is_new=True)
+
+    def replace_token(self, old, new):
+        """A holder's new token must open the same doors as the old one, and no others."""
+        for what, (visit, status) in self.made.items():
+            if visit == visit.holding(old):
+                self.made[what] = (visit.holding(new), status)
 
     def probe(self, what, is_new=False):
         """Agents may need time to return, but a visitor who was once refused must never get in."""
