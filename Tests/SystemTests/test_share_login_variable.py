@@ -1,10 +1,13 @@
 """What containers and CI jobs use: PIKO_LOGIN, `--output env` and `apply -`. script/check-image runs them in the image."""
 
 import json
+import os
+import pty
 import re
 import signal
 import socket
 import ssl
+import subprocess
 from urllib.parse import unquote
 
 import pytest
@@ -169,3 +172,12 @@ def test_apply_reads_standard_input(server, job, service):
     assert server.status_of("ci-guarded") == 200
     succeeds("server", "apply", "-", *server.control, stdin=rule)
     assert server.status_of("ci-guarded") == 403
+
+    main, terminal = pty.openpty()
+    command = [BIN / "piko", "server", "apply", "-", *server.control]
+    for typed, status, visited in (b"\n", 1, 403), (b"y\n", 0, 200):
+        os.write(main, typed)
+        done = subprocess.run(command, input=b"endpoints: null\n", stderr=terminal, timeout=DEADLINE, check=False)
+        assert (done.returncode, server.status_of("ci-guarded")) == (status, visited), "it asks before a guard is lost"
+    os.close(main)
+    os.close(terminal)

@@ -1,5 +1,6 @@
 // `piko server apply`: sends a file of shared settings to the server on this machine, and says what changes.
 
+import Glibc
 import PikoBase
 import PikoConfig
 import PikoDocuments
@@ -38,6 +39,8 @@ enum ApplyCommand {
             let plan = ApplyAnswer(try ClusterCommands.ask("apply-plan", invocation, request.json))
             return print(effects(of: plan, local: local) + ["This was a dry run; nothing has changed."], plan) ? 0 : 1
         }
+        // The settings have used up standard input, so the answer comes from the terminal that shows the question.
+        if invocation.arguments[0] == "-", ProgramEnvironment.isTerminal(2) { dup2(2, 0) }
         // A server of version 0.4.0 makes no plan. Any other failure comes again below.
         let mayAsk = try !isSet("yes", invocation) && ProgramEnvironment.isTerminal(0)
         if mayAsk, let plan = try? ApplyAnswer(ClusterCommands.ask("apply-plan", invocation, request.json)) {
