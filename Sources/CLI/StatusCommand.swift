@@ -15,6 +15,9 @@ enum StatusCommand {
         let environment = ProgramEnvironment.variables
         var config = try ConfigurationFile.load(StatusConfig.self, invocation, environment: environment)
         if config.token.isEmpty, let token = environment["PIKO_TOKEN"] { config.token = token }
+        if config.token.isEmpty, invocation.flags.contains(where: { $0.name == "server.url" }) {
+            config.token = try APIClient.key(in: environment)
+        }
         config.url = LocalAdminPort.url(config, invocation)
         if !config.isOutputChosen, ProgramEnvironment.isTerminal(1) { config.output = .table }
         let path = try path(of: invocation)
@@ -121,7 +124,7 @@ enum StatusCommand {
         return value
     }
 
-    /// Nil if the answer is 404.
+    /// Nil if the answer is 404, unless `admin.host` says that only the admin port has the report.
     static func find(_ path: String, _ config: StatusConfig, posting: [String] = []) throws(CommandFailure) -> JSONValue? {
         let url = config.url
         let query = config.forward.isEmpty ? "" : "?forward=\(config.forward)"
@@ -129,7 +132,7 @@ enum StatusCommand {
         let answer = try Questioner().get(
             url.pathPrefix + path + query, from: url, secure: try secure(config), fields: fields + posting,
             method: posting.isEmpty ? .get : .post)
-        if answer.status == 404 { return nil }
+        if answer.status == 404, !String(decoding: answer.body, as: UTF8.self).contains("use the admin port") { return nil }
         let value: JSONValue
         do throws(JSONError) {
             value = try JSONValue.parse(answer.body.span, bytesMax: Questioner.answerBytesMax)

@@ -39,7 +39,7 @@ struct StatusConfig: Configuration {
                 "The URL of the server's admin port. If the default is closed and no token is set, Piko finds the local server."),
             Setting(
                 "server.token", \.token, check: StatusConfig.token,
-                "The token for the admin port, if it requires one. Defaults to $PIKO_TOKEN."),
+                "The token for the admin port, if it requires one. Defaults to $PIKO_TOKEN, or with --server.url to $PIKO_ADMIN_KEY."),
             Setting(
                 "forward", \.forward, check: ClusterRule.nodeID,
                 "Forward the request to the node with this name."),

@@ -134,6 +134,15 @@ def test_the_link_leads_to_a_page_that_nobody_can_frame(cluster):
         assert client.request(target="/api/v1/users", host="localhost").status == 421
 
 
+def test_commands_take_the_key_or_name_the_admin_port(cluster):
+    flags = ["--server.url", f"https://{HOST}:{cluster.port}", "--server.tls.root-cas", cluster.ca.file]
+    environment = {"PIKO_ADMIN_KEY": cluster.key}
+    for command in ("users list", "server status", "server status endpoints"):
+        succeeds(*command.split(), *flags, environment=environment)
+    done = piko("server", "usage", *flags, environment=environment)
+    assert done.returncode == 1 and "use the admin port" in done.stderr
+
+
 def test_a_key_expires(cluster):
     node = cluster.nodes[0]
     fields = bearer(new_key(node.control[1], "brief", "--expires", "1s"))

@@ -24,7 +24,7 @@ struct APIClient {
         [
             FlagSpec(
                 name: "server.url", placeholder: "URL",
-                help: "A node's admin port, with an admin key in $\(keyVariable). By default, the server on this machine.")
+                help: "A node's admin port or admin.host, with an admin key in $\(keyVariable). By default, the server on this machine.")
         ] + StatusConfig.flags(StatusConfig.common).filter { $0.name.hasPrefix("server.tls.") }
 
     private static var tooOld: CommandFailure {
@@ -44,9 +44,15 @@ struct APIClient {
         }
         if let other = local.flags.first { throw CommandFailure("piko: --server.url can't be combined with --\(other.name)") }
         var config = try ConfigurationFile.load(StatusConfig.self, only(Self.remoteFlags), environment: environment)
-        config.token = environment[Self.keyVariable] ?? ""
-        guard config.token.isPrintableASCII else { throw CommandFailure("piko: $\(Self.keyVariable) must hold only the key") }
+        config.token = try Self.key(in: environment)
         way = .port(config)
+    }
+
+    /// The admin key for `--server.url`. Empty if there is none.
+    static func key(in environment: [String: String]) throws(CommandFailure) -> String {
+        let key = environment[keyVariable] ?? ""
+        guard key.isPrintableASCII else { throw CommandFailure("piko: $\(keyVariable) must hold only the key") }
+        return key
     }
 
     /// The body of a successful answer. `path` is below /api/v1/.
