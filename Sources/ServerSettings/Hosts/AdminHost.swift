@@ -31,7 +31,7 @@ package enum AdminHost {
         if config.adminHost.isEmpty { return [] }
         var found: [String] = []
         if !config.proxy.tls.isEnabled {
-            found.append("needs TLS at the proxy port; set server.domain or proxy.tls")
+            found.append("needs TLS at the proxy port; set proxy.tls or acme, or behind a gateway that ends TLS, use the admin port")
         }
         if !config.admin.tls.clientAuthorities.isEmpty {
             found.append("would bypass the client certificates of admin.tls.client_cas; remove one of the two settings")
