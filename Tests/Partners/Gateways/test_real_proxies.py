@@ -2,6 +2,7 @@
 
 import contextlib
 import hashlib
+import json
 import os
 import queue
 import subprocess
@@ -118,37 +119,39 @@ def test_quiet_streams(site):
         messages.put(None)
 
 
-@contextlib.contextmanager
-def crowd(host, target, headers, status, greeting=b""):
-    """Holds more connections open than any gateway's default permits."""
-    context = trust()
-
-    def enter(_):
-        client = clients.enter_context(SecureConnection((VISITOR, 443), context, host, timeout=30))
-        client.send(f"GET {target} HTTP/1.1\r\nHost: {host}\r\n{headers}\r\n".encode())
-        assert client.read_exactly(12) == b"HTTP/1.1 %d" % status
-        client.send(greeting)
-
-    with contextlib.ExitStack() as clients:
-        with ThreadPoolExecutor(16) as pool:
-            list(pool.map(enter, range(CROWD)))
-        yield
-
-
 def test_1100_streams(site, service):
     start = response(headers=[("Content-Type", "text/event-stream")], body=b"data: 1\n\n", length=False)
-    site.share("http", "ada-events", service(Recorder(lambda _: start)).port)
-    with crowd(f"ada-events.{DOMAIN}", "/", "", 200), steady_visitors() as wait_for_traffic:
-        wait_for_traffic()
+    events = service(Recorder(lambda _: start))
+    site.share("http", "ada-events", events.port)
+    host = f"ada-events.{DOMAIN}"
+
+    def listen(_):
+        client = clients.enter_context(SecureConnection((VISITOR, 443), trust(), host, timeout=30))
+        client.send(f"GET / HTTP/1.1\r\nHost: {host}\r\n\r\n".encode())
+        assert client.read_exactly(12) == b"HTTP/1.1 200"
+
+    with contextlib.ExitStack() as clients, ThreadPoolExecutor(16) as pool:
+        list(pool.map(listen, range(CROWD)))
+        with steady_visitors():
+            assert len(events.open) >= CROWD
 
 
-def test_1100_tunnels(site):
-    headers = f"Authorization: Bearer {site.agent_token}\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n"
-    headers += f"Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: {'A' * 22}==\r\n"
-    # A WebSocket frame with a yamux ping that announces ten minutes of silence.
-    ping = bytes.fromhex("828c 00000000  00 02 0001 00000000 4b3c0000")
-    with crowd(DOMAIN, "/piko/v1/upstream/ada-many", headers, 101, ping), steady_visitors():
-        assert not any(node.logged("agent disconnected", **{"endpoint-id": "ada-many"}) for node in site.nodes.values())
+def test_1100_tunnels(site, tmp_path):
+    connect = {"url": f"https://{DOMAIN}", "token": site.agent_token, "transport": "mux", "tls": {"root_cas": AUTHORITY}}
+    listeners = [{"endpoint_id": f"ada-{number}", "addr": 3001, "protocol": "tcp"} for number in range(CROWD)]
+    (tmp_path / "agent.yaml").write_text(json.dumps({"connect": connect, "listeners": listeners}))
+    agent = site.laptop.start("agent", "start", "--config.path", tmp_path / "agent.yaml")
+
+    def are_connected():
+        assert agent.process.poll() is None, agent.tail()
+        return len({line["endpoint-id"] for line in agent.logged("^connected")}) == CROWD
+
+    try:
+        wait_until(are_connected, PATIENCE, agent.tail, every=1, slowest=1)
+        with steady_visitors() as wait_for_traffic:
+            wait_for_traffic()
+    finally:
+        agent.kill()
 
 
 def test_an_oversized_response_fails_alone(site, service):
