@@ -1,4 +1,4 @@
-"""Installations upgrade to this build under load, and those of 0.5.0 go back. They lose no request, and nothing that they have stored."""
+"""Installations upgrade to this build under load, and go back if they can. They lose no request, and nothing that they have stored."""
 
 import pytest
 
@@ -7,9 +7,13 @@ from peer.http1 import wait_until
 from programs import BIN, SLOW
 from support.domain import Laptop, Site, succeeds
 from support.load import Load
-from support.releases import VERSION_0_3_0, VERSION_0_5_0, build_of, built, upgrade_path
+from support.releases import VERSION_0_3_0, VERSION_0_5_0, VERSION_0_6_0, build_of, built, upgrade_path
 
-pytestmark = [pytest.mark.soak, pytest.mark.timeout(1_800 * SLOW), pytest.mark.parametrize("release", [VERSION_0_3_0, VERSION_0_5_0])]
+pytestmark = [
+    pytest.mark.soak,
+    pytest.mark.timeout(1_800 * SLOW),
+    pytest.mark.parametrize("release", [VERSION_0_3_0, VERSION_0_5_0, VERSION_0_6_0]),
+]
 
 
 def switch_cluster(run, build):
