@@ -131,12 +131,22 @@ class Scene:
         self.cut(node, "-D")
         self.settle()
 
+    def read(self, target):
+        """A busy node may refuse a report."""
+
+        def attempt():
+            with contextlib.suppress(TimeoutError):
+                answer = self.nodes[-1].get(target)
+                return answer.status == 200 and json.loads(answer.body)
+
+        return wait_until(attempt, DEADLINE, target, 1)
+
     def history(self, endpoint):
-        return json.loads(self.nodes[-1].get(f"/api/v1/events?subject=acme/{endpoint}").body)
+        return self.read(f"/api/v1/events?subject=acme/{endpoint}")
 
     def status(self, endpoint):
         """Its state, if that is a critical problem."""
-        verdicts = json.loads(self.nodes[-1].get("/status/cluster/health").body)["verdicts"]
+        verdicts = self.read("/status/cluster/health")["verdicts"]
         return next((one["state"] for one in verdicts if one["endpoint"] == f"acme/{endpoint}" and one["severity"] == "critical"), None)
 
     def wait_state(self, endpoint, state):
