@@ -33,7 +33,7 @@ function sentence({ cause, detail }) {
   const [noun, verb] = cause.split(".");
   if (!verb || !detail.startsWith(cause)) return detail;
   const text = `${NOUNS[noun] ?? noun} ${VERBS[verb] ?? verb}${detail.slice(cause.length)}`;
-  return text.replace(/: (\{.*)$/s, (_, json) => {
+  return text.replace(/:? (\{.*)$/s, (_, json) => {
     try {
       return `, with ${words(JSON.parse(json))}`;
     } catch {
