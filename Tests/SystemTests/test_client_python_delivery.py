@@ -263,17 +263,15 @@ def test_a_copy_of_the_socket_outlives_its_close_and_can_abort(piko, sink, liste
 
 
 @pytest.mark.parametrize("pair", [os.pipe, lambda: os.openpty()[::-1]], ids=["pipe", "terminal"])
-def test_stdio_passes_on_the_services_end_while_input_is_open(ada, sink, listening, pair):
+def test_stdio_ends_after_the_services_answer_while_input_is_open(ada, sink, listening, pair):
     reading, writing = pair()
     command = [*ada.command, "connect", sink, "--stdio"]
-    with open(reading) as stdin, open(writing, "w") as keyboard:
+    with open(reading) as stdin, open(writing, "w"):
         program = ada.enter_context(subprocess.Popen(command, stdin=stdin, stdout=subprocess.PIPE, env={**ENVIRONMENT, **ada.environment}))
         ada.callback(program.kill)
         with listening.accept()[0] as service:
             service.sendall(b"bye")
         assert program.stdout.read() == b"bye"
-        if not stdin.isatty():
-            keyboard.close()
         assert program.wait(DEADLINE) == 0
 
 

@@ -5,11 +5,13 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import errno
+import math
 import os
 import queue
 import socket
 import stat
 import threading
+import time
 from typing import Callable
 
 from ._base import Error, log
@@ -17,6 +19,8 @@ from ._channel import PIECE_BYTES, Socket, cancel, family_of, set_reset_on_close
 from ._connection import POLL_SECONDS, Connection, reach
 from ._server import Connector
 from ._service import local_address
+
+IDLE_INPUT_SECONDS = 1
 
 
 class PortForward:
@@ -89,21 +93,30 @@ class PortForward:
 def forward_stdio(connection: socket.socket) -> None:
     """Returns when both directions have ended, and the server has all input."""
     outcomes: queue.Queue[OSError | None] = queue.Queue()
+    idle_since = time.monotonic()
 
     def upload() -> None:
+        nonlocal idle_since
         while data := os.read(0, PIECE_BYTES):
+            idle_since = math.inf
             connection.sendall(data)
+            idle_since = time.monotonic()
+        idle_since = -math.inf
         # If the connection is cut, `close` says whether bytes were lost.
         with contextlib.suppress(OSError):
             connection.shutdown(socket.SHUT_WR)
 
     def download() -> None:
+        has_answered = False
         while data := connection.recv(PIECE_BYTES):
+            has_answered = True
             while data:
                 data = data[os.write(1, data):]
         _end_output()
-        # Nobody types on after the service has ended.
-        if os.isatty(0):
+        # The caller may never close our input. But a service that ends without an answer may still be receiving.
+        if has_answered or os.isatty(0):
+            while time.monotonic() < idle_since + IDLE_INPUT_SECONDS:
+                time.sleep(POLL_SECONDS)
             outcomes.put(None)
 
     def report(direction: Callable[[], None]) -> None:
