@@ -230,6 +230,15 @@ def test_only_the_time_without_progress_is_limited(piko, sink, listening, link, 
         connection.sendall(b"hello")
 
 
+def test_close_does_not_wait_after_a_timeout(piko, sink, link):
+    with piko.connect(sink) as connection:
+        link.budget = 0
+        connection.sendall(b"?")
+        connection.settimeout(0.1)
+        with pytest.raises(TimeoutError):
+            connection.recv(1)
+
+
 def test_a_service_that_is_down_is_reported(piko, sink, listening, monkeypatch):
     monkeypatch.setattr("piko._connection.REFUSAL_SECONDS", DEADLINE)
     listening.close()

@@ -21,11 +21,15 @@ from ._server import Connector, Role, Server
 
 
 def _noting_cuts(method: Callable[..., Any]) -> Any:
-    """A program that has seen the cut gets no second error from `close`."""
+    """A program that has seen a cut or a timeout gets no second error or wait from `close`."""
 
     def call(self: EndpointSocket, *arguments: Any, **options: Any) -> Any:
+        self._has_timed_out = False
         try:
             return method(self, *arguments, **options)
+        except socket.timeout:
+            self._has_timed_out = True
+            raise
         except ConnectionError:
             self._connection = None
             raise
@@ -36,6 +40,7 @@ def _noting_cuts(method: Callable[..., Any]) -> Any:
 class EndpointSocket(socket.socket):
     _connection: Connection | None = None
     _process = 0
+    _has_timed_out = False
 
     recv = _noting_cuts(socket.socket.recv)
     recv_into = _noting_cuts(socket.socket.recv_into)
@@ -69,7 +74,7 @@ class EndpointSocket(socket.socket):
             return False
         if self._process != os.getpid() or self.fileno() < 0 or not self.getblocking():
             return False
-        return not resets_on_close(self)
+        return not (self._has_timed_out or resets_on_close(self))
 
 
 # multiprocessing passes sockets between processes only if it knows their exact type.
