@@ -216,6 +216,11 @@ def test_a_crash_is_no_clean_end(start):
         read_all(service)
 
 
+def test_a_daemon_thread_ends_quietly_with_its_program(start):
+    sender, _ = start("import threading; threading.Thread(target=piko.connect(name).recv, args=[1], daemon=True).start()")
+    assert (sender.wait(), sender.log) == (0, "")
+
+
 def test_only_the_time_without_progress_is_limited(piko, sink, listening, link, monkeypatch):
     monkeypatch.setattr("piko._connection.STALL_SECONDS", 3)
     link.rate = 200_000

@@ -146,6 +146,8 @@ def _end_program() -> None:
         if has_crashed or resets_on_close(theirs):
             del running[connection]
             continue
+        # Only daemon threads are left. One that still uses the socket would print a traceback.
+        threading.excepthook = lambda _: None
         with contextlib.suppress(OSError):
             theirs.shutdown(socket.SHUT_WR)
     if running:
