@@ -20,7 +20,7 @@ stop() {
 finish() {
     local status=$? name
     trap '' INT TERM HUP
-    if [ "$status" != 0 ]; then
+    if [[ $status != 0 && $status != 130 ]]; then
         echo "The demo failed. These are the programs' last lines:" >&2
         tail -n 20 ./*.log >&2 || true
     fi
@@ -31,7 +31,7 @@ finish() {
     rm -rf "$demo_home"
 }
 trap finish EXIT
-trap 'exit 0' INT TERM HUP
+trap 'exit 130' INT TERM HUP
 
 heading() { printf '\n# %s\n' "$*"; }
 prompt() { printf '$ %s\n' "$*"; }
