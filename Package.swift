@@ -127,7 +127,7 @@ let package = Package(
         optimisedLibrary("Gossip", ["Base", "Crypto", "Text"]),
 
         // Layer 3: the edge to the kernel, and the byte channels above it.
-        library("Reactor", ["Base", "CIOCore", "Memory"]),
+        library("Reactor", ["Base", "CIOCore", "Memory", "Text"]),
         library("Crypto", ["Base", "CTLS", "Text"]),
         library("Authentication", ["Base", "Crypto", "JSON", "Memory", "Text"]),
         library("Transport", ["Base", "Crypto", "Memory", "Reactor", "Telemetry", "Text", "Wire"]),
