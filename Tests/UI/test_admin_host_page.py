@@ -4,8 +4,8 @@ import contextlib
 
 import pytest
 from conftest import Browser
+from forms import assert_fits, expect, fill, press, take_secret
 from selenium.webdriver.common.by import By
-from test_managing_page import assert_fits, expect, fill, press, take_secret
 
 from support.domain import succeeds
 from support.joined import DOMAIN, JoinedCluster

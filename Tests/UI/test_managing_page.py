@@ -1,14 +1,14 @@
-"""Changes through the page, and its speed and length with a large cluster. PIKO_PICTURES names a folder for screenshots."""
+"""Changes through the page, and its speed and length with a large cluster."""
 
 import asyncio
 import os
 import resource
 import time
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Any
 
 import pytest
+from forms import assert_fits, expect, fill, press, take_secret
 from selenium.webdriver.common.by import By
 
 from peer.agent import Agent, Recorder
@@ -48,46 +48,6 @@ def program() -> Iterator[Any]:
 def open_as_admin(browser: Any, node: Member) -> None:
     browser.get(succeeds("server", "page", *node.control).strip().replace("localhost", "127.0.0.1"))
     browser.wait(lambda: browser.find_elements(By.CSS_SELECTOR, "body.admin"), "the right to change")
-
-
-def press(browser: Any, *texts: str) -> None:
-    """Clicks each button in turn, in the dialog if it is open."""
-    find = """return [...(document.querySelector("dialog[open]") ?? document).querySelectorAll("button:enabled")]
-        .find((one) => one.textContent === arguments[0] && one.checkVisibility())"""
-    for text in texts:
-        browser.wait(lambda text=text: browser.execute_script(find, text), lambda text=text: (text, browser.text("dialog"))).click()
-
-
-def fill(browser: Any, **values: str) -> None:
-    for name, value in values.items():
-        field = browser.find_element(By.CSS_SELECTOR, f"dialog [name={name}]")
-        field.clear()
-        field.send_keys(value)
-
-
-def expect(browser: Any, view: str, column: str, *texts: str) -> None:
-    browser.wait(lambda: tuple(row[column] for row in browser.rows(view)) == texts, lambda: (browser.rows(view), browser.text("dialog")))
-
-
-def take_secret(browser: Any) -> str:
-    secret = browser.wait(lambda: browser.execute_script("return document.querySelector('dialog textarea')?.value"), "the secret")
-    press(browser, "Copy", "Close")
-    browser.wait(lambda: not browser.find_elements(By.CSS_SELECTOR, "dialog *"), "an empty dialog")
-    return str(secret)
-
-
-def assert_fits(browser: Any, name: str) -> None:
-    """At most three screens long, and no wider than the window."""
-    for width in (1280, 400):
-        metrics = {"width": width, "height": 800, "deviceScaleFactor": 1, "mobile": False}
-        browser.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", metrics)
-        size = browser.execute_script("return [document.documentElement.scrollWidth, document.documentElement.scrollHeight]")
-        if folder := os.environ.get("PIKO_PICTURES"):
-            for scheme in ("dark", "light"):
-                browser.look(scheme)
-                browser.save_screenshot(str(Path(folder) / f"{name}-{width}-{scheme}.png"))
-        browser.execute_cdp_cmd("Emulation.clearDeviceMetricsOverride", {})
-        assert size[0] <= width and size[1] <= 3 * 800, (name, width, size)
 
 
 def test_invite_change_suspend_and_revoke(team: Team, browser: Any, program: Any) -> None:
