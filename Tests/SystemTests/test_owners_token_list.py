@@ -105,6 +105,14 @@ def test_each_node_lists_tokens_and_a_later_tenant_sees_none(nodes):
     assert listed(second, "acme") == []
 
 
+def test_revoking_an_enrolment_token_says_whether_its_devices_end(nodes):
+    node = nodes[0]
+    call(node, "PUT", "tenants/pumps", {})
+    for image, claim, ending in ("a", "--jti a", ", and all devices that it has enrolled."), ("b", "--sub enrolment-b", "."):
+        run(node, f"fleet key --prefix pump --jti {image} --tenant-id pumps")
+        assert f"token {image} for pump-*{ending}" in run(node, f"tenants revoke pumps {claim} --output table").stdout
+
+
 def test_tokens_beyond_the_list_still_work(nodes):
     node = nodes[0]
     call(node, "PUT", "tenants/busy", {})
@@ -182,6 +190,7 @@ def test_new_keys_of_a_server_cut_streams_and_warn_of_devices(tmp_path, program,
             wait_until(lambda: not flows(stream), DEADLINE)
         for command in "piko tenants new-keys acme --yes", "piko fleet key", "piko server disconnect --authenticated":
             assert command in printed
+        assert "--tenant-id NAME" in printed and "own file" in printed
     finally:
         node.stop()
 

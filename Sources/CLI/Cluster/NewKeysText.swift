@@ -18,9 +18,11 @@ extension NewKeysAnswer {
         if hasFleet {
             lines.append("A new fleet key cuts off every device. First copy a new enrolment token to each device, through its tunnel:")
             lines.append("  piko fleet key --prefix PREFIX --key-file NEW-KEY")
+            if tenants > 0 || hasFileTenants { lines.append("For a tenant's devices, add --tenant-id NAME.") }
             lines.append("During a break-in, it is safer to replace the key at once and lose the devices.")
         }
         if !secrets.isEmpty { lines.append("Replace these settings with piko server apply: \(secrets.joined(separator: ", "))") }
+        lines.append("Replace any secrets in this node's own file and flags, such as login and fleet keys.")
         lines.append("After the last key, close the connections that the old keys have opened meanwhile:")
         lines.append("  piko server disconnect --authenticated")
         return lines.map { VisibleText.escaping($0) + "\n" }.joined()

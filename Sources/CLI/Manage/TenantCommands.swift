@@ -55,7 +55,11 @@ enum TenantCommands {
                 ExampleSpec("piko tenants show acme", "Show a customer:")),
             put, token, TenantTokenCommands.tokens, TenantTokenCommands.newKeys,
             ManageCommand.spec(
-                "revoke", "Revoke a tenant's token for good.", "Closes the token's connections. piko tenants tokens lists the tokens.",
+                "revoke", "Revoke a tenant's token for good.",
+                """
+                Closes the token's connections. piko tenants tokens lists the tokens. Revoking an enrolment token's ID also ends all \
+                devices that it has enrolled; piko fleet stop-enrolment keeps them.
+                """,
                 arguments: tenant,
                 flags: [
                     FlagSpec(name: "jti", placeholder: "TEXT", help: "The token with this ID."),

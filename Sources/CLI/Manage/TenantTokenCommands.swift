@@ -55,7 +55,11 @@ enum TenantTokenCommands {
 
     /// What a revocation has ended, in one line for each token.
     static func sentence(for answer: RevocationDocument) -> String {
-        let ended = (answer.ended ?? []).map { "Ended the \(VisibleText.escaping($0.phrase))." }
+        let ended = (answer.ended ?? []).map { token in
+            // Devices inherit their enrolment token's ID.
+            let devices = token.role == .enrolment && answer.id != nil ? ", and all devices that it has enrolled" : ""
+            return "Ended the \(VisibleText.escaping(token.phrase))\(devices)."
+        }
         return (["Revoked."] + ended).joined(separator: "\n")
     }
 
