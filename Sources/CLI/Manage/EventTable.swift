@@ -21,11 +21,7 @@ struct EventTable {
         return rows.sorted { $0.text("time") < $1.text("time") }
     }
 
-    func textWithoutRows(subject: String) -> String {
-        let answer = historyStart.map { "No events since \($0.text), where the history starts." } ?? "No events."
-        let isKnown = subject.isEmpty || !page.current.isEmpty
-        return isKnown ? answer : answer + " Check the name; a tenant's endpoint is written TENANT/ENDPOINT."
-    }
+    var textWithoutRows: String { historyStart.map { "No events since \($0.text), where the history starts." } ?? "No events." }
 
     private var firstShown: DateTime {
         guard page.next != nil, let oldest = page.items.last else { return since }

@@ -37,13 +37,23 @@ enum EventsCommand {
         let found = try fetch(command, since: since)
         let table = EventTable(page: found, since: since)
         let rows = command.format == .table ? table.rows : found.items.reversed().map { $0.json }
-        let hint = table.textWithoutRows(subject: command.name)
-        let status = command.print(rows: rows, columns: ["time", "subject", "event", "detail"], ifEmpty: hint)
+        let status = command.print(rows: rows, columns: ["time", "subject", "event", "detail"], ifEmpty: table.textWithoutRows)
+        if command.format == .table, found.items.isEmpty, isNameUnknown(command) {
+            Output.complain("The whole history has no event with that name. A tenant's endpoint is written TENANT/ENDPOINT.\n")
+        }
         if found.next != nil { Output.complain("There are earlier events. To see them, raise --limit.\n") }
         for node in Set(found.missingNodes).sorted().map(HostNames(command.client).label) {
             Output.complain("warning: node \(VisibleText.escaping(node)) gave no events, so some may be missing\n")
         }
         return status
+    }
+
+    /// Looks beyond `--since`, to tell a mistyped name from a quiet customer.
+    private static func isNameUnknown(_ command: ManageCommand) -> Bool {
+        let query = PercentText.query([("subject", command.name), ("limit", "1")])
+        guard !command.name.isEmpty, let answer = try? command.client.call(.get, "events?" + query) else { return false }
+        let page = EventPage(answer)
+        return page.items.isEmpty && page.current.isEmpty
     }
 
     private static func fetch(_ command: ManageCommand, since: DateTime) throws(CommandFailure) -> EventPage {
