@@ -177,7 +177,7 @@ def test_apply_reads_standard_input(server, job, service):
     command = [BIN / "piko", "server", "apply", "-", *server.control]
     for typed, status, visited in (b"\n", 1, 403), (b"y\n", 0, 200):
         os.write(main, typed)
-        done = subprocess.run(command, input=b"endpoints: null\n", stderr=terminal, timeout=DEADLINE, check=False)
+        done = subprocess.run(command, input=b"endpoints: []\n", stderr=terminal, timeout=DEADLINE, check=False)
         assert (done.returncode, server.status_of("ci-guarded")) == (status, visited), "it asks before a guard is lost"
     os.close(main)
     os.close(terminal)
