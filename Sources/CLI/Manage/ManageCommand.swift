@@ -150,7 +150,8 @@ struct ManageCommand {
     ) throws(CommandFailure) -> Int32 {
         let query = Self.listFlags.compactMap { flag in text(flag.name)?.string.map { (flag.name, $0) } }
         let items = try client.list(collection, query)
-        return print(rows: format == .table ? items.map(tableRow) : items, columns: columns, ifEmpty: query.isEmpty ? hint : "Nothing matches.")
+        return print(
+            rows: format == .table ? items.map(tableRow) : items, columns: columns, ifEmpty: query.isEmpty ? hint : "Nothing matches.")
     }
 
     func print(rows: [JSONValue], columns: [String], ifEmpty hint: String) -> Int32 {
