@@ -29,6 +29,8 @@ def test_only_an_unknown_name_gets_a_hint(gateway):
 @pytest.mark.soak
 def test_downtime_does_not_hide_the_hint(gateway):
     (node,) = gateway.grow(1)
+    gateway.connect(node)
+    wait_event(node, "acme/web", "online")
     node.stop()
     time.sleep(SHORTEST_LISTED_DOWNTIME + 2)
     node.start()
