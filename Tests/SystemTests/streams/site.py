@@ -8,7 +8,7 @@ import ssl
 
 from peer.http1 import wait_until
 from programs import BIN, Program
-from streams.agents import FLEET, Agent, Make, Path
+from streams.agents import FLEET, PATIENCE, Agent, Make, Path
 from streams.ends import DEADLINE, Wire
 from streams.http2 import HTTP2Wire
 from streams.service import Service
@@ -98,7 +98,8 @@ class Site:
 
     def _open_ports(self):
         public = {endpoint: free_port() for endpoint in sorted({way.endpoint for way in self.ways if way.kind is Kind.PORT})}
-        self.apply({"proxy": {"ports": [{"bind_addr": f"this-node:{port}", "endpoint_id": name} for name, port in public.items()]}})
+        entries = [{"bind_addr": f"this-node:{port}", "endpoint_id": name} for name, port in public.items()]
+        self.apply({"proxy": {"ports": entries, **PATIENCE}})
         self.ports = {way: public[way.endpoint] for way in self.ways if way.kind is Kind.PORT}
         self.ports |= {way: free_port() for way in self.ways if way.kind is Kind.CONNECT}
 
