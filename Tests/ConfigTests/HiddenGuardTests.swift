@@ -121,7 +121,7 @@ import Testing
     @Test func everyOtherListAllowsNoMoreWhenEmpty() {
         let harmless: Set<Substring> = [
             "routes", "urls", "scopes", "keys", "key_files", "join", "extra_hmac_secret_keys", "extra_hmac_secret_key_files", "label",
-            "allow", "allow_addrs", "names", "domains", "hosts", "ports", "certs", "subsystems",
+            "allow", "allow_addrs", "names", "domains", "hosts", "ports", "certs", "subsystems", "ignore",
         ]
         func open<Root>(_ schema: Schema<Root>) -> [String] {
             (schema.settings + schema.lists.flatMap { $0.settings(0) }).filter { $0.form == .list && !$0.isGuard && !$0.isRestriction }
