@@ -50,7 +50,7 @@ def test_rewrite_moves_the_destination_of_webdav(node, real_agent, service, endp
     recorder = agents.Recorder()
     local = f"http://localhost:{service(recorder).port}{prefix}"
     real_agent(node.upstream, "http", endpoint, local, "--host-header", "rewrite")
-    for sent, seen in (f"http://{host}/new%20name", f"{local}/new%20name"), ("http://other.test/a", "http://other.test/a"):
+    for sent, seen in (f"http://{host}/new%20name", f"{local}/new%20name"), ("http://other.test/dav/a", "http://other.test/dav/a"):
         request(node.proxy, "MOVE", headers=[("Destination", sent)], host=host)
         assert recorder.requests[-1].all("destination") == [seen]
 

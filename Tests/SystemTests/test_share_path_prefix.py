@@ -33,3 +33,14 @@ def test_a_whole_service_gets_every_path(node, real_agent, service, endpoint, ho
     for path in CLIMBING:
         request(node.proxy, target=path, host=host)
     assert [seen.target for seen in recorder.requests] == CLIMBING
+
+
+@pytest.mark.parametrize("flags", [[], ["--host-header", "rewrite"]], ids=["as sent", "rewritten"])
+def test_webdav_cannot_write_outside(node, real_agent, service, endpoint, host, flags):
+    real_agent(node.upstream, "http", endpoint, f"http://127.0.0.1:{service().port}/public/", *flags)
+    outside = ["/private/a", "/public2/a", "/public/%2e%2e/a", f"http://{host}/../a", "http://localhost/a", "http://localhost?/public/a"]
+    statuses = dict.fromkeys(outside, 400) | {"/public/a": 200, f"http://{host}/public/a": 200, f"http://{host}/a": 200 if flags else 400}
+    for destination, status in statuses.items():
+        for method in "COPY", "MOVE":
+            assert request(node.proxy, method, headers=[("Destination", destination)], host=host).status == status, destination
+    assert request(node.proxy, headers=[("Destination", "Paris")], host=host).status == 200

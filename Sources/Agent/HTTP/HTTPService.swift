@@ -9,7 +9,6 @@ internal import PikoConfig
 internal import PikoMemory
 internal import PikoReactor
 internal import PikoTelemetry
-internal import PikoText
 internal import PikoTransport
 internal import PikoTunnels
 internal import PikoWire
@@ -314,11 +313,8 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
 
     private var mayLeavePrefix: Bool {
         if listener.settings.pathPrefix.isEmpty { return false }
-        return withHeadBytes { bytes in
-            let target = head.originTarget
-            let end = firstIndex(of: UInt8(ascii: "?"), in: bytes, range: target)
-            return PathClimb.isPossible(in: bytes.extracting(target.lowerBound..<end))
-        }
+        let path = SharedPath(prefix: listener.settings.pathPrefix, rewrite: listener.settings.origin)
+        return withHeadBytes { path.mayBeLeft(by: head, $0) }
     }
 
     private func findVisitor() {
