@@ -31,6 +31,8 @@ quick_build() { test_build --scratch-path "$quick_folder" -debug-info-format non
 with_progress() {
     local line shown=$SECONDS
     "$@" 2>&1 | while IFS= read -r line; do
+        # The compiler says this for each module of a test build.
+        [[ $line != *"ignoring '-enable-batch-mode'"* && $line != *'Incremental compilation has been disabled'* ]] || continue
         if [[ ! $line =~ ^\[[0-9]+/[0-9]+\] ]]; then
             printf '%s\n' "$line"
         elif ((SECONDS - shown >= 30)); then
