@@ -261,6 +261,15 @@ def test_connect_carries_a_half_close_and_a_reset(piko, ada, listening):
                     client.recv(1)
 
 
+def test_a_program_that_writes_closes_and_exits_loses_nothing(piko, ada, listening):
+    code = "import piko\nwith piko.connect('ada-sink') as sink: sink.sendall(bytes(2_000_000))"
+    with piko.share(listening.getsockname()[1], "ada-sink", protocol="tcp"), ThreadPoolExecutor() as pool:
+        sender = pool.submit(ada.succeeds, "-c", code, command=[sys.executable])
+        with listening.accept()[0] as service:
+            assert len(service.makefile("rb").read()) == 2_000_000
+        sender.result()
+
+
 def test_the_library_raises_refusals(piko, web):
     for call in lambda: piko.share(web.server_port, "bob"), lambda: piko.connect("bob"):
         with pytest.raises(piko.Refused, match="your token covers ada"):
