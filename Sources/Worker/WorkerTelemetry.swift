@@ -220,6 +220,8 @@ final class WorkerTelemetry {
         if cause == .noAgent || cause == .nodeUnreachable, let endpoint { usage?.add(endpoint, .noAgent) }
         let isKnown = endpoint.map(wasServed) ?? false
         if isKnown, cause.isOfEndpoint, let endpoint, let traffic = traffic?.endpoints {
+            // The supervisor takes a new time without a new count for one more failure.
+            endpointTally?.run()
             traffic.set(place(of: endpoint, traffic), .lastFailure, SystemClock.unixSeconds << 8 | UInt64(cause.rawValue))
         }
         _ = failures.note(cause, .proxy, endpoint: endpoint?.name ?? "", isKnown: isKnown, at: SystemClock.unixNanoseconds, example: example)

@@ -200,6 +200,8 @@ struct EndpointResolver {
         if case .endpoint(let name) = choice, !name.utf8.elementsEqual(exact.name.utf8) { found = port.routes.endpoint(named: name) }
         if asked.findsTenant { tenant = tenants.named(String(decoding: found.tenant, as: UTF8.self)) }
         (endpoint, isRenamed, self.choice) = (found, found !== exact, choice)
+        // Another request may have made the table's entry anew. Without the earlier one's loss, this failure would not be counted.
+        if choice == .none, exact.lostAt == nil, let earlier = self.exact, earlier.lostAt != nil { endpoint = earlier }
         return true
     }
 }
