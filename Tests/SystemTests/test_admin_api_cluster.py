@@ -15,7 +15,7 @@ import pytest
 
 from peer import agent as agents
 from peer.http1 import Connection, wait_until
-from programs import BIN, SLOW
+from programs import BIN, SLOW, SOAK
 from support.api import Api, admin_of, admin_port, new_key
 from support.domain import DEADLINE, piko, succeeds
 from support.fleets import fleet, web  # noqa: F401
@@ -53,7 +53,9 @@ def test_a_customer_from_start_to_end_with_only_curl(team, program, web):
         wait_until(lambda: all(node.get("web.acme", headers=client).status == status for node in nodes), DEADLINE, f"status {status}")
 
     answers(200, [three])
-    assert time.monotonic() - started < 2 * SLOW
+    # In the everyday run, this would measure the eight tests beside it.
+    if SOAK:
+        assert time.monotonic() - started < 2 * SLOW
     answers(200)
     assert three.get("web.acme").status == 401
     assert three.get("forward", headers=[*client, ("x-piko-tenant-id", "acme"), ("x-piko-endpoint", "web")]).status == 200
