@@ -12,8 +12,6 @@ from peer.http1 import request
 from support import diagnose
 from support.domain import DEADLINE, piko
 
-pytestmark = pytest.mark.filterwarnings("ignore:ssl.TLSVersion:DeprecationWarning")
-
 
 @pytest.fixture
 def transport():
