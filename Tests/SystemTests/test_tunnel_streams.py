@@ -238,8 +238,9 @@ def test_a_new_preferred_address_cuts_nothing(network, start):
 
 
 @pytest.mark.soak
-@pytest.mark.parametrize("before", [nothing, reload_agents, upgrade_agents])
-def test_the_end_of_an_old_address_cuts(network, start, before):
+@pytest.mark.parametrize("before, overlap", [(nothing, 0), (nothing, 1), (nothing, 5), (reload_agents, 0), (upgrade_agents, 0)])
+def test_the_end_of_an_old_address_cuts(network, start, before, overlap):
+    """A short overlap ends while the agent still probes the connections of its last session."""
     network.prefer_address(OLD_ADDRESS)
     site, traffic = start(hosts=LINK_HOSTS)
     hit, _ = traffic.split(lambda way: way.agent.is_swift)
@@ -247,6 +248,7 @@ def test_the_end_of_an_old_address_cuts(network, start, before):
     with agents_move(site, swift_agents):
         network.prefer_address(NEW_ADDRESS)
     traffic.assert_flowing(hit)
+    traffic.assert_open(hit, seconds=overlap)
     began = time.monotonic()
     network.remove_address(OLD_ADDRESS)
     traffic.assert_cut(hit, began, latest=20)
@@ -304,11 +306,14 @@ def test_a_new_process_of_a_silent_agent_cuts_the_old_streams(network, start):
 
 
 @pytest.mark.soak
-def test_an_agent_that_lost_its_session_cuts_its_streams(network, start):
+@pytest.mark.parametrize("age, latest", [(12, 46), (0, 55)], ids=["steady", "new"])
+def test_an_agent_that_lost_its_session_cuts_its_streams(network, start, age, latest):
+    """Until its traffic is steady, a tunnel pings every 30 s. The agent reports the loss 2 s later, and the node then probes for 17 s."""
     site, traffic = start(hosts=LINK_HOSTS)
+    traffic.assert_open(traffic.streams, seconds=age)
     began = time.monotonic()
     network.forget_mappings()
-    traffic.assert_cut(traffic.streams, began, latest=46)
+    traffic.assert_cut(traffic.streams, began, latest=latest)
     site.wait_served([way for way in site.ways if way.agent.is_ours])
 
 

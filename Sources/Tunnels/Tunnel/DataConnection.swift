@@ -33,13 +33,7 @@ final class DataConnection: ChannelDelegate, StreamOwner {
     let node: UInt64?
     private let way: NetworkWay?
     private var seemedStranded = false
-    /// While set, the kernel probes a quiet connection at once.
-    var isProbed = false {
-        didSet {
-            guard isProbed != oldValue, outlastsAbsence else { return }
-            channel.outlastAbsence(probingAfter: isProbed ? .seconds(1) : server.keepAlive)
-        }
-    }
+    private var isProbed = false
 
     init(_ channel: Channel, leftover: [UInt8], _ connection: ServerConnection, session: UInt64?, pool: DataPool) {
         self.session = session
@@ -63,6 +57,17 @@ final class DataConnection: ChannelDelegate, StreamOwner {
     var isBusy: Bool { !countsAsIdle || awaitsPeer }
 
     var hasLostAddress: Bool { server.machine.isGone(way) }
+
+    /// Makes the kernel probe a quiet connection at once. Each call does, because an earlier probe may still have got its answer.
+    func probe() {
+        guard outlastsAbsence else { return }
+        isProbed = true
+        channel.outlastAbsence(probingAfter: .seconds(1))
+    }
+
+    func endProbing() {
+        if exchange(&isProbed, with: false), outlastsAbsence { channel.outlastAbsence(probingAfter: server.keepAlive) }
+    }
 
     /// Whether its address is gone, and two checks in a row found no answer.
     func checkStranded() -> Bool {

@@ -53,7 +53,7 @@ final class LeftoverWatch {
 
     /// Finds out soon which connections have survived a reconnect or a change of the network.
     func probe() {
-        for connection in connections { connection.isProbed = true }
+        for connection in connections { connection.probe() }
         reviewQuickly()
     }
 
@@ -100,7 +100,7 @@ final class LeftoverWatch {
     private func cutStranded() {
         for session in listener.retired where session.hasLostAddress { session.close() }
         for connection in listener.pool?.allConnections ?? [] {
-            connection.isProbed = false
+            connection.endProbing()
             guard let index = ended.firstIndex(where: { $0.name.session == connection.session }) else { continue }
             guard connection.checkStranded() else { continue }
             ended[index].isBroken = true
