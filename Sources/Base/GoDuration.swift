@@ -124,6 +124,7 @@ public enum GoDuration {
     }
 
     /// `number` with its last `fractionDigits` digits after the point, of which zeros at the end are dropped, and the unit.
+    @inline(always)
     private static func appendDecimal(_ number: UInt64, fractionDigits: Int, _ unit: String, to text: inout ShortText) {
         var scale: UInt64 = 1
         for _ in 0..<fractionDigits { scale *= 10 }

@@ -23,11 +23,13 @@ public struct ShortText: Sendable {
     }
 
     /// A literal, which is short enough for its String to be in place as well.
+    @inline(__always)
     mutating func append(_ text: String) {
         for byte in text.utf8 { append(byte) }
     }
 
     /// A number in decimal, with zeros in front up to `digits`.
+    @inline(__always)
     mutating func appendDecimal(_ number: UInt64, digits: Int = 1) {
         var length = 1
         var rest = number / 10
@@ -35,13 +37,15 @@ public struct ShortText: Sendable {
             length += 1
             rest /= 10
         }
-        length = max(length, digits)
+        let start = count
+        count += max(length, digits)
         rest = number
-        for place in stride(from: count + length - 1, through: count, by: -1) {
+        var place = count
+        while place > start {
+            place -= 1
             bytes[place] = UInt8(truncatingIfNeeded: 48 + rest % 10)
             rest /= 10
         }
-        count += length
     }
 
     /// The same as a String.

@@ -49,6 +49,27 @@ public func endOfPlainName(in bytes: Span<UInt8>, from start: Int, to end: Int) 
     }
 }
 
+/// The end of a run of lower-case letters, digits, dashes and dots: the usual host name, or field name of HTTP/2.
+@inlinable @inline(__always)
+public func endOfLowerCaseName(in bytes: Span<UInt8>, from start: Int, to end: Int) -> Int {
+    firstStop(in: bytes, from: start, to: end) { block in
+        let isAlphanumeric: BlockMask = within(block, 0x61, 0x7a) .| within(block, 0x30, 0x39)
+        return .!(isAlphanumeric .| within(block, 0x2d, 0x2e))
+    } _: { byte in
+        byte &- 0x61 >= 26 && !ASCII.isDigit(byte) && byte != 0x2d && byte != 0x2e
+    }
+}
+
+/// The end of a run without spaces and the control characters below them.
+@inlinable @inline(__always)
+public func endOfWord(in bytes: Span<UInt8>, from start: Int, to end: Int) -> Int {
+    firstStop(in: bytes, from: start, to: end) { block in
+        within(block, 0, 0x20)
+    } _: { byte in
+        byte <= 0x20
+    }
+}
+
 /// The end of a run without control characters; a tab is one.
 @inlinable @inline(__always)
 public func endOfPlainValue(in bytes: Span<UInt8>, from start: Int, to end: Int) -> Int {

@@ -12,35 +12,7 @@ public enum HeaderContent: Sendable {
     case unknown
 
     public init(name: Span<UInt8>) {
-        self = Self.isKnownHarmless(name) ? .harmless : Self.byWords(name) ?? Self.byEnding(name) ?? .unknown
-    }
-
-    /// The common headers, which skip the search, and those that only sound secret.
-    private static func isKnownHarmless(_ name: Span<UInt8>) -> Bool {
-        guard name.count <= 24 else {
-            return equalsIgnoringCase(name, 0..<name.count, "upgrade-insecure-requests")
-                || equalsIgnoringCase(name, 0..<name.count, "access-control-allow-credentials")
-        }
-        let token = FoldedToken(name, 0..<name.count)
-        @inline(__always) func named(_ literal: StaticString) -> Bool { token == FoldedToken(literal) }
-        switch name.count {
-        case 4: return named("host") || named("date") || named("etag") || named("vary")
-        case 6: return named("accept") || named("server") || named("origin")
-        case 8: return named("priority")
-        case 9: return named("sec-ch-ua")
-        case 10: return named("user-agent") || named("connection") || named("keep-alive")
-        case 11: return named("traceparent")
-        case 12: return named("content-type") || named("x-request-id")
-        case 13: return named("cache-control") || named("last-modified") || named("accept-ranges") || named("if-none-match")
-        case 14: return named("content-length") || named("sec-fetch-dest") || named("sec-fetch-mode") || named("sec-fetch-site")
-        case 15:
-            return named("accept-encoding") || named("accept-language") || named("x-forwarded-for") || named("x-piko-endpoint")
-                || named("idempotency-key")
-        case 16: return named("content-encoding") || named("x-forwarded-host") || named("sec-ch-ua-mobile")
-        case 17: return named("x-forwarded-proto") || named("transfer-encoding") || named("sec-websocket-key")
-        case 18: return named("sec-ch-ua-platform")
-        default: return false
-        }
+        self = CommonHeader(name)?.content ?? Self.byWords(name) ?? Self.byEnding(name) ?? .unknown
     }
 
     /// These words count only at the end: `X-Auth` is secret, but `X-Auth-User` is not.

@@ -9,14 +9,16 @@ import Testing
     @Test func scansStopAtTheRightBytes() {
         for byte in UInt8.min...UInt8.max {
             let isControl = byte < 0x20 || byte == 0x7f
-            let stops = [!Self.nameBytes.contains(byte), isControl, isControl || byte > 0x7f || byte == 0x22 || byte == 0x5c]
+            var stops = [!Self.nameBytes.contains(byte), isControl, isControl || byte > 0x7f || byte == 0x22 || byte == 0x5c]
+            stops += [!"abcdefghijklmnopqrstuvwxyz0123456789-.".utf8.contains(byte), byte <= 0x20]
             for place in [0, 1, 7, 8, 15, 16, 17, 31, 32, 36] {
                 var bytes = [UInt8](repeating: 0x61, count: 37)
                 bytes[place] = byte
                 for (start, end) in [(0, 37), (1, 17), (8, 8), (2, 15), (30, 37)] {
                     let found = [
                         endOfPlainName(in: bytes.span, from: start, to: end), endOfPlainValue(in: bytes.span, from: start, to: end),
-                        endOfPlainText(in: bytes.span, from: start, to: end),
+                        endOfPlainText(in: bytes.span, from: start, to: end), endOfLowerCaseName(in: bytes.span, from: start, to: end),
+                        endOfWord(in: bytes.span, from: start, to: end),
                     ]
                     if found != stops.map({ $0 && (start..<end).contains(place) ? place : end }) { Issue.record("\(byte) at \(place)") }
                 }

@@ -175,6 +175,24 @@ private func object(_ line: String?) throws -> [String: Any] {
         return try #require(request["request_headers"] as? [String: [String]])
     }
 
+    /// Any list turns the short way for common headers off.
+    @Test(arguments: ["", "plain", "https://a/b?key=1#c", "a \"b\" \\ \u{e9}\t", String(repeating: "x", count: 1_100)])
+    func commonHeadersAreLoggedLikeAllOthers(value: String) throws {
+        let names = """
+            host date etag vary accept server origin cookie referer priority location sec-ch-ua forwarded user-agent connection
+            keep-alive set-cookie traceparent content-type x-request-id cache-control last-modified accept-ranges if-none-match
+            authorization content-length sec-fetch-dest sec-fetch-mode sec-fetch-site x-piko-forward sec-fetch-user accept-encoding
+            accept-language x-forwarded-for x-piko-endpoint idempotency-key content-encoding x-forwarded-host sec-ch-ua-mobile
+            x-forwarded-proto transfer-encoding sec-websocket-key if-modified-since sec-ch-ua-platform upgrade-insecure-requests
+            access-control-allow-credentials
+            upgrade-insecureXrequests accept_encoding COOKIE
+            """
+        let lines = names.split(whereSeparator: \.isWhitespace).map { "\($0):\(value)" }
+        for head in lines + [lines.joined(separator: "\n")] {
+            #expect(try line(HeaderFilter(), head: head) == line(HeaderFilter(block: ["other"]), head: head))
+        }
+    }
+
     @Test func groupsHeadersAndHidesSecrets() throws {
         let head = "content-type:text/plain\nX-A:1\nAUTHORIZATION:Bearer secret\nx-a:2\nCookie:k=v\nx-piko-authorization:s"
         #expect(
