@@ -4,6 +4,7 @@
 // refused, because two parsers seldom agree on what they mean there. So every part of the gateway that looks at a host
 // (check, routing, log, forwarding) sees the same one.
 
+import PikoMemory
 import PikoText
 
 /// The parts of a valid host.
@@ -32,6 +33,7 @@ struct HostName {
             kind = .address6
             host = range.lowerBound..<end
         } else {
+            end = endOfLowerCaseName(in: bytes, from: end, to: range.upperBound)
             while end < range.upperBound, CharacterClass.isUnreserved(bytes[end]) { end += 1 }
             guard end > range.lowerBound, end - range.lowerBound <= 255 else { return nil }
             host = range.lowerBound..<(bytes[end - 1] == 0x2e ? end - 1 : end)

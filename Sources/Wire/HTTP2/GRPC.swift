@@ -12,7 +12,10 @@ public enum GRPC {
     /// Whether the value is `application/grpc`, alone or followed by `+` or `;`. gRPC-Web is not: it works over HTTP/1.1.
     static func isContentType(_ bytes: Span<UInt8>, _ value: Range<Int>) -> Bool {
         let end: Int = value.lowerBound + 16
-        guard end <= value.upperBound, equalsIgnoringCase(bytes, value.lowerBound..<end, "application/grpc") else { return false }
+        // Many types begin alike, so the end comes first.
+        guard end <= value.upperBound, equalsIgnoringCase(bytes, end - 4..<end, "grpc"),
+            equalsIgnoringCase(bytes, value.lowerBound..<end - 4, "application/")
+        else { return false }
         return end == value.upperBound || bytes[end] == UInt8(ascii: "+") || bytes[end] == UInt8(ascii: ";")
     }
 

@@ -61,6 +61,7 @@ struct HPACKDecoder: ~Copyable {
 
     private static var truncated: HTTP2Fault { HTTP2Fault(.compressionError, "field block ends inside a field") }
 
+    @inline(__always)
     private static func integer(_ block: Span<UInt8>, _ offset: inout Int, prefixBits: Int) throws(HTTP2Fault) -> Int {
         guard offset < block.count else { throw truncated }
         let mask: Int = 1 << prefixBits - 1

@@ -34,6 +34,7 @@ struct HPACKTable: ~Copyable {
     private var capacity: Int = sizeMax
 
     /// Appends the name of a field, and its value if asked. Returns the length of the name.
+    @inline(__always)
     func append(_ index: Int, withValue: Bool, to output: inout ByteBuffer) throws(HTTP2Fault) -> Int {
         let age: Int = index - Self.fixed.count
         guard index > 0, age <= entries.count else { throw HTTP2Fault(.compressionError, "header index outside the table") }
