@@ -251,12 +251,12 @@ final class WorkerTelemetry {
     /// The request of `head` is over. What was never sent on counts for no endpoint but those that are counted already: clients can name any.
     /// `counted`: bytes that are in the tenant's totals already.
     func requestFinished(
-        _ head: borrowing Head, _ summary: ExchangeSummary, _ endpoint: Endpoint?, _ trace: RequestTrace = RequestTrace(),
+        _ method: Method, _ summary: ExchangeSummary, _ endpoint: Endpoint?, _ trace: RequestTrace = RequestTrace(),
         counted: CountedBytes = CountedBytes()
     ) {
         counters.subtract(.requestsInFlight)
         guard summary.status != 0 else { return }
-        let method = MethodLabel(rawValue: head.method.rawValue) ?? .other
+        let method = MethodLabel(rawValue: method.rawValue) ?? .other
         counters.request(status: summary.status, method: method, latency: loop.now - summary.started)
         counters.observe(.requestBytes, summary.requestBodyBytes)
         counters.observe(.responseBytes, summary.responseBodyBytes)

@@ -62,11 +62,11 @@ final class HTTP2Pool {
     }
 
     /// Whether a request should try HTTP/2. `mayNegotiate`: it needs a TLS handshake anyway, which can ask the service.
-    func suits(_ head: borrowing Head, mayNegotiate: Bool) -> Bool {
-        guard version != .one, !head.upgradePresent else { return false }
+    func suits(isUpgrade: Bool, isGRPC: Bool, mayNegotiate: Bool) -> Bool {
+        guard version != .one, !isUpgrade else { return false }
         if version == .two { return true }
-        guard head.isGRPC || mayNegotiate else { return false }
-        return refusedAt.map { context.loop.now - $0 >= .seconds(head.isGRPC ? 1 : 60) } ?? true
+        guard isGRPC || mayNegotiate else { return false }
+        return refusedAt.map { context.loop.now - $0 >= .seconds(isGRPC ? 1 : 60) } ?? true
     }
 
     /// Whether a request may run beside others on one connection.

@@ -349,7 +349,8 @@ private final class ServiceConnection: HTTPConnection, DrainableConnection {
             return proceed(with: dedicated)
         }
         let logsIn = head.contains(.authorization) && withHeadBytes { ConnectionLogin.isAttempted(head, $0) }
-        guard service.http2.suits(head, mayNegotiate: context.settings.isServiceSecure && service.pool.count == 0 && !logsIn) else {
+        let mayNegotiate = context.settings.isServiceSecure && service.pool.count == 0 && !logsIn
+        guard service.http2.suits(isUpgrade: head.upgradePresent, isGRPC: head.isGRPC, mayNegotiate: mayNegotiate) else {
             return sendOverHTTP1()
         }
         let isShared = !alone && !logsIn && withHeadBytes { service.http2.mayShare(head, $0) }

@@ -52,8 +52,8 @@ struct Exchange: ~Copyable {
     var mayComeFromNode = false
     /// The deadline of a gRPC call, which may be `never`; nil for other requests.
     var callDeadline: Instant?
-    /// Whether the response ends with the upstream's connection.
-    var isFramedByClose = false
+    /// Whether the response lets its connection carry another one.
+    var keepsUpstream = false
     /// Whether the upstream closed by itself within the response's body. The client then gets all that came.
     var upstreamHasClosed = false
     /// How long the client may still send its last request, after a response that did not say that the connection ends.

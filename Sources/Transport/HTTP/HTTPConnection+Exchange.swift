@@ -367,7 +367,7 @@ extension HTTPConnection {
         exchange.response = BodyFlow(framing, isTolerant: true, sendsChunks: sendsChunks)
         exchange.response.attach(exchange.tap, as: .response)
         if !response.isGRPC { exchange.callDeadline = nil }
-        exchange.isFramedByClose = framing == .untilClose
+        exchange.keepsUpstream = response.isPersistent && framing != .untilClose
         exchange.stage = exchange.response.isDone ? .complete : .body
         decideOnConnection()
         forgetBody()
@@ -556,7 +556,7 @@ extension HTTPConnection {
         endRequestPump()
         let isWhole = exchange.request.isDone
         self.upstream = nil
-        if isWhole && isReusable && upstream.head.isPersistent && upstream.input.isEmpty && !exchange.isFramedByClose {
+        if isWhole && isReusable && exchange.keepsUpstream && upstream.input.isEmpty {
             expectAnotherLongBody(from: upstream)
             upstream.release()
         } else if isWhole {

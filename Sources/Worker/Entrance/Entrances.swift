@@ -123,7 +123,7 @@ final class Entrances {
     // MARK: What requests say
 
     /// Whether the address is a proxy's whose word about its clients counts.
-    func isTrusted(_ address: IPAddress?) -> Bool { address.map(trusted.contains) ?? false }
+    func isTrusted(_ address: @autoclosure () -> IPAddress?) -> Bool { !trusted.isEmpty && address().map(trusted.contains) == true }
 
     /// What becomes of what requests from there say about the way that they came.
     func forwarding(from peer: PeerAddress) -> Forwarding {

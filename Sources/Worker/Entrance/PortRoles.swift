@@ -7,8 +7,8 @@ import PikoText
 import PikoTransport
 import PikoWire
 
-/// The roles of the proxy port.
-struct PortRoles {
+/// The roles of the proxy port. As a struct, it would be copied for each request.
+final class PortRoles {
     /// In lower case. Empty if the port is for clients only.
     let agentHost: String
     private let hostBytes: [UInt8]
@@ -58,6 +58,7 @@ struct PortRoles {
     /// one node instead.
     func checkAgent(_ head: borrowing Head, _ bytes: Span<UInt8>, isSecure: Bool) throws(HTTPError) {
         guard isShared else { return }
+        let agentPaths = agentPaths
         if isSecure, ASCII.equalIgnoringCase(bytes.extracting(head.path(in: bytes).prefix(agentPaths.count)), agentPaths.span) { return }
         guard isForAgents(head, bytes) else { throw .misdirected("this connection is for agents; open another one for this host") }
     }

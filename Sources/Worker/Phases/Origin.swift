@@ -29,9 +29,12 @@ struct Origin {
     /// Whether a Piko process sent it, even with a proof that is too old.
     var isOurs: Bool { isRelayed || hop != .none }
 
-    /// The client's address. Nodes and trusted proxies state it in the forwarding headers.
+    /// Nodes and trusted proxies state the client's address in the forwarding headers.
+    func namesClient(_ entrances: Entrances) -> Bool { isNode || entrances.isTrusted(peer.ip) }
+
+    /// The client's address.
     func client(_ head: borrowing Head, _ bytes: Span<UInt8>, _ entrances: Entrances) -> PeerAddress {
-        guard isNode || entrances.isTrusted(peer.ip) else { return peer }
+        guard namesClient(entrances) else { return peer }
         guard let ip = peer.ip else { return .none }
         var skipsNode = isNode
         let client = head.client(bytes, peer: ip) { exchange(&skipsNode, with: false) || entrances.isTrusted($0) }

@@ -15,14 +15,14 @@ struct ExchangeReport: ~Copyable {
     var counted = CountedBytes()
     /// The request went back to the node that sent it, and that node counts it.
     var isDeclined = false
-    private var responseHead = Head()
+    private var responseFields: [HeaderField] = []
     private var responseBytes = ByteBuffer()
 
     mutating func begin() { (counted, isDeclined) = (CountedBytes(), false) }
 
     /// Keeps the response's head for the access log.
     mutating func keep(_ head: borrowing Head, _ bytes: Span<UInt8>) {
-        responseHead = copy head
+        responseFields = head.fields
         responseBytes.removeAll()
         responseBytes.append(bytes)
     }
@@ -41,7 +41,7 @@ struct ExchangeReport: ~Copyable {
         // A request without a response is not in this node's total, so it must not be subtracted from it.
         if isNode, isDeclined || summary.status != 0 { telemetry.nodeRequest(status: isDeclined ? 0 : summary.status) }
         if isDeclined { return telemetry.requestMoved() }
-        telemetry.requestFinished(client.head, summary, client.request.countedEndpoint, client.trace, counted: counted)
+        telemetry.requestFinished(client.head.method, summary, client.request.countedEndpoint, client.trace, counted: counted)
         // After the request is counted: that marks its endpoint as known, even if the route has just been forgotten.
         if !isNode, let cause = summary.failure { telemetry.requestFailed(cause, client.request.target.endpoint) { Self.example(client) } }
         counted = .all
@@ -51,9 +51,9 @@ struct ExchangeReport: ~Copyable {
         let hidden = Visit.hiddenNames(client)
         client.withHeadBytes { bytes in
             telemetry.accessLog.request(
-                entry, client.head, bytes, hidden: hidden, response: responseHead, responseBytes: responseBytes.span)
+                entry, client.head, bytes, hidden: hidden, response: responseFields, responseBytes: responseBytes.span)
         }
-        responseHead = Head()
+        responseFields = []
         responseBytes.removeAll()
     }
 
@@ -86,7 +86,7 @@ struct ExchangeReport: ~Copyable {
         var summary = client.summary
         summary.status = 101
         if client.request.origin.isNode { telemetry.nodeRequest(status: 101) }
-        telemetry.requestFinished(client.head, summary, client.request.countedEndpoint)
+        telemetry.requestFinished(client.head.method, summary, client.request.countedEndpoint)
         return telemetry.accessLog.isEnabled ? (entry(client, summary), requestID(client)) : nil
     }
 

@@ -92,7 +92,7 @@ final class ProxyAccessLog {
 
     /// A request is over. `hidden`: the names of its headers that rules set.
     func request(
-        _ entry: AccessEntry, _ head: borrowing Head, _ bytes: Span<UInt8>, hidden: [String], response: borrowing Head,
+        _ entry: AccessEntry, _ head: borrowing Head, _ bytes: Span<UInt8>, hidden: [String], response answered: [HeaderField],
         responseBytes: Span<UInt8>
     ) {
         let summary = entry.summary
@@ -127,7 +127,6 @@ final class ProxyAccessLog {
             line.headers("request_headers", filter, in: bytes, count: fields.count) { index in
                 LoggedHeader(name: fields[index].name, value: fields[index].value)
             }
-            let answered = response.fields
             line.headers("response_headers", settings.responseHeaders, in: responseBytes, count: answered.count) { index in
                 LoggedHeader(name: answered[index].name, value: answered[index].value)
             }

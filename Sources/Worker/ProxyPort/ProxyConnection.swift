@@ -61,7 +61,11 @@ final class ProxyConnection: HTTPConnection, TrackedConnection, EndpointClient, 
 
     var isRelayed: Bool { request.origin.isRelayed }
     var mayBeRetried: Bool { comesFromOurs && summary.status == 0 && head.method.isIdempotent }
-    var clientAddress: PeerAddress { withHeadBytes { request.origin.client(head, $0, port.entrances) } }
+    var clientAddress: PeerAddress {
+        let origin = request.origin
+        guard origin.namesClient(port.entrances) else { return origin.peer }
+        return withHeadBytes { origin.client(head, $0, port.entrances) }
+    }
 
     /// A balancer may put the requests of many clients on one HTTP/2 connection.
     override var servesOneClient: Bool { comesFromOurs ? super.servesOneClient : http2 == nil }
