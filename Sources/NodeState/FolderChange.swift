@@ -21,7 +21,7 @@ package struct FolderChange {
             }
         } catch {
             undo()
-            throw ConfigError("server.state_dir: \(error); make room in \(folder), or let this user write there")
+            throw ConfigError("server.state_dir: \(error); free disk space for \(folder), or let this user write there")
         }
     }
 

@@ -269,7 +269,7 @@ def test_a_refused_join_changes_nothing(joined):  # noqa: F811
     refused("no answer", at=f"127.0.0.1:{free_port()}")
     refused("already has a node's state", "--server.state-dir", first.state)
     refused("cannot open the gossip port", "--address", first.host)
-    refused("make room", preexec_fn=small_disk)
+    refused("free disk space", preexec_fn=small_disk)
     # A sanitized program hangs under faketime.
     clocks = [] if is_sanitized() else ["+1h"]
     for clock in clocks:

@@ -219,7 +219,7 @@ struct ServerDiagnosis {
         do throws(SystemError) {
             let space = try FolderSpace(of: folder)
             guard let shortage = space.shortage else {
-                return report.add("server.state_dir", .ok, "\(folder) is writable, and its disk has room")
+                return report.add("server.state_dir", .ok, "\(folder) is writable, and has free disk space")
             }
             report.add(
                 "server.state_dir", shortage.isFull ? .fail : .warn, "\(folder): \(shortage.text)",

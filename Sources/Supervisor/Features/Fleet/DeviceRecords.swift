@@ -95,7 +95,7 @@ final class DeviceRecords {
 
     func render(into metrics: inout MetricsWriter) {
         metrics.counter(
-            "piko_records_devices_skipped_total", "Changes of devices that stayed at one node for lack of room.", unshared)
+            "piko_records_devices_skipped_total", "Changes of devices that stayed at one node because the records were full.", unshared)
     }
 
     private func check(_ keys: some Collection<String>) {

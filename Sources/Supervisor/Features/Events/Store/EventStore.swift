@@ -170,6 +170,6 @@ final class EventStore {
     func render(into metrics: inout MetricsWriter) {
         metrics.gauge("piko_events_stored_bytes", "The size of this node's events.", UInt64(archive.size + unwritten.bytes.count))
         let dropped = UInt64(droppedBytes + archive.droppedBytes)
-        metrics.counter("piko_events_dropped_bytes_total", "Events that were dropped early for lack of room.", dropped)
+        metrics.counter("piko_events_dropped_bytes_total", "Events that were dropped early because the store was full.", dropped)
     }
 }

@@ -16,7 +16,7 @@ struct AgentEnd: Equatable {
 
     var text: String {
         switch cause {
-        case .stopped: "the agent at \(place) stopped in order"
+        case .stopped: "the agent at \(place) stopped gracefully"
         case .silent: "the link to \(place) went silent"
         case .broken: "the connection to \(place) closed without notice"
         case .expired: "the agent's token has expired"
