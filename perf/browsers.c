@@ -2,13 +2,16 @@
 //
 //     browsers PORT KIND CONNECTIONS ENDPOINTS SECONDS RATE [PREFIX DOMAIN]
 //
-// KIND is http1 or http2, with kept connections and responses of 4 KiB, or one of two variants of http1:
+// KIND is http1 or http2, with kept connections, one request at a time on each, and responses of 4 KiB. These are variants:
+//   pages     runs 8 streams on each HTTP/2 connection, all to the endpoint of its SNI
 //   connect   makes a new connection with a full handshake for each request
+//   large     gets 1 MiB
 //   mixed     gets 1 MiB for one request in 50. Only the small responses count in the latencies.
 // With a RATE above 0, the connections take turns to send that many requests per second. Each keeps to the endpoint of its SNI.
-// Each connection runs one request at a time, for e0.example, e1.example and so on. Every status, length and body is checked.
-// PREFIX and DOMAIN replace "e" and "example".
-// It prints "begin" and "end" around the measurement, then one JSON object. Its connections stay open until its input ends.
+// The hosts are e0.example, e1.example and so on. PREFIX and DOMAIN replace "e" and "example". Every body is checked.
+//
+// It warms up, prints "begin", and waits for a line of input. After the measurement it prints "end" and one JSON object.
+// No request is under way at either word. Its connections stay open until its input ends.
 #include "pattern.h"
 
 #include <fcntl.h>
@@ -23,10 +26,10 @@
 
 #define PATH "/bytes/4096"
 enum { BODY_BYTES = 4096, INPUT_BYTES = 32768, HEADER_COUNT = 9, LATENCIES_MAX = 1 << 22, FRAME_HEAD = 9 };
-enum { LARGE_BYTES = 1 << 20, LARGE_EVERY = 50 };
+enum { LARGE_BYTES = 1 << 20, LARGE_EVERY = 50, PAGE_STREAMS = 8, OUTPUT_BYTES = 4096 };
 enum { DATA = 0, HEADERS = 1, RESET = 3, SETTINGS = 4, PING = 6, GOAWAY = 7, WINDOW_UPDATE = 8 };
 enum { END_STREAM = 1, ACK = 1, END_HEADERS = 4 };
-static const double WARMUP_SECONDS = 0.3;
+static const double WARMUP_SECONDS_MAX = 0.3, WARMUP_SHARE = 0.3;
 
 static const char *const headers[HEADER_COUNT][2] = {
     {"user-agent", "Mozilla/5.0 (X11; Linux x86_64; rv:128.0) Gecko/20100101 Firefox/128.0"},
@@ -40,20 +43,26 @@ static const char *const headers[HEADER_COUNT][2] = {
     {"sec-fetch-site", "same-origin"},
 };
 
+struct exchange {
+    bool is_waiting, has_head;
+    double sent_at;
+    uint32_t stream;
+    size_t body, wanted;
+};
+
 struct client {
     SSL *tls;
     char host[64];
-    bool is_waiting, has_head;
-    double sent_at;
     uint32_t requests;
-    size_t held, body, wanted;
-    uint8_t input[INPUT_BYTES];
+    struct exchange exchanges[PAGE_STREAMS];
+    size_t held, queued;
+    uint8_t input[INPUT_BYTES], output[OUTPUT_BYTES];
 };
 
-static bool is_http2, reconnects, is_mixed;
+static bool is_http2, reconnects, is_large, is_mixed, keeps_endpoint;
 static SSL_CTX *context;
 static const char *prefix = "e", *domain = "example";
-static int port, poller, endpoints, connections, rate;
+static int port, poller, endpoints, connections, streams, rate, under_way;
 static struct client *clients;
 static char header_lines[1024];
 static float latencies[LATENCIES_MAX];
@@ -71,16 +80,24 @@ static double now(void) {
     return (double)time.tv_sec + (double)time.tv_nsec / 1e9;
 }
 
-static void send_bytes(struct client *client, const void *bytes, size_t count) {
-    require(SSL_write(client->tls, bytes, (int)count) == (int)count, "a write failed");
+static void queue_bytes(struct client *client, const void *bytes, size_t count) {
+    require(client->queued + count <= OUTPUT_BYTES, "too much output waits");
+    memcpy(client->output + client->queued, bytes, count);
+    client->queued += count;
 }
 
-static void send_frame(struct client *client, uint8_t type, uint8_t flags, uint32_t stream, const void *payload, size_t count) {
-    uint8_t frame[2048] = {0, (uint8_t)(count >> 8), (uint8_t)count, type, flags};
+static void flush(struct client *client) {
+    int count = (int)client->queued;
+    require(count == 0 || SSL_write(client->tls, client->output, count) == count, "a write failed");
+    client->queued = 0;
+}
+
+static void queue_frame(struct client *client, uint8_t type, uint8_t flags, uint32_t stream, const void *payload, size_t count) {
+    uint8_t head[FRAME_HEAD] = {0, (uint8_t)(count >> 8), (uint8_t)count, type, flags};
     stream = htonl(stream);
-    memcpy(frame + 5, &stream, 4);
-    memcpy(frame + FRAME_HEAD, payload, count);
-    send_bytes(client, frame, FRAME_HEAD + count);
+    memcpy(head + 5, &stream, 4);
+    queue_bytes(client, head, FRAME_HEAD);
+    queue_bytes(client, payload, count);
 }
 
 // Writes an HPACK string of fewer than 127 bytes.
@@ -91,11 +108,11 @@ static uint8_t *put_text(uint8_t *at, const char *text) {
 }
 
 // Like a browser, the first request puts its headers into the HPACK table and later requests refer to them.
-static void send_http2(struct client *client, const char *host) {
+static void queue_http2(struct client *client, uint32_t stream) {
     uint8_t block[1024] = {0x82, 0x87, 0x04};
     uint8_t *at = put_text(block + 3, PATH);
     *at++ = 0x01;
-    at = put_text(at, host);
+    at = put_text(at, client->host);
     for (int index = 0; index < HEADER_COUNT; index += 1) {
         if (client->requests > 0) {
             *at++ = (uint8_t)(0x80 | (61 + HEADER_COUNT - index));
@@ -106,53 +123,67 @@ static void send_http2(struct client *client, const char *host) {
     }
     if (client->requests % 4096 == 0) {
         uint32_t window = htonl(4096 * BODY_BYTES);
-        send_frame(client, WINDOW_UPDATE, 0, 0, &window, 4);
+        queue_frame(client, WINDOW_UPDATE, 0, 0, &window, 4);
     }
-    send_frame(client, HEADERS, END_STREAM | END_HEADERS, 2 * client->requests + 1, block, (size_t)(at - block));
+    queue_frame(client, HEADERS, END_STREAM | END_HEADERS, stream, block, (size_t)(at - block));
 }
 
-static void send_request(struct client *client) {
+static void queue_request(struct client *client, struct exchange *exchange) {
     char *host = client->host, text[2048];
-    if (rate == 0 && !reconnects) snprintf(host, sizeof client->host, "%s%ld.%s", prefix, random() % endpoints, domain);
-    client->is_waiting = true;
-    if (!reconnects) client->sent_at = now();
-    client->has_head = false;
-    client->body = 0;
-    client->wanted = is_mixed && random() % LARGE_EVERY == 0 ? LARGE_BYTES : BODY_BYTES;
+    if (!keeps_endpoint) snprintf(host, sizeof client->host, "%s%ld.%s", prefix, random() % endpoints, domain);
+    exchange->stream = 2 * client->requests + 1;
     if (is_http2) {
-        send_http2(client, host);
+        queue_http2(client, exchange->stream);
     } else {
         int count =
-            snprintf(text, sizeof text, "GET /bytes/%zu HTTP/1.1\r\nHost: %s\r\n%s\r\n", client->wanted, host, header_lines);
-        send_bytes(client, text, (size_t)count);
+            snprintf(text, sizeof text, "GET /bytes/%zu HTTP/1.1\r\nHost: %s\r\n%s\r\n", exchange->wanted, host, header_lines);
+        queue_bytes(client, text, (size_t)count);
     }
     client->requests += 1;
 }
 
-static void check_body(struct client *client, const uint8_t *bytes, size_t count) {
-    require(client->body + count <= client->wanted && memcmp(bytes, pattern_at(client->body), count) == 0,
+static void check_body(struct exchange *exchange, const uint8_t *bytes, size_t count) {
+    require(exchange->body + count <= exchange->wanted && memcmp(bytes, pattern_at(exchange->body), count) == 0,
             "a body has wrong bytes");
-    client->body += count;
+    exchange->body += count;
 }
 
-// Returns true once the response is complete.
-static bool take_http1(struct client *client) {
+static void complete(struct exchange *exchange) {
+    require(exchange->body == exchange->wanted, "a body is too short");
+    exchange->is_waiting = false;
+    under_way -= 1;
+    total += 1;
+    measured += 1;
+    if (is_mixed && exchange->wanted == LARGE_BYTES) return;
+    latencies[timed++ % LATENCIES_MAX] = (float)((now() - exchange->sent_at) * 1e6);
+}
+
+static void take_http1(struct client *client) {
+    struct exchange *exchange = &client->exchanges[0];
     size_t head = 0;
-    if (!client->has_head) {
+    if (!exchange->has_head) {
         const uint8_t *end = memmem(client->input, client->held, "\r\n\r\n", 4);
-        if (end == NULL) return false;
+        if (end == NULL) return;
         require(memcmp(client->input, "HTTP/1.1 200 ", 13) == 0, "a status is not 200");
         head = (size_t)(end + 4 - client->input);
-        client->has_head = true;
+        exchange->has_head = true;
     }
-    check_body(client, client->input + head, client->held - head);
+    check_body(exchange, client->input + head, client->held - head);
     client->held = 0;
-    return client->body == client->wanted;
+    if (exchange->body == exchange->wanted) complete(exchange);
 }
 
-// Returns true once the response is complete. The body proves the status, so response headers are not decoded.
-static bool take_http2(struct client *client) {
-    bool is_complete = false;
+static struct exchange *exchange_of(struct client *client, const uint8_t *frame) {
+    uint32_t stream;
+    memcpy(&stream, frame + 5, 4);
+    int index = 0;
+    while (index < streams && client->exchanges[index].stream != ntohl(stream)) index += 1;
+    require(index < streams && client->exchanges[index].is_waiting, "a frame belongs to no request");
+    return &client->exchanges[index];
+}
+
+// The body proves the status, so response headers are not decoded.
+static void take_http2(struct client *client) {
     size_t used = 0;
     while (client->held - used >= FRAME_HEAD) {
         const uint8_t *frame = client->input + used;
@@ -161,25 +192,22 @@ static bool take_http2(struct client *client) {
         used += FRAME_HEAD + count;
         uint8_t type = frame[3], flags = frame[4];
         require(type != RESET && type != GOAWAY, "the server reset a stream or ended a connection");
-        if (type == SETTINGS && !(flags & ACK)) send_frame(client, SETTINGS, ACK, 0, "", 0);
-        if (type == PING && !(flags & ACK)) send_frame(client, PING, ACK, 0, frame + FRAME_HEAD, 8);
-        if (type == DATA) check_body(client, frame + FRAME_HEAD, count);
-        if ((type == DATA || type == HEADERS) && (flags & END_STREAM)) is_complete = true;
+        if (type == SETTINGS && !(flags & ACK)) queue_frame(client, SETTINGS, ACK, 0, "", 0);
+        if (type == PING && !(flags & ACK)) queue_frame(client, PING, ACK, 0, frame + FRAME_HEAD, 8);
+        if (type == DATA) check_body(exchange_of(client, frame), frame + FRAME_HEAD, count);
+        if ((type == DATA || type == HEADERS) && (flags & END_STREAM)) complete(exchange_of(client, frame));
     }
     client->held -= used;
     memmove(client->input, client->input + used, client->held);
-    require(!is_complete || client->body == BODY_BYTES, "a body is too short");
-    return is_complete;
 }
 
 static void shake_hands(struct client *client) {
     int result = SSL_connect(client->tls);
     require(result == 1 || SSL_get_error(client->tls, result) == SSL_ERROR_WANT_READ, "a handshake failed");
-    if (result == 1 && reconnects) send_request(client);
+    if (result == 1 && reconnects) queue_request(client, &client->exchanges[0]);
 }
 
 static void open_client(struct client *client) {
-    client->sent_at = now();
     int descriptor = socket(AF_INET, SOCK_STREAM, 0), on = 1;
     struct sockaddr_in address = {.sin_family = AF_INET, .sin_port = htons((uint16_t)port), .sin_addr = {htonl(INADDR_LOOPBACK)}};
     setsockopt(descriptor, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
@@ -187,26 +215,43 @@ static void open_client(struct client *client) {
     client->tls = SSL_new(context);
     SSL_set_fd(client->tls, descriptor);
     snprintf(client->host, sizeof client->host, "%s%ld.%s", prefix, (client - clients) % endpoints, domain);
-    if (rate > 0 || reconnects) SSL_set_tlsext_host_name(client->tls, client->host);
+    if (keeps_endpoint) SSL_set_tlsext_host_name(client->tls, client->host);
     if (reconnects) fcntl(descriptor, F_SETFL, O_NONBLOCK);
     shake_hands(client);
     if (is_http2) {
-        send_bytes(client, "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", 24);
-        send_frame(client, SETTINGS, 0, 0, "", 0);
+        queue_bytes(client, "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", 24);
+        queue_frame(client, SETTINGS, 0, 0, "", 0);
+        flush(client);
     }
     fcntl(descriptor, F_SETFL, O_NONBLOCK);
     epoll_ctl(poller, EPOLL_CTL_ADD, descriptor, &(struct epoll_event){.events = EPOLLIN, .data.ptr = client});
 }
 
-static void reconnect(struct client *client) {
+static void close_client(struct client *client) {
     SSL_shutdown(client->tls);
     close(SSL_get_fd(client->tls));
     SSL_free(client->tls);
-    open_client(client);
 }
 
-static void receive(struct client *client, bool is_measured) {
-    if (reconnects && !client->is_waiting) return shake_hands(client);
+// Starts as many exchanges as the connection lacks.
+static void fill(struct client *client) {
+    for (int index = 0; index < streams; index += 1) {
+        struct exchange *exchange = &client->exchanges[index];
+        if (exchange->is_waiting) continue;
+        bool wants_large = is_large || (is_mixed && random() % LARGE_EVERY == 0);
+        *exchange = (struct exchange){.is_waiting = true, .sent_at = now(), .wanted = wants_large ? LARGE_BYTES : BODY_BYTES};
+        under_way += 1;
+        if (reconnects) {
+            open_client(client);
+        } else {
+            queue_request(client, exchange);
+        }
+    }
+    flush(client);
+}
+
+static void receive(struct client *client) {
+    if (reconnects && !SSL_is_init_finished(client->tls)) return shake_hands(client);
     do {
         int count = SSL_read(client->tls, client->input + client->held, (int)(INPUT_BYTES - client->held));
         if (count <= 0) {
@@ -214,31 +259,36 @@ static void receive(struct client *client, bool is_measured) {
             return;
         }
         client->held += (size_t)count;
-        if (!(is_http2 ? take_http2(client) : take_http1(client))) continue;
-        total += 1;
-        if (is_measured) measured += 1;
-        if (is_measured && client->wanted == BODY_BYTES)
-            latencies[timed++ % LATENCIES_MAX] = (float)((now() - client->sent_at) * 1e6);
-        client->is_waiting = false;
-        if (reconnects) return reconnect(client);
-        if (rate == 0) send_request(client);
+        (is_http2 ? take_http2 : take_http1)(client);
+        if (reconnects && !client->exchanges[0].is_waiting) return close_client(client);
     } while (SSL_has_pending(client->tls));
 }
 
-// Returns how long it ran.
-static double run(double seconds, bool is_measured) {
+// Returns the number of connections that had input.
+static int serve_events(int milliseconds, bool refills) {
+    struct epoll_event events[256];
+    int count = epoll_wait(poller, events, 256, milliseconds);
+    for (int index = 0; index < count; index += 1) {
+        struct client *client = events[index].data.ptr;
+        receive(client);
+        if (refills) fill(client);
+        flush(client);
+    }
+    return count;
+}
+
+// Sends requests for that long, and awaits the last responses. Returns how long both took.
+static double run(double seconds) {
     static int turn;
     double began = now(), due = began;
-    while (now() < began + seconds) {
-        for (; rate > 0 && due <= now(); due += 1.0 / rate) {
-            struct client *client = &clients[turn++ % connections];
-            if (!client->is_waiting) send_request(client);
-        }
-        struct epoll_event events[256];
-        int count = epoll_wait(poller, events, 256, rate > 0 ? 1 : 20000);
-        require(count != 0 || rate > 0, "no response came for 20 seconds");
-        for (int index = 0; index < count; index += 1) receive(events[index].data.ptr, is_measured);
+    measured = 0;
+    timed = 0;
+    for (int index = 0; rate == 0 && index < connections; index += 1) fill(&clients[index]);
+    while (rate > 0 && now() < began + seconds) {
+        for (; due <= now(); due += 1.0 / rate) fill(&clients[turn++ % connections]);
+        serve_events(1, false);
     }
+    while (under_way > 0) require(serve_events(20000, now() < began + seconds) != 0, "no response came for 20 seconds");
     return now() - began;
 }
 
@@ -253,13 +303,17 @@ int main(int count, char **words) {
         prefix = words[7];
         domain = words[8];
     }
-    is_http2 = strcmp(words[2], "http2") == 0;
+    bool loads_pages = strcmp(words[2], "pages") == 0;
+    streams = loads_pages ? PAGE_STREAMS : 1;
+    is_http2 = loads_pages || strcmp(words[2], "http2") == 0;
+    is_large = strcmp(words[2], "large") == 0;
     reconnects = strcmp(words[2], "connect") == 0;
     is_mixed = strcmp(words[2], "mixed") == 0;
     port = atoi(words[1]);
     endpoints = atoi(words[4]);
     connections = atoi(words[3]);
     rate = atoi(words[6]);
+    keeps_endpoint = rate > 0 || reconnects || loads_pages;
     poller = epoll_create1(0);
     clients = calloc((size_t)connections, sizeof *clients);
     require(endpoints > 0 && clients != NULL && pattern_make() == 0, "cannot start");
@@ -274,12 +328,13 @@ int main(int count, char **words) {
     SSL_CTX_set1_groups_list(context, "X25519:P-256");
     SSL_CTX_set_read_ahead(context, 1);
     SSL_CTX_set_alpn_protos(context, (const uint8_t *)(is_http2 ? "\x02h2" : "\x08http/1.1"), is_http2 ? 3 : 9);
-    for (int index = 0; index < connections; index += 1) open_client(&clients[index]);
-    for (int index = 0; rate == 0 && !reconnects && index < connections; index += 1) send_request(&clients[index]);
+    for (int index = 0; !reconnects && index < connections; index += 1) open_client(&clients[index]);
 
-    run(WARMUP_SECONDS, false);
+    double planned = atof(words[5]), warmup = planned * WARMUP_SHARE;
+    run(warmup < WARMUP_SECONDS_MAX ? warmup : WARMUP_SECONDS_MAX);
     puts("begin");
-    double seconds = run(atof(words[5]), true);
+    getchar();
+    double seconds = run(planned);
     puts("end");
     size_t kept = timed < LATENCIES_MAX ? timed : LATENCIES_MAX;
     require(kept > 0, "no response came");

@@ -1,6 +1,8 @@
 """What `perf/run --check` compares, and when it has enough rounds."""
 
+import random
 import runpy
+import statistics
 from itertools import product
 from pathlib import Path
 
@@ -31,3 +33,15 @@ def test_only_costs_that_both_builds_have_are_compared():
 @pytest.mark.parametrize("figure", ["server_mb", "agent_mb"])
 def test_memory_under_load_is_compared(figure):
     assert LIMITS["factors"]({"piko": [{figure: 40}], "earlier": [{figure: 20}]}) == {("piko", figure): [2]}
+
+
+def test_the_standard_error_tells_how_much_the_medians_of_runs_differ():
+    chance = random.Random(1)
+    # One round in ten is disturbed.
+    runs = [[chance.gauss(1, 0.1) * chance.choice([1] * 9 + [3]) for _ in range(40)] for _ in range(500)]
+    told = statistics.mean(map(LIMITS["standard_error"], runs[:30]))
+    assert told == pytest.approx(statistics.stdev(map(statistics.median, runs)), rel=0.25)
+
+
+def test_two_rounds_have_no_standard_error():
+    assert LIMITS["standard_error"]([1.0, 1.0]) is None

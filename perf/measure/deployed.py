@@ -1,5 +1,6 @@
 """The scenarios `deployed` and `zero-copy`: the CPU time of a cluster with default settings."""
 
+from argparse import Namespace
 from functools import partial
 
 from . import loads
@@ -17,27 +18,30 @@ PASSING = {"piko-zero-copy": "ada", "without-zero-copy": "bob"}
 class Deployed(Deployment):
     name = "deployed"
     ranked = "cpu_us"
+    log_formats = ["combined"]
+
+    def __init__(self, options: Namespace) -> None:
+        super().__init__(Namespace(**{**vars(options), "seconds": options.short_seconds}))
+        self.title += f", {options.short_rounds} rounds of {options.short_seconds} s"
 
     def small(self, bench: Bench, system: System) -> Figures:
         figures = self.browse(bench, system)
         take_log(system.roles["server"], int(figures["requests"]) - BUFFERED_LINES * self.options.workers)
         return figures
 
-    def large(self, bench: Bench, system: System) -> Figures:
-        result, shares = loads.wrk(bench, system, f"/bytes/{1 << 20}", 16, self.options.seconds, 1 << 20, hosts("ada")[0])
-        return dict(loads.figures(result, with_both_nodes(shares)))
-
     def run(self, bench: Bench, rounds: int, report: Report) -> None:
+        large = partial(self.browse, kind="large", connections=16)
         # Large responses come last, because they keep an endpoint's requests from sharing the session for a while.
         variants: dict[str, Load] = {
             "4 KiB": self.small,
             "HTTP/2 visitors": partial(self.browse, kind="http2"),
+            "page loads": partial(self.browse, kind="pages", connections=8),
             "4,000 requests a second": partial(self.browse, rate=4000),
             "a new TLS connection": partial(self.browse, kind="connect", connections=16),
-            "1 MiB": self.large,
+            "1 MiB": large,
         }
-        self.compare(bench, rounds, report, variants)
-        self.compare(bench, rounds, report, {"4 KiB": self.small, "1 MiB": self.large}, crosses=True)
+        self.compare(bench, self.options.short_rounds, report, variants)
+        self.compare(bench, self.options.short_rounds, report, {"4 KiB": self.small, "1 MiB": large}, crosses=True)
 
 
 class ZeroCopy(Deployment):

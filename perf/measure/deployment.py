@@ -5,6 +5,7 @@ Clients always enter at 127.0.0.1. The agents connect to that node, or to the on
 
 import json
 import os
+import random
 import shlex
 import ssl
 import subprocess
@@ -63,6 +64,8 @@ def with_both_nodes(shares: Figures) -> Figures:
 class Deployment:
     # haproxy-h2 speaks HTTP/2 between its hops.
     peers = ["haproxy", "haproxy-h2", "nginx"]
+    # Piko also meets the peers with each of these.
+    log_formats: list[str] = []
     columns = ["rate", "server_us", "agent_us", "cpu_us", "p50", "p99", "gb_s", "server_s_gb", "agent_s_gb", "cpu_s_gb"]
     compared = ["cpu_us", "p99", "cpu_s_gb"]
 
@@ -70,10 +73,14 @@ class Deployment:
         self.options = options
         self.title = f"--domain, two nodes of {options.workers} workers, default logs"
 
+    def launch(self, bench: Bench, command: str, *words: object) -> Program:
+        program: Program = bench.start(f"piko-{command}", [bench.binaries / "piko", command, *words])
+        return program
+
     def start_node(self, bench: Bench, folder: Path, *words: object) -> Program:
         flags = ["--server.state-dir", folder, "--server.control-socket", folder.with_suffix(".sock"), "--grace-period", "1s"]
         flags += ["--server.workers", self.options.workers, "--admin.bind-addr", f"127.0.0.1:{free_port()}"]
-        node: Program = bench.start("piko-server", [bench.binaries / "piko", "server", *words, *flags])
+        node = self.launch(bench, "server", *words, *flags)
         node.wait_for('"server ready"')
         return node
 
@@ -86,32 +93,39 @@ class Deployment:
         }
         path = bench.folder / f"agent-{bench.started}.yaml"
         path.write_text(json.dumps(config, indent=1))
-        agent: Program = bench.start("piko-agent", [bench.binaries / "piko", "agent", "start", "--config.path", path, "--grace-period", "1s"])
+        agent = self.launch(bench, "agent", "start", "--config.path", path, "--grace-period", "1s")
         agent.wait_for(rf'(?s)("connected".*?){{{ENDPOINTS}}}')
         return agent
 
-    def start_cluster(self, bench: Bench) -> tuple[dict[str, Program], Path, int]:
-        """The two nodes, the first one's state folder, and their port."""
+    def start_first_node(self, bench: Bench, *words: object) -> tuple[Program, Path, int]:
+        """The node, its state folder and its port."""
         certificate, port = peer_tls.make_certificate(bench.folder), free_port()
         state = bench.folder / f"state-{bench.started}"
         # The default gossip port may be taken. Once this key is gone again, invite-node chooses the address.
         config = state.with_suffix(".yaml")
         config.write_text(json.dumps({"cluster.gossip.bind_addr": "127.0.0.1:0"}))
         flags = ["--domain", DOMAIN, "--proxy.bind-addr", f"127.0.0.1:{port}", "--proxy.tls.cert", certificate, "--proxy.tls.key", certificate]
-        roles = {"server": self.start_node(bench, state, "--config.path", config, *flags)}
+        node = self.start_node(bench, state, "--config.path", config, *flags, *words)
         config.write_text("{}")
+        return node, state, port
+
+    def start_cluster(self, bench: Bench, *words: object) -> tuple[dict[str, Program], Path, int]:
+        """The two nodes, the first one's state folder, and their port."""
+        first, state, port = self.start_first_node(bench, *words)
         control = ["--server.control-socket", state.with_suffix(".sock")]
         join = printed_words(bench, "invite-node", "--address", f"127.0.0.1:{free_port()}", *control)[2:]
-        roles["node"] = self.start_node(bench, bench.folder / f"state-{bench.started}", *join, "--address", "127.0.0.2")
-        return roles, state, port
+        second = self.start_node(bench, bench.folder / f"state-{bench.started}", *join, "--address", "127.0.0.2")
+        return {"server": first, "node": second}, state, port
 
-    def start_piko(self, bench: Bench, crosses: bool) -> System:
-        roles, state, port = self.start_cluster(bench)
+    def start_piko(self, bench: Bench, crosses: bool, log_format: str | None = None) -> System:
+        flags = ["--proxy.access-log.format", log_format] if log_format else []
+        keys = {"access_log": {"format": log_format}} if log_format else {}
+        roles, state, port = self.start_cluster(bench, *flags)
         for user, role in AGENTS.items():
-            roles[role] = self.start_agent(bench, user, state, f"https://127.0.0.{2 if crosses else 1}:{port}")
+            roles[role] = self.start_agent(bench, user, state, f"https://127.0.0.{2 if crosses else 1}:{port}", **keys)
             for host in hosts(user):
                 wait_for_route(bench, port, host)
-        return System("piko-default", port, roles, "https")
+        return System(f"piko-{log_format or 'default'}", port, roles, "https")
 
     def start_peer(self, bench: Bench, name: str, crosses: bool) -> System:
         program = name.partition("-")[0]
@@ -133,7 +147,8 @@ class Deployment:
 
     def browse(self, bench: Bench, system: System, kind: str = "http1", connections: int = 64, rate: int = 0, user: str = "ada") -> Figures:
         command = [bench.tools / "browsers", system.port, kind, connections, ENDPOINTS, self.options.seconds, rate, f"{user}-", DOMAIN]
-        result, shares = loads.sampled(command, system)
+        result, used = loads.metered(command, system, lambda system: loads.Sample(system).cpu)
+        shares = {role: seconds / result["seconds"] for role, seconds in used.items()}
         return {**loads.figures(result, with_both_nodes(shares)), "requests": result["total"]}
 
     def measure(self, bench: Bench, rounds: int, report: Report, systems: list[System], variant: str, load: Load) -> None:
@@ -145,9 +160,8 @@ class Deployment:
 
         values: dict[str, list[Figures]] = {system.name: [] for system in systems}
         while len(values[systems[0].name]) < rounds or report.needs_more_rounds(values):
-            # Each system gets each place in the order.
-            first = len(values[systems[0].name]) % len(systems)
-            for system in systems[first:] + systems[:first]:
+            # In a fixed order, each system would always follow the same one.
+            for system in random.sample(systems, len(systems)):
                 values[system.name].append(once(system))
         report.add(self, variant, values, {})
 
@@ -155,7 +169,9 @@ class Deployment:
         systems: list[System] = []
         try:
             systems += bench.both_builds(partial(self.start_piko, bench, crosses))
-            systems += [self.start_peer(bench, name, crosses) for name in self.peers if name.partition("-")[0] in self.options.peers]
+            if peers := [name for name in self.peers if name.partition("-")[0] in self.options.peers]:
+                systems += [self.start_piko(bench, crosses, name) for name in self.log_formats]
+                systems += [self.start_peer(bench, name, crosses) for name in peers]
             for system in systems:
                 requests = 0.0
                 while requests < WARM_REQUESTS:

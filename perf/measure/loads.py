@@ -12,17 +12,19 @@ import subprocess
 import threading
 import time
 import urllib.request
+from collections.abc import Callable
 from pathlib import Path
 
 from .peer_tls import CIPHER
 from .processes import LIBC, PR_SET_PDEATHSIG, Failure, cpu_seconds
-from .systems import find_program
+from .systems import System, find_program
 
 HERE = Path(__file__).resolve().parents[1]
 SIGKILL = 9
 HOST = "perf.example"    # its first label is the endpoint
 SMALL_BYTES = 13
 ONE_CIPHER = ["env", f"OPENSSL_CONF={HERE}/peers/client-openssl.cnf"]
+Meter = Callable[[System], dict[str, float]]
 
 
 class Sample:
@@ -55,8 +57,8 @@ def figures(result, shares, bulk=False):
     return found
 
 
-def start(command):
-    return subprocess.Popen([str(word) for word in command], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
+def start(command, stdin=subprocess.DEVNULL):
+    return subprocess.Popen([str(word) for word in command], stdin=stdin, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
                             text=True, preexec_fn=lambda: LIBC.prctl(PR_SET_PDEATHSIG, SIGKILL))
 
 
@@ -106,10 +108,23 @@ def sampled(command, system):
     return result, samples[1].shares_since(samples[0])
 
 
-def wrk(bench, system, path, connections, seconds, body_bytes, host=HOST):
+def metered(command: list[object], system: System, read: Meter) -> tuple[dict[str, float], dict[str, float]]:
+    """perf/browsers.c: its result, and how much each reading grew. The load rests while they are read, so a short round is exact."""
+    with start(command, stdin=subprocess.PIPE) as process:
+        if process.stdout.readline():
+            before = read(system)
+            print(file=process.stdin, flush=True)
+            process.stdout.readline()
+            after = read(system)
+        process.stdin.close()
+        result = finish(process, system)
+    return result, {role: after[role] - before[role] for role in after}
+
+
+def wrk(bench, system, path, connections, seconds, body_bytes):
     """wrk: result and processors in use by role. It runs a second longer than is sampled: half of it before, half after."""
     whole = max(1, round(seconds)) + 1
-    process = start([*ONE_CIPHER, find_program("wrk"), "-t1", f"-c{connections}", f"-d{whole}s", "--timeout", "20s", "-H", f"Host: {host}", "-s", HERE / "wrk.lua",
+    process = start([*ONE_CIPHER, find_program("wrk"), "-t1", f"-c{connections}", f"-d{whole}s", "--timeout", "20s", "-H", f"Host: {HOST}", "-s", HERE / "wrk.lua",
                      f"{system.scheme}://127.0.0.1:{system.port}{path}"])
     try:
         time.sleep(0.5)

@@ -1,5 +1,6 @@
 """What the figures were measured on, and what has to be there: packages, our release build, the tools in C."""
 
+import argparse
 import fcntl
 import os
 import platform
@@ -12,7 +13,7 @@ from .processes import Failure
 from .systems import ENVOY, find_program
 
 ROOT = Path(__file__).resolve().parents[2]
-PREVIOUS_RELEASE = "2736020c2f0a971be240852fde1b12702f17bf5f"    # 0.5.0
+PREVIOUS_RELEASE = "6ff2ddb422ad1d4177a2ffd875e61e2bfaf292b9"    # 0.6.0
 PACKAGES = {"haproxy": "haproxy", "nginx": "nginx-light", "wrk": "wrk", "h2load": "nghttp2-client", "ss": "iproute2"}
 STREAM_MODULE = Path("/usr/lib/nginx/modules/ngx_stream_module.so")
 
@@ -62,6 +63,13 @@ def build_tools(folder, with_tls=False):
         command = [compiler, "-O2", "-std=gnu11", "-D_GNU_SOURCE", "-Wall", "-Wextra", "-Werror", "-o", str(folder / name), *(str(sources / file) for file in files)]
         command += ["-lssl", "-lcrypto", "-lpthread"] if name in ("tls_load", "browsers") else []
         subprocess.run(command, check=True, stdin=subprocess.DEVNULL)
+
+
+def build_folder(text: str) -> Path:
+    """The argument that names built programs."""
+    if not (Path(text) / "piko").is_file():
+        raise argparse.ArgumentTypeError(f"there is no piko in {text}; name a build folder such as .build/release")
+    return Path(text).resolve()
 
 
 def build_release(root=ROOT):

@@ -135,6 +135,7 @@ class Production:
         try:
             load.wait_for("begin\n", load.output_path, timeout=120)
             began = loads.Sample(system)
+            os.write(load.process.stdin.fileno(), b"\n")
             time.sleep(max(0, seconds - 0.02))
             load.wait_for("end\n", load.output_path)
             shares = loads.Sample(system).shares_since(began)

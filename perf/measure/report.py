@@ -1,7 +1,7 @@
 """Results: collected, put into tables, compared with an earlier build, written as JSON.
 
-A figure is the median of its rounds. A ratio is made in each round, of the two figures of that round, and then its median and range
-are shown.
+A figure is the median of its rounds. A ratio is made in each round, of the two figures of that round, and then its median is shown
+with the standard error.
 """
 
 import json
@@ -28,13 +28,18 @@ HEADINGS = {
 
 
 def spread(values):
-    return {"median": statistics.median(values), "min": min(values), "max": max(values), "values": values}
+    return {"median": statistics.median(values), "min": min(values), "max": max(values), "error": limits.standard_error(values), "values": values}
 
 
-def against_fastest(systems, ratios, figure):
-    """Our ratio to the peer with the lowest median of that figure, or None without a peer."""
+def with_error(ratio, decimals=2):
+    return f"{ratio['median']:.{decimals}f}" + ("" if ratio["error"] is None else f" ± {ratio['error']:.3f}")
+
+
+def against_fastest(ratios, figure):
+    """The ratio of each of our systems to the peer that does best against the first one. Empty without a peer."""
     found = [ratio for ratio in ratios if ratio["figure"] == figure and not ratio["against"].startswith(("piko", "earlier"))]
-    return min(found, key=lambda ratio: systems[ratio["against"]][figure]["median"], default=None)
+    best = max((ratio for ratio in found if ratio["of"] == found[0]["of"]), key=lambda ratio: ratio["median"], default=None)
+    return [ratio for ratio in found if ratio["against"] == best["against"]]
 
 
 class Report:
@@ -65,7 +70,7 @@ class Report:
         self.results.append({"scenario": scenario.name, "variant": variant, "at": time.strftime("%H:%M:%S"), "load_average": float(load),
                              "systems": systems, "ratios": ratios, "failures": failures})
         if ranked := getattr(scenario, "ranked", None):
-            self.results[-1]["fastest_peer"] = against_fastest(systems, ratios, ranked)
+            self.results[-1]["fastest_peer"] = against_fastest(ratios, ranked)
         self.say(self.table(scenario, self.results[-1]))
 
     def table(self, scenario, result):
@@ -77,27 +82,33 @@ class Report:
         lines += [f"FAILED: {failure}" for failure in result["failures"].values()]
         if result["ratios"]:
             peers = list(dict.fromkeys(ratio["against"] for ratio in result["ratios"]))
-            rows = [["ratio, its range", *peers]]
+            rows = [["ratio ± standard error", *peers]]
             for name in scenario.compared:
                 for ours in dict.fromkeys(ratio["of"] for ratio in result["ratios"]):
                     found = {ratio["against"]: ratio for ratio in result["ratios"] if ratio["figure"] == name and ratio["of"] == ours}
                     if found:
-                        rows.append([f"{ours} {HEADINGS[name][0]}", *(
-                            f"{found[peer]['median']:.2f} ({found[peer]['min']:.2f}-{found[peer]['max']:.2f})" if peer in found else "" for peer in peers)])
+                        rows.append([f"{ours} {HEADINGS[name][0]}", *(with_error(found[peer]) if peer in found else "" for peer in peers)])
             lines += aligned(rows)
-        if best := result.get("fastest_peer"):
-            lines.append(f"fastest peer: {best['against']}; Piko needs {best['median']:.2f} ({best['min']:.2f}-{best['max']:.2f}) of its CPU time")
         return "\n".join(lines) + "\n"
+
+    def compare_with_fastest(self) -> None:
+        """Says our CPU time over the fastest peer's, for all loads that rank the peers."""
+        ranked = {result["variant"]: result["fastest_peer"] for result in self.results if result.get("fastest_peer")}
+        if not ranked:
+            return
+        rows = [["CPU time over the fastest peer's", "peer", *(ratio["of"] for ratio in next(iter(ranked.values())))]]
+        rows += [[variant, ratios[0]["against"], *map(with_error, ratios)] for variant, ratios in ranked.items()]
+        self.say("\n".join(aligned(rows)) + "\n")
 
     def compare_builds(self) -> bool:
         """Says the costs of this build over those of the earlier one. True: none has regressed."""
         if not self.factors:
             self.say("Nothing was compared with the earlier build. Choose a scenario that measures CPU time or memory.")
             return False
-        rows = [["over the earlier build", "factor", "its range", ""]]
+        rows = [["over the earlier build", "factor ± standard error", ""]]
         for name, factors in self.factors.items():
             median = statistics.median(factors)
-            rows.append([name, f"{median:.2f}", f"{min(factors):.2f}-{max(factors):.2f}", "REGRESSED" if median > limits.FACTOR_MAX else ""])
+            rows.append([name, with_error(spread(factors)), "REGRESSED" if median > limits.FACTOR_MAX else ""])
         self.say("\n".join(aligned(rows)) + "\n")
         return not any(row[-1] for row in rows)
 

@@ -1,0 +1,41 @@
+"""Counts the instructions of running programs. Debian's Valgrind lacks pidfds, so micromamba installs a newer one."""
+
+import re
+import shutil
+import subprocess
+from pathlib import Path
+
+from .processes import Failure
+
+VALGRIND = Path(__file__).resolve().parents[2] / ".build/valgrind"
+# Valgrind counts each byte of a `rep movsb` as an instruction.
+TUNABLES = "glibc.cpu.x86_rep_movsb_threshold=0x10000000:glibc.cpu.x86_rep_stosb_threshold=0x10000000"
+
+
+def install() -> None:
+    if (VALGRIND / "bin/valgrind").exists():
+        return
+    if not shutil.which("micromamba"):
+        raise Failure("needs micromamba to install Valgrind from conda-forge (https://mamba.readthedocs.io)")
+    subprocess.run(["micromamba", "create", "-qy", "-p", VALGRIND, "-c", "conda-forge", "valgrind>=3.22"], check=True)
+
+
+def prefix(folder: Path) -> list[str]:
+    """The words before a command. Its profiles go into the folder."""
+    options = ["-q", "--tool=callgrind", f"--callgrind-out-file={folder}/counts.%p"]
+    return ["env", f"GLIBC_TUNABLES={TUNABLES}", f"{VALGRIND}/bin/valgrind", *options]
+
+
+def command(pid: int, *words: str) -> None:
+    subprocess.run([VALGRIND / "bin/vgdb", f"--pid={pid}", *words], check=True, capture_output=True)
+
+
+def profiles(folder: Path, pid: int) -> list[Path]:
+    """One for each call of `instructions`, the oldest first. Each covers the time since the one before."""
+    return sorted(folder.glob(f"counts.{pid}.*"), key=lambda path: int(path.suffix[1:]))
+
+
+def instructions(folder: Path, pid: int) -> int:
+    """How many that process has run so far."""
+    command(pid, "dump")
+    return sum(int(re.findall(r"\nsummary: (\d+)", path.read_text())[0]) for path in profiles(folder, pid))
