@@ -11,7 +11,7 @@ from network import Host
 from report import expect, ok, skipped, step
 
 DOCUMENT = ROOT / "docs/containers.md"
-NAMED = "registry.example.com/piko:0.6.0"
+NAMED = "registry.example.com/piko:0.7.0"
 CONFIG = "grace_period: 20s\nserver: {workers: 2}\n"
 LIMITS = ("--memory", "--pids-limit")
 

@@ -16,8 +16,8 @@ import Testing
             ("0.2.0", []),
             ("0.3.0+claims", [.claims]),
             ("0.4.0+records+claims", [.claims, .records]),
-            ("0.5.0+members+records+claims", [.claims, .records, .members, .guards]),
-            ("0.6.0+access+members+records+claims", [.claims, .records, .members, .guards, .access, .events]),
+            ("0.5.0+members+records+claims", [.claims, .records, .members]),
+            ("0.6.0+access+members+records+claims", [.claims, .records, .members, .access, .events]),
             (Release.markedVersion, Capability.allCases),
             ("", Capability.allCases),
         ]

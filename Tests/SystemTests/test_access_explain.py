@@ -264,18 +264,6 @@ def test_version_0_5_0_gets_nothing_that_it_cannot_enforce(world, monkeypatch):
         old.wait_status(name)
 
 
-@pytest.mark.soak
-@pytest.mark.timeout(1_800 * SLOW)
-def test_a_rollback_to_version_0_5_0_loses_no_limit(world):
-    site, node = world.site, world.node
-    world.changes.add(node, Kind.USER, "ada")
-    rollback = "server", "upgrade", "--binary", built(VERSION_0_5_0) / "piko"
-    told(world, "users", "change", "ada", "--max-streams", 100)
-    assert "does not limit the visitors of user ada" in site.command(node, *rollback).text
-    told(world, "users", "change", "ada", "--max-streams", 0)
-    succeeds(*rollback, *node.control)
-
-
 def test_the_operators_domain_as_a_public_url_is_no_way_to_the_tenant():
     tenant = "add", {"kind": Kind.TENANT, "name": "acme", "is_public": True}
     url = "give_hosts", {"who": 0, "host": "any.piko.localhost", "key": "url", "method": "PATCH"}

@@ -221,7 +221,7 @@ def test_four_troubles_are_told_apart_after_an_upgrade_and_a_restart(gateway):
 
 @pytest.mark.soak
 @pytest.mark.timeout(1_800)
-def test_beside_version_0_5_0_and_back_to_it(gateway, monkeypatch):
+def test_beside_version_0_5_0(gateway, monkeypatch):
     released = releases.built(releases.VERSION_0_5_0)
     monkeypatch.setattr("support.domain.BIN", released)
     gateway.grow(1)
@@ -247,7 +247,30 @@ def test_beside_version_0_5_0_and_back_to_it(gateway, monkeypatch):
     rollback = ["server", "upgrade", "--binary", released / "piko", *new.control]
     new.server.expected_errors.append("not upgraded")
     done = piko(*rollback)
-    assert done.returncode == 1 and "events" in done.stderr, done
+    assert done.returncode == 1 and "events" in done.stderr and "to go back" not in done.stderr, done
     assert gateway.apply().returncode == 0
-    succeeds(*rollback)
-    assert call(new, "GET", "tenants/acme/usage")["requests"] == 3 and new.status("problems")["problems"] == []
+    done = piko(*rollback)
+    assert done.returncode == 1 and "can go back only to 0.6.0" in done.stderr, done
+
+
+@pytest.mark.soak
+@pytest.mark.timeout(1_800)
+def test_the_events_of_0_6_0_outlast_an_upgrade_and_a_rollback(gateway, monkeypatch):
+    released = releases.built(releases.VERSION_0_6_0)
+    monkeypatch.setattr("support.domain.BIN", released)
+    nodes = gateway.grow(3)
+    agent = gateway.connect(nodes[0])
+    wait_event(nodes[0], "acme/web", "online")
+    agent.stop()
+    outage = wait_event(nodes[0], "acme/web", "offline")
+
+    def switch(build):
+        stored = events(nodes[0], "acme/web")
+        for node in nodes:
+            succeeds("server", "upgrade", "--binary", build / "piko", *node.control)
+            wait_until(lambda: all(events(one, "acme/web") == stored for one in nodes), DEADLINE)
+
+    switch(BIN)
+    gateway.connect(nodes[1])
+    assert wait_event(nodes[0], "acme/web", "online", outage["cause"])
+    switch(released)

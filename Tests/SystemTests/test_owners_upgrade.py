@@ -120,7 +120,7 @@ def test_it_upgrades_node_by_node_under_load(cluster, program, service):
     cluster.check()
 
 
-@pytest.mark.parametrize("release", [VERSION_0_5_0, VERSION_0_6_0])
+@pytest.mark.parametrize("release", [VERSION_0_6_0])
 def test_it_goes_back_under_load_with_what_this_build_stored(cluster, release, program, service, monkeypatch):
     nodes = cluster.site.nodes
     for node in nodes:

@@ -19,20 +19,16 @@ final class NewerAccess: NodeFeature {
 
     var capabilityUses: [CapabilityUse] {
         var found: [CapabilityUse] = []
-        func add(_ fault: String, remedy: String) { found.append(CapabilityUse(capability: .access, fault: fault, remedy: remedy)) }
+        func add(_ fault: String) { found.append(CapabilityUse(capability: .access, fault: fault)) }
 
         if let pattern = guards.lists.first(where: { !$0.options.isEmpty })?.entries.first?.match {
-            add(
-                "closes all endpoints of the rule for \"\(pattern)\"",
-                remedy: "set that rule with --without-tenant=false and no --provider")
+            add("closes all endpoints of the rule for \"\(pattern)\"")
         }
         if let user = owners.book.users.values.first(where: { !$0.limits.isEmpty }) {
-            add("does not limit the visitors of user \(user.name)", remedy: "set those limits to 0 with piko users change")
+            add("does not limit the visitors of user \(user.name)")
         }
         if let tenant = tenants.stored.all.first(where: { $0.adoptedFileID != nil }) {
-            add(
-                "loses the devices and totals of the adopted tenant \(tenant.name)",
-                remedy: "put its file back, and then run piko tenants remove")
+            add("loses the devices and totals of the adopted tenant \(tenant.name)")
         }
         return found
     }

@@ -84,7 +84,9 @@ final class SharedSettings: NodeFeature {
         Capability.needed(by: recorded?.bundle.values ?? SettingValues()).map { key, capability in
             let isInList = SettingsBundle.field(of: key) != key
             let remedy = isInList ? "remove it with piko server apply" : "remove it: echo '\(key): null' | piko server apply -"
-            return CapabilityUse(capability: capability, fault: "can't read shared settings with \(key)", remedy: remedy, key: key)
+            var use = CapabilityUse(capability: capability, fault: "can't read shared settings with \(key)", key: key)
+            if capability.release == Release.allCases.last { use.remedy = remedy }
+            return use
         }
     }
 

@@ -14,8 +14,6 @@ enum Capability: CaseIterable {
     case records
     /// Writes its own member record, shares its usage, and merges documents by field.
     case members
-    /// Enforces the rules of `piko rules`.
-    case guards
     /// Rules with `without_tenant` or a provider, users' limits, adopted tenants, and ports for some tenants.
     case access
     /// Keeps events, and answers calls about them.
@@ -31,7 +29,7 @@ enum Capability: CaseIterable {
         switch self {
         case .claims: .v3
         case .records: .v4
-        case .members, .guards: .v5
+        case .members: .v5
         case .access, .events: .v6
         case .eventOptions, .tokenList, .adminHost: .v7
         }

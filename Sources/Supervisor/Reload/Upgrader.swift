@@ -59,9 +59,9 @@ final class Upgrader {
                 switch result {
                 case .failure(let error):
                     upgradeFailed(CapabilityWatch.explaining(error.description, uses: features.flatMap { $0.capabilityUses }), reply)
-                case .success(let report) where !TrialReport(json: report).supports(.guards):
+                case .success(let report) where !TrialReport(json: report).supports(.access):
                     let version = report["version"]?.string ?? "?"
-                    upgradeFailed("version \(version) is too old; a node can go back only to 0.5.0 (docs/upgrading.md)", reply)
+                    upgradeFailed("version \(version) is too old; a node can go back only to 0.6.0 (docs/upgrading.md)", reply)
                 case .success(let report):
                     if let reason = features.compactMap({ $0.objection(toProgram: report) }).first { return upgradeFailed(reason, reply) }
                     handOver(to: supervisor, worker: worker, report: report, reply)
