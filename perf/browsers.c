@@ -10,8 +10,8 @@
 // With a RATE above 0, the connections take turns to send that many requests per second. Each keeps to the endpoint of its SNI.
 // The hosts are e0.example, e1.example and so on. PREFIX and DOMAIN replace "e" and "example". Every body is checked.
 //
-// It warms up, prints "begin", and waits for a line of input. After the measurement it prints "end" and one JSON object.
-// No request is under way at either word. Its connections stay open until its input ends.
+// It warms up, prints "begin", and waits for an empty line. After the measurement it prints "end" and one JSON object.
+// No request is under way at either word. Another line starts the next round on the same connections.
 #include "pattern.h"
 
 #include <fcntl.h>
@@ -297,6 +297,21 @@ static int compare(const void *one, const void *other) {
     return (first > second) - (first < second);
 }
 
+static void measure(double planned) {
+    total = 0;
+    double warmup = planned * WARMUP_SHARE;
+    run(warmup < WARMUP_SECONDS_MAX ? warmup : WARMUP_SECONDS_MAX);
+    puts("begin");
+    getchar();
+    double seconds = run(planned);
+    puts("end");
+    size_t kept = timed < LATENCIES_MAX ? timed : LATENCIES_MAX;
+    require(kept > 0, "no response came");
+    qsort(latencies, kept, sizeof *latencies, compare);
+    printf("{\"exchanges\": %zu, \"total\": %zu, \"seconds\": %f, \"p50\": %.0f, \"p99\": %.0f}\n", measured, total, seconds,
+           latencies[kept / 2], latencies[kept * 99 / 100]);
+}
+
 int main(int count, char **words) {
     require(count == 7 || count == 9, "usage: browsers PORT KIND CONNECTIONS ENDPOINTS SECONDS RATE [PREFIX DOMAIN]");
     if (count == 9) {
@@ -330,17 +345,8 @@ int main(int count, char **words) {
     SSL_CTX_set_alpn_protos(context, (const uint8_t *)(is_http2 ? "\x02h2" : "\x08http/1.1"), is_http2 ? 3 : 9);
     for (int index = 0; !reconnects && index < connections; index += 1) open_client(&clients[index]);
 
-    double planned = atof(words[5]), warmup = planned * WARMUP_SHARE;
-    run(warmup < WARMUP_SECONDS_MAX ? warmup : WARMUP_SECONDS_MAX);
-    puts("begin");
-    getchar();
-    double seconds = run(planned);
-    puts("end");
-    size_t kept = timed < LATENCIES_MAX ? timed : LATENCIES_MAX;
-    require(kept > 0, "no response came");
-    qsort(latencies, kept, sizeof *latencies, compare);
-    printf("{\"exchanges\": %zu, \"total\": %zu, \"seconds\": %f, \"p50\": %.0f, \"p99\": %.0f}\n", measured, total, seconds,
-           latencies[kept / 2], latencies[kept * 99 / 100]);
-    while (getchar() != EOF) continue;
+    do {
+        measure(atof(words[5]));
+    } while (getchar() != EOF);
     return 0;
 }

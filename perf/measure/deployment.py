@@ -22,11 +22,14 @@ from .processes import Failure, Program, free_port
 from .production import BACKENDS, LOGS, Figures
 from .report import Report
 from .systems import Bench, System
+from .visitors import Visitors
 
 DOMAIN = "piko.localhost"
 ENDPOINTS = 8
 # These requests only open the connections between the hops.
 WARM_REQUESTS = 15_000
+# New connections land at other workers, so no lucky placement decides a figure.
+ROUNDS_ON_ONE_CONNECTION = 8
 # The role of each user's agent. Bob only sends the small requests beside Ada's downloads.
 AGENTS = {"ada": "agent", "bob": "neighbour"}
 PEER_LOGS = {"haproxy": LOGS["haproxy"][True], "nginx": "/dev/stderr combined buffer=64k flush=1s"}
@@ -71,6 +74,7 @@ class Deployment:
 
     def __init__(self, options: Namespace) -> None:
         self.options = options
+        self.visitors: dict[System, Visitors] = {}
         self.title = f"--domain, two nodes of {options.workers} workers, default logs"
 
     def launch(self, bench: Bench, command: str, *words: object) -> Program:
@@ -147,9 +151,15 @@ class Deployment:
 
     def browse(self, bench: Bench, system: System, kind: str = "http1", connections: int = 64, rate: int = 0, user: str = "ada") -> Figures:
         command = [bench.tools / "browsers", system.port, kind, connections, ENDPOINTS, self.options.seconds, rate, f"{user}-", DOMAIN]
-        result, used = loads.metered(command, system, lambda system: loads.Sample(system).cpu)
+        if system not in self.visitors:
+            self.visitors[system] = Visitors(command, system)
+        result, used = self.visitors[system].round(lambda system: loads.Sample(system).cpu)
         shares = {role: seconds / result["seconds"] for role, seconds in used.items()}
         return {**loads.figures(result, with_both_nodes(shares)), "requests": result["total"]}
+
+    def end_visits(self) -> None:
+        while self.visitors:
+            self.visitors.popitem()[1].close()
 
     def measure(self, bench: Bench, rounds: int, report: Report, systems: list[System], variant: str, load: Load) -> None:
         def once(system: System) -> Figures:
@@ -160,9 +170,12 @@ class Deployment:
 
         values: dict[str, list[Figures]] = {system.name: [] for system in systems}
         while len(values[systems[0].name]) < rounds or report.needs_more_rounds(values):
+            if len(values[systems[0].name]) % ROUNDS_ON_ONE_CONNECTION == 0:
+                self.end_visits()
             # In a fixed order, each system would always follow the same one.
             for system in random.sample(systems, len(systems)):
                 values[system.name].append(once(system))
+        self.end_visits()
         report.add(self, variant, values, {})
 
     def compare(self, bench: Bench, rounds: int, report: Report, variants: dict[str, Load], crosses: bool = False) -> None:

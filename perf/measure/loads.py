@@ -12,19 +12,17 @@ import subprocess
 import threading
 import time
 import urllib.request
-from collections.abc import Callable
 from pathlib import Path
 
 from .peer_tls import CIPHER
 from .processes import LIBC, PR_SET_PDEATHSIG, Failure, cpu_seconds
-from .systems import System, find_program
+from .systems import find_program
 
 HERE = Path(__file__).resolve().parents[1]
 SIGKILL = 9
 HOST = "perf.example"    # its first label is the endpoint
 SMALL_BYTES = 13
 ONE_CIPHER = ["env", f"OPENSSL_CONF={HERE}/peers/client-openssl.cnf"]
-Meter = Callable[[System], dict[str, float]]
 
 
 class Sample:
@@ -106,19 +104,6 @@ def sampled(command, system):
         raise
     result = finish(process, system)
     return result, samples[1].shares_since(samples[0])
-
-
-def metered(command: list[object], system: System, read: Meter) -> tuple[dict[str, float], dict[str, float]]:
-    """perf/browsers.c: its result, and how much each reading grew. The load rests while they are read, so a short round is exact."""
-    with start(command, stdin=subprocess.PIPE) as process:
-        if process.stdout.readline():
-            before = read(system)
-            print(file=process.stdin, flush=True)
-            process.stdout.readline()
-            after = read(system)
-        process.stdin.close()
-        result = finish(process, system)
-    return result, {role: after[role] - before[role] for role in after}
 
 
 def wrk(bench, system, path, connections, seconds, body_bytes):
