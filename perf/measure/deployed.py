@@ -1,16 +1,20 @@
 """The scenarios `deployed` and `zero-copy`: the CPU time of a cluster with default settings."""
 
+import statistics
 from argparse import Namespace
+from collections import Counter
 from functools import partial
 
 from . import loads
 from .deployment import Deployment, Load, hosts, with_both_nodes
-from .production import Figures, take_log
+from .processes import Failure
+from .production import Figures
 from .report import Report
 from .systems import Bench, System
 
 # A worker of nginx may still hold this many lines in its buffer.
 BUFFERED_LINES = 400
+FIXED_RATE = 4_000
 # The user of each agent whose TLS is passed through.
 PASSING = {"piko-zero-copy": "ada", "without-zero-copy": "bob"}
 
@@ -23,10 +27,22 @@ class Deployed(Deployment):
     def __init__(self, options: Namespace) -> None:
         super().__init__(Namespace(**{**vars(options), "seconds": options.short_seconds}))
         self.title += f", {options.short_rounds} rounds of {options.short_seconds} s"
+        self.requests: Counter[System] = Counter()
+        self.lines: Counter[System] = Counter()
+        self.rates: dict[str, list[float]] = {}
 
     def small(self, bench: Bench, system: System) -> Figures:
         figures = self.browse(bench, system)
-        take_log(system.roles["server"], int(figures["requests"]) - BUFFERED_LINES * self.options.workers)
+        # A system that skips its lines would look cheaper than it is.
+        self.requests[system] += int(figures["requests"])
+        self.lines[system] += system.roles["server"].log_path.read_bytes().count(b"\n")
+        if self.lines[system] < 0.9 * self.requests[system] - BUFFERED_LINES * self.options.workers:
+            raise Failure(f"{system.name} logged {self.lines[system]} lines for {self.requests[system]} requests")
+        return figures
+
+    def at_fixed_rate(self, bench: Bench, system: System) -> Figures:
+        figures = self.browse(bench, system, rate=FIXED_RATE)
+        self.rates.setdefault(system.name, []).append(figures["rate"])
         return figures
 
     def run(self, bench: Bench, rounds: int, report: Report) -> None:
@@ -36,12 +52,14 @@ class Deployed(Deployment):
             "4 KiB": self.small,
             "HTTP/2 visitors": partial(self.browse, kind="http2"),
             "page loads": partial(self.browse, kind="pages", connections=8),
-            "4,000 requests a second": partial(self.browse, rate=4000),
+            f"{FIXED_RATE:,} requests a second": self.at_fixed_rate,
             "a new TLS connection": partial(self.browse, kind="connect", connections=16),
             "1 MiB": large,
         }
         self.compare(bench, self.options.short_rounds, report, variants)
         self.compare(bench, self.options.short_rounds, report, {"4 KiB": self.small, "1 MiB": large}, crosses=True)
+        if slow := [name for name, rates in self.rates.items() if statistics.median(rates) < 0.95 * FIXED_RATE]:
+            report.say(f"WARNING: {', '.join(slow)} missed the fixed rate, so that row is void. Repeat it on a quieter or faster machine.\n")
 
 
 class ZeroCopy(Deployment):

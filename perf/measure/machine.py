@@ -118,5 +118,5 @@ def describe(options):
         "congestion_control": Path("/proc/sys/net/ipv4/tcp_congestion_control").read_text().strip(),
         "load_average": os.getloadavg()[0], "commit": commit, "swift": first_line(["swift", "--version"]),
         "haproxy": first_line([find_program("haproxy"), "-v"]), "nginx": first_line([find_program("nginx"), "-v"]),
-        "wrk": first_line([find_program("wrk"), "-v"]), "threads": options.threads, "rounds": options.rounds, "seconds": options.seconds,
+        "wrk": first_line([find_program("wrk"), "-v"]), "threads": options.threads,
     }
