@@ -110,7 +110,9 @@ final class RecordsReport {
         for (outcome, count) in [("complete", writes.complete), ("incomplete", writes.incomplete), ("refused", writes.refused)] {
             metrics.value(count, [("outcome", outcome)])
         }
-        metrics.counter("piko_records_dropped_total", "Records of other nodes that were dropped because the records were full.", store.replica.recordsDropped)
+        metrics.counter(
+            "piko_records_dropped_total", "Records of other nodes that were dropped because the records were full.",
+            store.replica.recordsDropped)
         metrics.counter("piko_cluster_calls_total", "Calls to other nodes' supervisors.", calls.made)
         metrics.counter("piko_cluster_calls_failed_total", "Calls to other nodes' supervisors that got no answer.", calls.failed)
         metrics.counter("piko_cluster_calls_refused_total", "Incoming calls that proved no key or exceeded a limit.", calls.refused)
