@@ -268,6 +268,8 @@ def test_the_events_of_0_6_0_outlast_an_upgrade_and_a_rollback(gateway, monkeypa
         stored = events(nodes[0], "acme/web")
         for node in nodes:
             succeeds("server", "upgrade", "--binary", build / "piko", *node.control)
+            # The API answers 503 until the node has caught up with the cluster.
+            wait_until(lambda node=node: piko("events", *node.control).returncode == 0, DEADLINE)
             wait_until(lambda: all(events(one, "acme/web") == stored for one in nodes), DEADLINE)
 
     switch(BIN)
