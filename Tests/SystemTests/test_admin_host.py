@@ -305,6 +305,15 @@ def test_a_mixed_cluster_and_the_way_back(joined, monkeypatch):  # noqa: F811
     assert "echo 'admin.host: null'" in second.run("upgrade", "--binary", earlier / "piko").stderr
     succeeds("server", "apply", "-", *first.control, stdin="admin.host: null\n")
     change(earlier, mark=False)
+
+    # The same with all new settings, and the command of docs/upgrading.md.
+    change(BIN, mark=True)
+    set_host(first)
+    assert first.apply({"events": {"ignore": ["ada-*"], "format": "text"}}).returncode == 0
+    assert second.run("upgrade", "--binary", earlier / "piko").returncode == 1
+    [removal] = re.findall(r"^echo '(.*)' \| piko server apply -$", (ROOT / "docs/upgrading.md").read_text(), re.MULTILINE)
+    succeeds("server", "apply", "-", *first.control, stdin=removal)
+    change(earlier, mark=False)
     second.server.kill()
     monkeypatch.setattr(joining, "BIN", earlier)
     second.start()
