@@ -302,7 +302,8 @@ def test_a_mixed_cluster_and_the_way_back(joined, monkeypatch):  # noqa: F811
     set_host(first)
     assert second.get(HOST, "/api/v1/users", headers=fields).status == 200
 
-    assert "echo 'admin.host: null'" in second.run("upgrade", "--binary", earlier / "piko").stderr
+    refusal = second.run("upgrade", "--binary", earlier / "piko").stderr
+    assert "(reinstall that version if needed) to remove it: echo 'admin.host: null'" in refusal
     succeeds("server", "apply", "-", *first.control, stdin="admin.host: null\n")
     change(earlier, mark=False)
 

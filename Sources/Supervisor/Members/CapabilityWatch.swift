@@ -1,5 +1,6 @@
 // Keeps older versions away from stored settings and records that they would get wrong.
 
+import PikoBase
 import PikoJSON
 import PikoTelemetry
 
@@ -50,6 +51,7 @@ final class CapabilityWatch: NodeFeature {
         let words = failure.split { $0 == " " || $0 == "\"" }.map(String.init)
         let use = uses.first { $0.key.map(words.contains) == true }
         guard words.contains("unknown"), let remedy = use?.remedy else { return failure }
-        return "\(failure); to go back, first \(remedy)"
+        // The older command may be installed by now, and it cannot read the setting either.
+        return "\(failure); to go back, first use piko \(BuildInfo.version) (reinstall that version if needed) to \(remedy)"
     }
 }
