@@ -21,7 +21,8 @@ VERSION_0_3_0 = "b27b4958c1c8773036ba343eb53aa96a164664b0"
 VERSION_0_4_0 = "942bf17a2baa9102205fa5f86a1360dc12645599"
 VERSION_0_5_0 = "2736020c2f0a971be240852fde1b12702f17bf5f"
 VERSION_0_6_0 = "6ff2ddb422ad1d4177a2ffd875e61e2bfaf292b9"
-RELEASES = [*EARLIER, VERSION_0_2_0, VERSION_0_3_0, VERSION_0_4_0, VERSION_0_5_0, VERSION_0_6_0]
+VERSION_0_7_0 = "95120c977ce560ef2593bacdd016bd7e4cae240b"
+RELEASES = [*EARLIER, VERSION_0_2_0, VERSION_0_3_0, VERSION_0_4_0, VERSION_0_5_0, VERSION_0_6_0, VERSION_0_7_0]
 
 
 @pytest.fixture(scope="session", params=[*EARLIER, VERSION_0_2_0])
@@ -49,7 +50,7 @@ def is_release(programs, commit):
 
 def upgrade_path(earlier):
     """The builds that a node of that release runs in turn. Releases before 0.6.0 have no way back."""
-    return [BIN, earlier, BIN] if is_release(earlier, VERSION_0_6_0) else [BIN]
+    return [BIN, earlier, BIN] if is_release(earlier, VERSION_0_6_0) or is_release(earlier, VERSION_0_7_0) else [BIN]
 
 
 def build(commit, folder):
