@@ -12,6 +12,7 @@ from programs import ROOT, SLOW
 # A stand-in fails if BROKEN names it.
 STAND_IN = '#!/bin/sh\ncase " $BROKEN " in *" ${0##*/} "*) echo "${0##*/} is broken"; exit 1 ;; esac\n'
 SWIFT = r"""#!/bin/bash
+[ "$2" != --help ] || exec echo "--build-system <build-system> $BUILD_SYSTEMS xcode"
 echo "$*" >>swift-calls
 case "$*:$BROKEN" in
     *--build-tests*:*debug* | *release*:*release*) echo 'a.swift:1: error: it does not compile'; exit 1 ;;
@@ -113,3 +114,11 @@ def test_the_short_run_needs_no_release_build_and_names_what_it_left_out(tree):
 def test_a_quick_run_has_one_build_and_notices_a_crash(tree):
     assert "2 passed, 1 failed, 0 skipped\n" in run(tree, "script/test", "quick", broken="crash", status=1)
     assert [line.split()[0] for line in (tree / "swift-calls").read_text().splitlines()] == ["build", "test"]
+
+
+@pytest.mark.parametrize("systems", ["native swiftbuild", "swiftbuild"])
+def test_only_the_native_build_system_gets_the_quick_flags(tree, systems):
+    run(tree, "script/test", BUILD_SYSTEMS=systems, PIKO_SKIP="machine,short_system_tests")
+    build, test = (tree / "swift-calls").read_text().splitlines()
+    for call, flag in (build, "--build-system native"), (test, "--build-system native"), (build, "-whole-module-optimization"):
+        assert (flag in call) == ("native" in systems), call

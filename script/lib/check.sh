@@ -18,7 +18,7 @@ need_programs() {
     if [ -z "${PIKO_BIN:-}" ]; then
         script/setup build
         if [ "$1" = release ]; then release_build LibraryDriver; else swift_build; fi
-        PIKO_BIN=$(swift build -c "$1" --show-bin-path)
+        PIKO_BIN=$(swift_build -c "$1" --show-bin-path)
     fi
     [ -x "$PIKO_BIN/piko" ] || refuse "there is no piko in $PIKO_BIN; set PIKO_BIN to a build folder, or unset it to build"
     export PIKO_BIN

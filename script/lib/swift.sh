@@ -1,14 +1,23 @@
 # shellcheck shell=bash
 # Sourced by the scripts that build.
 
+has_native_build() { [[ $(swift build --help 2>/dev/null) =~ --build-system.*[[:space:]]native[[:space:],] ]]; }
+
+# swift_run build|test ARGUMENT…: chooses the native build system where Swift offers it. Swift 6.4 has another default.
+swift_run() {
+    if has_native_build; then swift "$@" --build-system native; else swift "$@"; fi
+}
+
 # swift_build ARGUMENT…: `swift build`. Where jemalloc is installed, the compiler uses it and needs a sixth less time.
 swift_build() {
     local allocator=/usr/lib/$HOSTTYPE-linux-gnu/libjemalloc.so.2
-    if [ -e "$allocator" ]; then LD_PRELOAD=$allocator MALLOC_CONF=thp:always swift build "$@"; else swift build "$@"; fi
+    if [ -e "$allocator" ]; then LD_PRELOAD=$allocator MALLOC_CONF=thp:always swift_run build "$@"; else swift_run build "$@"; fi
 }
 
 # test_build ARGUMENT…: a debug build for one run of tests. Whole modules compile faster, but not incrementally.
 test_build() {
+    # These flags break other build systems.
+    has_native_build || { swift_build "$@"; return; }
     swift_build "$@" -Xswiftc -index-ignore-system-modules \
         -Xswiftc -whole-module-optimization -Xswiftc -num-threads -Xswiftc 2 -Xswiftc -no-emit-module-separately-wmo
 }
