@@ -203,7 +203,9 @@ def main(names):
     if unknown := {*names, *REQUIRED} - ALL.keys():
         print(f"no ability is named {', '.join(sorted(unknown))}; choose from: {', '.join(ALL)}")
         return 2
-    reasons = [ALL[name].missing for name in names or ALL if not ALL[name]]
+    # A test that misses a program says so when it skips.
+    listed = [name for name in ALL if name not in PROGRAMS or name in REQUIRED]
+    reasons = [ALL[name].missing for name in names or listed if not ALL[name]]
     for reason in reasons:
         print(f"{reason} (required by PIKO_REQUIRE)" if forbids_skip(reason) else reason)
     if any(map(forbids_skip, reasons)):

@@ -79,7 +79,7 @@ def run(tree, *words, broken="", status=0, **variables):
 
 def test_the_failures_are_counted_and_repeated_without_a_build(tree):
     said = run(tree, "script/test", "all", broken="a system unit check-monitoring lint", status=1)
-    assert "9 passed, 3 failed, 3 skipped\n" in said and "needs ipv6: " in said and "needs a thing" in said, said
+    assert "6 passed, 3 failed, 3 skipped\n" in said and "needs ipv6: " in said and "needs a thing" in said, said
     assert "0 passed, 1 failed" in run(tree, "script/test", "test_sample.py::test_one[a system]", broken="a system", status=1)
     assert "No test matches" in run(tree, "script/test", "-k", "mistyped", status=1)
     (tree / "swift-calls").unlink()
@@ -105,14 +105,14 @@ def test_ci_builds_and_tests_each_set_of_programs_once(tree):
 
 def test_the_short_run_needs_no_release_build_and_names_what_it_left_out(tree):
     said = run(tree, "script/test", broken="release a system", status=1)
-    assert "6 passed, 1 failed, 1 skipped\n" in said and "Left out: the release build" in said, said
+    assert "4 passed, 1 failed, 1 skipped\n" in said and "Left out: the release build" in said, said
     assert "1 passed, 0 failed, 0 skipped\n" in run(tree, "script/test", "--failed")
     assert "it does not compile" in run(tree, "script/test", broken="debug", status=1)
     assert "a build failed" in run(tree, "script/test", "--failed", status=1)
 
 
 def test_a_quick_run_has_one_build_and_notices_a_crash(tree):
-    assert "2 passed, 1 failed, 0 skipped\n" in run(tree, "script/test", "quick", broken="crash", status=1)
+    assert "1 passed, 1 failed, 0 skipped\n" in run(tree, "script/test", "quick", broken="crash", status=1)
     assert [line.split()[0] for line in (tree / "swift-calls").read_text().splitlines()] == ["build", "test"]
 
 
@@ -122,3 +122,9 @@ def test_only_the_native_build_system_gets_the_quick_flags(tree, systems):
     build, test = (tree / "swift-calls").read_text().splitlines()
     for call, flag in (build, "--build-system native"), (test, "--build-system native"), (build, "-whole-module-optimization"):
         assert (flag in call) == ("native" in systems), call
+
+
+@pytest.mark.parametrize("required, status", [("", 0), ("zbarimg", 1)])
+def test_a_missing_program_is_named_only_if_the_run_requires_it(tree, required, status):
+    said = run(tree, sys.executable, "Tests/SystemTests/abilities.py", status=status, PATH="", PIKO_REQUIRE=required)
+    assert ("zbar-tools" in said) == bool(required)

@@ -2,7 +2,7 @@
 # Runs the parts of script/test, and counts their results. A part is a function, and its failure ends no other part.
 #
 # A part may append rows to $PIKO_RESULTS, with tabs between the outcome (passed, failed or skipped), the test and the reason.
-# A row without a test stands for the whole part.
+# A row without a test stands for the whole part. The outcome "prepared" is the success of a part that tests nothing.
 
 logs=$(mktemp -d)
 end_parts() {
@@ -23,10 +23,16 @@ skip() {
     exit 0
 }
 
-# await PART: skips the calling part if that one does not pass.
+# preparation COMMAND…: a build or set-up step, which counts as no passed test.
+preparation() {
+    "$@"
+    record prepared
+}
+
+# await PART: skips the calling part unless that build succeeds.
 await() {
     until [ -e "$logs/$1.ended" ]; do sleep 1; done
-    grep -q '^passed' "$logs/$1.results" || skip "needs the ${1//_/ }"
+    grep -q '^prepared' "$logs/$1.results" || skip "needs the ${1//_/ }"
 }
 
 has_failed() { grep -q '^failed' "$@"; }
@@ -53,7 +59,13 @@ execute() {
     touch "$logs/$1.ended"
 }
 
-report() { step "${1//_/ } ended: $(counts "$logs/$1.results")"; }
+report() {
+    if grep -q '^prepared' "$logs/$1.results"; then
+        step "${1//_/ } ended"
+    else
+        step "${1//_/ } ended: $(counts "$logs/$1.results")"
+    fi
+}
 
 # run PART: shows its output as it comes.
 run() {
