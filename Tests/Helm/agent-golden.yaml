@@ -6,10 +6,10 @@ metadata:
   name: "edge-piko-agent"
   namespace: "piko"
   labels:
-    helm.sh/chart: piko-agent-0.7.0
+    helm.sh/chart: piko-agent-VERSION
     app.kubernetes.io/name: piko-agent
     app.kubernetes.io/instance: "edge"
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
 automountServiceAccountToken: false
 ---
@@ -20,10 +20,10 @@ metadata:
   name: edge-piko-agent.piko
   namespace: "piko"
   labels:
-    helm.sh/chart: piko-agent-0.7.0
+    helm.sh/chart: piko-agent-VERSION
     app.kubernetes.io/name: piko-agent
     app.kubernetes.io/instance: "edge"
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
 rules:
   - {apiGroups: [""], resources: [services], verbs: [list, watch]}
@@ -40,10 +40,10 @@ metadata:
   name: edge-piko-agent.piko
   namespace: "piko"
   labels:
-    helm.sh/chart: piko-agent-0.7.0
+    helm.sh/chart: piko-agent-VERSION
     app.kubernetes.io/name: piko-agent
     app.kubernetes.io/instance: "edge"
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -60,10 +60,10 @@ kind: ClusterRole
 metadata:
   name: edge-piko-agent.piko.classes
   labels:
-    helm.sh/chart: piko-agent-0.7.0
+    helm.sh/chart: piko-agent-VERSION
     app.kubernetes.io/name: piko-agent
     app.kubernetes.io/instance: "edge"
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
 rules:
   - {apiGroups: [networking.k8s.io], resources: [ingressclasses], verbs: [list, watch]}
@@ -74,10 +74,10 @@ kind: ClusterRoleBinding
 metadata:
   name: edge-piko-agent.piko.classes
   labels:
-    helm.sh/chart: piko-agent-0.7.0
+    helm.sh/chart: piko-agent-VERSION
     app.kubernetes.io/name: piko-agent
     app.kubernetes.io/instance: "edge"
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -95,10 +95,10 @@ metadata:
   name: "edge-piko-agent"
   namespace: "piko"
   labels:
-    helm.sh/chart: piko-agent-0.7.0
+    helm.sh/chart: piko-agent-VERSION
     app.kubernetes.io/name: piko-agent
     app.kubernetes.io/instance: "edge"
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
 data:
   agent.yaml: |
@@ -122,10 +122,10 @@ metadata:
   name: "edge-piko-agent"
   namespace: "piko"
   labels:
-    helm.sh/chart: piko-agent-0.7.0
+    helm.sh/chart: piko-agent-VERSION
     app.kubernetes.io/name: piko-agent
     app.kubernetes.io/instance: "edge"
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
 spec:
   replicas: 2
@@ -140,10 +140,10 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: piko-agent-0.7.0
+        helm.sh/chart: piko-agent-VERSION
         app.kubernetes.io/name: piko-agent
         app.kubernetes.io/instance: "edge"
-        app.kubernetes.io/version: "0.7.0"
+        app.kubernetes.io/version: "VERSION"
         app.kubernetes.io/managed-by: Helm
       annotations:
         checksum/config: a29ba2e2a45a3500e55145ae02e5547a74a029ce6d4c7793bcbeadb787898d59
@@ -161,7 +161,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: piko
-          image: registry.example.com/piko:0.7.0
+          image: registry.example.com/piko:VERSION
           imagePullPolicy: IfNotPresent
           command: [piko, kubernetes, --config.path, /etc/piko/agent.yaml, --config.expand-env]
           ports:
@@ -216,10 +216,10 @@ kind: IngressClass
 metadata:
   name: "piko"
   labels:
-    helm.sh/chart: piko-agent-0.7.0
+    helm.sh/chart: piko-agent-VERSION
     app.kubernetes.io/name: piko-agent
     app.kubernetes.io/instance: "edge"
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
 spec:
   controller: piko/kubernetes
@@ -231,10 +231,10 @@ metadata:
   name: "edge-piko-agent"
   namespace: "piko"
   labels:
-    helm.sh/chart: piko-agent-0.7.0
+    helm.sh/chart: piko-agent-VERSION
     app.kubernetes.io/name: piko-agent
     app.kubernetes.io/instance: "edge"
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
 spec:
   maxUnavailable: 1
@@ -250,10 +250,10 @@ metadata:
   name: "edge-piko-agent"
   namespace: "piko"
   labels:
-    helm.sh/chart: piko-agent-0.7.0
+    helm.sh/chart: piko-agent-VERSION
     app.kubernetes.io/name: piko-agent
     app.kubernetes.io/instance: "edge"
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
 automountServiceAccountToken: false
 ---
@@ -263,10 +263,10 @@ kind: ClusterRole
 metadata:
   name: edge-piko-agent.piko
   labels:
-    helm.sh/chart: piko-agent-0.7.0
+    helm.sh/chart: piko-agent-VERSION
     app.kubernetes.io/name: piko-agent
     app.kubernetes.io/instance: "edge"
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
 rules:
   - {apiGroups: [""], resources: [services], verbs: [list, watch]}
@@ -280,10 +280,10 @@ kind: ClusterRoleBinding
 metadata:
   name: edge-piko-agent.piko
   labels:
-    helm.sh/chart: piko-agent-0.7.0
+    helm.sh/chart: piko-agent-VERSION
     app.kubernetes.io/name: piko-agent
     app.kubernetes.io/instance: "edge"
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -301,10 +301,10 @@ metadata:
   name: "edge-piko-agent"
   namespace: "piko"
   labels:
-    helm.sh/chart: piko-agent-0.7.0
+    helm.sh/chart: piko-agent-VERSION
     app.kubernetes.io/name: piko-agent
     app.kubernetes.io/instance: "edge"
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
 data:
   agent.yaml: |
@@ -335,10 +335,10 @@ metadata:
   name: "edge-piko-agent"
   namespace: "piko"
   labels:
-    helm.sh/chart: piko-agent-0.7.0
+    helm.sh/chart: piko-agent-VERSION
     app.kubernetes.io/name: piko-agent
     app.kubernetes.io/instance: "edge"
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
 spec:
   replicas: 2
@@ -353,10 +353,10 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: piko-agent-0.7.0
+        helm.sh/chart: piko-agent-VERSION
         app.kubernetes.io/name: piko-agent
         app.kubernetes.io/instance: "edge"
-        app.kubernetes.io/version: "0.7.0"
+        app.kubernetes.io/version: "VERSION"
         app.kubernetes.io/managed-by: Helm
       annotations:
         checksum/config: 191279f1d32d1ac497e8778856166ea72f647ba6fced80a0bd3d39d9121ff1f6
@@ -374,7 +374,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: piko
-          image: registry.example.com/piko:0.7.0
+          image: registry.example.com/piko:VERSION
           imagePullPolicy: IfNotPresent
           command: [piko, kubernetes, --config.path, /etc/piko/agent.yaml, --config.expand-env]
           ports:
@@ -444,10 +444,10 @@ metadata:
   name: "edge-piko-agent"
   namespace: "piko"
   labels:
-    helm.sh/chart: piko-agent-0.7.0
+    helm.sh/chart: piko-agent-VERSION
     app.kubernetes.io/name: piko-agent
     app.kubernetes.io/instance: "edge"
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
 spec:
   maxUnavailable: 1
@@ -463,10 +463,10 @@ metadata:
   name: "edge-piko-agent"
   namespace: "piko"
   labels:
-    helm.sh/chart: piko-agent-0.7.0
+    helm.sh/chart: piko-agent-VERSION
     app.kubernetes.io/name: piko-agent
     app.kubernetes.io/instance: "edge"
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
 automountServiceAccountToken: false
 ---
@@ -477,10 +477,10 @@ metadata:
   name: "edge-piko-agent"
   namespace: "piko"
   labels:
-    helm.sh/chart: piko-agent-0.7.0
+    helm.sh/chart: piko-agent-VERSION
     app.kubernetes.io/name: piko-agent
     app.kubernetes.io/instance: "edge"
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
 data:
   agent.yaml: |
@@ -499,10 +499,10 @@ metadata:
   name: "edge-piko-agent"
   namespace: "piko"
   labels:
-    helm.sh/chart: piko-agent-0.7.0
+    helm.sh/chart: piko-agent-VERSION
     app.kubernetes.io/name: piko-agent
     app.kubernetes.io/instance: "edge"
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
 spec:
   replicas: 2
@@ -517,10 +517,10 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: piko-agent-0.7.0
+        helm.sh/chart: piko-agent-VERSION
         app.kubernetes.io/name: piko-agent
         app.kubernetes.io/instance: "edge"
-        app.kubernetes.io/version: "0.7.0"
+        app.kubernetes.io/version: "VERSION"
         app.kubernetes.io/managed-by: Helm
       annotations:
         checksum/config: 9f930e978986f15f48210bf8184b693475cb14b2e5876cf616955e0dc7339e78
@@ -538,7 +538,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: piko
-          image: registry.example.com/piko:0.7.0
+          image: registry.example.com/piko:VERSION
           imagePullPolicy: IfNotPresent
           command: [piko, agent, start, --config.path, /etc/piko/agent.yaml, --config.expand-env]
           ports:
@@ -587,10 +587,10 @@ metadata:
   name: "edge-piko-agent"
   namespace: "piko"
   labels:
-    helm.sh/chart: piko-agent-0.7.0
+    helm.sh/chart: piko-agent-VERSION
     app.kubernetes.io/name: piko-agent
     app.kubernetes.io/instance: "edge"
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
 spec:
   maxUnavailable: 1
@@ -606,10 +606,10 @@ metadata:
   name: "edge-piko-agent"
   namespace: "piko"
   labels:
-    helm.sh/chart: piko-agent-0.7.0
+    helm.sh/chart: piko-agent-VERSION
     app.kubernetes.io/name: piko-agent
     app.kubernetes.io/instance: "edge"
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
 automountServiceAccountToken: false
 ---
@@ -620,10 +620,10 @@ metadata:
   name: edge-piko-agent.piko
   namespace: "piko"
   labels:
-    helm.sh/chart: piko-agent-0.7.0
+    helm.sh/chart: piko-agent-VERSION
     app.kubernetes.io/name: piko-agent
     app.kubernetes.io/instance: "edge"
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
 rules:
   - {apiGroups: [""], resources: [services], verbs: [list, watch]}
@@ -640,10 +640,10 @@ metadata:
   name: edge-piko-agent.piko
   namespace: "piko"
   labels:
-    helm.sh/chart: piko-agent-0.7.0
+    helm.sh/chart: piko-agent-VERSION
     app.kubernetes.io/name: piko-agent
     app.kubernetes.io/instance: "edge"
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -660,10 +660,10 @@ kind: ClusterRole
 metadata:
   name: edge-piko-agent.piko.classes
   labels:
-    helm.sh/chart: piko-agent-0.7.0
+    helm.sh/chart: piko-agent-VERSION
     app.kubernetes.io/name: piko-agent
     app.kubernetes.io/instance: "edge"
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
 rules:
   - {apiGroups: [networking.k8s.io], resources: [ingressclasses], verbs: [list, watch]}
@@ -674,10 +674,10 @@ kind: ClusterRoleBinding
 metadata:
   name: edge-piko-agent.piko.classes
   labels:
-    helm.sh/chart: piko-agent-0.7.0
+    helm.sh/chart: piko-agent-VERSION
     app.kubernetes.io/name: piko-agent
     app.kubernetes.io/instance: "edge"
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -695,10 +695,10 @@ metadata:
   name: "edge-piko-agent"
   namespace: "piko"
   labels:
-    helm.sh/chart: piko-agent-0.7.0
+    helm.sh/chart: piko-agent-VERSION
     app.kubernetes.io/name: piko-agent
     app.kubernetes.io/instance: "edge"
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
 data:
   agent.yaml: |
@@ -723,10 +723,10 @@ metadata:
   name: "edge-piko-agent"
   namespace: "piko"
   labels:
-    helm.sh/chart: piko-agent-0.7.0
+    helm.sh/chart: piko-agent-VERSION
     app.kubernetes.io/name: piko-agent
     app.kubernetes.io/instance: "edge"
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
 spec:
   replicas: 2
@@ -741,10 +741,10 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: piko-agent-0.7.0
+        helm.sh/chart: piko-agent-VERSION
         app.kubernetes.io/name: piko-agent
         app.kubernetes.io/instance: "edge"
-        app.kubernetes.io/version: "0.7.0"
+        app.kubernetes.io/version: "VERSION"
         app.kubernetes.io/managed-by: Helm
       annotations:
         checksum/config: 7a72dae41c33b2b2da59f1a78d7c32002cb202c5f4b72b1c40db9e6fc61816ff
@@ -762,7 +762,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: piko
-          image: registry.example.com/piko:0.7.0
+          image: registry.example.com/piko:VERSION
           imagePullPolicy: IfNotPresent
           command: [piko, kubernetes, --config.path, /etc/piko/agent.yaml, --config.expand-env]
           ports:
@@ -817,10 +817,10 @@ kind: IngressClass
 metadata:
   name: "piko"
   labels:
-    helm.sh/chart: piko-agent-0.7.0
+    helm.sh/chart: piko-agent-VERSION
     app.kubernetes.io/name: piko-agent
     app.kubernetes.io/instance: "edge"
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
 spec:
   controller: piko/kubernetes
@@ -832,10 +832,10 @@ metadata:
   name: "edge-piko-agent"
   namespace: "piko"
   labels:
-    helm.sh/chart: piko-agent-0.7.0
+    helm.sh/chart: piko-agent-VERSION
     app.kubernetes.io/name: piko-agent
     app.kubernetes.io/instance: "edge"
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
 type: Opaque
 data:
@@ -848,10 +848,10 @@ metadata:
   name: "edge-piko-agent"
   namespace: "piko"
   labels:
-    helm.sh/chart: piko-agent-0.7.0
+    helm.sh/chart: piko-agent-VERSION
     app.kubernetes.io/name: piko-agent
     app.kubernetes.io/instance: "edge"
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
 spec:
   maxUnavailable: 1

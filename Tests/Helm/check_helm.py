@@ -205,6 +205,12 @@ def check_policies(paths):
 
 # ---- What is compared, and what is asked of the chart itself ----
 
+def without_version(text, chart):
+    """Keeps a release from changing every golden file."""
+    version = yaml.safe_load((chart / "Chart.yaml").read_text())["version"]
+    return re.sub(rf"(?<![\d.]){re.escape(version)}(?![\d.])", "VERSION", text)
+
+
 def compare(path, text, write):
     old = path.read_text() if path.exists() else ""
     if old == text:
@@ -331,7 +337,7 @@ def check_agent_chart(write):
                 report(place, "is not refused")
             check_schema(place, documents(texts[-1]))
             check_lint(place, values, AGENT_CHART)
-    compare(HERE / "agent-golden.yaml", "".join(texts), write)
+    compare(HERE / "agent-golden.yaml", without_version("".join(texts), AGENT_CHART), write)
     print(f"the agent's chart: {len(texts)} renders")
 
 
@@ -358,7 +364,7 @@ def main():
             check_references(place, objects)
             check_server_file(place, objects)
             check_lint(place, values)
-            compare(HERE / "golden" / case.name, text, write)
+            compare(HERE / "golden" / case.name, without_version(text, CHART), write)
             print(f"{place}: {len(objects)} objects")
         for path in set((HERE / "golden").glob("*.yaml")) - {HERE / "golden" / case.name for case in cases}:
             report(path.relative_to(ROOT), "has no values")

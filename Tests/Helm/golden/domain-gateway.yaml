@@ -6,10 +6,10 @@ metadata:
   name: piko
   namespace: piko
   labels:
-    helm.sh/chart: piko-0.7.0
+    helm.sh/chart: piko-VERSION
     app.kubernetes.io/name: piko
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
 data:
   server.yaml: |
@@ -47,10 +47,10 @@ metadata:
   name: piko-grpc
   namespace: piko
   labels:
-    helm.sh/chart: piko-0.7.0
+    helm.sh/chart: piko-VERSION
     app.kubernetes.io/name: piko
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: grpc
 spec:
@@ -71,10 +71,10 @@ metadata:
   name: piko-proxy
   namespace: piko
   labels:
-    helm.sh/chart: piko-0.7.0
+    helm.sh/chart: piko-VERSION
     app.kubernetes.io/name: piko
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: proxy
 spec:
@@ -115,10 +115,10 @@ metadata:
   name: piko-upstream
   namespace: piko
   labels:
-    helm.sh/chart: piko-0.7.0
+    helm.sh/chart: piko-VERSION
     app.kubernetes.io/name: piko
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: upstream
 spec:
@@ -142,10 +142,10 @@ metadata:
   name: piko-gossip
   namespace: piko
   labels:
-    helm.sh/chart: piko-0.7.0
+    helm.sh/chart: piko-VERSION
     app.kubernetes.io/name: piko
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
   annotations:
     helm.sh/resource-policy: keep
@@ -166,10 +166,10 @@ metadata:
   name: piko
   namespace: piko
   labels:
-    helm.sh/chart: piko-0.7.0
+    helm.sh/chart: piko-VERSION
     app.kubernetes.io/name: piko
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
 spec:
   podSelector:
@@ -243,10 +243,10 @@ metadata:
   name: piko
   namespace: piko
   labels:
-    helm.sh/chart: piko-0.7.0
+    helm.sh/chart: piko-VERSION
     app.kubernetes.io/name: piko
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
 spec:
   maxUnavailable: 1
@@ -262,10 +262,10 @@ metadata:
   name: piko
   namespace: piko
   labels:
-    helm.sh/chart: piko-0.7.0
+    helm.sh/chart: piko-VERSION
     app.kubernetes.io/name: piko
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
 automountServiceAccountToken: false
 ---
@@ -276,10 +276,10 @@ metadata:
   name: piko-headless
   namespace: piko
   labels:
-    helm.sh/chart: piko-0.7.0
+    helm.sh/chart: piko-VERSION
     app.kubernetes.io/name: piko
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: headless
 spec:
@@ -313,10 +313,10 @@ metadata:
   name: piko-proxy
   namespace: piko
   labels:
-    helm.sh/chart: piko-0.7.0
+    helm.sh/chart: piko-VERSION
     app.kubernetes.io/name: piko
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: proxy
 spec:
@@ -336,10 +336,10 @@ metadata:
   name: piko-tcp
   namespace: piko
   labels:
-    helm.sh/chart: piko-0.7.0
+    helm.sh/chart: piko-VERSION
     app.kubernetes.io/name: piko
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: tcp
 spec:
@@ -359,10 +359,10 @@ metadata:
   name: piko-upstream
   namespace: piko
   labels:
-    helm.sh/chart: piko-0.7.0
+    helm.sh/chart: piko-VERSION
     app.kubernetes.io/name: piko
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: upstream
 spec:
@@ -382,10 +382,10 @@ metadata:
   name: piko-admin
   namespace: piko
   labels:
-    helm.sh/chart: piko-0.7.0
+    helm.sh/chart: piko-VERSION
     app.kubernetes.io/name: piko
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: admin
 spec:
@@ -405,10 +405,10 @@ metadata:
   name: piko
   namespace: piko
   labels:
-    helm.sh/chart: piko-0.7.0
+    helm.sh/chart: piko-VERSION
     app.kubernetes.io/name: piko
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
   annotations:
     # What checkov asks for and is not done here, with the reason.
@@ -429,10 +429,10 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: piko-0.7.0
+        helm.sh/chart: piko-VERSION
         app.kubernetes.io/name: piko
         app.kubernetes.io/instance: piko
-        app.kubernetes.io/version: "0.7.0"
+        app.kubernetes.io/version: "VERSION"
         app.kubernetes.io/managed-by: Helm
       annotations:
         # A ConfigMap's change is read on SIGHUP only, when somebody tells the server; so new pods read it instead. Secrets are not in
@@ -453,7 +453,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: piko
-          image: registry.example.com/piko:0.7.0
+          image: registry.example.com/piko:VERSION
           imagePullPolicy: IfNotPresent
           # DNS may cache an empty answer for the headless Service. A node stays unready until it has joined.
           command: [piko, server, --config.path, /etc/piko/server.yaml, --config.expand-env, --cluster.ready-timeout, "1m"]

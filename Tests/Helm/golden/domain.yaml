@@ -6,10 +6,10 @@ metadata:
   name: piko
   namespace: piko
   labels:
-    helm.sh/chart: piko-0.7.0
+    helm.sh/chart: piko-VERSION
     app.kubernetes.io/name: piko
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
 data:
   server.yaml: |
@@ -55,10 +55,10 @@ metadata:
   name: piko-gossip
   namespace: piko
   labels:
-    helm.sh/chart: piko-0.7.0
+    helm.sh/chart: piko-VERSION
     app.kubernetes.io/name: piko
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
   annotations:
     helm.sh/resource-policy: keep
@@ -79,10 +79,10 @@ metadata:
   name: piko
   namespace: piko
   labels:
-    helm.sh/chart: piko-0.7.0
+    helm.sh/chart: piko-VERSION
     app.kubernetes.io/name: piko
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
 spec:
   podSelector:
@@ -154,10 +154,10 @@ metadata:
   name: piko
   namespace: piko
   labels:
-    helm.sh/chart: piko-0.7.0
+    helm.sh/chart: piko-VERSION
     app.kubernetes.io/name: piko
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
 spec:
   maxUnavailable: 1
@@ -173,10 +173,10 @@ metadata:
   name: piko
   namespace: piko
   labels:
-    helm.sh/chart: piko-0.7.0
+    helm.sh/chart: piko-VERSION
     app.kubernetes.io/name: piko
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
 automountServiceAccountToken: false
 ---
@@ -187,10 +187,10 @@ metadata:
   name: piko-headless
   namespace: piko
   labels:
-    helm.sh/chart: piko-0.7.0
+    helm.sh/chart: piko-VERSION
     app.kubernetes.io/name: piko
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: headless
 spec:
@@ -221,10 +221,10 @@ metadata:
   name: piko-proxy
   namespace: piko
   labels:
-    helm.sh/chart: piko-0.7.0
+    helm.sh/chart: piko-VERSION
     app.kubernetes.io/name: piko
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: proxy
 spec:
@@ -248,10 +248,10 @@ metadata:
   name: piko-upstream
   namespace: piko
   labels:
-    helm.sh/chart: piko-0.7.0
+    helm.sh/chart: piko-VERSION
     app.kubernetes.io/name: piko
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: upstream
 spec:
@@ -271,10 +271,10 @@ metadata:
   name: piko-admin
   namespace: piko
   labels:
-    helm.sh/chart: piko-0.7.0
+    helm.sh/chart: piko-VERSION
     app.kubernetes.io/name: piko
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: admin
 spec:
@@ -294,10 +294,10 @@ metadata:
   name: piko
   namespace: piko
   labels:
-    helm.sh/chart: piko-0.7.0
+    helm.sh/chart: piko-VERSION
     app.kubernetes.io/name: piko
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
   annotations:
     # What checkov asks for and is not done here, with the reason.
@@ -318,10 +318,10 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: piko-0.7.0
+        helm.sh/chart: piko-VERSION
         app.kubernetes.io/name: piko
         app.kubernetes.io/instance: piko
-        app.kubernetes.io/version: "0.7.0"
+        app.kubernetes.io/version: "VERSION"
         app.kubernetes.io/managed-by: Helm
       annotations:
         kubectl.kubernetes.io/default-container: piko
@@ -343,7 +343,7 @@ spec:
           type: RuntimeDefault
       initContainers:
         - name: restore
-          image: registry.example.com/piko:0.7.0
+          image: registry.example.com/piko:VERSION
           imagePullPolicy: IfNotPresent
           command: [piko, server, restore, --wait, "-"]
           env:
@@ -394,7 +394,7 @@ spec:
               readOnly: true
       containers:
         - name: piko
-          image: registry.example.com/piko:0.7.0
+          image: registry.example.com/piko:VERSION
           imagePullPolicy: IfNotPresent
           # DNS may cache an empty answer for the headless Service. A node stays unready until it has joined.
           command: [piko, server, --config.path, /etc/piko/server.yaml, --config.expand-env, --cluster.ready-timeout, "1m"]

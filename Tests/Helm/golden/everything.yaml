@@ -6,10 +6,10 @@ metadata:
   name: a-name-that-is-so-long-that-it-has-to-be
   namespace: piko
   labels:
-    helm.sh/chart: piko-0.7.0
+    helm.sh/chart: piko-VERSION
     app.kubernetes.io/name: tunnel
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
     team: edge
 data:
@@ -63,10 +63,10 @@ metadata:
   name: a-name-that-is-so-long-that-it-has-to-be-gossip
   namespace: piko
   labels:
-    helm.sh/chart: piko-0.7.0
+    helm.sh/chart: piko-VERSION
     app.kubernetes.io/name: tunnel
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
     team: edge
   annotations:
@@ -88,10 +88,10 @@ metadata:
   name: a-name-that-is-so-long-that-it-has-to-be
   namespace: piko
   labels:
-    helm.sh/chart: piko-0.7.0
+    helm.sh/chart: piko-VERSION
     app.kubernetes.io/name: tunnel
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
     team: edge
 spec:
@@ -139,10 +139,10 @@ metadata:
   name: tunnels
   namespace: piko
   labels:
-    helm.sh/chart: piko-0.7.0
+    helm.sh/chart: piko-VERSION
     app.kubernetes.io/name: tunnel
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
     team: edge
   annotations:
@@ -156,10 +156,10 @@ metadata:
   name: a-name-that-is-so-long-that-it-has-to-be-headless
   namespace: piko
   labels:
-    helm.sh/chart: piko-0.7.0
+    helm.sh/chart: piko-VERSION
     app.kubernetes.io/name: tunnel
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
     team: edge
     app.kubernetes.io/component: headless
@@ -194,10 +194,10 @@ metadata:
   name: a-name-that-is-so-long-that-it-has-to-be-proxy
   namespace: piko
   labels:
-    helm.sh/chart: piko-0.7.0
+    helm.sh/chart: piko-VERSION
     app.kubernetes.io/name: tunnel
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
     team: edge
     app.kubernetes.io/component: proxy
@@ -218,10 +218,10 @@ metadata:
   name: a-name-that-is-so-long-that-it-has-to-be-upstream
   namespace: piko
   labels:
-    helm.sh/chart: piko-0.7.0
+    helm.sh/chart: piko-VERSION
     app.kubernetes.io/name: tunnel
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
     team: edge
     app.kubernetes.io/component: upstream
@@ -242,10 +242,10 @@ metadata:
   name: a-name-that-is-so-long-that-it-has-to-be-admin
   namespace: piko
   labels:
-    helm.sh/chart: piko-0.7.0
+    helm.sh/chart: piko-VERSION
     app.kubernetes.io/name: tunnel
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
     team: edge
     app.kubernetes.io/component: admin
@@ -266,10 +266,10 @@ metadata:
   name: a-name-that-is-so-long-that-it-has-to-be
   namespace: piko
   labels:
-    helm.sh/chart: piko-0.7.0
+    helm.sh/chart: piko-VERSION
     app.kubernetes.io/name: tunnel
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
     team: edge
   annotations:
@@ -291,10 +291,10 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: piko-0.7.0
+        helm.sh/chart: piko-VERSION
         app.kubernetes.io/name: tunnel
         app.kubernetes.io/instance: piko
-        app.kubernetes.io/version: "0.7.0"
+        app.kubernetes.io/version: "VERSION"
         app.kubernetes.io/managed-by: Helm
         team: edge
         tier: front
@@ -318,7 +318,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: piko
-          image: registry.example.com/piko:0.7.0
+          image: registry.example.com/piko:VERSION
           imagePullPolicy: IfNotPresent
           # DNS may cache an empty answer for the headless Service. A node stays unready until it has joined.
           command: [piko, server, --config.path, /etc/piko/server.yaml, --config.expand-env, --cluster.ready-timeout, "1m"]

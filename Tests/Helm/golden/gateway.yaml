@@ -6,10 +6,10 @@ metadata:
   name: piko
   namespace: piko
   labels:
-    helm.sh/chart: piko-0.7.0
+    helm.sh/chart: piko-VERSION
     app.kubernetes.io/name: piko
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
 data:
   server.yaml: |
@@ -43,10 +43,10 @@ metadata:
   name: piko-proxy
   namespace: piko
   labels:
-    helm.sh/chart: piko-0.7.0
+    helm.sh/chart: piko-VERSION
     app.kubernetes.io/name: piko
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: proxy
 spec:
@@ -71,10 +71,10 @@ metadata:
   name: piko-upstream
   namespace: piko
   labels:
-    helm.sh/chart: piko-0.7.0
+    helm.sh/chart: piko-VERSION
     app.kubernetes.io/name: piko
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: upstream
 spec:
@@ -94,10 +94,10 @@ metadata:
   name: piko-gossip
   namespace: piko
   labels:
-    helm.sh/chart: piko-0.7.0
+    helm.sh/chart: piko-VERSION
     app.kubernetes.io/name: piko
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
   annotations:
     helm.sh/resource-policy: keep
@@ -118,10 +118,10 @@ metadata:
   name: piko
   namespace: piko
   labels:
-    helm.sh/chart: piko-0.7.0
+    helm.sh/chart: piko-VERSION
     app.kubernetes.io/name: piko
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
 spec:
   podSelector:
@@ -190,10 +190,10 @@ metadata:
   name: piko
   namespace: piko
   labels:
-    helm.sh/chart: piko-0.7.0
+    helm.sh/chart: piko-VERSION
     app.kubernetes.io/name: piko
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
 spec:
   maxUnavailable: 1
@@ -209,10 +209,10 @@ metadata:
   name: piko
   namespace: piko
   labels:
-    helm.sh/chart: piko-0.7.0
+    helm.sh/chart: piko-VERSION
     app.kubernetes.io/name: piko
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
 automountServiceAccountToken: false
 ---
@@ -223,10 +223,10 @@ metadata:
   name: piko-headless
   namespace: piko
   labels:
-    helm.sh/chart: piko-0.7.0
+    helm.sh/chart: piko-VERSION
     app.kubernetes.io/name: piko
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: headless
 spec:
@@ -260,10 +260,10 @@ metadata:
   name: piko-proxy
   namespace: piko
   labels:
-    helm.sh/chart: piko-0.7.0
+    helm.sh/chart: piko-VERSION
     app.kubernetes.io/name: piko
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: proxy
 spec:
@@ -283,10 +283,10 @@ metadata:
   name: piko-upstream
   namespace: piko
   labels:
-    helm.sh/chart: piko-0.7.0
+    helm.sh/chart: piko-VERSION
     app.kubernetes.io/name: piko
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: upstream
 spec:
@@ -306,10 +306,10 @@ metadata:
   name: piko-admin
   namespace: piko
   labels:
-    helm.sh/chart: piko-0.7.0
+    helm.sh/chart: piko-VERSION
     app.kubernetes.io/name: piko
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: admin
 spec:
@@ -329,10 +329,10 @@ metadata:
   name: piko
   namespace: piko
   labels:
-    helm.sh/chart: piko-0.7.0
+    helm.sh/chart: piko-VERSION
     app.kubernetes.io/name: piko
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
   annotations:
     # What checkov asks for and is not done here, with the reason.
@@ -353,10 +353,10 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: piko-0.7.0
+        helm.sh/chart: piko-VERSION
         app.kubernetes.io/name: piko
         app.kubernetes.io/instance: piko
-        app.kubernetes.io/version: "0.7.0"
+        app.kubernetes.io/version: "VERSION"
         app.kubernetes.io/managed-by: Helm
       annotations:
         # A ConfigMap's change is read on SIGHUP only, when somebody tells the server; so new pods read it instead. Secrets are not in
@@ -377,7 +377,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: piko
-          image: registry.example.com/piko:0.7.0
+          image: registry.example.com/piko:VERSION
           imagePullPolicy: IfNotPresent
           # DNS may cache an empty answer for the headless Service. A node stays unready until it has joined.
           command: [piko, server, --config.path, /etc/piko/server.yaml, --config.expand-env, --cluster.ready-timeout, "1m"]

@@ -6,10 +6,10 @@ metadata:
   name: piko
   namespace: piko
   labels:
-    helm.sh/chart: piko-0.7.0
+    helm.sh/chart: piko-VERSION
     app.kubernetes.io/name: piko
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
 data:
   server.yaml: |
@@ -59,10 +59,10 @@ metadata:
   name: piko-gossip
   namespace: piko
   labels:
-    helm.sh/chart: piko-0.7.0
+    helm.sh/chart: piko-VERSION
     app.kubernetes.io/name: piko
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
   annotations:
     helm.sh/resource-policy: keep
@@ -83,10 +83,10 @@ metadata:
   name: piko
   namespace: piko
   labels:
-    helm.sh/chart: piko-0.7.0
+    helm.sh/chart: piko-VERSION
     app.kubernetes.io/name: piko
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
 spec:
   podSelector:
@@ -155,10 +155,10 @@ metadata:
   name: piko
   namespace: piko
   labels:
-    helm.sh/chart: piko-0.7.0
+    helm.sh/chart: piko-VERSION
     app.kubernetes.io/name: piko
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
 spec:
   maxUnavailable: 1
@@ -174,10 +174,10 @@ metadata:
   name: piko
   namespace: piko
   labels:
-    helm.sh/chart: piko-0.7.0
+    helm.sh/chart: piko-VERSION
     app.kubernetes.io/name: piko
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
 automountServiceAccountToken: false
 ---
@@ -188,10 +188,10 @@ metadata:
   name: piko
   namespace: piko
   labels:
-    helm.sh/chart: piko-0.7.0
+    helm.sh/chart: piko-VERSION
     app.kubernetes.io/name: piko
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
 spec:
   # The job is then called "piko", as alerts and dashboards expect it.
@@ -221,10 +221,10 @@ metadata:
   name: piko-headless
   namespace: piko
   labels:
-    helm.sh/chart: piko-0.7.0
+    helm.sh/chart: piko-VERSION
     app.kubernetes.io/name: piko
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: headless
 spec:
@@ -258,10 +258,10 @@ metadata:
   name: piko-proxy
   namespace: piko
   labels:
-    helm.sh/chart: piko-0.7.0
+    helm.sh/chart: piko-VERSION
     app.kubernetes.io/name: piko
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: proxy
 spec:
@@ -281,10 +281,10 @@ metadata:
   name: piko-upstream
   namespace: piko
   labels:
-    helm.sh/chart: piko-0.7.0
+    helm.sh/chart: piko-VERSION
     app.kubernetes.io/name: piko
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: upstream
 spec:
@@ -304,10 +304,10 @@ metadata:
   name: piko-admin
   namespace: piko
   labels:
-    helm.sh/chart: piko-0.7.0
+    helm.sh/chart: piko-VERSION
     app.kubernetes.io/name: piko
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/component: admin
 spec:
@@ -327,10 +327,10 @@ metadata:
   name: piko
   namespace: piko
   labels:
-    helm.sh/chart: piko-0.7.0
+    helm.sh/chart: piko-VERSION
     app.kubernetes.io/name: piko
     app.kubernetes.io/instance: piko
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "VERSION"
     app.kubernetes.io/managed-by: Helm
   annotations:
     # What checkov asks for and is not done here, with the reason.
@@ -351,10 +351,10 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: piko-0.7.0
+        helm.sh/chart: piko-VERSION
         app.kubernetes.io/name: piko
         app.kubernetes.io/instance: piko
-        app.kubernetes.io/version: "0.7.0"
+        app.kubernetes.io/version: "VERSION"
         app.kubernetes.io/managed-by: Helm
       annotations:
         # A ConfigMap's change is read on SIGHUP only, when somebody tells the server; so new pods read it instead. Secrets are not in
@@ -375,7 +375,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: piko
-          image: registry.example.com/piko:0.7.0
+          image: registry.example.com/piko:VERSION
           imagePullPolicy: IfNotPresent
           # DNS may cache an empty answer for the headless Service. A node stays unready until it has joined.
           command: [piko, server, --config.path, /etc/piko/server.yaml, --config.expand-env, --cluster.ready-timeout, "1m"]
