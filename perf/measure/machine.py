@@ -13,7 +13,7 @@ from .processes import Failure
 from .systems import ENVOY, find_program
 
 ROOT = Path(__file__).resolve().parents[2]
-PREVIOUS_RELEASE = "6ff2ddb422ad1d4177a2ffd875e61e2bfaf292b9"    # 0.6.0
+PREVIOUS_RELEASE = "95120c977ce560ef2593bacdd016bd7e4cae240b"    # 0.7.0
 PACKAGES = {"haproxy": "haproxy", "nginx": "nginx-light", "wrk": "wrk", "h2load": "nghttp2-client", "ss": "iproute2"}
 STREAM_MODULE = Path("/usr/lib/nginx/modules/ngx_stream_module.so")
 
@@ -50,18 +50,20 @@ def install_envoy():
         subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True).returncode == 0 for command in commands)
 
 
-def build_tools(folder, with_tls=False):
-    """load, service and tunnels, from the C files beside us; also tls_load and browsers, which need OpenSSL's headers as our programs do."""
+def build_tools(folder, with_tls=False, only=None):
+    """load, service and tunnels, from the C files beside us; also tls_load, browsers and crowd, which need OpenSSL's headers as our programs do."""
     sources = ROOT / "perf"
     compiler = shutil.which("clang") or shutil.which("cc")
     if compiler is None:
         raise Failure("no C compiler")
     tools = {"load": ["load.c", "load_options.c"], "service": ["service.c"], "tunnels": ["tunnels.c"], "udp": ["udp.c"]}
     if with_tls:
-        tools.update(tls_load=["tls_load.c"], browsers=["browsers.c"])
+        tools.update(tls_load=["tls_load.c"], browsers=["browsers.c"], crowd=["crowd.c"])
     for name, files in tools.items():
+        if only and name not in only:
+            continue
         command = [compiler, "-O2", "-std=gnu11", "-D_GNU_SOURCE", "-Wall", "-Wextra", "-Werror", "-o", str(folder / name), *(str(sources / file) for file in files)]
-        command += ["-lssl", "-lcrypto", "-lpthread"] if name in ("tls_load", "browsers") else []
+        command += ["-lssl", "-lcrypto", "-lpthread"] if name in ("tls_load", "browsers", "crowd") else []
         subprocess.run(command, check=True, stdin=subprocess.DEVNULL)
 
 
