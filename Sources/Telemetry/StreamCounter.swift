@@ -1,9 +1,11 @@
-// Counts the streams that were cut because their agent or a node is gone.
+// Counts the streams that were cut because their agent or a node is gone, and the sessions that ran out of stream IDs.
 
 import PikoMemory
 
 /// The raw value is the slot.
 public enum StreamCounter: Int, CaseIterable, Sendable {
+    case idsLow = 420
+    case idsExhausted = 421
     case cutForAgent = 560
     case cutForNode = 561
     case noticesDropped = 562
@@ -24,5 +26,11 @@ extension MetricsText {
         metrics.counter(
             "piko_stream_notices_dropped_total", "Notices about silent or retired tunnels that met a limit or did not reach another node.",
             slot(snapshot, StreamCounter.noticesDropped.rawValue))
+        metrics.counter(
+            "piko_stream_ids_low_total", "Tunnels that became due for replacement because few stream IDs were left.",
+            slot(snapshot, StreamCounter.idsLow.rawValue))
+        metrics.counter(
+            "piko_stream_ids_exhausted_total", "Tunnels that used their last stream ID before they were replaced.",
+            slot(snapshot, StreamCounter.idsExhausted.rawValue))
     }
 }

@@ -43,7 +43,7 @@ public final class RelayLink: ChannelDelegate {
     private var opened: [LinkChannel?] = []
     private var accepted: [LinkChannel?] = []
     private var freeSlots: [UInt16] = []
-    private var serial: UInt32 = 0
+    var serial: UInt32 = 0
     private var waiting: [LinkChannel] = []
     #if !DEBUG
     @safe @exclusivity(unchecked)

@@ -44,6 +44,9 @@ open class MuxSessionDelegate {
     /// The session was full and no longer is: a stream may be opened again, or never any more.
     open func sessionMayOpen(_ session: MuxSession) {}
 
+    /// The session should be replaced. If its IDs are exhausted, it says go-away right after this call.
+    open func session(_ session: MuxSession, streamIDsBecame supply: StreamIDSupply) {}
+
     /// The last stream ended (told only after a go-away of either side).
     open func sessionIdle(_ session: MuxSession) {}
 
@@ -88,6 +91,7 @@ public final class MuxSession: ChannelDelegate {
     /// Whether the peer has announced fewer pings than the default, as on a metered link.
     package var wantsFewPings: Bool { yamux.peerPings ?? .zero > YamuxLimits().keepAliveInterval }
     private var trafficMark = UInt64.max
+    private var reportedSupply = StreamIDSupply.plenty
     /// Bounds the memory of streams that cannot go on. Set it once.
     public var stalls: StallBudget? { didSet { stalls?.add(self) } }
 
@@ -149,6 +153,15 @@ public final class MuxSession: ChannelDelegate {
         guard bytesSent &+ bytesReceived >= trafficMark, !isOver else { return }
         trafficMark = .max
         delegate?.sessionCarriedMore(self)
+    }
+
+    public var streamIDs: StreamIDSupply { StreamIDSupply(next: yamux.nextNumber) }
+
+    private func tellOfStreamIDs() {
+        guard streamIDs != reportedSupply, !isOver, !isFrozen else { return }
+        reportedSupply = streamIDs
+        delegate?.session(self, streamIDsBecame: reportedSupply)
+        if reportedSupply == .exhausted { goAway() }
     }
 
     /// Whether no stream can be opened now because as many are open, or wait to be accepted, as the peer bears.
@@ -411,6 +424,7 @@ public final class MuxSession: ChannelDelegate {
         early = []
         for channel in channels { channel.deliverEarly() }
         tellOfTraffic()
+        tellOfStreamIDs()
         if !isOver { flush() }
     }
 
@@ -547,6 +561,7 @@ extension MuxSession {
             }
         }
         wasFull = isFull
+        if streamIDs != .plenty { runAtTurnEnd() }
         begin()
         // What waited for the move, and not for its window, goes out now.
         for channel in channels { channel?.windowGrew() }

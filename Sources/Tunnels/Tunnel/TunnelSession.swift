@@ -41,6 +41,8 @@ final class TunnelSession: MuxSessionDelegate, StreamOwner {
     /// Between which addresses it runs.
     let way: NetworkWay?
     var hasLostAddress: Bool { listener.isGone(way) }
+    private let socket: Channel
+    var activity: TCPActivity? { socket.activity }
     private var nextSearch = Instant(nanoseconds: 0)
     private var isHeard = false
     private var isTimeOver = false
@@ -66,6 +68,7 @@ final class TunnelSession: MuxSessionDelegate, StreamOwner {
         peerHost = connection.peer?.host ?? ""
         hasSmallSegments = connection.server.tuning.segmentBytesMax != nil
         way = NetworkWay(local: connection.local, peer: connection.peer)
+        socket = connection.socket
         super.init()
         connection.socket.outlastAbsence(probingAfter: keepAlive)
         var limits = Self.limits(keepAlive: keepAlive)
@@ -101,6 +104,8 @@ final class TunnelSession: MuxSessionDelegate, StreamOwner {
         limits.announcesPings = true
         limits.silenceMax = keepAlive / 10
         limits.patience = .milliseconds(1500)
+        // Streams that we refuse for lack of memory, or that visitors give up, are no abuse by the server.
+        limits.churnMax = .max
         // No time of a session may be shorter than the time between two pings.
         limits.openTimeMax = max(limits.openTimeMax, keepAlive)
         limits.halfClosedTimeMax = max(limits.halfClosedTimeMax, keepAlive)
@@ -234,6 +239,8 @@ final class TunnelSession: MuxSessionDelegate, StreamOwner {
     override func sessionWentAway(_ session: MuxSession) {
         listener.sessionWentAway(self)
     }
+
+    override func session(_ session: MuxSession, streamIDsBecame supply: StreamIDSupply) { listener.sessionWentAway(self) }
 
     /// From a server, the health ping asks for a call.
     override func session(_ session: MuxSession, isHealthy: Bool) { line?.rung() }

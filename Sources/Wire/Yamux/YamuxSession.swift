@@ -93,7 +93,7 @@ public struct YamuxSession: ~Copyable {
     private var headerReader = YamuxHeaderReader()
     private var history = YamuxNumberHistory()
     /// The number of the next stream we open. Above UInt32.max when they are used up.
-    var nextNumber: UInt64
+    package var nextNumber: UInt64
     /// The latest time we were told.
     private var clock = Instant(nanoseconds: 0)
     /// When something was last received.

@@ -11,6 +11,8 @@ final class Departures {
         case newWorkers, drain, shutdown, rebalance
         /// The supervisor has refused the tunnel, so it gets no requests any more.
         case refusal
+        /// The session is running out of stream IDs.
+        case streamIDs
     }
 
     /// Where an agent could go.
@@ -24,6 +26,7 @@ final class Departures {
             case .newWorkers: hasNewWorkers && requestsWait
             case .drain: hasOtherNode && requestsWait
             case .shutdown, .rebalance: hasOtherNode
+            case .streamIDs: requestsWait
             case .refusal: true
             }
         }

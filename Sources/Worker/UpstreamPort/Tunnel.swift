@@ -217,8 +217,8 @@ final class Tunnel: MuxSessionDelegate {
         }
     }
 
-    /// Whether the agent takes no stream at the moment, but will.
-    var isFull: Bool { isMoving || isHeld || session?.isFull ?? false }
+    /// Whether the agent takes no stream at the moment, but will: through this session, or through the one that replaces it.
+    var isFull: Bool { isMoving || isHeld || session?.isFull ?? false || session?.streamIDs == .exhausted }
 
     /// Whether a stream waits for a request.
     var hasIdle: Bool { !isHeld && (pool.count > 0 || logins.values.contains(where: \.isIdle)) }
@@ -328,9 +328,30 @@ final class Tunnel: MuxSessionDelegate {
         endpoint.serveWaiting()
     }
 
+    override func session(_ session: MuxSession, streamIDsBecame supply: StreamIDSupply) {
+        if supply == .low { replaceSession() } else { endExhausted(session) }
+    }
+
+    private func replaceSession() {
+        table.telemetry.count(stream: .idsLow)
+        table.telemetry.log.info(.upstream, "a tunnel is running out of stream IDs; replacing it") {
+            $0.field("endpoint-id", endpoint.name)
+        }
+        if origin.isOurs { askToReconnect() } else { table.departures.add(self, for: .streamIDs) }
+    }
+
+    /// Our agents keep their open streams. An original agent reconnects only after its session broke.
+    private func endExhausted(_ session: MuxSession) {
+        table.telemetry.count(stream: .idsExhausted)
+        table.telemetry.log.warn(.upstream, "a tunnel has no stream IDs left; its agent must reconnect") {
+            $0.field("endpoint-id", endpoint.name)
+        }
+        if origin.isOurs { sessionWentAway(session) } else { dismiss() }
+    }
+
     override func sessionIdle(_ session: MuxSession) {
         // The agent said go-away and closes when it is done; we do, when we said it.
-        if table.admission.isDraining { dismiss() }
+        if table.admission.isDraining || session.streamIDs == .exhausted { dismiss() }
     }
 
     override func sessionEnded(_ session: MuxSession, error: ChannelError?) {
