@@ -143,6 +143,11 @@ final class AgentTable {
     /// Reads the shared table, because the cached places go stale when a session moves.
     func lastTraits(of number: UInt64, _ endpoint: Endpoint) -> AgentTraits? { region.lastTraits(endpoint.agentKey, agent: number) }
 
+    /// Whether any worker has the agent's session in routing.
+    func isConnected(_ number: UInt64, _ endpoint: Endpoint) -> Bool {
+        region.places(of: endpoint.agentKey).contains { $0.agent == number }
+    }
+
     /// Whether the agent's session ended because the agent had stopped answering.
     func endedSilent(_ number: UInt64, _ endpoint: Endpoint) -> Bool { region.endedSilent(endpoint.agentKey, agent: number) }
 

@@ -12,7 +12,7 @@ import PikoWire
 struct DataCredentials {
     private let keys: [MessageAuthentication]
 
-    /// How long a credential is good. Each data connection's 101 brings a new one, so an agent that is in use never runs out.
+    /// How long a credential is good without its session. Each data connection's 101 brings a new one.
     static let life: UInt64 = 24 * 3_600
 
     /// The first key signs, all verify: those of the cluster, and the node's own, for what was signed before there were others.
@@ -44,11 +44,15 @@ struct DataCredentials {
     }
 
     /// The credential when it is good; refused when it is not ours, is for another endpoint, or is too old.
-    func credential(_ text: Span<UInt8>, endpoint: [UInt8]) throws(HTTPError) -> DirectCredential {
+    /// A quiet agent gets no new credential. So while this node has its session, only its token's expiry counts.
+    func credential(_ text: Span<UInt8>, endpoint: [UInt8], hasSession: (DirectCredential) -> Bool) throws(HTTPError) -> DirectCredential {
         guard let credential = DirectCredential(text, isValid: { code, bytes in isValid(code, bytes) }),
             credential.endpoint == endpoint
         else { throw HTTPError(status: 401, reason: "invalid credential") }
-        guard credential.expiry > Self.now else { throw HTTPError(status: 401, reason: "expired credential") }
+        if credential.expiry > Self.now { return credential }
+        guard credential.limit ?? .max > Self.now, hasSession(credential) else {
+            throw HTTPError(status: 401, reason: "expired credential")
+        }
         return credential
     }
 }

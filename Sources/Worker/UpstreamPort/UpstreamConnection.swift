@@ -257,7 +257,7 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
     private func lostSession(of endpoint: Endpoint) -> [UInt8]? {
         withHeadBytes { bytes in
             guard let field = head.firstValue(of: .xPikoCredential),
-                let credential = try? port.credentials.credential(bytes.extracting(field), endpoint: endpoint.ownBytes),
+                let credential = try? port.credentials.credential(bytes.extracting(field), endpoint: endpoint.ownBytes, hasSession: hasSession),
                 credential.tenant == endpoint.tenant
             else { return nil }
             return credential.agent
@@ -342,7 +342,7 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
         guard let field = head.firstValue(of: .xPikoCredential) else {
             throw HTTPError(status: 401, reason: "missing credential")
         }
-        let credential = try port.credentials.credential(bytes.extracting(field), endpoint: Array(name.utf8))
+        let credential = try port.credentials.credential(bytes.extracting(field), endpoint: Array(name.utf8), hasSession: hasSession)
         guard !port.admission.isDraining else { throw HTTPError(status: 503, reason: "draining") }
         guard !port.data.hasLeft(credential.agent) else { throw HTTPError(status: 401, reason: "the session of this credential went away") }
         guard let tenant = ReservedPath.text(credential.tenant.span), port.authentications.tenants.admits(tenant),
@@ -353,6 +353,15 @@ final class UpstreamConnection: HTTPConnection, TrackedConnection {
         let isNeeded = Direct.names(head, bytes, .xPikoTransport, Direct.needed)
         guard port.data.makesRoom(endpoint, isNeeded: isNeeded) else { throw HTTPError(status: 429, reason: "too many data connections") }
         return (credential, endpoint)
+    }
+
+    /// Whether the credential's session serves at any worker of this node.
+    private func hasSession(of credential: DirectCredential) -> Bool {
+        let tenant = String(decoding: credential.tenant, as: UTF8.self)
+        guard let name = try? Self.name(String(decoding: credential.endpoint, as: UTF8.self), ofTenant: tenant) else { return false }
+        let endpoint = port.routes.endpoint(named: name)
+        // The shared table may have had no room for it.
+        return endpoint.hasSession(of: credential.agent) || port.data.agents.isConnected(DataUpstream.number(of: credential.agent), endpoint)
     }
 
     override func connectionClosed() {
