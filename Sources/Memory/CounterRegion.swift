@@ -148,7 +148,8 @@ public final class CounterRegion {
 
     /// Adds the numbers of the slab `index` to those of `target` and clears it, all but the slots for which `isGauge` says
     /// that they hold the state of what has ended. Its writer must be gone; the owner of `target` calls.
-    public func fold(_ index: Int, into target: Int, isGauge: (Int) -> Bool) {
+    /// `findRow` gives a key's row in the target.
+    public func fold(_ index: Int, into target: Int, isGauge: (Int) -> Bool, findRow: (UInt64, CounterSlab) -> Int = { $1.row(forKey: $0) }) {
         precondition(index != target)
         let source = slab(index)
         let sum = slab(target)
@@ -163,7 +164,7 @@ public final class CounterRegion {
         for row in 0...layout.rows {
             let key = source.key(ofRow: row)
             if key == 0 { continue }
-            let place = sum.row(forKey: key)
+            let place = findRow(key, sum)
             for column in 0..<layout.columns {
                 let value = source.value(row: row, column: column)
                 if value != 0 { sum.add(row: place, column: column, value) }
@@ -261,23 +262,28 @@ public final class CounterSlab {
 
     /// The row of a series, taken when it is new. A full table gives the row of all others. `key` is not 0.
     public func row(forKey key: UInt64) -> Int {
-        precondition(key != 0)
-        if key != CounterRegion.otherKey {
-            let start = Int(truncatingIfNeeded: (key &* 0x9e37_79b9_7f4a_7c15) >> 32)
-            for step in 0..<layout.rows {
-                let row = (start &+ step) & (layout.rows - 1)
-                let word = unsafe table + row * layout.rowWords
-                let present = unsafe word.pointee.load(ordering: .relaxed)
-                if present == key { return row }
-                if present == 0 {
-                    unsafe word.pointee.store(key, ordering: .releasing)
-                    return row
-                }
-            }
-        }
+        if key != CounterRegion.otherKey, let found = row(forKey: key, leavingFree: 0) { return found }
         let last = unsafe table + layout.rows * layout.rowWords
         unsafe last.pointee.store(CounterRegion.otherKey, ordering: .releasing)
         return layout.rows
+    }
+
+    /// The same, but nil if a new row would leave fewer than `reserve` free.
+    public func row(forKey key: UInt64, leavingFree reserve: Int) -> Int? {
+        precondition(key != 0)
+        let start = Int(truncatingIfNeeded: (key &* 0x9e37_79b9_7f4a_7c15) >> 32)
+        for step in 0..<layout.rows {
+            let row = (start &+ step) & (layout.rows - 1)
+            let word = unsafe table + row * layout.rowWords
+            let present = unsafe word.pointee.load(ordering: .relaxed)
+            if present == key { return row }
+            if present == 0 {
+                guard (0..<layout.rows).count(where: { self.key(ofRow: $0) == 0 }) > reserve else { return nil }
+                unsafe word.pointee.store(key, ordering: .releasing)
+                return row
+            }
+        }
+        return nil
     }
 
     /// Adds to a number of a row.

@@ -48,7 +48,7 @@ public enum DurationHistogram: Int, CaseIterable, Sendable {
 
 /// What a process counts.
 public final class Counters {
-    /// The slabs' layout. 64 rows are as many pairs of status and method; what a service invents beyond is `other`.
+    /// The slabs' layout. `SeriesStatus` says how pairs of status and method share the 64 rows.
     public static let layout = CounterLayout(fixedSlots: 256, rows: 64, columns: LatencyHistogram.columns)
 
     /// The bytes of a node's memory for counters: so many slabs, the traffic of endpoints behind them, and that of other nodes.
@@ -110,9 +110,24 @@ public final class Counters {
         let bounds = LatencyHistogram.bounds
         var bucket = 0
         while bucket < bounds.count, nanoseconds > bounds[bucket] { bucket += 1 }
-        let row = slab.row(forKey: SeriesKey(status: status, method: method).rawValue)
+        let row = Self.row(SeriesStatus(code: status), method, in: slab)
         slab.add(row: row, column: bucket)
         slab.add(row: row, column: LatencyHistogram.sumColumn, nanoseconds)
+    }
+
+    private static func row(_ status: SeriesStatus?, _ method: MethodLabel, in slab: CounterSlab) -> Int {
+        let found = status?.row { status, keepsMethod, reserve in
+            slab.row(forKey: SeriesKey(status: status, method: keepsMethod ? method : .other).rawValue, leavingFree: reserve)
+        }
+        return found ?? slab.row(forKey: CounterRegion.otherKey)
+    }
+
+    /// Adds an ended process's slab to the supervisor's.
+    public static func fold(_ index: Int, of region: CounterRegion) {
+        region.fold(index, into: 0, isGauge: isGauge) { key, slab in
+            let series = SeriesKey(reading: key).series
+            return row(series?.status, series?.method ?? .other, in: slab)
+        }
     }
 
     /// Copies the event loop's own counters into the slab. The caller does it now and then.
@@ -141,25 +156,23 @@ public final class Counters {
     public static func isGauge(slot: Int) -> Bool { Counter(rawValue: slot)?.isGauge ?? (slot == UDPCounter.flowsOpen.rawValue) }
 }
 
-/// A row's key. Whatever number stands in the table, it reads as a status of three digits and a known method, or as other.
+/// A row's key. Whatever number stands in the table, it reads as a `SeriesStatus` and a known method, or as other.
 struct SeriesKey: Hashable, Comparable {
     var rawValue: UInt64
 
-    init(status: Int, method: MethodLabel) {
-        rawValue = status >= 100 && status <= 999 ? UInt64(status) << 8 | UInt64(method.rawValue) : CounterRegion.otherKey
-    }
+    init(status: SeriesStatus, method: MethodLabel) { rawValue = UInt64(status.rawValue) << 8 | UInt64(method.rawValue) }
 
     init(reading raw: UInt64) {
-        // 1000 is no status, and so other.
-        let status = raw >> 8 <= 999 ? Int(raw >> 8) : 1_000
-        let method = MethodLabel(rawValue: UInt8(truncatingIfNeeded: raw))
-        self.init(status: method == nil ? 1_000 : status, method: method ?? .other)
+        rawValue = raw
+        if series == nil { rawValue = CounterRegion.otherKey }
     }
 
     /// Nil for the row of all others.
-    var series: (status: UInt64, method: MethodLabel)? {
-        guard rawValue != CounterRegion.otherKey else { return nil }
-        return (rawValue >> 8, MethodLabel(rawValue: UInt8(truncatingIfNeeded: rawValue)) ?? .other)
+    var series: (status: SeriesStatus, method: MethodLabel)? {
+        let number = Int(clamping: rawValue >> 8)
+        guard let status = SeriesStatus(code: number) ?? SeriesStatus(statusClass: number) else { return nil }
+        guard let method = MethodLabel(rawValue: UInt8(truncatingIfNeeded: rawValue)) else { return nil }
+        return (status, method)
     }
 
     static func < (left: SeriesKey, right: SeriesKey) -> Bool { left.rawValue < right.rawValue }

@@ -96,7 +96,7 @@ public enum MetricsText {
 
     private static func labels(_ key: SeriesKey) -> MetricsWriter.Labels {
         guard let series = key.series else { return [("method", "other"), ("status", "other")] }
-        return [("method", "\(series.method.text)"), ("status", "\(series.status)")]
+        return [("method", "\(series.method.text)"), ("status", series.status.label)]
     }
 }
 

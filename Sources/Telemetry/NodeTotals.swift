@@ -37,13 +37,13 @@ public struct NodeTotals: Equatable, Sendable {
         }
         func sum(_ histogram: SizeHistogram) -> UInt64 { fixed(histogram.firstSlot + SizeHistogram.bounds.count + 1) }
         for (raw, columns) in snapshot.rows {
-            let status = SeriesKey(reading: raw).series?.status ?? 0
-            let place = (2...5).contains(status / 100) ? Int(status / 100) - 1 : 0
+            let statusClass = SeriesKey(reading: raw).series?.status.statusClass ?? 0
+            let place = (2...5).contains(statusClass) ? statusClass - 1 : 0
             for (index, count) in columns.prefix(LatencyHistogram.sumColumn).enumerated() {
                 requests[place] &+= count
-                if status != 101 { latencies[index] &+= count }
+                if statusClass != 1 { latencies[index] &+= count }
             }
-            if status != 101, columns.count > LatencyHistogram.sumColumn { latencyNanoseconds &+= columns[LatencyHistogram.sumColumn] }
+            if statusClass != 1, columns.count > LatencyHistogram.sumColumn { latencyNanoseconds &+= columns[LatencyHistogram.sumColumn] }
         }
         inFlight = gauge(.requestsInFlight)
         let sent = fixed(Counter.nodeRequests.rawValue), declined = fixed(Counter.nodeRequestsDeclined.rawValue)

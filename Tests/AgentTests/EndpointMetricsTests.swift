@@ -42,9 +42,9 @@ import Testing
             metrics.requestStarted()
             metrics.requestEnded(method: .get, status: status, latency: .zero, requestBytes: 0, responseBytes: 0)
         }
-        #expect(metrics.series.count == EndpointMetrics.seriesMax)
+        #expect(metrics.series.count <= EndpointMetrics.seriesMax)
         #expect(metrics.series.reduce(0) { $0 + $1.latency.count } == 1_000)
-        #expect(metrics.series.last!.status == 0)
+        #expect(metrics.series.suffix(7).map { $0.status?.label } == ["3xx", "4xx", "5xx", "502", "503", "504", nil])
         #expect(metrics.requestsInFlight == 0)
     }
 

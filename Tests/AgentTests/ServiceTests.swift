@@ -2,6 +2,7 @@
 // that are down, slow, or gone.
 import PikoBase
 import PikoReactor
+import PikoTelemetry
 import PikoTestKit
 import PikoTransport
 import Testing
@@ -36,7 +37,7 @@ private let ok = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
                 == "GET /path?q HTTP/1.1\r\nHost: e.example.com\r\nAccept: text/plain\r\nX-Forwarded-For: 192.0.2.1, 127.0.0.1\r\n"
                 + "x-piko-forward: true\r\n\r\n")
         #expect(harness.loop.turn { !harness.log.lines("\"subsystem\":\"proxy.http.access\"", "\"status\":200", "/path\"").isEmpty })
-        #expect(harness.metrics.series.map(\.status) == [200])
+        #expect(harness.metrics.series.map(\.status?.label) == ["200"])
         #expect(harness.metrics.requestsInFlight == 0)
         listener.abandon()
     }

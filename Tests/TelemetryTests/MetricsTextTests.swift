@@ -97,6 +97,22 @@ private func samples(_ text: String) -> [String: String] {
         #expect(used == 65 && total == 5_002)
     }
 
+    @Test func aFullTableStillShowsErrors() {
+        let memory = region(slabs: 2)
+        // Each worker fills its table with other pairs, and ends.
+        for first in [200, 300, 400] {
+            let counters = Counters(slab: memory.slab(1))
+            counters.slab.owner = 1
+            for status in Array(first..<first + 100) + [503, 507] { counters.request(status: status, method: .get, latency: .zero) }
+            memory.slab(0).owner = 0
+            Counters.fold(1, of: memory)
+        }
+        let samples = samples(text(memory.read()))
+        for (status, count) in [("4xx", "100"), ("503", "3"), ("5xx", "3")] {
+            #expect(samples["piko_proxy_requests_total{method=\"other\",status=\"\(status)\"}"] == count)
+        }
+    }
+
     /// Memory that other processes can write must not break the text.
     @Test func survivesOddKeys() {
         let columns = [UInt64](repeating: 1, count: 13)

@@ -2,7 +2,7 @@
 // existing dashboards of the protocol's agents query.
 //
 // Invariants: counting a request allocates nothing once its (method, status) pair was seen; at most `seriesMax` pairs are
-// kept apart for a listener, and what does not fit is counted under method `other`, status 0.
+// kept apart for a listener, and `SeriesStatus` says where the rest is counted.
 
 internal import PikoBase
 internal import PikoTelemetry
@@ -45,7 +45,8 @@ final class EndpointMetrics {
     /// The requests of one method that were answered with one status.
     struct Series {
         let method: Method
-        let status: Int
+        /// Nil for statuses without a class that found no room. Its label is 0.
+        let status: SeriesStatus?
         var latency = Histogram(bounds: EndpointMetrics.latencyBounds)
     }
 
@@ -72,15 +73,24 @@ final class EndpointMetrics {
         responseSize.observe(Double(responseBytes))
     }
 
-    private func index(_ method: Method, _ status: Int) -> Int {
+    private func index(_ method: Method, _ code: Int) -> Int {
+        // One more place stays free, for the series without a status.
+        let found = SeriesStatus(code: code)?.row { status, keepsMethod, reserve in
+            let method = keepsMethod ? method : .other
+            if let known = knownIndex(method, status) { return known }
+            return series.count(where: { $0.status != nil }) + reserve + 1 < Self.seriesMax ? addSeries(method, status) : nil
+        }
+        return found ?? knownIndex(.other, nil) ?? addSeries(.other, nil)
+    }
+
+    private func knownIndex(_ method: Method, _ status: SeriesStatus?) -> Int? {
         // Few pairs occur, and the frequent ones come first.
         for index in series.indices where series[index].status == status && series[index].method == method { return index }
-        if series.count == Self.seriesMax {
-            // The last place is shared by all that came too late.
-            return Self.seriesMax - 1
-        }
-        let isLastPlace = series.count == Self.seriesMax - 1
-        series.append(isLastPlace ? Series(method: .other, status: 0) : Series(method: method, status: status))
+        return nil
+    }
+
+    private func addSeries(_ method: Method, _ status: SeriesStatus?) -> Int {
+        series.append(Series(method: method, status: status))
         return series.count - 1
     }
 }
@@ -117,7 +127,7 @@ enum AgentMetricsText {
 
     private static func labels(_ endpoint: EndpointMetrics, _ series: EndpointMetrics.Series) -> MetricsWriter.Labels {
         let method = series.method == .other ? "other" : "\(series.method.name)"
-        return [("status", "\(series.status)"), ("method", method), ("endpoint", endpoint.endpoint)]
+        return [("status", series.status?.label ?? "0"), ("method", method), ("endpoint", endpoint.endpoint)]
     }
 
     private static func write(_ histogram: Histogram, _ labels: MetricsWriter.Labels, into metrics: inout MetricsWriter) {

@@ -184,7 +184,7 @@ final class WorkerPool {
     }
 
     private func putAway(_ slab: Int, of worker: UInt32) {
-        memory.region.fold(slab, into: 0, isGauge: Counters.isGauge)
+        Counters.fold(slab, of: memory.region)
         memory.quotas.clear(slab: slab)
         memory.agents.clear(slab: slab, worker: worker)
         slabs.free(slab)
