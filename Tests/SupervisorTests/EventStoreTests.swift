@@ -83,6 +83,15 @@ import Testing
         #expect(!book.isOpen(.outage, "web"))
     }
 
+    @Test func aFullBookEvictsTheOldest() {
+        let book = ConditionBook(countMax: 100)
+        for number in 0..<500 {
+            let now = start + .seconds(number)
+            book.write(Condition.Key(.outage, "\(number)"), Condition(share: "loud/", since: now), at: now)
+        }
+        #expect((0..<500).filter { book.isOpen(.outage, "\($0)") } == Array(500 - book.count..<500))
+    }
+
     @Test func anOwnerWithManyNamesTakesNobodysPlace() {
         let book = ConditionBook(countMax: 100)
         book.write(Condition.Key(.outage, "web"), Condition(share: "quiet/", since: start), at: start)

@@ -104,7 +104,7 @@ final class ConditionBook {
         }
     }
 
-    /// Drops a tenth from the largest shares. What is long past goes first, and current trouble last.
+    /// Drops a tenth from the largest shares. What is long past goes first, and current trouble last. Among equals, the oldest goes.
     private func makeRoom(at now: UnixTime) {
         var sizes: [String: Int] = [:]
         for table in tables.values {
@@ -121,16 +121,19 @@ final class ConditionBook {
             }
         }
         for level in 0...3 where excess.values.contains(where: { $0 > 0 }) {
-            var victims: [Condition.Key] = []
+            var candidates: [(key: Condition.Key, since: UnixTime, share: String)] = []
             for (topic, table) in tables {
-                for (key, condition) in table where worth(topic, condition) == level {
-                    guard excess[condition.share, default: 0] > 0 else { continue }
-                    excess[condition.share, default: 0] -= 1
-                    victims.append(key)
+                for (key, condition) in table where worth(topic, condition) == level && cutShares.contains(condition.share) {
+                    candidates.append((key, condition.since, condition.share))
                 }
             }
-            for key in victims { tables[key.topic]?[key] = nil }
-            dropped += UInt64(victims.count)
+            // Evicting in the hash table's own order would crowd the rest into one end of it, and slow down every lookup.
+            candidates.sort { $0.since == $1.since ? $0.key.subject < $1.key.subject : $0.since < $1.since }
+            for (key, _, share) in candidates where excess[share, default: 0] > 0 {
+                excess[share, default: 0] -= 1
+                tables[key.topic]?[key] = nil
+                dropped += 1
+            }
         }
     }
 }
