@@ -55,5 +55,18 @@ public struct UsageAccount: Equatable, Sendable {
         if last.run == run { own = last.own }
     }
 
+    /// For comparisons: it stays the same while the tenants' tunnels are idle.
+    public var withoutTunnelTime: UsageAccount {
+        func cleared(_ row: UsageRow) -> UsageRow {
+            var row = row
+            row[.tunnelMilliseconds] = 0
+            return row
+        }
+        var account = UsageAccount(run: run)
+        account.entered = entered.mapValues(cleared)
+        for sheet in ledger.sheets.values { account.ledger.merge(UsageSheet(runs: sheet.runs, rows: sheet.rows.mapValues(cleared))) }
+        return account
+    }
+
     public func answer(_ request: UsageRequest) -> UsagePage { ledger.page(for: request, run: run) }
 }

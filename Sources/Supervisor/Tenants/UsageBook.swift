@@ -1,5 +1,6 @@
 // This node's account of usage: fills it from the node's totals, and stores it in the file `usage-sheets`. See docs/dev/usage.md.
 
+import PikoBase
 import PikoMemory
 import PikoRecords
 import PikoServerSettings
@@ -16,6 +17,7 @@ final class UsageBook {
     private let file: StateFile
     private let nodeID: String
     private var saved: UsageAccount?
+    private var nextIdleSave = Instant(nanoseconds: 0)
     /// The account that the file had when this program first read it.
     private var found: UsageAccount?
 
@@ -102,6 +104,14 @@ final class UsageBook {
 
     /// Writes only if something has changed.
     func save() { if account != saved { file.save() } }
+
+    /// The same, but tunnel time alone may wait.
+    func saveIfDue(now: Instant) {
+        guard account != saved else { return }
+        guard now >= nextIdleSave || account.withoutTunnelTime != saved?.withoutTunnelTime else { return }
+        nextIdleSave = now + UsageFile.idleSaveInterval
+        file.save()
+    }
 
     func save(then done: @escaping () -> Void) { file.save { _ in done() } }
 }

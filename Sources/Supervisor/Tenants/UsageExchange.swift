@@ -102,7 +102,7 @@ final class UsageExchange: NodeFeature {
         guard let book else { return }
         timer.schedule(after: Self.interval)
         book.count()
-        book.save()
+        book.saveIfDue(now: parts.loop.now)
         tell(exchange(&book.hasNews, with: false) ? peers : untold.intersection(peers))
         catchUp()
         if mayFold, book.account.ledger.names.count > peers.count + 1 + UsageLedger.endedMax { pullAll { _ in } }

@@ -1,5 +1,6 @@
 // Keeps this node's own totals over a restart, in `usage.json`. Metrics show them, and a server without a cluster key has no others.
 
+import PikoBase
 import PikoControl
 import PikoJSON
 import PikoMemory
@@ -41,8 +42,12 @@ final class UsageFile {
     private var base: (folder: String, totals: [TenantUsage])?
     /// The totals of the last save.
     private var saved: [TenantUsage]?
+    private var savedAt = Instant(nanoseconds: 0)
     /// Whether the memory may include the totals of a file.
     private var hasStoredTotals: Bool
+
+    /// Tunnel time grows on an idle server too, so alone it is saved only this often.
+    static let idleSaveInterval = Duration.seconds(600)
 
     /// `isInherited`: the program before an upgrade had a state folder.
     init(_ memory: UsageMemory, in folder: StateFolder, isInherited: Bool) {
@@ -67,13 +72,21 @@ final class UsageFile {
     /// Saves the totals if they have changed. `tenants`: those in effect.
     func update(tenants: @autoclosure () -> [String]) {
         if memory.makeRoom(keeping: tenants()) { file.save() }
-        update()
+        let hasNews = hasNewOwners || memory.totals.map(Self.withoutTunnelTime) != saved?.map(Self.withoutTunnelTime)
+        if hasNews || folder.loop.now >= savedAt + Self.idleSaveInterval { update() }
+    }
+
+    private static func withoutTunnelTime(_ usage: TenantUsage) -> TenantUsage {
+        var usage = usage
+        usage.values[TrafficColumn.tunnelMilliseconds.rawValue] = 0
+        return usage
     }
 
     func update() {
         let totals = memory.totals
         guard exchange(&hasNewOwners, with: false) || totals != saved else { return }
         saved = totals
+        savedAt = folder.loop.now
         file.save()
     }
 
