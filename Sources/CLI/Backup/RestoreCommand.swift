@@ -5,6 +5,7 @@ import PikoConfig
 import PikoHelpers
 import PikoJSON
 import PikoNodeState
+import PikoOwners
 import PikoReactor
 import PikoRecords
 import PikoServerSettings
@@ -99,6 +100,9 @@ enum RestoreCommand {
         if let usage = files[NodeFiles.usage].flatMap(JSONValue.init(document:)) {
             files[NodeFiles.usage] = usage.updating(fields: ["node": .string(archive.node)]).documentBytes
         }
+        let now = SystemClock.unixNanoseconds / 1_000_000_000
+        let leases = files[LeaseFile.name] ?? []
+        files[LeaseFile.restoredName] = LeaseFile.restoring(leases, backupTime: archive.time, now: now)
         return files
     }
 

@@ -125,6 +125,22 @@ public struct LeaseBook {
         set(lease.name, known.heldUntil > now / 1_000 ? known.merged(with: lease) : lease)
     }
 
+    /// Takes a backup's leases, whose holds have been extended. One that has expired comes back as a new grant of the first round.
+    /// If the cluster has lived on out of reach, every record that it has of the name therefore wins.
+    public mutating func restore(_ leases: [Lease], now: UInt64) {
+        // An endpoint with several ports prefers its oldest, so the grants keep their order.
+        for (position, stored) in leases.sorted(by: { $0.granted < $1.granted }).enumerated() {
+            var lease = stored
+            if records[lease.name] == nil {
+                lease.round = 0
+                lease.granted = now + UInt64(position)
+            } else if records[lease.name]?.granted != lease.granted {
+                continue
+            }
+            merge(lease, now: now)
+        }
+    }
+
     /// Makes room for many claims at once. Only a node that has been away since those releases could bring their names back.
     private mutating func forgetOldestReleases() {
         guard heldCount < records.count else { return }

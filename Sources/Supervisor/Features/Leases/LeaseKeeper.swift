@@ -27,6 +27,7 @@ final class LeaseKeeper: NodeFeature, OperationSource {
     }
 
     let store: LeaseStore
+    private let restored: RestoredLeases
     private let oldNodes: OldNodes
     private let owners: OwnerTable
     private(set) var facts = AgentFacts()
@@ -71,6 +72,7 @@ final class LeaseKeeper: NodeFeature, OperationSource {
         self.registry = registry
         self.cluster = cluster
         store = LeaseStore(in: parts.state, cluster: cluster)
+        restored = RestoredLeases(parts, store: store)
         self.oldNodes = oldNodes
         self.owners = owners
         owners.usersChanged = { [unowned self] in usersChanged($0) }
@@ -130,6 +132,7 @@ final class LeaseKeeper: NodeFeature, OperationSource {
         }
         if cluster()?.ownNotes.isEmpty == false { settler.schedule(after: .seconds(3)) }
         configurationChanged()
+        restored.start(config)
         tick()
         for process in registry.processes.workers { workerJoined(process) }
     }
@@ -154,6 +157,8 @@ final class LeaseKeeper: NodeFeature, OperationSource {
         membersChanged()
         flush()
     }
+
+    func recordsStateChanged() { restored.decide() }
 
     private func tick() {
         followOwners()
@@ -261,7 +266,7 @@ final class LeaseKeeper: NodeFeature, OperationSource {
         if config.stateFolder.isEmpty { return .noStateFolder }
         if !hasKey, !others.isEmpty || !config.cluster.join.isEmpty { return .noClusterKey }
         if !oldNodes.names.isEmpty { return .oldNode }
-        if cluster()?.join.holdsReadiness != false { return .joining }
+        if cluster()?.join.holdsReadiness != false || restored.isUndecided { return .joining }
         if others.contains(where: { $0.status == .active && $0.version.isEmpty }) { return .joining }
         if lifecycle.isFrozen { return .upgrading }
         return store.file.failure == nil ? nil : .cannotSave
