@@ -3,15 +3,17 @@ import PikoBase
 import PikoMemory
 import PikoReactor
 import PikoTestKit
-import PikoTransport
 import PikoWire
 import Testing
+
+@testable import PikoTransport
 
 /// A user of sessions that writes down what it is told and gives accepted streams a delegate.
 private final class SessionRecorder: MuxSessionDelegate {
     var accepted: [YamuxChannel] = []
     var wentAway = false
     var idle = 0
+    var supplies: [StreamIDSupply] = []
     var ended = false
     var error: ChannelError?
     var makeDelegate: () -> ChannelDelegate = { EchoDelegate() }
@@ -23,6 +25,7 @@ private final class SessionRecorder: MuxSessionDelegate {
     }
 
     override func sessionWentAway(_ session: MuxSession) { wentAway = true }
+    override func session(_ session: MuxSession, streamIDsBecame supply: StreamIDSupply) { supplies.append(supply) }
     override func sessionIdle(_ session: MuxSession) { idle += 1 }
     override func sessionEnded(_ session: MuxSession, error: ChannelError?) {
         ended = true
@@ -72,6 +75,32 @@ private struct SessionPair {
         #expect(pair.loop.turn { recorders.allSatisfy { $0.hasEnded } })
         for (recorder, bytes) in zip(recorders, expected) { #expect(recorder.bytes == bytes) }
         #expect(pair.loop.turn { pair.server.streamCount == 0 && pair.agent.streamCount == 0 })
+    }
+
+    @Test func warnsBeforeItsLastStreamIDAndThenGoesAway() throws {
+        let pair = try SessionPair()
+        let steps: [(next: UInt64, told: [StreamIDSupply])] = [
+            (0xefff_fffc, []), (0xefff_fffe, [.low]), (0xffff_fffc, [.low]), (0xffff_fffe, [.low, .exhausted]),
+        ]
+        for (next, told) in steps {
+            #expect(!pair.agentUser.wentAway)
+            pair.server.yamux.nextNumber = next
+            let reader = RecordingDelegate()
+            let channel = try pair.open(reader)
+            channel.write(Array("echo".utf8).span)
+            #expect(pair.loop.turn { reader.text == "echo" })
+            #expect(pair.serverUser.supplies == told)
+        }
+        #expect(pair.loop.turn { pair.agentUser.wentAway })
+        #expect(pair.server.open() == nil && pair.server.streamCount == steps.count)
+    }
+
+    @Test func anAgentGoesAwayAtItsLastStreamID() throws {
+        let pair = try SessionPair()
+        pair.agent.yamux.nextNumber = 0xffff_ffff
+        #expect(pair.agent.open() != nil)
+        #expect(pair.loop.turn { pair.serverUser.wentAway })
+        #expect(pair.agentUser.supplies == [.exhausted])
     }
 
     @Test func streamThatIsWrittenNothingToReachesThePeer() throws {

@@ -79,6 +79,17 @@ extension LinkChannel {
         #expect(backUser.bytes.isEmpty)
     }
 
+    @Test func serialNumbersStartAgain() throws {
+        let pair = try LinkPair()
+        pair.near.serial = .max - 2
+        for _ in 0..<4 {
+            let (_, user) = try pair.open()
+            pair.farUser.accepted.last?.channel.send("response")
+            #expect(pair.loop.turn { user.text == "response" })
+        }
+        #expect(pair.near.serial == 2)
+    }
+
     @Test func aChannelServesTheNextClientUnlessItsUserRefuses() throws {
         let pair = try LinkPair()
         let (channel, user) = try pair.open()

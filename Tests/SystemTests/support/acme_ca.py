@@ -98,7 +98,7 @@ class Authority:
     def __init__(self, folder, host="127.0.0.1", tls=None):
         self.key = ec.generate_private_key(ec.SECP256R1())
         self.name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, "test CA")])
-        builder = self.builder(self.name, self.key.public_key(), time.time() - DAY, time.time() + 400 * DAY)
+        builder = self.builder(self.name, self.key.public_key(), time.time() - DAY, time.time() + 800 * DAY)
         self.root = as_authority(builder, self.key).sign(self.key, hashes.SHA256())
         self.file = folder / "root.pem"
         self.file.write_bytes(pem(self.root))
