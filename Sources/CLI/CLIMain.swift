@@ -44,7 +44,7 @@ enum CLIMain {
             case .serverJoin: text = try JoinCommand.run(invocation)
             case .serverApply: return try ApplyCommand.run(invocation)
             case .serverRecordsKey: text = try ControlCommand.run("records-key", invocation, within: ControlCommand.changeTimeMax)
-            case .serverNewKeys: text = try ClusterCommands.newKeys(invocation)
+            case .serverNewKeys: return try ClusterCommands.newKeys(invocation)
             case .serverRun:
                 text = try become("piko-supervisor", words: invocation.words)
             case .agentCheck, .forwardCheck, .agentStart, .agentHTTP, .agentTCP, .agentDiagnose, .agentDiagnoseHTTP, .agentDiagnoseTCP, .forwardStart, .forwardTCP, .benchHTTP,
@@ -93,7 +93,7 @@ enum CLIMain {
             case .serverCertificates: text = try CertificatesCommand.run(invocation)
             case .serverRelease:
                 text = try ControlCommand.run("release", invocation, invocation.released.map { JSONMember($0.member, .string($0.value)) })
-            case .serverDisconnect: text = try ControlCommand.run("disconnect", invocation, invocation.disconnected)
+            case .serverDisconnect: return try DisconnectCommand.run(invocation)
             }
             return Output.print(text) ? 0 : 1
         } catch {

@@ -1,7 +1,25 @@
 // `piko server disconnect`: its flags, and what of a request to the server each of them is.
 
+import PikoBase
 import PikoConfig
+import PikoDocuments
+import PikoHelpers
 import PikoJSON
+
+enum DisconnectCommand {
+    /// Returns the exit status.
+    static func run(_ invocation: Invocation) throws(CommandFailure) -> Int32 {
+        var answer = DisconnectAnswer(try ClusterCommands.ask("disconnect", invocation, .object(invocation.disconnected)))
+        let warnings = answer.warnings.take() ?? []
+        // A server of version 0.7.0 gives no reason.
+        let failures = answer.failures.take() ?? ["a worker may have left its connections open; restart this node"]
+        guard Output.print(YAML.write(JSONAsYAML.convert(answer.json, isSorted: false))) else { return 1 }
+        for warning in warnings { Output.complain("warning: \(VisibleText.escaping(warning))\n") }
+        if answer.isComplete { return 0 }
+        for failure in failures { Output.complain("piko: \(VisibleText.escaping(failure))\n") }
+        return 1
+    }
+}
 
 /// Whom the command disconnects.
 enum DisconnectFlags {
@@ -35,7 +53,8 @@ enum DisconnectFlags {
         details: """
             Closes the connections of agents and clients on every node of the cluster. A connection must match all given flags. \
             Prints how many connections this node closed, and which other nodes it notified. Agents reconnect at once if their token \
-            is still valid. To lock a token out, add it to server.revoked_tokens_file, which also closes its connections.
+            is still valid. To lock a token out, add it to server.revoked_tokens_file, which also closes its connections. The exit \
+            status is 1 if a worker, such as one from before an upgrade, may have left connections open.
             """,
         command: .serverDisconnect, flags: ServerCommands.controlFlags + all.map(\.flag), needsOneOf: all.map(\.flag.name),
         examples: [

@@ -66,6 +66,33 @@ package struct DisconnectRequest: RequestDocument {
     }
 }
 
+package struct DisconnectAnswer: Document {
+    package var agents = 0
+    package var clients = 0
+    package var toldNodes: [String] = []
+    package private(set) var isComplete = true
+    package var failures: [String]?
+    package var warnings: [String]?
+
+    package init() {}
+
+    package mutating func fail(_ advice: String) {
+        isComplete = false
+        failures = (failures ?? []) + [advice]
+    }
+
+    package mutating func warn(_ text: String) { warnings = (warnings ?? []) + [text] }
+
+    package mutating func map(_ fields: inout Fields) {
+        fields.map("agents", &agents, "How many agents this node has disconnected.")
+        fields.map("clients", &clients)
+        fields.map("complete", &isComplete)
+        fields.map("told_nodes", &toldNodes)
+        fields.optional("failures", &failures, "Where connections may still be open, and what to do.")
+        fields.optional("warnings", &warnings)
+    }
+}
+
 package struct NodeInviteRequest: RequestDocument {
     package var address: String?
     package var milliseconds: UInt64 = 0
@@ -99,6 +126,7 @@ package struct NewKeysAnswer: Document {
     package var tenantNames: [String] = []
     package var hasFileTenants = false
     package var hasFleet = false
+    package var failure: String?
 
     package init() {}
 
@@ -109,5 +137,6 @@ package struct NewKeysAnswer: Document {
         fields.map("tenant_names", &tenantNames, "The first of those tenants.")
         fields.map("file_tenants", &hasFileTenants)
         fields.map("fleet", &hasFleet)
+        fields.optional("failure", &failure, "Why connections that the old keys have opened may still be open.")
     }
 }

@@ -72,7 +72,8 @@ enum BackupCommand {
                 old.isEmpty || old.starts(with: BackupArchive.mark)
             else { throw CommandFailure("piko: \(path) exists and is not a backup; choose another name") }
             if (try? BackupArchive(reading: old))?.isOfAnother(cluster: archive.cluster, domain: archive.domain) == true {
-                throw CommandFailure("piko: \(path) is the backup of another cluster, or of one with other keys; choose another name")
+                throw CommandFailure(
+                    "piko: \(path) is the backup of another cluster, or of one with other keys; move it away, or choose another name")
             }
         }
         let bytes = archive.bytes

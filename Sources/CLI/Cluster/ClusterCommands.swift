@@ -31,7 +31,7 @@ enum ClusterCommands {
         details: """
             Gives this node new keys, and tells no other node. It keeps all records and settings. The machines that you trust must \
             join it again, and every user needs a new invite. It closes the connections that came with a token or a login, and prints \
-            the next steps (docs/theft.md).
+            the next steps (docs/theft.md). The exit status is 1 if a worker may have left such connections open.
             """,
         command: .serverNewKeys,
         flags: [FlagSpec(name: "yes", placeholder: "BOOL", isTruth: true, help: "Confirm that all invites end.")]
@@ -68,11 +68,15 @@ enum ClusterCommands {
         return (["piko", "server", "join", short, "--token", invite.token] + flags).map(ShellText.word).joined(separator: " ") + "\n"
     }
 
-    static func newKeys(_ invocation: Invocation) throws(CommandFailure) -> String {
+    /// Returns the exit status.
+    static func newKeys(_ invocation: Invocation) throws(CommandFailure) -> Int32 {
         guard value("yes", invocation)?.lowercased() == "true" else {
             throw CommandFailure(
                 "piko: new keys end every invite and admin key, and separate this node from all others; add --yes to go on")
         }
-        return NewKeysAnswer(try ask("new-keys", invocation, .null)).text
+        let answer = NewKeysAnswer(try ask("new-keys", invocation, .null))
+        let isPrinted = Output.print(answer.text)
+        if let failure = answer.failure { throw CommandFailure("piko: the keys are replaced, but \(VisibleText.escaping(failure))") }
+        return isPrinted ? 0 : 1
     }
 }

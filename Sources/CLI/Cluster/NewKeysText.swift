@@ -25,6 +25,8 @@ extension NewKeysAnswer {
         lines.append("Replace any secrets in this node's own file and flags, such as login and fleet keys.")
         lines.append("After the last key, close the connections that the old keys have opened meanwhile:")
         lines.append("  piko server disconnect --authenticated")
+        lines.append("Your backups hold the old keys, and a daily backup may refuse to replace them. Move them away, and take a new one:")
+        lines.append("  piko server backup FILE")
         return lines.map { VisibleText.escaping($0) + "\n" }.joined()
     }
 }

@@ -7,11 +7,20 @@ import PikoDocuments
 import PikoGossip
 import PikoJSON
 import PikoReactor
+import PikoRecords
 import PikoTelemetry
 
 /// Carries out disconnect requests from operators and from other nodes.
 final class DisconnectService {
+    /// What this node's workers did with an order.
+    struct Outcome {
+        var agents = 0
+        var clients = 0
+        var gap: DisconnectGap?
+    }
+
     private let log: Logger
+    private let calls: NodeCalls
     private let records: RecordStore
     private let lifecycle: Lifecycle
     private let processes: ProcessTable
@@ -20,17 +29,23 @@ final class DisconnectService {
     /// Operators' requests that wait for the workers.
     private(set) var runningCount = 0
 
+    private static let checkCall = "disconnect-check"
+
     init(_ parts: NodeParts, lifecycle: Lifecycle, processes: ProcessTable, inquiries: Inquiries, cluster: @escaping () -> Cluster?) {
         log = parts.log
+        calls = parts.calls
         records = parts.records
         self.lifecycle = lifecycle
         self.processes = processes
         self.inquiries = inquiries
         self.cluster = cluster
+        calls.serve(Self.checkCall) { [unowned self] _, _, reply in
+            checkWorkers { gap in reply(Array((gap?.rawValue ?? "").utf8)) }
+        }
     }
 
     /// Carries out a request to disconnect agents and clients, here and at all other nodes.
-    func disconnect(_ call: Call<DisconnectRequest, JSONValue>) {
+    func disconnect(_ call: Call<DisconnectRequest, DisconnectAnswer>) {
         func fail(_ text: String, as kind: Refusal.Kind = .invalid) { call.refuse(Refusal(kind, text)) }
         let request = call.input
         var order = DisconnectOrder(number: Random.number())
@@ -75,14 +90,52 @@ final class DisconnectService {
         for order in orders { publish(order) }
         let others = cluster()?.activeNodes ?? []
         runningCount += 1
-        carryOut(all: orders[...]) { [self] agents, clients, isWhole in
+        carryOut(all: orders[...]) { [self] outcome in
+            var answer = DisconnectAnswer()
+            answer.agents = outcome.agents
+            answer.clients = outcome.clients
+            answer.toldNodes = others
+            if let gap = outcome.gap { answer.fail(gap.advice(at: "this node")) }
+            checkWorkers(at: order.needsCredential ? others : [], answer) { [self] answer in
+                runningCount -= 1
+                call.reply(answer, audit: AuditEntry(values: request.json))
+            }
+        }
+    }
+
+    /// Finds out whether all of this node's workers obey an order with `needsCredential`. The trial order matches no token.
+    func checkWorkers(_ done: @escaping (DisconnectGap?) -> Void) {
+        var trial = DisconnectOrder(number: Random.number())
+        trial.needsCredential = true
+        trial.id = Random.number() | 1
+        runningCount += 1
+        askWorkers(trial) { [self] outcome in
             runningCount -= 1
-            call.reply(
-                .object([
-                    JSONMember("agents", .integer(agents)), JSONMember("clients", .integer(clients)),
-                    JSONMember("complete", .bool(isWhole)),
-                    JSONMember("told_nodes", .array(others.map { .string($0) })),
-                ]), audit: AuditEntry(values: request.json))
+            done(outcome.gap)
+        }
+    }
+
+    /// Adds what other nodes say about their workers. Gossip takes the order there, but brings no answer back.
+    private func checkWorkers(at nodes: [String], _ own: DisconnectAnswer, _ done: @escaping (DisconnectAnswer) -> Void) {
+        if nodes.isEmpty { return done(own) }
+        var answer = own
+        var waitingCount = nodes.count
+        for node in nodes {
+            let name = "node \(records.roster.label(node))"
+            calls.call(node, Self.checkCall, []) { result in
+                switch result {
+                case .success(let word) where word.isEmpty:
+                    break
+                case .success(let word):
+                    let gap = DisconnectGap(rawValue: String(decoding: word, as: UTF8.self)) ?? .silentWorker
+                    answer.fail(gap.advice(at: name))
+                case .failure(let failure):
+                    let advice = "Restart it if piko server status workers shows a worker older than 0.7.0 there"
+                    answer.warn("cannot check the workers of \(name): \(failure). \(advice)")
+                }
+                waitingCount -= 1
+                if waitingCount == 0 { done(answer) }
+            }
         }
     }
 
@@ -99,30 +152,42 @@ final class DisconnectService {
         carryOut(order)
     }
 
-    private func carryOut(all orders: ArraySlice<DisconnectOrder>, _ done: @escaping (Int64, Int64, Bool) -> Void) {
-        guard let order = orders.first else { return done(0, 0, true) }
-        carryOut(order) { [self] agents, clients, isWhole in
-            carryOut(all: orders.dropFirst()) { done(agents + $0, clients + $1, isWhole && $2) }
+    private func carryOut(all orders: ArraySlice<DisconnectOrder>, _ done: @escaping (Outcome) -> Void) {
+        guard let order = orders.first else { return done(Outcome()) }
+        carryOut(order) { [self] first in
+            carryOut(all: orders.dropFirst()) { rest in
+                done(Outcome(agents: first.agents + rest.agents, clients: first.clients + rest.clients, gap: first.gap ?? rest.gap))
+            }
         }
     }
 
     /// Tells only this node's workers. Returns false if they have too many open questions.
     @discardableResult
-    func carryOut(
-        _ order: DisconnectOrder, _ done: @escaping (_ agents: Int64, _ clients: Int64, _ isWhole: Bool) -> Void = { _, _, _ in }
-    ) -> Bool {
-        let isAsked = inquiries.ask(order.question, processes.workers) { [log, processes] answer in
+    func carryOut(_ order: DisconnectOrder, _ done: @escaping (Outcome) -> Void = { _ in }) -> Bool {
+        askWorkers(order) { [log] outcome in
+            log.log(outcome.gap == nil ? .info : .warn, .server, "disconnected on request") {
+                $0.field("agents", outcome.agents)
+                $0.field("clients", outcome.clients)
+                if let gap = outcome.gap { $0.field("hint", gap.advice(at: "this node")) }
+            }
+            done(outcome)
+        }
+    }
+
+    @discardableResult
+    private func askWorkers(_ order: DisconnectOrder, _ done: @escaping (Outcome) -> Void) -> Bool {
+        let workers = processes.workers.filter(\.isLinked)
+        let isAsked = inquiries.ask(order.question, workers) { answer in
             let counts = ((try? JSONValue.parse((Array("[".utf8) + answer.elements + Array("]".utf8)).span))?.array ?? [])
             func sum(_ name: String) -> Int64 { counts.reduce(0) { $0 + ($1[name]?.integer ?? 0) } }
-            let isWhole = answer.isWhole && processes.workers.allSatisfy(\.takesSettings)
-            log.info(.server, "disconnected on request") {
-                $0.field("agents", Int(sum("agents")))
-                $0.field("clients", Int(sum("clients")))
-                if !isWhole { $0.field("hint", "workers from before the upgrade don't support this") }
+            var outcome = Outcome(agents: Int(sum("agents")), clients: Int(sum("clients")))
+            // A worker that has ended meanwhile has no connections left.
+            if workers.contains(where: { $0.isLinked && !answer.contributors.contains($0.worker) }) {
+                outcome.gap = answer.isWhole ? .oldWorker : .silentWorker
             }
-            done(sum("agents"), sum("clients"), isWhole)
+            done(outcome)
         }
-        if !isAsked { done(0, 0, false) }
+        if !isAsked { done(Outcome(gap: .silentWorker)) }
         return isAsked
     }
 }

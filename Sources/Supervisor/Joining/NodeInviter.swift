@@ -268,11 +268,14 @@ final class NodeInviter: NodeFeature, OperationSource {
             let endings = parts.records.records(of: .adminKey).filter { !$0.isEnded }.map { RecordChange.end($0.key) }
             answer.tenants = parts.records.records(of: .tenant).count { !$0.isEnded }
             let removals = parts.records.roster.others.map { RecordChange.delete($0.key) }
-            parts.records.write([.set(Self.digestKey, keyDigest)] + endings + removals, isBestEffort: true) { outcome in
+            parts.records.write([.set(Self.digestKey, keyDigest)] + endings + removals, isBestEffort: true) { [disconnects] outcome in
                 if let reason = outcome.refusal?.description ?? outcome.storageFailure {
                     return turn.fail("cannot revoke the admin keys: \(reason); run the command again")
                 }
-                turn.finish(answer.json)
+                disconnects.checkWorkers { gap in
+                    answer.failure = gap?.advice(at: "this node")
+                    turn.finish(answer.json)
+                }
             }
         }
     }

@@ -18,6 +18,8 @@ final class Inquiries {
         var elements: [UInt8] = []
         /// Whether everybody who was asked answered.
         var isWhole = true
+        /// The workers that gave an element. A worker gives none for a question that it does not know.
+        var contributors: Set<UInt32> = []
     }
 
     private struct Open {
@@ -115,6 +117,7 @@ final class Inquiries {
             }
             if !answer.elements.isEmpty { answer.elements.append(UInt8(ascii: ",")) }
             answer.elements += part
+            answer.contributors.insert(worker)
         }
         kept[question.question] = (answer, loop.now + Self.keptTime)
         forgetting?.schedule(after: Self.keptTime)
