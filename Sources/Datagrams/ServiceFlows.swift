@@ -54,10 +54,10 @@ package final class ServiceFlows {
     private var filled: [ServiceLane] = []
     private var watched: (group: DatagramGroup, reader: ReadinessSource)? { willSet { watched?.reader.close() } }
     private var addresses: [SocketAddress] = []
-    private var problem: String? { didSet { if problem != oldValue { problemChanged(problem) } } }
+    private var problem: String? { didSet { noteProblem(problem) } }
     private lazy var ticker = CallbackTimer(context.loop) { [unowned self] in tick() }
-    /// Gets the reason why the service is unreachable, and nil when it answers again.
-    package var problemChanged: (String?) -> Void = { _ in }
+    /// Gets the reason of each failure, and nil when the service answers again.
+    package var noteProblem: (String?) -> Void = { _ in }
 
     private static let socketAttemptsMax = 16
 

@@ -32,7 +32,7 @@ final class UDPService: TunnelService {
         (endpoint, address, self.context) = (listener.endpointID, listener.address, context)
         flows = ServiceFlows(context.datagrams)
         super.init()
-        flows.problemChanged = { [weak self] in self?.report($0) }
+        flows.noteProblem = { [weak self] in self?.report(ofFlow: $0) }
         let literals = Dialer.literals(host: address.host, port: address.port)
         if literals.isEmpty { resolve() } else { use(literals) }
     }
@@ -81,9 +81,19 @@ final class UDPService: TunnelService {
         if permitted.isEmpty { report("the address is outside the device's control.allow_addrs") }
     }
 
+    private func report(ofFlow problem: String?) {
+        guard let problem else { return report(nil) }
+        if problem != unreachableReason { warn(problem) }
+        noteFailedClient(at: context.loop.now, reason: problem)
+    }
+
     private func report(_ problem: String?) {
         note(isUnreachable: problem != nil, reason: problem ?? "")
-        guard let problem, warning.isDue(context.loop.now) else { return }
+        if let problem { warn(problem) }
+    }
+
+    private func warn(_ problem: String) {
+        guard warning.isDue(context.loop.now) else { return }
         context.logger.warn(.proxy, "service unreachable") {
             $0.field("endpoint-id", endpoint)
             $0.field("addr", address.settingText)

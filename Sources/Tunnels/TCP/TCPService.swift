@@ -92,7 +92,7 @@ private final class TCPConnection: ChannelDelegate, DrainableConnection {
                 service.note(isUnreachable: false)
                 reached(stream)
             case .failure(let error):
-                service.note(isUnreachable: true)
+                service.noteFailedClient(at: service.loop.now)
                 unreachable(error)
             }
         }

@@ -25,14 +25,16 @@ final class ServiceReport {
         serviceChanged()
     }
 
+    private var isDown: Bool { service.state == .down }
+
     func serviceChanged() {
-        if isReportedDown, !service.isUnreachable { return send() }
-        if service.isUnreachable, !settling.isScheduled { settling.schedule(after: Self.settleTime) }
+        if isReportedDown, !isDown { return send() }
+        if isDown, !settling.isScheduled { settling.schedule(after: Self.settleTime) }
     }
 
     private func send() {
-        guard service.isUnreachable || isReportedDown else { return }
-        isReportedDown = service.isUnreachable
+        guard isDown || isReportedDown else { return }
+        isReportedDown = isDown
         line.call(Array(#"{"call":"service","reachable":\#(!isReportedDown)}"#.utf8)) { _ in }
         if isReportedDown { repeating.schedule(after: Self.repeatTime) } else { repeating.cancel() }
     }

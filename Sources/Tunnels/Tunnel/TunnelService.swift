@@ -1,6 +1,7 @@
 // What is behind a listener: something that takes the streams that the server opens. HTTP and TCP listeners differ here
 // and nowhere else.
 
+package import PikoBase
 package import PikoMemory
 package import PikoReactor
 public import PikoTelemetry
@@ -50,8 +51,9 @@ open class TunnelService {
     package final var otherTunnels = 0
     package final var clientsNeedToken = false
 
+    private(set) final var state = ServiceState.reachable
     /// Whether the last connection to what is behind it could not be made.
-    package private(set) final var isUnreachable = false
+    package final var isUnreachable: Bool { state != .reachable }
     /// Why, if that is known.
     package private(set) final var unreachableReason = ""
     /// Whether the server hears of that. A service with health checks reports those instead.
@@ -61,10 +63,21 @@ open class TunnelService {
 
     /// Takes note of how a connection to the service ended.
     package final func note(isUnreachable: Bool, reason: String = "") {
+        enter(isUnreachable ? .down : .reachable, reason: reason)
+    }
+
+    /// Notes a failure of a service that nothing probes, so that only the next client can show its return.
+    package final func noteFailedClient(at now: Instant, reason: String = "") {
+        enter(state.afterFailedClient(at: now), reason: reason)
+    }
+
+    private func enter(_ next: ServiceState, reason: String) {
         unreachableReason = reason
-        guard isUnreachable != self.isUnreachable else { return }
-        self.isUnreachable = isUnreachable
-        reachabilityChanged()
+        guard next != state else { return }
+        let wasUnreachable = isUnreachable
+        state = next
+        // Only the report to the server tells doubt from an outage.
+        if isUnreachable != wasUnreachable || isReported { reachabilityChanged() }
     }
 
     /// Connects to the service once and hangs up, to find out whether it is there.
