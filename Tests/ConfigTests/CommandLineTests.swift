@@ -32,6 +32,8 @@ private func outcome(_ words: String, of root: CommandSpec = Commands.piko) -> S
         ("forward tcp 3000 e", "forwardTCP 3000 e"), ("forward 3000 e", "forwardTCP 3000 e"), ("forward 3000 tcp", "forwardTCP 3000 tcp"),
         ("server --grace-period 1s", "serverRun grace-period=1s"), ("server --grace-period=1s", "serverRun grace-period=1s"),
         ("server --grace-period=", "serverRun grace-period="), ("server --log.subsystems a=b", "serverRun log.subsystems=a=b"),
+        ("server --proxy.access-log.disable=No --config.expand-env=1", "serverRun proxy.access-log.disable=false config.expand-env=true"),
+        ("server --proxy.access-log.disable=yes --config.expand-env=0", "serverRun proxy.access-log.disable=true config.expand-env=false"),
         ("server --proxy.access-log.disable", "serverRun proxy.access-log.disable=true"),
         ("server --proxy.access-log.disable=false --config.expand-env", "serverRun proxy.access-log.disable=false config.expand-env=true"),
         ("agent --config.path f http e 1", "agentHTTP e 1 config.path=f"), ("agent http --timeout 1s e 1", "agentHTTP e 1 timeout=1s"),

@@ -11,7 +11,7 @@ public struct Invocation: Equatable, Sendable {
     public var command: Command
     /// As many as the command's spec names.
     public var arguments: [String]
-    /// In the order of the command line. Names are known ones; a truth flag without a value has "true".
+    /// In the order of the command line. Names are known ones; a truth flag has "true" or "false", however it was written.
     public var flags: [FlagValue]
     /// The words that selected the command, the program's name first: ["piko", "agent", "http"].
     public var path: [String]
@@ -69,14 +69,14 @@ public struct Invocation: Equatable, Sendable {
     }
 
     /// Whether a reload must start new workers.
-    public var wantsNewWorkers: Bool { flags.last { $0.name == CommonFlags.newWorkers }?.value.lowercased() == "true" }
+    public var wantsNewWorkers: Bool { flags.last { $0.name == CommonFlags.newWorkers }?.value == "true" }
 
     /// Whether `piko server drain` takes the drain back.
-    public var isOff: Bool { flags.last { $0.name == CommonFlags.off }?.value.lowercased() == "true" }
+    public var isOff: Bool { flags.last { $0.name == CommonFlags.off }?.value == "true" }
 
     /// Whether `piko agent diagnose` asks for no tunnel.
     public var isWithoutRegistration: Bool {
-        flags.last { $0.name == CommonFlags.noRegister.name }?.value.lowercased() == "true"
+        flags.last { $0.name == CommonFlags.noRegister.name }?.value == "true"
     }
 
     /// How a diagnosis is printed: "table" or "json".
@@ -88,7 +88,7 @@ public struct Invocation: Equatable, Sendable {
 
     /// Whether environment variables are put into the file.
     public var expandsEnvironment: Bool {
-        flags.last { $0.name == CommonFlags.expandEnvironment.name }?.value.lowercased() == "true"
+        flags.last { $0.name == CommonFlags.expandEnvironment.name }?.value == "true"
     }
 }
 
@@ -219,10 +219,10 @@ private struct Words {
         }
         if flag.isTruth {
             let value = attached ?? "true"
-            guard (try? Bool(settingText: value)) != nil else {
+            guard let truth = try? Bool(settingText: value) else {
                 throw failure("--\(name): \"\(value)\" is neither true nor false")
             }
-            flags.append(FlagValue(name: name, value: value))
+            flags.append(FlagValue(name: name, value: truth.settingText))
         } else if let value = attached ?? rest.popFirst() {
             if flag.name == CommonFlags.output.name, flag.placeholder == CommonFlags.output.placeholder, !["table", "json"].contains(value) {
                 throw failure("--output: \"\(value)\" is neither table nor json")
