@@ -121,7 +121,7 @@ def test_row_15_forwarded_fields_of_strangers_are_replaced(new_node, tunnel, hos
     request(node.proxy, host=host, target="/spoof", headers=FORGED)
     assert way(recorder.requests[0]) == {
         "x-forwarded-for": ["127.0.0.1"], "x-forwarded-proto": ["http"], "x-forwarded-host": [host],
-        "forwarded": [f'for=127.0.0.1;host="{host}";proto=http'], "x-real-ip": []}
+        "forwarded": [f'for=127.0.0.1;host={host};proto=http'], "x-real-ip": []}
     assert client_of(node, "/spoof") == "127.0.0.1"
 
 
@@ -133,7 +133,7 @@ def test_row_15_forwarded_fields_of_trusted_proxies_are_kept(new_node, tunnel, h
         ("Forwarded", "for=203.0.113.7"), ("X-Real-IP", "203.0.113.7")])
     assert way(recorder.requests[0]) == {
         "x-forwarded-for": ["6.6.6.6, 203.0.113.7, 10.1.1.1, 127.0.0.8"], "x-forwarded-proto": ["https"], "x-forwarded-host": ["shown"],
-        "forwarded": [f'for=203.0.113.7, for=127.0.0.8;host="{host}";proto=http'], "x-real-ip": ["203.0.113.7"]}
+        "forwarded": [f'for=203.0.113.7, for=127.0.0.8;host={host};proto=http'], "x-real-ip": ["203.0.113.7"]}
     assert client_of(node, "/trusted") == "203.0.113.7"
 
 

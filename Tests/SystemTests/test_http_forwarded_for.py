@@ -45,6 +45,8 @@ def test_each_visitor_behind_a_proxy_is_named_at_any_node(clusters, real_agent, 
                 assert proxy.request("GET", "/", [*FORGED, ("X-Forwarded-For", f"192.0.2.6, {visitor}")], host=host).status == 200
                 seen = recorder.requests[-1]
                 assert [seen.get(name) for name in ("x-forwarded-for", "x-real-ip", "forwarded")] == [visitor, visitor, None]
+        assert request(node.proxy, host=host).status == 200
+        assert recorder.requests[-1].all("x-real-ip") == ["127.0.0.1"]
 
 
 @pytest.mark.parametrize("address, flags, warns", [

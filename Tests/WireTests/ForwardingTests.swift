@@ -48,7 +48,7 @@ import PikoWire
         }
         #expect(
             written
-                == "GET / HTTP/1.1\r\nHost: a\r\nX-Forwarded-For: 2001:db8::9\r\nX-Forwarded-Proto: https\r\nX-Forwarded-Host: a\r\nForwarded: for=\"[2001:db8::9]\";host=\"a\";proto=https\r\n\r\n"
+                == "GET / HTTP/1.1\r\nHost: a\r\nX-Forwarded-For: 2001:db8::9\r\nX-Forwarded-Proto: https\r\nX-Forwarded-Host: a\r\nForwarded: for=\"[2001:db8::9]\";host=a;proto=https\r\n\r\n"
         )
     }
 

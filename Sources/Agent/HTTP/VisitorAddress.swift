@@ -23,7 +23,7 @@ enum VisitorAddress {
         let replaced = head.fields.filter { $0.known == .xForwardedFor || $0.known == .xRealIP || $0.known == .forwarded }
         edits.dropped = Set(edits.dropped + replaced.map { $0.name.lowerBound }).sorted()
         edits.added += "X-Forwarded-For: \(visitor.description)\r\n".utf8
-        if head.contains(.xRealIP) { edits.added += "X-Real-IP: \(visitor.description)\r\n".utf8 }
+        edits.added += "X-Real-IP: \(visitor.description)\r\n".utf8
         return edits
     }
 }

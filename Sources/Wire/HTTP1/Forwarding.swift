@@ -69,9 +69,11 @@ enum ForwardedFields {
         output.append(client)
         if isSix { output.append("]\"") }
         if let host = head.hostRange, !host.isEmpty {
-            output.append(";host=\"")
+            // Some applications take quotes for a part of the host.
+            let needsQuotes = !CharacterClass.isToken(bytes, host)
+            output.append(needsQuotes ? ";host=\"" : ";host=")
             output.append(bytes.extracting(host))
-            output.append("\"")
+            if needsQuotes { output.append("\"") }
         }
         output.append(rewrite.isSecure ? ";proto=https\r\n" : ";proto=http\r\n")
     }
