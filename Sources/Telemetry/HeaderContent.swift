@@ -21,6 +21,8 @@ public enum HeaderContent: Sendable {
         if ends("referer") || ends("location") || ends("url") || ends("uri") || ends("link") || ends("refresh") { return .url }
         if ends("auth") || ends("authentication") || ends("pass") || ends("oidc-data") { return .credential }
         if ends("session") || ends("session-id") || ends("sessionid") { return .credential }
+        // Browsers can't give a WebSocket other headers, so applications put their tokens into its list of protocols.
+        if ends("websocket-protocol") || ends("dpop") || ends("registry-config") { return .credential }
         return ends("-sig") ? .signature : nil
     }
 

@@ -60,8 +60,10 @@ public enum PathClimb {
     private static func hasClimbingSegment(_ path: String) -> Bool {
         path.unicodeScalars.map { mayBeDropped($0) ? invisible : $0 }.split(whereSeparator: separators.contains).contains { segment in
             // Dots after a letter or a digit belong to a name, as in "Wait...".
-            let start = segment.firstIndex(where: isLetterOrDigit).map { segment[...$0] } ?? segment
-            return RequestPath.mayClimb(String(String.UnicodeScalarView(start)))
+            let start = segment.prefix { !isLetterOrDigit($0) }
+            // Here, a letter of any script counts like one of ASCII.
+            let letter = start.count < segment.count ? "a" : ""
+            return RequestPath.mayClimb(String(String.UnicodeScalarView(start)) + letter)
         }
     }
 

@@ -8,7 +8,7 @@ from peer.http1 import request, response
 CERTAIN = ["Authorization", "Cookie"]
 GUESSED = [
     "X-Api-Key", "Apikey", "X_api_key", "Private-Token", "X-Token-Refresh", "Cf-Access-Client-Secret", "X-Password", "X-Hub-Signature-256",
-    "X-Shopify-Hmac-Sha256", "X-Auth", "X-Forwarded-Authorization", "Mcp-Session-Id",
+    "X-Shopify-Hmac-Sha256", "X-Auth", "X-Forwarded-Authorization", "Mcp-Session-Id", "Sec-Websocket-Protocol", "Dpop", "X-Registry-Config",
 ]
 HARMLESS = ["User-Agent", "Idempotency-Key", "X-Auth-User", "X-Keyboard", "X-Remaining-Tokens", "Access-Control-Allow-Credentials", "K"]
 # Each header's values as they are sent, and as they are logged by default.

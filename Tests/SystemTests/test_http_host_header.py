@@ -60,4 +60,4 @@ def test_the_screen_suggests_the_flag(node, real_agent, service, endpoint, host)
     agent = real_agent(node.upstream, "http", endpoint, port, "--log.format", "plain", wait=False)
     wait_until(lambda: "online" in agent.tail(), 20 * SLOW, agent.tail)
     assert request(node.proxy, host=host).status == 400
-    wait_until(lambda: "add --host-header rewrite" in agent.tail(), 20 * SLOW, agent.tail)
+    wait_until(lambda: "add --host-header rewrite, with a guard" in agent.tail(), 20 * SLOW, agent.tail)

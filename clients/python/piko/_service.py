@@ -107,7 +107,9 @@ class HTTPService(TCPService):
             restore_host(response, self._host, request.get("Host"))
         elif self._advice.is_due(request, response.status):
             remedy = 'add --host-header rewrite, or host_header="rewrite" in a program'
-            log.warning("The service answered %d. If it is a development server that refuses its public name, %s.", response.status, remedy)
+            log.warning(
+                "The service answered %d. If it is a development server that refuses its public name, %s. "
+                "The service may then trust every visitor as local, so add a guard such as --basic-auth.", response.status, remedy)
 
 
 class Exchange:
