@@ -182,6 +182,32 @@ def test_an_upload_arrives_whole(start, way, habit):
     assert sender.wait() == 0 and "arrived" not in sender.log, sender.tail()
 
 
+def test_stdio_delivers_where_an_ended_socket_takes_no_options(start):
+    """macOS has this rule."""
+    sender, service = start("""
+        import errno, os, runpy, select
+
+        def setsockopt(self, *arguments):
+            watch = select.poll()
+            watch.register(self, select.POLLRDHUP)
+            if any(events == select.POLLHUP | select.POLLRDHUP for _, events in watch.poll(0)):
+                raise OSError(errno.EINVAL, "Invalid argument")
+            socket.SocketType.setsockopt(self, *arguments)
+
+        socket.socket.setsockopt = setsockopt
+        source = subprocess.Popen(["sh", "-c", 'read -r _; cat "$0"', path], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        os.dup2(source.stdout.fileno(), 0)
+        os.dup2(source.stdin.fileno(), 1)
+        source.stdin.close()
+        sys.stdout = sys.stderr
+        sys.argv[1:] = ["connect", name, "--stdio"]
+        runpy.run_module("piko", run_name="__main__")
+    """)
+    service.shutdown(socket.SHUT_WR)
+    assert read_all(service) == DATA
+    assert sender.wait() == 0, sender.tail()
+
+
 @pytest.mark.parametrize("way, closes_first", [*((way, False) for way in WAYS), ("stdio", True)])
 def test_a_cut_is_reported(start, link, peers, way, closes_first):
     link.budget = 900_000

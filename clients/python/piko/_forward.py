@@ -102,6 +102,8 @@ def forward_stdio(connection: socket.socket) -> None:
             connection.sendall(data)
             idle_since = time.monotonic()
         idle_since = -math.inf
+        # macOS takes no options once both directions have ended.
+        set_reset_on_close(connection, False)
         # If the connection is cut, `close` says whether bytes were lost.
         with contextlib.suppress(OSError):
             connection.shutdown(socket.SHUT_WR)
@@ -130,13 +132,15 @@ def forward_stdio(connection: socket.socket) -> None:
     for direction in upload, download:
         threading.Thread(target=report, args=[direction], daemon=True).start()
     directions = 2
-    while directions:
-        # On Windows, Ctrl-C does not interrupt a wait.
-        with contextlib.suppress(queue.Empty):
-            if error := outcomes.get(timeout=0.5):
-                raise error
-            directions -= 1
-    set_reset_on_close(connection, False)
+    try:
+        while directions:
+            # On Windows, Ctrl-C does not interrupt a wait.
+            with contextlib.suppress(queue.Empty):
+                if error := outcomes.get(timeout=0.5):
+                    raise error
+                directions -= 1
+    finally:
+        set_reset_on_close(connection, directions > 0)
     connection.close()
 
 
