@@ -70,17 +70,17 @@ extension Configuration {
         _ invocation: Invocation, stored: [ConfigFile], file: ConfigFile?, environment: [String: String]
     ) throws(ConfigError) -> (value: Self, paths: Set<String>) {
         var value = Self()
-        let (findings, paths) = try value.applyAll(invocation, stored: stored, file: file, environment: environment)
+        let (findings, paths) = try value.applyAll(invocation, stored: stored, file: file, environment: environment, keepsPlaceholders: true)
         if let first = findings.tolerated.first, !invocation.tolerates { throw ConfigError(first.message) }
         return (value, paths)
     }
 
     private mutating func applyAll(
-        _ invocation: Invocation, stored: [ConfigFile], file: ConfigFile?, environment: [String: String]
+        _ invocation: Invocation, stored: [ConfigFile], file: ConfigFile?, environment: [String: String], keepsPlaceholders: Bool = false
     ) throws(ConfigError) -> (FileFindings, given: Set<String>) {
         var lower: [FileFindings] = []
-        for file in stored { lower.append(try apply(file.normalised, home: HomeFolder())) }
-        var findings = try apply(invocation, file: file, environment: environment)
+        for file in stored { lower.append(try apply(file.normalised, home: HomeFolder(), keepsPlaceholders: keepsPlaceholders)) }
+        var findings = try apply(invocation, file: file, environment: environment, keepsPlaceholders: keepsPlaceholders)
         findings.tolerated += lower.flatMap(\.tolerated)
         let effective = Self.effective(invocation.flags, Self.schema.settings)
         findings.yield(to: effective, Self.schema.settings)
@@ -92,11 +92,11 @@ extension Configuration {
 
     /// Takes what the file says, if there is one. Returns what else is known of it.
     fileprivate mutating func apply(
-        _ invocation: Invocation, file: ConfigFile?, environment: [String: String]
+        _ invocation: Invocation, file: ConfigFile?, environment: [String: String], keepsPlaceholders: Bool = false
     ) throws(ConfigError) -> FileFindings {
         guard let file = file?.normalised else { return FileFindings() }
         let text = invocation.expandsEnvironment ? try EnvironmentExpansion.expand(file, environment: environment) : file
-        return try apply(text, home: HomeFolder(environment))
+        return try apply(text, home: HomeFolder(environment), keepsPlaceholders: keepsPlaceholders)
     }
 }
 

@@ -10,6 +10,8 @@ package struct ConfigDecoder<Root> {
     package private(set) var tolerated: [ToleratedError] = []
     /// Where each key stands.
     private(set) var places: [String: TextPosition] = [:]
+    /// Set if the values are stored or shared. Whoever loads them would take an empty guard for one that is meant to be open.
+    var keepsPlaceholders = false
 
     package init(schema: Schema<Root>, fileName: String, home: HomeFolder) {
         self.home = home
@@ -111,6 +113,7 @@ package struct ConfigDecoder<Root> {
                 places["\(setting.path).\(index)"] = item.position
                 var node = item
                 if case .map = item.content { node = YAMLNode(.scalar(text: try text(item), isQuoted: true), at: item.position) }
+                if Placeholder(item, isSecret: false) == .shellDefault { node.variable = .shellDefault }
                 try assign(node, setting, into: &root)
             }
         } else {
@@ -139,6 +142,9 @@ package struct ConfigDecoder<Root> {
         guard case .scalar(let text, let isQuoted) = node.content else {
             throw failure(at: node.position, "\(setting.path): expected one value, not \(Self.kind(of: node))")
         }
+        if let placeholder = Placeholder(node, isSecret: setting.isSecret) {
+            return try tolerate(placeholder, text, at: node.position, setting, into: &root)
+        }
         if node.variable == .cut {
             let message = "\(setting.path): its environment variable holds \" #\", which begins a comment; write the variable in double quotes"
             tolerated.append(ToleratedError(setting.path, failure(at: node.position, message).message))
@@ -152,6 +158,29 @@ package struct ConfigDecoder<Root> {
             try setting.assign(&root, home.expanding(text, name: setting.path, placeholder: setting.placeholder))
         } catch {
             throw failure(at: node.position, "\(setting.path): \(setting.shown(text)) \(error.message)")
+        }
+    }
+
+    /// A placeholder must admit nobody. Any other value stays as earlier versions read it.
+    private mutating func tolerate(
+        _ placeholder: Placeholder, _ text: String, at position: TextPosition, _ setting: Setting<Root>, into root: inout Root
+    ) throws(ConfigError) {
+        let mistake = failure(at: position, "\(setting.path): \(placeholder.advice)")
+        let isPassword = setting.traits.contains(.admitsHolder)
+        let isEmptyGuard = setting.isSecret && setting.isGuard && !isPassword
+        tolerated.append(ToleratedError(setting.path, mistake.message, isEmptyGuard: isEmptyGuard))
+        do throws(SettingError) {
+            if !isPassword, !isEmptyGuard {
+                try setting.assign(&root, text)
+            } else if keepsPlaceholders {
+                try setting.restore(&root, placeholder == .unexpanded ? text : "${\(text)}")
+            } else if isPassword {
+                try setting.assign(&root, Placeholder.unknownSecret())
+            } else if setting.form != .list {
+                setting.makeEmpty(&root)
+            }
+        } catch {
+            throw mistake
         }
     }
 

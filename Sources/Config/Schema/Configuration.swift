@@ -74,7 +74,7 @@ public struct ConfigFile: Equatable, Sendable {
     public var name: String
     public var bytes: [UInt8]
     /// Where in `bytes` the values of environment variables are, also those that are empty.
-    package var variables: [Range<Int>] = []
+    package var variables = VariablePlaces()
 
     public init(name: String, bytes: [UInt8]) {
         self.name = name
@@ -225,7 +225,7 @@ extension Configuration {
     }
 
     /// Takes the values of a file, which must be a map or empty. Returns what else is known of them.
-    mutating func apply(_ file: ConfigFile, home: HomeFolder) throws(ConfigError) -> FileFindings {
+    mutating func apply(_ file: ConfigFile, home: HomeFolder, keepsPlaceholders: Bool = false) throws(ConfigError) -> FileFindings {
         let root: YAMLNode
         do throws(YAMLError) {
             root = try YAML.read(file.bytes.span, variables: file.variables, limits: file.limits)
@@ -233,6 +233,7 @@ extension Configuration {
             throw ConfigError("\(file.name):\(error)")
         }
         var decoder = ConfigDecoder(schema: Self.schema, fileName: file.name, home: home)
+        decoder.keepsPlaceholders = keepsPlaceholders
         try decoder.decode(root, into: &self)
         return FileFindings(name: file.name, tolerated: decoder.tolerated, places: decoder.places)
     }

@@ -11,14 +11,15 @@ package enum EnvironmentExpansion {
     package static func expand(_ file: ConfigFile, environment: [String: String]) throws(ConfigError) -> ConfigFile {
         let bytes = file.bytes
         var output: [UInt8] = []
-        var variables: [Range<Int>] = []
+        var variables = VariablePlaces()
         output.reserveCapacity(bytes.count)
-        func put(_ value: [UInt8], isMeant: Bool = false) {
-            if !isMeant { variables.append(output.count..<(output.count + value.count)) }
+        var line = 1
+        func put(_ value: [UInt8], isMeant: Bool = false, isShellDefault: Bool = false) {
+            let range = output.count..<(output.count + value.count)
+            if !isMeant { variables.places.append(VariablePlaces.Place(range: range, line: line, isShellDefault: isShellDefault)) }
             output += value
         }
         var index = 0
-        var line = 1
         while index < bytes.count {
             let byte = bytes[index]
             if byte == UInt8(ascii: "\n") { line += 1 }
@@ -34,13 +35,13 @@ package enum EnvironmentExpansion {
             } else if next == UInt8(ascii: "{") {
                 let end = try closingBrace(bytes, from: index + 2, line: line, file: file.name)
                 let reference = bytes[(index + 2)..<end]
-                let value = try value(of: reference, environment: environment, line: line, file: file.name)
+                let (value, isDefault) = try value(of: reference, environment: environment, line: line, file: file.name)
                 // "${NAME:}" says that nothing may be there.
-                put(value, isMeant: value.isEmpty && reference.contains(UInt8(ascii: ":")))
+                put(value, isMeant: isDefault && value.isEmpty, isShellDefault: isDefault && Placeholder.isShellDefault(value))
                 index = end + 1
             } else if isNameStart(next) {
                 let name = bytes[(index + 1)...].prefix(while: isNamePart)
-                put(try value(of: name, environment: environment, line: line, file: file.name))
+                put(try value(of: name, environment: environment, line: line, file: file.name).bytes)
                 index = name.endIndex
             } else {
                 output.append(byte)
@@ -70,7 +71,7 @@ package enum EnvironmentExpansion {
     /// What a reference, "NAME" or "NAME:default", stands for.
     private static func value(
         of reference: ArraySlice<UInt8>, environment: [String: String], line: Int, file: String
-    ) throws(ConfigError) -> [UInt8] {
+    ) throws(ConfigError) -> (bytes: [UInt8], isDefault: Bool) {
         let nameBytes = reference.prefix { $0 != UInt8(ascii: ":") }
         let name = String(decoding: nameBytes, as: UTF8.self)
         guard let first = nameBytes.first, isNameStart(first), nameBytes.allSatisfy(isNamePart) else {
@@ -80,9 +81,9 @@ package enum EnvironmentExpansion {
             if value.utf8.contains(where: { $0 == UInt8(ascii: "\n") || $0 == UInt8(ascii: "\r") }) {
                 throw ConfigError("\(file):\(line): the environment variable \(name) contains a line break, which is not allowed")
             }
-            return Array(value.utf8)
+            return (Array(value.utf8), false)
         }
-        return Array(reference.dropFirst(nameBytes.count + 1))
+        return (Array(reference.dropFirst(nameBytes.count + 1)), reference.count > nameBytes.count)
     }
 
     private static func isNameStart(_ byte: UInt8) -> Bool {

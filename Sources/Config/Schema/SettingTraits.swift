@@ -15,6 +15,8 @@ package struct SettingTraits: OptionSet, Sendable {
     /// Each node has its own value, even if the section is shared.
     package static let perNode = Self(rawValue: 8)
     package static let needsRestart = Self(rawValue: 16)
+    /// A secret that admits whoever knows it. An empty value would not reject everyone, so a `Placeholder` becomes a random one.
+    package static let admitsHolder = Self(rawValue: 32)
 
     /// Whether the whole value is one path.
     package var isPath: Bool { contains(.file) || contains(.localPath) }

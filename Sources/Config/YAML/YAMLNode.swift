@@ -53,6 +53,8 @@ public struct YAMLNode: Equatable, Sendable {
         case none, present
         /// A "#" in the variable's value began a comment, and the rest of it is lost.
         case cut
+        /// See `Placeholder.shellDefault`.
+        case shellDefault
     }
 
     public init(_ content: Content, at position: TextPosition) {

@@ -15,16 +15,20 @@
 public enum YAML {
     /// The value that the text holds; an empty text holds null.
     public static func read(_ text: Span<UInt8>, limits: YAMLLimits = YAMLLimits()) throws(YAMLError) -> YAMLNode {
-        try read(text, variables: [], limits: limits)
+        try read(text, variables: VariablePlaces(), limits: limits)
     }
 
     /// The same; `variables` are the places of environment variables' values, in order, in a text without "\r" and byte-order mark.
     package static func read(
-        _ text: Span<UInt8>, variables: [Range<Int>], limits: YAMLLimits = YAMLLimits()
+        _ text: Span<UInt8>, variables: VariablePlaces, limits: YAMLLimits = YAMLLimits()
     ) throws(YAMLError) -> YAMLNode {
         let bytes = try YAMLText.prepare(text, limits: limits)
         var reader = YAMLReader(bytes: bytes, variables: variables, limits: limits)
-        return try reader.document()
+        do throws(YAMLError) {
+            return try reader.document()
+        } catch {
+            throw variables.explaining(error)
+        }
     }
 }
 
@@ -32,7 +36,7 @@ public enum YAML {
 struct YAMLReader {
     let bytes: [UInt8]
     /// Where the values of environment variables are.
-    let variables: [Range<Int>]
+    let variables: VariablePlaces
     let limits: YAMLLimits
     var at = 0
     var line = 1
@@ -45,7 +49,7 @@ struct YAMLReader {
     private var countedIndex = 0
     private var countedCharacters = 0
 
-    init(bytes: [UInt8], variables: [Range<Int>] = [], limits: YAMLLimits) {
+    init(bytes: [UInt8], variables: VariablePlaces = VariablePlaces(), limits: YAMLLimits) {
         self.bytes = bytes
         self.variables = variables
         self.limits = limits
@@ -335,6 +339,7 @@ struct YAMLReader {
         case UInt8(ascii: "|"), UInt8(ascii: ">"):
             try count()
             content = .scalar(text: try blockScalar(parentIndent: parentIndent), isQuoted: true)
+            if self.variable(from: first) == .shellDefault { variable = .shellDefault }
             try nextContent()
         case UInt8(ascii: "\""), UInt8(ascii: "'"):
             try count()
@@ -354,32 +359,21 @@ struct YAMLReader {
 
     // MARK: Environment variables
 
-    /// The first variable that ends at the index or behind it.
-    private func firstVariable(endingAt index: Int) -> Int {
-        var low = 0
-        var high = variables.count
-        while low < high {
-            let middle = (low + high) / 2
-            if variables[middle].upperBound < index { low = middle + 1 } else { high = middle }
-        }
-        return low
-    }
-
     /// What variables have to do with the text from the index to the cursor, and with a comment that follows.
     func variable(from start: Int) -> YAMLNode.Variable {
-        let place = firstVariable(endingAt: start)
-        guard place < variables.count, variables[place].lowerBound <= at else { return .none }
+        let places = variables.between(start, at)
+        if places.isEmpty { return .none }
+        if places.contains(where: \.isShellDefault) { return .shellDefault }
         var comment = at
         while bytes[comment] == UInt8(ascii: " ") || bytes[comment] == UInt8(ascii: "\t") { comment += 1 }
-        let cutting = firstVariable(endingAt: comment + 1)
-        let isCut = bytes[comment] == UInt8(ascii: "#") && cutting < variables.count && variables[cutting].contains(comment)
+        let isCut = bytes[comment] == UInt8(ascii: "#") && variables.between(comment, comment).contains { $0.range.contains(comment) }
         return isCut ? .cut : .present
     }
 
     /// Whether one of the blank lines from the index to the cursor is blank because a variable is empty.
     private func hasBlankVariable(from start: Int) -> Bool {
-        variables[firstVariable(endingAt: start)...].prefix { $0.lowerBound <= at }.contains { variable in
-            var index = variable.lowerBound
+        variables.between(start, at).contains { variable in
+            var index = variable.range.lowerBound
             while index > start, bytes[index - 1] == UInt8(ascii: " ") { index -= 1 }
             return index == 0 || index > start && bytes[index - 1] == UInt8(ascii: "\n")
         }

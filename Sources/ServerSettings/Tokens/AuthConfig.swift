@@ -150,7 +150,7 @@ extension AuthConfig {
                 "hmac_secret_key_file", \.hmacSecretKeyFile, placeholder: "FILE", traits: .file, isGuard: true,
                 "A file with the HMAC secret. Surrounding whitespace is ignored. Reloaded when it changes."),
             Setting(
-                "extra_hmac_secret_keys", list: \.extraSecrets, placeholder: "SECRET", isSecret: true,
+                "extra_hmac_secret_keys", list: \.extraSecrets, placeholder: "SECRET", traits: .admitsHolder, isSecret: true,
                 "Further secrets that verify tokens, so that you can rotate the secret without an outage."),
             Setting(
                 "extra_hmac_secret_key_files", list: \.extraSecretFiles, placeholder: "FILE", traits: .file,

@@ -93,7 +93,7 @@ public struct RulesConfig: Equatable, Sendable {
             "login.host", \.host, placeholder: "HOST", check: checkHost,
             "The host that logs visitors in (docs/visitors.md). It must reach the proxy port over HTTPS. No agent can serve it."),
         Setting(
-            "login.keys", list: \.keys, placeholder: "SECRET", check: checkKey, isSecret: true,
+            "login.keys", list: \.keys, placeholder: "SECRET", traits: .admitsHolder, check: checkKey, isSecret: true,
             "Secrets that encrypt login cookies, the same on every node. The first encrypts and all decrypt. piko token key creates one."),
         Setting("login.key_files", list: \.keyFiles, placeholder: "FILE", traits: .file, "Files that each contain one of login.keys."),
         Setting(
