@@ -57,7 +57,7 @@ import Testing
         second.accessLog.responseHeaders.blockList = ["c"]
         second.httpClient.keepAliveTimeout = .seconds(2)
         second.httpClient.idleConnectionTimeout = .seconds(3)
-        second.httpClient.idleConnectionsMax = -1
+        second.httpClient.idleConnectionsMax = .fixed(-1)
         second.httpClient.isCompressionDisabled = true
         #expect(config.listeners[1] == second)
         #expect(config.connect.url == ServerURL(host: "piko", port: 1, pathPrefix: "/x"))

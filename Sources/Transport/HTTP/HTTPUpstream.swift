@@ -234,6 +234,10 @@ public final class UpstreamPool {
     private let loop: Loop
     public var idleMax: Int
     public var idleTimeout: Duration
+    /// Beyond this many, the oldest connections wait only for `surplusTimeout`. Closing them at once would use up the local ports,
+    /// because each closed one holds its port for a minute.
+    public var lastingMax = Int.max
+    private var surplusTimeout: Duration { min(idleTimeout, .seconds(5)) }
     /// The never used ones first, then the others as they were put here.
     #if !DEBUG
         @safe @exclusivity(unchecked)
@@ -306,6 +310,7 @@ public final class UpstreamPool {
         guard !isClosed, idle.count < idleMax else { return false }
         upstream.idleSince = loop.now
         idle.append(upstream)
+        if idle.count - 1 == lastingMax { timer?.schedule(at: idle[0].idleSince + surplusTimeout) }
         if let timer, !timer.isScheduled { timer.schedule(after: idleTimeout) }
         return true
     }
@@ -317,8 +322,11 @@ public final class UpstreamPool {
     private func sweep() {
         idle.first(where: \.isReserve)?.idleSince = loop.now
         close { $0.idleSince + idleTimeout <= loop.now }
+        let surplus = Array(idle.dropLast(lastingMax).prefix { $0.idleSince + surplusTimeout <= loop.now })
+        idle.removeFirst(surplus.count)
+        for upstream in surplus { upstream.close() }
         var oldest = Instant.never
         for upstream in idle { oldest = min(oldest, upstream.idleSince) }
-        if oldest != .never { timer?.schedule(at: oldest + idleTimeout) }
+        if oldest != .never { timer?.schedule(at: oldest + (idle.count > lastingMax ? surplusTimeout : idleTimeout)) }
     }
 }

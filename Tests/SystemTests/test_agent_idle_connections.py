@@ -1,0 +1,41 @@
+"""The agent's connections to its service between two bursts of requests."""
+
+import contextlib
+import socketserver
+import threading
+
+import pytest
+
+from peer.http1 import Connection, wait_until
+from programs import SLOW
+from support.poor_link import Threads
+
+BURST = 130
+
+
+class Gathering(socketserver.StreamRequestHandler):
+    """Answers when a whole burst has arrived."""
+
+    def handle(self):
+        for line in self.rfile:
+            if line == b"\r\n":
+                self.server.used.add(self)
+                self.server.burst.wait(60 * SLOW)
+                self.wfile.write(b"HTTP/1.1 204 No Content\r\n\r\n")
+        self.server.closed.add(self)
+
+
+@pytest.mark.parametrize("flags, dials", [([], BURST), (["--http-client.max-idle-conns", "100"], 2 * BURST - 100)])
+def test_surplus_connections_wait_briefly_unless_a_limit_is_set(node, real_agent, endpoint, host, flags, dials):
+    with Threads("127.0.0.1", Gathering) as web, contextlib.ExitStack() as stack:
+        web.used, web.closed, web.burst = set(), set(), threading.Barrier(BURST)
+        web.socket.listen(BURST)
+        real_agent(node.upstream, "http", endpoint, web.server_address[1], *flags)
+        clients = [stack.enter_context(Connection(node.proxy, 60 * SLOW)) for _ in range(BURST)]
+        for _ in range(2):
+            for client in clients:
+                client.send(f"GET / HTTP/1.1\r\nHost: {host}\r\n\r\n")
+            for client in clients:
+                assert client.socket.recv(4096).startswith(b"HTTP/1.1 204")
+        assert len(web.used) == dials
+        wait_until(lambda: len(web.used - web.closed) == 100, 30 * SLOW, "the surplus to close")
