@@ -62,7 +62,7 @@ def is_open(stream):
     return stream.read_exactly(4) == b"\x81\x02hi"
 
 
-@pytest.fixture(params=["current", "0.7.0"])
+@pytest.fixture(params=["current", pytest.param("0.7.0", marks=pytest.mark.soak)])
 def tunnel_node(request, new_node, service):
     """A node with one agent of that version, whose token permits only one tunnel."""
     build = BIN if request.param == "current" else built(VERSION_0_7_0)
