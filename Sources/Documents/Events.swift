@@ -63,8 +63,12 @@ package struct EventPage: Document {
 
 package struct TrialMessage: Document {
     package var id = ""
+    package var warnings: [String]?
 
     package init() {}
 
-    package mutating func map(_ fields: inout Fields) { fields.map("id", &id, "The webhook-id that the receiver has accepted.") }
+    package mutating func map(_ fields: inout Fields) {
+        fields.map("id", &id, "The webhook-id that the receiver has accepted.")
+        fields.optional("warnings", &warnings, "What the webhook will not report.")
+    }
 }

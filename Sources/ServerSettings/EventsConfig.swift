@@ -26,6 +26,12 @@ public struct EventsConfig: Equatable, Sendable {
 
     public var isEnabled: Bool { !url.isEmpty }
 
+    /// A warning for the operator who sets or tests the webhook. Only a server with a domain has users.
+    public func warningAboutUsers(domain: String) -> String? {
+        guard isEnabled, !includesUsers, !domain.isEmpty else { return nil }
+        return "users' endpoints send no messages, because laptops sleep; to watch them too, apply events.users: true"
+    }
+
     /// The bytes that sign a message. Nil unless the secret has the form that Standard Webhooks specifies.
     public var key: [UInt8]? {
         let text = Array(secret.utf8.dropFirst(secret.hasPrefix(Self.secretPrefix) ? Self.secretPrefix.count : 0))

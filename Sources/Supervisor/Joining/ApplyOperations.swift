@@ -112,6 +112,9 @@ struct ApplyOperations: OperationSource {
         let warnings = EmptiedAllowLists.warnings(from: editor.running, to: config) + config.warnings
         plan.answer.warnings = warnings.map { "\($0.key): \($0.message)" }
         plan.answer.warnings += config.fleet.warnings(replacing: editor.running.fleet)
+        if !part["events.url"].isEmpty, let warning = config.events.warningAboutUsers(domain: config.server.domain) {
+            plan.answer.warnings.append(warning)
+        }
         if Self.namingKeys.contains(where: patch.keys.contains) {
             var whole = config
             whole.upstream.tenants += editor.running.upstream.tenants.filter(\.isFromFile)

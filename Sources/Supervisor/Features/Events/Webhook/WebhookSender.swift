@@ -81,6 +81,7 @@ final class WebhookSender {
         guard !exchange(&isTesting, with: true) else { throw Refusal(.busy, "another trial message is on its way; try again") }
         var answer = TrialMessage()
         answer.id = "msg_" + String(Random.number(), radix: 16)
+        if let warning = config.warningAboutUsers(domain: outbox.domain) { answer.warnings = [warning] }
         let body = WebhookMessage.body(.test, events: [], counts: [:], domain: outbox.domain, at: request.now)
         _ = post(id: answer.id, body: body) { [unowned self] reason in
             isTesting = false
