@@ -496,6 +496,7 @@ def test_goes_back_when_the_take_over_fails(new_node, real_agent, service, endpo
     assert kept.request(host=host).status == 200
     status, said = command(node, "upgrade", "--binary", failing)
     assert status == 1 and "exit code 5" in said, said
+    assert "exit code 5" in node.wait_log("^audit$", action="node.upgrade-refused")["detail"]
     assert kept.request(host=host).status == 200
     assert os.readlink(f"/proc/{node.pid}/exe") == str((BIN / "piko-supervisor").resolve())
     changed(node, "upgrade")

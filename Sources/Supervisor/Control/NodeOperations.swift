@@ -29,10 +29,12 @@ struct NodeOperations: OperationSource {
         }
     }
 
-    /// The next program answers, so the audit line notes the attempt.
+    /// The next program answers, so the audit line notes the attempt. A refusal gets a second line.
     private func upgrade(_ call: Call<UpgradeRequest, JSONValue>) {
         call.audit(AuditEntry(values: call.input.json))
-        upgrader.start(to: call.input.binary) { call.reply($0, audit: nil) }
+        upgrader.start(to: call.input.binary) { failure in
+            call.reply(failure, audit: AuditEntry(action: Upgrader.refusedAction, detail: ErrorDocument(failure).message))
+        }
     }
 
     private func drain(_ call: Call<DrainRequest, JSONValue>) throws {

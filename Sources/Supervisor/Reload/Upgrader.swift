@@ -21,6 +21,9 @@ final class Upgrader {
     private let features: [any NodeFeature]
     private let cluster: () -> Cluster?
 
+    /// The audit log's word for an upgrade that left the previous version running.
+    static let refusedAction = "node.upgrade-refused"
+
     init(
         _ parts: NodeParts, lifecycle: Lifecycle, handover: Handover, reloader: Reloader, tenants: TenantStore, keys: TokenKeyWatcher,
         revocations: RevocationWatcher, work: RunningWork, features: [any NodeFeature], cluster: @escaping () -> Cluster?
@@ -133,6 +136,7 @@ final class Upgrader {
         handover.report(dropped: state.droppedCount)
         if takeOver.mode == .back {
             parts.log.error(.server, "not upgraded; keeping the previous version") { $0.field("err", takeOver.reason) }
+            parts.audit.note(action: Self.refusedAction, object: "", author: "new program", detail: takeOver.reason)
             return tell(.object([JSONMember("error", .string(takeOver.reason))]))
         }
         parts.log.info(.server, "took the node over") { $0.field("from_version", state.writtenBy) }
