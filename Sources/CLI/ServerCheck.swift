@@ -14,6 +14,7 @@ enum ServerCheck {
     static func run(_ invocation: Invocation) throws(CommandFailure) -> String {
         let environment = ProgramEnvironment.variables
         let config = try ConfigurationFile.load(ServerConfig.self, invocation, environment: environment)
+        let noteOnState = try checkStateFolder(config, invocation)
         let tenants = try readTenants(config, invocation.expandsEnvironment ? environment : nil)
         let owners = OwnerFiles(folder: config.server.stateFolder(environment: environment)).owners
         let overlaps = OwnerMap.mistakes(of: config, beside: owners.book.held)
@@ -24,6 +25,7 @@ enum ServerCheck {
         try checkFiles(config)
         try checkKeys(config)
         var text = "# The configuration is valid. The server would run with these settings:\n"
+        if let noteOnState { text += "# Note: \(noteOnState)\n" }
         if !config.upstream.tenantsFolder.isEmpty {
             text += "# upstream.tenants_dir: has \(tenants.upstream.tenants.count - config.upstream.tenants.count) valid tenants\n"
             for name in ((try? FileContents.names(in: config.upstream.tenantsFolder)) ?? []).filter(TenantFile.isMisnamed) {
@@ -50,6 +52,18 @@ enum ServerCheck {
 }
 
 extension ServerCheck {
+    /// A mistyped flag would leave out the node's stored settings and owners. A folder from the file, or the default one, only gets
+    /// a note, because it is missing before the first start.
+    private static func checkStateFolder(_ config: ServerConfig, _ invocation: Invocation) throws(CommandFailure) -> String? {
+        let folder = config.server.stateFolder
+        guard !folder.isEmpty, FileAccess.isMissing(folder) else { return nil }
+        let finding = "\(VisibleText.escaping(folder)) does not exist"
+        if invocation.flags.contains(where: { $0.name == "server.state-dir" }) {
+            throw CommandFailure("piko: --server.state-dir: \(finding); correct the path, or create the folder if this is a new server")
+        }
+        return "server.state_dir: \(finding), so this check is for a new server without stored settings or users"
+    }
+
     /// The configuration with the tenants of its folder. Lists every file with an error.
     static func readTenants(_ config: ServerConfig, _ environment: [String: String]?) throws(CommandFailure) -> ServerConfig {
         let folder = config.upstream.tenantsFolder
