@@ -65,6 +65,9 @@ public enum Hints {
 
     private static let binding = [
         Row(
+            words: [], oneOf: [":443: Address already in use", ":80: Address already in use"],
+            hint: "another process listens there: ss -ltnp shows which; to run Piko behind Caddy or nginx, see docs/gateways.md#one-machine"),
+        Row(
             words: ["Address already in use"],
             hint: "another process listens there: ss -ltnp shows which; stop it, or choose another address"),
         Row(
@@ -121,7 +124,10 @@ public enum Hints {
         Row(words: ["status 403", "this prefix"], hint: "ask the operator for another enrolment token"),
         Row(words: ["status 401", "expired token"], hint: "get a new token; connect.token_file is read again for each connection"),
         Row(words: ["status 401", "endpoint not permitted"], hint: "the token's claim piko.endpoints does not name this endpoint"),
-        Row(words: ["status 401", "unknown tenant"], hint: "the server has no such tenant: check connect.tenant_id against its upstream.tenants"),
+        Row(words: ["status 401", "unknown tenant"], hint: "set --connect.tenant-id to the name of a tenant that the server has"),
+        Row(
+            words: ["status 401", "invalid token"],
+            hint: "a tenant's token needs --connect.tenant-id with the tenant's name; otherwise the server's log has the cause"),
         Row(words: ["status 401", "missing authorization"], hint: "the server requires a token: set connect.token_file"),
         Row(
             words: ["status 401"],

@@ -3,7 +3,7 @@
 /// A refused or lost claim.
 public struct ClaimRefusal: Error, Equatable, Sendable {
     public enum Reason: CaseIterable, Sendable {
-        case invalid, noToken, token, tenant, reserved, routed, notOffered, tooLong
+        case invalid, noToken, token, tenantToken, tenant, reserved, routed, notOffered, tooLong
         case taken, noFreePort, sharedPort, tokenLimit, tenantLimit, full
         case noStateFolder, noClusterKey, cannotSave, oldNode, joining, upgrading
     }
@@ -21,7 +21,8 @@ public struct ClaimRefusal: Error, Equatable, Sendable {
     public var status: Int {
         switch reason {
         case .invalid, .tooLong: 400
-        case .noToken, .token, .tenant, .reserved, .routed, .notOffered, .tokenLimit, .tenantLimit, .noStateFolder, .noClusterKey: 403
+        case .noToken, .token, .tenantToken, .tenant, .reserved, .routed, .notOffered: 403
+        case .tokenLimit, .tenantLimit, .noStateFolder, .noClusterKey: 403
         case .taken, .noFreePort, .sharedPort, .full: 409
         case .cannotSave, .oldNode, .joining, .upgrading: 503
         }
@@ -38,8 +39,14 @@ public struct ClaimRefusal: Error, Equatable, Sendable {
         case .invalid: "the x-piko-offer header is invalid"
         case .noToken: "only a token can permit a claim, and the server checks none; the operator must set upstream.auth"
         case .token: "the token does not permit it; create one with piko token create \(flag)"
+        case .tenantToken:
+            "the token does not permit it; once it is in the tenant's claims, make a new token with piko tenants token"
+                + " (with the tenant's own key: piko token create \(flag))"
         case .tenant: "the tenant may not claim it; ask the operator to add it to the tenant's claims"
-        case .reserved: "the name belongs to the server or another tenant, or is an endpoint's usual name; choose another one"
+        case .reserved where name?.isPort == true: "it belongs to another user or tenant; choose another one"
+        case .reserved:
+            "the name belongs to the server or another tenant, or is an endpoint's usual name; choose another one,"
+                + " or ask the operator to route it in proxy.routes"
         case .routed: "a configured route has this host; choose another name, or ask the operator to remove the route"
         case .notOffered: "the server does not offer it to agents; the operator must list it in proxy.ports with route: agents"
         case .tooLong: "the host and the endpoint's name are too long together; shorten one of them"

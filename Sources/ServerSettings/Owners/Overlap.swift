@@ -196,6 +196,16 @@ extension OwnerMap {
         return tenant.map { "the tenant \($0)" } ?? "the server"
     }
 
+    /// What to do about a name that can't be granted to the user. Nobody can claim a free name below the server's domain, but a route
+    /// may use it.
+    public func advice(to user: String, refused name: ClaimName) -> String {
+        guard case .host(let host) = name, server.isForAllOwners(domain: DomainName.parent(host)), server.key(of: host) == nil,
+            (place(of: host).owner ?? .user(user)) == .user(user)
+        else { return "choose another one" }
+        let route = "{host: \(host), endpoint_id: \(user)-NAME}"
+        return "to use it, add \(route) to proxy.routes with piko server apply, and run the agent without --host"
+    }
+
     // MARK: Claims
 
     private func tenant(thatMayClaim name: ClaimName) -> String? {

@@ -226,6 +226,8 @@ class Connector:
         hint = answer.head.get("x-piko-hint")
         if reason == "endpoint not permitted":
             hint = f"your token covers {', '.join(Claims(self.token()).endpoints[:5])}"
+        elif reason in ("invalid token", "unknown tenant") and not hint and not self._server.tenant_id:
+            hint = "a tenant's token needs --connect.tenant-id; otherwise ask its operator for a new token"
         elif status == 401:
             hint = f"{hint}; ask its operator for a new token".removeprefix("; ")
         text = printable(f"{self.url} answered {status}: {reason}; {hint}".removesuffix("; "))

@@ -15,7 +15,12 @@ enum OfferHeader {
         guard let offer = EndpointOffer(values.joined(separator: ",")) else { throw ClaimRefusal(.invalid) }
         guard offer.hasClaims else { return offer.kind == nil ? nil : TunnelOffer(offer) }
         guard let token else { throw ClaimRefusal(.noToken, offer.names.first) }
-        return try token.claims.request(offer)
+        do throws(ClaimRefusal) {
+            return try token.claims.request(offer)
+        } catch {
+            // A tenant's token lacks what the tenant was granted later.
+            throw head.contains(.xPikoTenant) ? ClaimRefusal(.tenantToken, error.name) : error
+        }
     }
 
     /// The header of the 101. It tells the agent that the server has understood, and which port the endpoint has.
